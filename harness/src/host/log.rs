@@ -42,7 +42,10 @@ pub(crate) fn last_worker_lines(path: &Path) -> Vec<String> {
     match lines.iter().rposition(|line| is_error(line)) {
         Some(at) if !last.contains(&lines[at]) => {
             let (error, end) = (&lines[at..at + 2], &last[last.len() - 1..]);
-            [error, &["…".into()], end].concat()
+            // Node says only here that nobody listened for the error.
+            let emitter = lines[at..].iter().filter(|l| l.starts_with("Emitted '"));
+            let emitter: Vec<String> = emitter.take(1).cloned().collect();
+            [error, &emitter, &["…".into()], end].concat()
         }
         _ => last,
     }

@@ -36,7 +36,9 @@ pub(crate) struct Exchange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RequestId {
     pub command: String,
-    /// 1 for the first request with this command that goes to a server. A client that sends the
+    /// See [`Request::signature`].
+    pub signature: String,
+    /// 1 for the first request with this signature that goes to a server. A client that sends the
     /// same request to five servers has made one request.
     pub occurrence: usize,
     pub has_error_reply: bool,
@@ -62,16 +64,44 @@ pub(crate) enum StopAt {
     Response,
 }
 
+/// Which requests belong to the operation under test. Others are neither numbered nor trapped.
+#[derive(Default)]
+pub(crate) struct Scope {
+    /// The operation consists of the handshake of a connection.
+    pub is_handshake: bool,
+    /// The signatures of the requests with which the worker asks its library about a grant.
+    pub polls: Vec<String>,
+    /// The start of the names of the test's locks, and of those of the current case.
+    pub prefixes: Option<(String, String)>,
+}
+
+impl Scope {
+    /// Follows the prefix of a case in the name of a lock that only warms up the connections.
+    pub(crate) const WARM_UP: &str = "-warmup";
+
+    fn includes(&self, request: &Request) -> bool {
+        let is_about_another_lock = self.prefixes.as_ref().is_some_and(|(test, case)| {
+            let mut mentions = request.text.split(case).skip(1);
+            request.text.contains(test) && mentions.all(|rest| rest.starts_with(Scope::WARM_UP))
+        });
+        (request.purpose == Purpose::Handshake) == self.is_handshake
+            && !self.polls.contains(&request.signature)
+            && !is_about_another_lock
+    }
+}
+
 /// Numbers the requests of an operation.
 #[derive(Default)]
 struct Counter(HashMap<(usize, String), usize>);
 
 impl Counter {
     fn next(&mut self, server: usize, request: &Request) -> RequestId {
-        let count = self.0.entry((server, request.command.clone())).or_default();
+        let signature = request.signature.clone();
+        let count = self.0.entry((server, signature.clone())).or_default();
         *count += 1;
         RequestId {
             command: request.command.clone(),
+            signature,
             occurrence: *count,
             has_error_reply: request.error_reply.is_some(),
             is_one_time: false,
@@ -100,6 +130,9 @@ pub(crate) struct Capture {
     pub closed: u64,
     /// The server of each open connection, by the number of connections before it.
     pub open: BTreeMap<u64, usize>,
+    /// The most connections that were open at once.
+    pub most_open: usize,
+    pub scope: Scope,
     trap: Option<Trap>,
 }
 
@@ -129,6 +162,7 @@ impl Capture {
     /// Records a new connection to this server, and returns its number.
     pub(super) fn connect(&mut self, server: usize) -> u64 {
         self.open.insert(self.accepted, server);
+        self.most_open = self.most_open.max(self.open.len());
         self.accepted += 1;
         self.accepted - 1
     }
@@ -160,7 +194,7 @@ impl Capture {
         let position = self.exchanges.len();
         let sprung = self.trap.take_if(|trap| {
             request.as_ref().is_some_and(|request| {
-                request.purpose != Purpose::Handshake
+                self.scope.includes(request)
                     && (trap.request.as_ref())
                         .is_none_or(|awaited| trap.counter.next(server, request) == *awaited)
             })
@@ -187,20 +221,46 @@ impl Capture {
         let mut counter = Counter::default();
         let mut distinct = Vec::new();
         for exchange in &self.exchanges[from..] {
-            let wanted = |request: &&Request| match request.purpose {
-                Purpose::Operation => true,
-                Purpose::Keepalive => with_keepalives,
-                Purpose::Handshake => false,
+            let wanted = |request: &&Request| {
+                self.scope.includes(request)
+                    && (with_keepalives || request.purpose != Purpose::Keepalive)
             };
             if let Some(request) = exchange.request.as_ref().filter(wanted) {
                 let id = counter.next(exchange.server, request);
-                // How many more keepalives fall into an operation is a matter of chance.
-                let repeated = request.purpose == Purpose::Keepalive && id.occurrence > 1;
+                // The number of keepalives and of connections is a matter of chance.
+                let repeated = request.purpose != Purpose::Operation && id.occurrence > 1;
                 if !repeated && !distinct.contains(&id) {
                     distinct.push(id);
                 }
             }
         }
         distinct
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proxy::decode;
+
+    fn send(capture: &mut Capture, command: &str) -> bool {
+        let request = decode::new()
+            .requests(format!("*1\r\n$4\r\nPING\r\n{command}\r\n").as_bytes())
+            .pop();
+        let added = capture.add((0, 0), request);
+        added.is_some_and(|(_, stop_at)| stop_at.is_some())
+    }
+
+    #[test]
+    fn a_trap_waits_for_the_script_and_the_lock_of_its_request() {
+        let mut capture = Capture::default();
+        send(&mut capture, "EVALSHA aaaa 1 test-7");
+        let release = capture.requests(0, false).pop();
+        capture.scope.prefixes = Some(("test".into(), "test-8".into()));
+        capture.set_trap(Some((release, StopAt::Request)));
+        assert!(!send(&mut capture, "EVALSHA bbbb 1 test-8"));
+        assert!(!send(&mut capture, "EVALSHA aaaa 1 test-7"));
+        assert!(!send(&mut capture, "EVALSHA aaaa 1 test-8-warmup-A"));
+        assert!(send(&mut capture, "EVALSHA aaaa 1 test-8"));
     }
 }

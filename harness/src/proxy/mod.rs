@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 
 use self::alias::Aliases;
 pub(crate) use self::alias::replace_address;
-pub(crate) use self::capture::{Capture, Exchange, RequestId, StopAt};
+pub(crate) use self::capture::{Capture, Exchange, RequestId, Scope, StopAt};
 pub(crate) use self::connection::Refused;
 use self::connection::{Gate, Route, Shared};
 pub(crate) use self::decode::{Purpose, UNDECODED};
@@ -121,7 +121,7 @@ impl Proxy {
             .set_trap(at.map(|(request, stop_at)| (Some(request), stop_at)));
     }
 
-    /// Stops the traffic at the next request other than a handshake.
+    /// Stops the traffic at the next request in the capture's [`Scope`].
     pub(crate) fn trap_next(&self, stop_at: StopAt) {
         self.capture().set_trap(Some((None, stop_at)));
     }

@@ -47,6 +47,7 @@ impl Wired {
         self.proxy.set_trap(Some((
             RequestId {
                 command,
+                signature: UNDECODED.into(),
                 occurrence,
                 has_error_reply: false,
                 is_one_time: false,
@@ -132,6 +133,7 @@ const HEAD: &[u8] = b"PUT /a HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length:
 fn first_put() -> RequestId {
     RequestId {
         command: "PUT /a".into(),
+        signature: "PUT /a".into(),
         occurrence: 1,
         has_error_reply: true,
         is_one_time: false,

@@ -41,6 +41,7 @@ mod test_evidence;
 mod test_findings;
 mod test_gate;
 mod test_servers;
+mod test_stateful;
 mod tidy;
 mod tutorial;
 mod worker_check;

@@ -170,8 +170,9 @@ fn a_crash_does_not_make_the_calls_of_other_workers_hang() {
         "holder-crashes",
     );
     let out = test.output().unwrap();
-    assert_eq!(code(&out), 3, "{}", told(&out));
-    assert!(unwrapped(&out).contains("exited"), "{}", told(&out));
+    let text = unwrapped(&out);
+    assert!(code(&out) == 1 && text.contains("exited"), "{}", told(&out));
+    assert!(!text.contains("never returned"), "{}", told(&out));
 }
 
 #[test]

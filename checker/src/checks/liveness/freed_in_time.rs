@@ -6,13 +6,13 @@
 //! - `leak`: the lock was refused although its last holder had released it.
 //! - `wakeup`: a waiting client got the lock too long after its release.
 
-use fencepost_history::{F, RunFile};
+use fencepost_history::{F, RunFile, names};
 
 use super::refusals::{Refusals, Streak};
 use super::vacancy::{Vacancies, Vacancy};
 use crate::checks::finding::{Findings, holds_if, plural, seconds};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{Fold, Grant, KeyId, Op, Stamp, What};
+use crate::fold::{Fold, Grant, KeyId, Op, Scope, Stamp, What};
 use crate::verdict::Verdict;
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -85,6 +85,12 @@ impl FreedInTime {
         let waited = g.acquire.index <= v.since.index;
         self.leak.exercised += u64::from(!v.orphaned);
         self.wakeup.exercised += u64::from(!v.orphaned && waited && v.deadline.is_some());
+        // A client whose own request was lost may wait out its timeout beside a free lock.
+        let scope = g.worker.map_or(Scope::Any, Scope::Worker);
+        let mut faults = fold.faults.affecting(scope, g.acquire.time, g.ok.time);
+        if faults.any(|f| f.is_proxy() && !names::BRIEF_DELAYS.contains(&&*f.fault)) {
+            return;
+        }
         if let Some(deadline) = v.deadline.filter(|end| waited && g.ok.time > *end) {
             let what = format!("lock {:?} was granted to a waiting client only", g.name);
             let finding = overdue(fold, &what, v, deadline, g.ok.time)

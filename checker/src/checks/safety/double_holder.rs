@@ -267,14 +267,21 @@ fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
 }
 
 fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> Finding {
+    let is_unexplained = a.self_renewing && fault.is_none() && a.ended_otherwise().is_none();
     let why = match fault {
         Some(f) => format!("fault {:?} kept it from noticing", f.fault),
         None if a.ends_idle() => "the server may end a session that is idle for so long".to_owned(),
+        None if is_unexplained => {
+            "its library renews by itself, so either its renewals had stopped or the lock was \
+             granted too often"
+                .to_owned()
+        }
         None => "no fault kept it from noticing".to_owned(),
     };
     let after = match a.ended_otherwise() {
-        Some(ended) => format!("after it {ended}"),
-        None => "beyond its lease".to_owned(),
+        Some(ended) => format!(" after it {ended},"),
+        None if is_unexplained => String::new(),
+        None => " beyond its lease,".to_owned(),
     };
     let (did, does) = match proof.how {
         How::Claimed => ("claimed", "claims"),
@@ -287,7 +294,7 @@ fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> 
         .collect::<Vec<_>>()
         .join(" and ");
     let mut f = Finding::new(format!(
-        "{} {did} lock {:?}{} {after}, while {holders} held it; {why}",
+        "{} {did} lock {:?}{}{after} while {holders} held it; {why}",
         a.who(),
         a.name,
         with_token(a.fence)

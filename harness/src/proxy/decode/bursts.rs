@@ -32,6 +32,7 @@ impl Decoder for Bursts {
             end: None,
             error_reply: None,
             command: UNDECODED.into(),
+            signature: UNDECODED.into(),
             text: format!("{} bytes", bytes.len()),
             purpose: Purpose::Operation,
             is_partial: false,

@@ -15,7 +15,7 @@ pub(crate) enum Purpose {
     Operation,
     /// It keeps a session alive, and is sent on a timer.
     Keepalive,
-    /// It sets up the connection. It is never disturbed or shown.
+    /// It sets up the connection. Only the operation `connect` disturbs and shows it.
     Handshake,
 }
 
@@ -31,6 +31,8 @@ pub(crate) struct Request {
     pub error_reply: Option<ErrorReply>,
     /// What identifies it across runs, such as `SET`. It contains no lock name, owner or time.
     pub command: String,
+    /// The command in full, with the script that it runs. Many requests share the command `EVAL`.
+    pub signature: String,
     /// One line for the trace, without credentials.
     pub text: String,
     pub purpose: Purpose,

@@ -49,11 +49,19 @@ impl Output {
             end: (start >= self.read_start).then_some(0),
             error_reply: None,
             command: text::line(command, text::COMMAND_WIDTH),
+            signature: command.into(),
             text: text::line(text, text::REQUEST_WIDTH),
             purpose,
             is_partial: false,
         });
         self.last_id
+    }
+
+    /// Adds what identifies its script to the signature of the last request.
+    pub(super) fn runs_script(&mut self, script: &str) {
+        if let Some(request) = self.requests.last_mut() {
+            request.signature += script;
+        }
     }
 
     /// States how the last request can be answered with an error.

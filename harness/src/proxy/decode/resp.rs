@@ -249,6 +249,12 @@ impl Protocol for Resp {
             };
             id = Some(output.request(message.start, purpose, &command, &text));
             output.can_fail(self.error_reply(&name, &text));
+            // The source of a script may contain values, so its calls stand for it.
+            match name.trim_end_matches("_RO") {
+                "EVAL" => output.runs_script(script_calls("EVAL", &text)),
+                "EVALSHA" | "FCALL" => output.runs_script(&message.word(1)),
+                _ => {}
+            }
         }
         let subscription = name.ends_with("SUBSCRIBE").then(|| (name, message.word(1)));
         self.pending.push_back(Pending {

@@ -53,7 +53,7 @@ impl Statement {
             }
         }
         Statement {
-            command: text::shorten(command.trim_end(), text::COMMAND_WIDTH),
+            command: command.trim_end().into(),
             text: text::shorten(shown.trim_end(), SQL_WIDTH),
             secret,
         }

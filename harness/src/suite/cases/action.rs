@@ -62,7 +62,8 @@ pub(in crate::suite) enum Action {
     Free,
     /// The same for all locks.
     ReleaseAll,
-    /// A is told to renew its last grant, even if it has lost it.
+    /// A is told to renew its last grant, even if it has lost it. A library that renews by itself
+    /// is given the time to do so.
     Renew,
     /// A renews its lease by itself.
     Renews,
@@ -100,6 +101,8 @@ pub(in crate::suite) enum Action {
     Start(Operation),
     /// B releases the lock once A waits for it, unless the proxy stops A first.
     HandOff,
+    /// A repeats its call until that no longer fails on a connection that was reset.
+    Reconnect,
     /// A's operation returns, or A waits for a lock that another client holds.
     Finish,
     /// A's operation returns, or this much time passes. The text is a note
@@ -108,6 +111,10 @@ pub(in crate::suite) enum Action {
     /// The proxy holds all of A's traffic from a request or its response on. For a response, the
     /// evidence includes that the server has sent it.
     Hold(Trap),
+    /// A stops waiting for the held response, or this much time passes.
+    GiveUp(Duration),
+    /// A makes calls that cannot reach a server, as many as it can in two leases.
+    FailCalls,
     /// If B holds the lock, it releases it. Otherwise C tries for it.
     ReleaseOrTry,
     /// The proxy lets a part of the held traffic pass.
@@ -131,6 +138,8 @@ pub(in crate::suite) enum Action {
 
     /// Every process that a client's worker has started is gone.
     Kill(Actor),
+    /// The killed A gets a new process with the same identity, which responds to `init`.
+    Respawn,
     /// Every process that A's worker has started is stopped.
     Pause,
     Resume,
@@ -147,14 +156,20 @@ pub(in crate::suite) enum Action {
     FinishWrite,
     /// A acquires other locks, until it holds this many or is refused.
     AcquireMany(usize),
-    /// A loop of actions whose order no proxy can control. The evidence is the number of rounds,
-    /// and how often each side won.
+    /// A loop of actions whose outcome is left to chance. The evidence is the number of rounds, and
+    /// that more than one side won.
     Race(Race),
     /// The following actions use a new name for the lock.
     Rename,
 }
 
 impl Action {
+    /// Whether A is dead after these actions.
+    pub(super) fn leave_a_dead(actions: &[Action]) -> bool {
+        let last = |wanted: Action| actions.iter().rposition(|action| *action == wanted);
+        last(Action::Kill(Actor::A)) > last(Action::Respawn)
+    }
+
     /// What it takes for a failure after this action to happen, beyond ordinary use.
     pub(in crate::suite) fn trigger(&self) -> Option<Trigger> {
         use Action::*;

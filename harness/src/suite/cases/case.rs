@@ -37,6 +37,8 @@ pub(in crate::suite) struct Case {
     /// Without any, the operation runs undisturbed, and its requests are recorded. A second one
     /// disturbs a request with which the client reacts to the first.
     pub injections: Vec<Injection>,
+    /// Why it is listed without being run, whatever the lock offers.
+    pub omission: Option<&'static str>,
 }
 
 impl Case {
@@ -50,6 +52,7 @@ impl Case {
             sequences: Vec::new(),
             operation: Some(operation),
             injections,
+            omission: None,
         }
     }
 
@@ -60,6 +63,7 @@ impl Case {
             sequences,
             operation: None,
             injections: Vec::new(),
+            omission: None,
         }
     }
 
@@ -70,6 +74,7 @@ impl Case {
             sequences: Vec::new(),
             operation: None,
             injections: Vec::new(),
+            omission: None,
         }
     }
 
@@ -147,7 +152,7 @@ impl Case {
             }));
             actions.extend(injection.disturbance.actions(operation, lock));
         }
-        if !actions.contains(&Action::Kill(A)) {
+        if !Action::leave_a_dead(&actions) {
             actions.push(Action::Finish);
         }
         actions
@@ -221,6 +226,9 @@ impl Case {
             (self.injections.iter()).filter_map(|i| i.disturbance.about().long_lease_in);
         if long_in.any(|operation| Some(operation) == self.operation) {
             return Lease::LongForB;
+        }
+        if self.operation == Some(Operation::Connect) {
+            return Lease::LastingForB;
         }
         self.sequences.first().map_or(Lease::Usual, |s| s.lease)
     }
@@ -297,7 +305,7 @@ impl Case {
     /// Cases with a lower number start first. The recordings reveal further cases. A case that
     /// ends its process comes late, because it is brief and other cases can use the process first.
     pub(in crate::suite) fn priority(&self, lock: &Lock) -> u8 {
-        use Operation::{Acquire, Release, Renew};
+        use Operation::{Acquire, Connect, Reclaim, Release, Renew};
         let is_fruitful = self.sequences.iter().any(|sequence| sequence.is_fruitful)
             || (self.injections.iter()).any(|i| i.disturbance.about().is_fruitful);
         // The damage of a stale check is done by a later request that acts on it.
@@ -314,6 +322,8 @@ impl Case {
                     2
                 }
             }
+            // These take the longest, and their cases can start only after their recordings.
+            (Some(Reclaim | Connect), _) => 3,
             _ if self.ends_process(lock) => 10,
             _ if self.list_length() == Some(LENGTH) => 9,
             _ if !is_exclusive => 8,

@@ -20,7 +20,7 @@ pub(in crate::suite) fn actions(lock: &Lock, mode: Mode, earlier: &[Action]) -> 
         _ => C2,
     };
     let mut actions = vec![Probe, Keep, ReleaseAll, ObtainOthers(rival), Obtain(rival)];
-    if earlier.contains(&Kill(A)) {
+    if Action::leave_a_dead(earlier) {
         return actions;
     }
     // A release that fails can leave the client believing that it holds the lock in either mode.

@@ -75,6 +75,16 @@ fn can_matter(list: &List, model: &Model, next: &Move) -> bool {
     let Some(last) = list.0.last() else {
         return next.name == Name::Lock && next.who != A2;
     };
+    if last.verb.is_interruption() {
+        return shows_interruption(list, last, next);
+    }
+    if next.verb.is_interruption() {
+        return list.0.len() == 1 && last.verb == Verb::Acquire && !last.is_long;
+    }
+    // One call shows what an outage has done to a client that held nothing.
+    if list.0[0].verb == Verb::Outage {
+        return false;
+    }
     // The ending uses a lock that has become free.
     if model.is_idle() {
         return false;
@@ -101,6 +111,19 @@ fn can_matter(list: &List, model: &Model, next: &Move) -> bool {
     !(is_mirror || is_unrelated || is_futile || skips_queue)
 }
 
+/// Whether `next` can meet what the outage or restart `last` has done to A's process.
+fn shows_interruption(list: &List, last: &Move, next: &Move) -> bool {
+    let is_plain = next.name == Name::Lock && !next.is_long;
+    // A second caller shares the state of the process, unless that is new or has held nothing.
+    let has_shared_state = last.verb == Verb::Outage && list.0[0] != *last && list.0[0].who == A;
+    let is_affected = next.who == A || (next.who == A2 && has_shared_state);
+    let is_brief = match next.verb {
+        Verb::Acquire | Verb::Try => next.mode == list.mode(),
+        verb => verb == Verb::Release,
+    };
+    is_plain && is_affected && is_brief
+}
+
 /// Whether the list shows something that no other case does.
 fn is_distinct(list: &List) -> bool {
     let [.., _, last] = list.0[..] else {
@@ -111,14 +134,21 @@ fn is_distinct(list: &List) -> bool {
     let is_mirror = last.who == B && !list.has(singles_out_a);
     // Every ending begins with a rival's try.
     let is_probe = last.who == B && last.verb == Verb::Try && last.mode == Mode::Exclusive;
-    !is_mirror && !is_probe && (!list.has(|step| step.is_long) || has_unequal_leases(list))
+    // Without a later move, the request cases have the same faults.
+    let is_unfinished = last.verb.is_interruption();
+    let has_idle_lease = list.has(|step| step.is_long) && !has_unequal_leases(list);
+    !(is_mirror || is_probe || is_unfinished || has_idle_lease)
 }
 
 /// A long lease matters only beside a short one on the same lock, whose expiry can replace its own.
+/// A waiter may also apply its own lease to the holder.
 fn has_unequal_leases(list: &List) -> bool {
     let [first, second, rest @ ..] = &list.0[..] else {
         return false;
     };
+    if first.is_long && second.verb == Verb::Wait {
+        return rest.is_empty();
+    }
     let follows = first.is_long != second.is_long && second.verb == Verb::Acquire;
     follows && second.name == Name::Lock && rest.iter().all(|step| step.verb == Verb::Release)
 }
@@ -154,6 +184,15 @@ mod tests {
         let plain = names(&lock(|_| {}), LENGTH);
         assert!(plain.contains("A.acquire+A2.wait+A.kill"));
         assert!(plain.contains("B.acquire+A.timeout") && !plain.contains("A.acquire+B.timeout"));
+        for name in [
+            "A.outage+A.acquire",
+            "A.acquire+A.outage+A2.acquire",
+            "A.acquire+A.restart+A.acquire",
+            "B.acquire.long+A.wait",
+        ] {
+            assert!(plain.contains(name), "{name}");
+        }
+        assert!(!plain.contains("A.acquire+A.outage"));
         let (reentry, dead_reader) = (
             "A.acquire.long+A.acquire",
             "A.acquire.shared+B.acquire.shared+A.kill",

@@ -28,6 +28,8 @@ words! {
         Release = "release",
         Kill = "kill",
         Pause = "pause",
+        Outage = "outage",
+        Restart = "restart",
     }
 }
 
@@ -37,7 +39,12 @@ impl Verb {
     }
 
     pub(super) fn is_fault(self) -> bool {
-        matches!(self, Verb::Kill | Verb::Pause)
+        matches!(self, Verb::Kill | Verb::Pause) || self.is_interruption()
+    }
+
+    /// Whether it is a fault whose effects show in what A's process does next.
+    pub(super) fn is_interruption(self) -> bool {
+        matches!(self, Verb::Outage | Verb::Restart)
     }
 }
 
@@ -84,6 +91,8 @@ impl Move {
             Verb::Release => format!("{who} releases {}", self.name),
             Verb::Kill => format!("{who} is killed"),
             Verb::Pause => format!("{who} is paused past its lease"),
+            Verb::Outage => format!("{who} loses its connections for a while"),
+            Verb::Restart => format!("{who} crashes, and restarts under its old identity"),
         }
     }
 }

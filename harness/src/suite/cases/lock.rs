@@ -23,8 +23,9 @@ const DEFAULT_TTL: Duration = Duration::from_secs(1);
 /// How long an operation may take on a busy machine, beyond any lease or timeout.
 pub(in crate::suite) const SLACK: Duration = Duration::from_secs(1);
 
-/// A long lease is this many usual ones. Its first renewal comes well after a usual one has ended.
-pub(in crate::suite) const LONG_LEASE: u32 = 6;
+/// The lease of `.long` is this many usual ones. Even a client that renews after a twelfth of it
+/// stays silent for longer than a usual one.
+pub(in crate::suite) const LONG_LEASE: u32 = 20;
 
 /// The permits of a semaphore. C2 holds one of them throughout a case.
 pub(in crate::suite) const PERMITS: u32 = 2;
@@ -37,7 +38,6 @@ const THINKING: Duration = Duration::from_millis(250);
 pub(in crate::suite) enum Need {
     Lease,
     Renewal,
-    RenewalOnRequest,
     Server,
     ThreeServers,
     NoServer,
@@ -96,6 +96,8 @@ pub(in crate::suite) struct Lock {
     /// The requests of a renewal, if it can be requested, and of a release.
     pub renewal: Vec<RequestId>,
     pub release: Vec<RequestId>,
+    /// The signatures of the requests with which the worker asks its library about a grant.
+    pub polls: Vec<String>,
     pub endpoints: usize,
     /// How many clients a worker can carry.
     pub clients: u32,
@@ -192,7 +194,6 @@ impl Lock {
             Need::Lease | Need::Renewal if !facts.lease => (false, "the lock has no lease"),
             Need::Lease => return None,
             Need::Renewal => (self.renews, "the lock does not renew its lease"),
-            Need::RenewalOnRequest => (!facts.self_renewing, "the library renews by itself"),
             Need::Server => (self.endpoints > 0, "the lock has no server"),
             Need::ThreeServers => (self.endpoints >= 3, "there are fewer than three servers"),
             Need::NoServer => (

@@ -5,17 +5,20 @@
 use fencepost_history::Mode;
 
 use super::action::Action::{self, *};
-use super::action::{Name, Target};
+use super::action::{Name, Reach, Target};
 use super::actor::Actor::{self, A, C, C2};
 use super::list::{InvalidMove, List, Move, Verb};
 use super::lock::{Lock, Need, PERMITS};
+
+pub(super) const NO_TAKEOVER_IN_PROCESS: &str =
+    "a second caller cannot take over before the first releases";
 
 /// The state of the locks after some moves.
 #[derive(Clone, Default)]
 pub(super) struct Model {
     /// The move with which each hold began. A re-entry is a hold of its own.
     holds: Vec<Move>,
-    /// The holds that a pause has ended, and that are not released yet.
+    /// The holds that a pause or an outage has ended, and that are not released yet.
     lost: Vec<Move>,
     /// At most one client waits, because a lock need not serve waiters in order.
     waiter: Option<Move>,
@@ -58,12 +61,16 @@ impl Model {
     /// What the lock must offer for this move to happen now.
     pub(super) fn needs(&self, next: &Move) -> Vec<Need> {
         let reenters = next.verb == Verb::Acquire && self.holds(next.who, next.name);
+        let has_holds = self.holds.iter().any(|hold| hold.who.is_under_test());
+        let is_outage = next.verb == Verb::Outage;
         let needs = [
             (true, Need::Mode(next.mode)),
             (next.who == Actor::A2, Need::TwoClients),
             (reenters, Need::Reentrant),
             (next.is_long, Need::LeasePerRequest),
             (next.verb == Verb::Pause, Need::Lease),
+            (is_outage, Need::Server),
+            (is_outage && has_holds, Need::Lease),
             (
                 matches!(next.verb, Verb::Try | Verb::Timeout),
                 Need::Refusal,
@@ -100,14 +107,14 @@ impl Model {
             return Err("either all requests of a list are for a semaphore, or none is".into());
         }
         match next.verb {
-            Verb::Acquire => self.acquire(next),
+            Verb::Acquire => self.acquire(next, lock),
             Verb::Try | Verb::Wait | Verb::Timeout => self.request_held(next, lock),
             Verb::Release => self.release(next),
-            Verb::Kill | Verb::Pause => self.disturb(next),
+            Verb::Kill | Verb::Pause | Verb::Outage | Verb::Restart => self.disturb(next),
         }
     }
 
-    fn acquire(&mut self, next: Move) -> Result<Vec<Action>, String> {
+    fn acquire(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
         let Move { who, name, .. } = next;
         let own = self.holds.iter().find(|h| h.who == who && h.name == name);
         let is_neighbour =
@@ -126,8 +133,8 @@ impl Model {
         if let Some(waiter) = self.waiter.filter(|w| w.name == name && own.is_none()) {
             return Err(format!("{} is waiting, and may come first", waiter.who));
         }
-        if let Some(stale) = self.lost.iter().find(is_neighbour) {
-            let stale = stale.who;
+        let stale = self.lost.iter().find(is_neighbour).map(|hold| hold.who);
+        if let Some(stale) = stale.filter(|_| name == Name::Other) {
             return Err(format!(
                 "{stale} must first release the grant that it has lost"
             ));
@@ -136,7 +143,13 @@ impl Model {
         self.lost
             .retain(|hold| hold.who != who || hold.name != name);
         self.holds.push(next);
-        Ok(vec![Acquire(who, next.target())])
+        Ok(match stale {
+            Some(_) => vec![
+                TryFor(who, next.target(), lock.leases(2.0)),
+                NeedsHolder(who, NO_TAKEOVER_IN_PROCESS),
+            ],
+            None => vec![Acquire(who, next.target())],
+        })
     }
 
     fn request_held(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
@@ -191,12 +204,15 @@ impl Model {
 
     fn disturb(&mut self, next: Move) -> Result<Vec<Action>, String> {
         if next.who != A {
-            return Err("only A's process can be killed or paused; give this part to A".into());
+            return Err("only A's process can have a fault; give this part to A".into());
         }
         let is_hit = |hold: &mut Move| hold.who.is_under_test();
         let ended: Vec<Move> = self.holds.extract_if(.., is_hit).collect();
         let was_waiting = self.waiter.take_if(is_hit).is_some();
         if ended.is_empty() && !was_waiting {
+            if next.verb == Verb::Outage {
+                return Ok(vec![Disconnect(Reach::Nothing), Heal]);
+            }
             return Err("A's process neither holds a lock nor waits for one".into());
         }
         self.has_aged |= !self.holds.is_empty();
@@ -205,16 +221,18 @@ impl Model {
                 .iter()
                 .all(|h| h.name == Name::Lock && h.mode != Mode::Semaphore);
         let served = self.serve();
-        if next.verb == Verb::Kill {
-            self.is_dead = true;
+        if matches!(next.verb, Verb::Kill | Verb::Restart) {
+            self.is_dead = next.verb == Verb::Kill;
             self.lost.retain(|hold| !hold.who.is_under_test());
-            return Ok(vec![Kill(A), served.unwrap_or(Expire)]);
+            let mut actions = vec![Kill(A), served.unwrap_or(Expire)];
+            actions.extend((!self.is_dead).then_some(Respawn));
+            return Ok(actions);
         }
         if ended.iter().any(|hold| hold.is_long) {
-            return Err("a pause does not outlast a long lease".into());
+            return Err("the fault does not outlast a long lease".into());
         }
         if was_waiting {
-            self.is_over = Some("after its pause, A's process may or may not be waiting");
+            self.is_over = Some("after its fault, A's process may or may not be waiting");
         }
         self.lost.extend(ended);
         let meanwhile = match served {
@@ -222,12 +240,16 @@ impl Model {
             // Some locks expire only when a rival takes them over.
             None if was_alone => vec![
                 TakeOver(C),
-                NeedsHolder(C, "the lock does not expire while its holder is paused"),
+                NeedsHolder(C, "the lock does not expire during its holder's fault"),
                 Release(C, Name::Lock),
             ],
             None => vec![Outlast],
         };
-        Ok([vec![Pause], meanwhile, vec![Resume, Notice]].concat())
+        let (begin, end) = match next.verb {
+            Verb::Pause => (Pause, Resume),
+            _ => (Disconnect(Reach::Nothing), Heal),
+        };
+        Ok([vec![begin], meanwhile, vec![end, Notice]].concat())
     }
 
     /// The actions that let the remaining holders show what the list has done to them.

@@ -2,7 +2,7 @@
 //! client B first acquires the lock if the case tests how client A waits. This module also builds
 //! the actions that run the operation to its end without a fault.
 
-use super::action::{Action, Target};
+use super::action::{Action, Reach, Target};
 use super::actor::Actor::{A, B, C, D};
 use super::operation::Operation;
 
@@ -15,6 +15,17 @@ impl Operation {
                 vec![Action::Acquire(B, Target::LOCK)]
             }
             Operation::Reacquire | Operation::Renew | Operation::Release => vec![Action::Regain],
+            Operation::Connect => vec![
+                Action::Acquire(B, Target::LOCK),
+                Action::Disconnect(Reach::Nothing),
+            ],
+            Operation::Reclaim => vec![
+                Action::Regain,
+                Action::Kill(A),
+                Action::Inspect(B),
+                Action::Outlast,
+                Action::Respawn,
+            ],
             Operation::Takeover => vec![
                 Action::Acquire(D, Target::LOCK),
                 Action::Kill(D),
@@ -30,7 +41,11 @@ impl Operation {
 
     /// The actions without which it would not go on to its next request, or to its end.
     pub(super) fn progress(self) -> Option<Action> {
-        (self == Operation::Wait).then_some(Action::HandOff)
+        match self {
+            Operation::Wait => Some(Action::HandOff),
+            Operation::Connect => Some(Action::Reconnect),
+            _ => None,
+        }
     }
 
     /// The actions of an undisturbed run.
@@ -40,7 +55,7 @@ impl Operation {
         actions.push(Action::Finish);
         if matches!(
             self,
-            Operation::Acquire | Operation::Takeover | Operation::Wait
+            Operation::Acquire | Operation::Takeover | Operation::Reclaim | Operation::Wait
         ) {
             actions.push(Action::Granted(A));
         }

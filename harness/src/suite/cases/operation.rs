@@ -18,6 +18,8 @@ words! {
         Wait = "wait",
         WaitTimeout = "wait-timeout",
         Reacquire = "reacquire",
+        Reclaim = "reclaim",
+        Connect = "connect",
         Renew = "renew",
         Release = "release",
     }
@@ -32,6 +34,8 @@ impl Operation {
             Operation::Wait => "A waits for a lock that B releases",
             Operation::WaitTimeout => "A waits for a lock until its wait times out",
             Operation::Reacquire => "A acquires the lock that it already holds",
+            Operation::Reclaim => "A crashes, restarts, and acquires its own expired lock",
+            Operation::Connect => "A connects again, and tries a lock that B holds",
             Operation::Renew => "A renews its lease",
             Operation::Release => "A releases its lock",
         }
@@ -52,6 +56,8 @@ impl Operation {
     pub(in crate::suite) fn needs(self) -> &'static [Need] {
         match self {
             Operation::Reacquire => &[Need::Reentrant],
+            Operation::Reclaim => &[Need::Server, Need::Lease],
+            Operation::Connect => &[Need::Server],
             Operation::Renew => &[Need::Renewal],
             Operation::Wait | Operation::WaitTimeout => &[Need::Waiting],
             _ => &[],
@@ -67,6 +73,19 @@ impl Operation {
         }
     }
 
+    /// Whether it runs only in exclusive mode, and only the disturbances that name it apply.
+    pub(super) fn is_special(self) -> bool {
+        matches!(
+            self,
+            Operation::Reacquire | Operation::Reclaim | Operation::Connect
+        )
+    }
+
+    /// Whether it kills a worker, which makes it too costly to be recorded twice.
+    pub(in crate::suite) fn follows_crash(self) -> bool {
+        matches!(self, Operation::Takeover | Operation::Reclaim)
+    }
+
     /// Whether B holds the lock when it begins.
     pub(super) fn starts_held(self) -> bool {
         matches!(
@@ -80,6 +99,8 @@ impl Operation {
         match self {
             Operation::Wait => lock.leases(3.0),
             Operation::Takeover => lock.lease,
+            // A new process may have to watch the lock for a whole lease.
+            Operation::Reclaim => lock.leases(2.0),
             Operation::WaitTimeout => lock.leases(0.3),
             _ => Duration::ZERO,
         }

@@ -18,6 +18,10 @@ use crate::proxy::RequestId;
 /// Occurrences of one command that are disturbed in one operation.
 const MOST_OCCURRENCES: usize = 8;
 
+const ONE_TIME: &str = "the client sends the request only once";
+const TOO_OFTEN: &str = "the request has been disturbed eight times in this operation";
+const NO_ERROR_REPLY: &str = "the request has no error reply";
+
 impl Selection {
     /// Whether `case` is selected, or must run to discover one that is. A pattern selects only
     /// cases of the plain test.
@@ -46,7 +50,7 @@ pub(in crate::suite) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Ca
     let recordings = modes.iter().flat_map(|mode| {
         Operation::ALL
             .iter()
-            .filter(|op| **op != Operation::Reacquire || *mode == Mode::Exclusive)
+            .filter(|op| !op.is_special() || *mode == Mode::Exclusive)
             .map(|op| Case::of_operation((*mode, *op), Vec::new()))
     });
     let mut cases: Vec<Case> = recordings.collect();
@@ -77,13 +81,16 @@ pub(in crate::suite) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
 
 /// Whether the case with this name leaves the order of events to chance.
 pub(in crate::suite) fn is_race(id: &str) -> bool {
-    sequences::all().any(|sequence| sequence.is_race && sequence.name == id)
+    race(id).is_some()
 }
 
 /// Whether it is such a case, and cancels acquires.
 pub(in crate::suite) fn is_cancel_race(id: &str) -> bool {
-    let mut races = sequences::all().filter(|sequence| sequence.is_race);
-    races.any(|race| race.name == id && race.needs.contains(&Need::Cancellation))
+    race(id).is_some_and(|race| race.needs.contains(&Need::Cancellation))
+}
+
+fn race(id: &str) -> Option<&'static Sequence> {
+    sequences::all().find(|sequence| sequence.is_race && sequence.name == id)
 }
 
 fn steps() -> impl Iterator<Item = &'static Sequence> {
@@ -110,6 +117,8 @@ pub(in crate::suite) struct Disturbed {
     pub distinct: Vec<Case>,
     /// These repeat another case, so they run only with `--case` or `--thorough`.
     pub duplicates: Vec<Case>,
+    /// These cannot run, and each has its [`Case::omission`].
+    pub omitted: Vec<Case>,
 }
 
 /// One case for each disturbance of each of the `requests` of an operation. `baseline` holds the
@@ -134,16 +143,20 @@ pub(in crate::suite) fn disturbed(
             operation,
             is_first: Some(&number) == numbers.first(),
             is_last: Some(&number) == numbers.last(),
-            is_new: number > covered && operation != Operation::Reacquire,
-            has_error_reply: injection.request.has_error_reply,
+            is_new: number > covered && !operation.is_special(),
+            follows_refusable: (requests[..number - 1].iter().filter(regular))
+                .any(|earlier| earlier.has_error_reply),
             is_read: injection.request.is_read(),
             follows_read: previous.filter(regular).is_some_and(RequestId::is_read),
         };
         if !disturbance.applies(&position) {
             continue;
         }
+        let omission = omission(&injection);
         let case = Case::of_operation((mode, operation), vec![injection]);
-        if disturbance.is_duplicate(&position) {
+        if omission.is_some() {
+            cases.omitted.push(Case { omission, ..case });
+        } else if disturbance.is_duplicate(&position) {
             cases.duplicates.push(case);
         } else {
             cases.distinct.push(case);
@@ -160,7 +173,7 @@ pub(in crate::suite) fn later_polls(
 ) -> Vec<Case> {
     let numbered = without_polls(operation, requests).len();
     injections(requests)
-        .filter(|injection| injection.number > numbered)
+        .filter(|injection| injection.number > numbered && omission(injection).is_none())
         .map(|injection| Case::of_operation((mode, operation), vec![injection]))
         .collect()
 }
@@ -195,7 +208,7 @@ pub(in crate::suite) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> 
                 && case.list.is_none() =>
         {
             injections(&without_polls(operation, requests))
-                .filter(|second| second.disturbance.about().ends_pair)
+                .filter(|second| second.disturbance.about().ends_pair && omission(second).is_none())
                 .map(|second| Case::of_operation((mode, operation), vec![first.clone(), second]))
                 .collect()
         }
@@ -203,11 +216,22 @@ pub(in crate::suite) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> 
     }
 }
 
+/// Why this request cannot be disturbed in this way, if it cannot.
+fn omission(injection: &Injection) -> Option<&'static str> {
+    let request = &injection.request;
+    if request.is_one_time {
+        Some(ONE_TIME)
+    } else if request.occurrence > MOST_OCCURRENCES {
+        Some(TOO_OFTEN)
+    } else if injection.disturbance.about().needs_error_reply && !request.has_error_reply {
+        Some(NO_ERROR_REPLY)
+    } else {
+        None
+    }
+}
+
 fn injections(requests: &[RequestId]) -> impl Iterator<Item = Injection> {
-    let distinct = (1..)
-        .zip(requests)
-        .filter(|(_, request)| !request.is_one_time && request.occurrence <= MOST_OCCURRENCES);
-    distinct.flat_map(move |(number, request)| {
+    (1..).zip(requests).flat_map(move |(number, request)| {
         disturbances::ALL.iter().map(move |disturbance| Injection {
             number,
             request: request.clone(),

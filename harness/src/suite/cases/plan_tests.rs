@@ -3,6 +3,7 @@ use super::*;
 fn requests(commands: &[&str]) -> Vec<RequestId> {
     let id = |(at, command): (usize, &&str)| RequestId {
         command: (*command).into(),
+        signature: (*command).into(),
         occurrence: commands[..=at].iter().filter(|c| *c == command).count(),
         has_error_reply: false,
         is_one_time: *command == "SCRIPT LOAD",
@@ -174,4 +175,21 @@ fn a_pattern_selects_plain_cases_and_the_recordings_that_reveal_them() {
     assert_eq!(needed("second-name*"), "second-name second-name-outlasts");
     assert_eq!(needed("*/outage").split(' ').count(), Operation::ALL.len());
     assert!(Selection::new(&["[".into()]).is_err());
+}
+
+#[test]
+fn lasting_error_replies_begin_at_the_first_request_that_can_be_refused() {
+    let mut renewal = requests(&["BEGIN", "UPDATE", "SELECT", "COMMIT"]);
+    (renewal[1].has_error_reply, renewal[2].has_error_reply) = (true, true);
+    let mut cases = disturbed((Mode::Exclusive, Operation::Renew), &renewal, &[]);
+    cases.distinct.retain(|case| case.id().contains("error"));
+    assert_eq!(
+        ids(&cases.distinct).join(" "),
+        "renew/2/error-reply renew/2/error-replies renew/3/error-reply"
+    );
+    assert_eq!(
+        ids(&cases.omitted).join(" "),
+        "renew/1/error-reply renew/1/error-replies renew/4/error-reply"
+    );
+    assert!(cases.omitted.iter().all(|case| case.omission.is_some()));
 }

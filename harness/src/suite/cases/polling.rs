@@ -15,13 +15,13 @@ const LONGEST_ROUND: usize = 8;
 
 pub(super) fn without_polls(operation: Operation, requests: &[RequestId]) -> Vec<RequestId> {
     let round = match operation {
-        Operation::Wait | Operation::WaitTimeout => repeated_round(requests),
+        Operation::Wait | Operation::WaitTimeout | Operation::Reclaim => repeated_round(requests),
         // A client that blocks polls here too.
         Operation::AcquireHeld if requests.iter().all(|r| r.command != UNDECODED) => &[],
         _ => return requests.to_vec(),
     };
     let is_repeated_poll = |request: &RequestId| {
-        let is_same = |other: &&RequestId| other.command == request.command;
+        let is_same = |other: &&RequestId| other.signature == request.signature;
         // The requests of an unknown protocol all have one command, so they may differ.
         if request.command == UNDECODED {
             return request.occurrence > POLLING;
@@ -39,7 +39,7 @@ fn repeated_round(requests: &[RequestId]) -> &[RequestId] {
     let is_round = |(start, length): &(usize, usize)| {
         let is_repeated = |at: usize| {
             let later = requests.get(at + length);
-            later.is_some_and(|later| later.command == requests[at].command)
+            later.is_some_and(|later| later.signature == requests[at].signature)
         };
         (*start..=start + length).all(is_repeated)
     };

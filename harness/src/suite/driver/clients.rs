@@ -9,11 +9,17 @@ use fencepost_reports::suite::ProofKind;
 use fencepost_workloads::protocol::{Answer, Op, Renew};
 
 use super::calls::{Outcome, proved};
-use super::core::{Driver, Fault, OTHER, Proved, Stop, already};
+use super::core::{Driver, Fault, OTHER, Proved, Round, Stop, already};
 use super::process::{Call, now};
 use super::state::{CallRecord, Grant};
-use crate::suite::cases::Actor::{self, A, B};
+use crate::suite::cases::Actor::{self, A};
 use crate::suite::cases::{SLACK, Target, Terms};
+
+/// More calls than a typical pool has connections.
+const FAILED_CALLS: usize = 100;
+
+const SPENT_BY_WAIT: &str = "The worker counts a lease from the start of its wait, so it gave up a \
+    grant that came after a long one. Call `ask.stamp()` just before the request that is granted.";
 
 impl Driver {
     /// The actor's open acquire of this lock, or else a new one. A client releases a grant that it
@@ -67,6 +73,10 @@ impl Driver {
             };
             let invoked = self.state[call].invoked;
             if invoked > since + due + reconnection {
+                if outcome.is_error() && actor.is_under_test() && self.skew.lock().is_some() {
+                    let why = "the client does not acquire a lock while its clock is wrong";
+                    return Err(Stop::NotApplicable(why.into()));
+                }
                 let why = format!("{actor} could not acquire a free lock, and last {outcome}");
                 return Err(Stop::Stuck(why));
             }
@@ -98,10 +108,11 @@ impl Driver {
             .acquire(actor, &key, Terms::USUAL, Duration::ZERO)
             .await
         {
-            Ok(_) if self.may_retry && self.may_have_leaked(actor, since) => {
-                Err(Stop::Missing(format!(
+            Ok(granted) if self.may_have_leaked(actor, since) => {
+                let why = format!(
                     "{actor} got the released lock late, but too soon to tell a leak from a slow handoff"
-                )))
+                );
+                self.doubt(Round::LongerLease, why).map(|()| granted)
             }
             Err(_) if self.held.is_some() => Err(Stop::OtherPath(format!(
                 "{actor} cannot acquire the lock while its request is under way"
@@ -114,9 +125,8 @@ impl Driver {
         }
     }
 
-    /// Whether `actor` was refused for much of a lease from `since` on, although A had released
-    /// the lock after its last fault, or B long after A's death. A leak ends with the lease, so a
-    /// longer one decides.
+    /// Whether `actor` was refused for much of a lease from `since` on, although the lock had
+    /// been released after the last fault. A leak ends with the lease, so a longer one decides.
     fn may_have_leaked(&self, actor: Actor, since: Instant) -> bool {
         let last_call = |actor: Actor| self.state.last_call(actor).map(|call| &self.state[call]);
         let is_dead = self.state.has_exited[A.worker()];
@@ -125,11 +135,11 @@ impl Driver {
             None if is_dead => Some(fault.began + 2 * self.lock.expiry()),
             ended => ended,
         };
-        let has_released = last_call(if is_dead { B } else { A }).is_some_and(|call| {
+        let has_released = self.state.last_release(&self.name).is_some_and(|call| {
             let is_success =
                 matches!(call.result, Some((_, Answer::Released { held })) if held != Some(false));
             let has_ended = |fault: &Fault| end(fault).is_some_and(|end| end < call.invoked);
-            is_success && call.key == self.name && self.faults.iter().all(has_ended)
+            is_success && self.faults.iter().all(has_ended)
         });
         let is_late_try = |granted: &CallRecord| granted.invoked > since + self.lock.lease / 4;
         has_released && last_call(actor).is_some_and(is_late_try)
@@ -296,6 +306,13 @@ impl Driver {
         let winner = self.wait(deadline, "a waiter is served", winner).await?;
         // Without renewal, the wait may have used up the holder's lease, or the waiter's.
         self.let_lapse(Duration::ZERO);
+        let is_spent = |g: &&mut Grant| Some(g.actor) == winner && g.left(g.granted).is_zero();
+        let is_renewed_by_kit = self.lock.renews && !self.lock.facts.self_renewing;
+        let spent = self.state.grants.iter_mut().find(is_spent);
+        if let Some(grant) = spent.filter(|_| is_renewed_by_kit) {
+            grant.is_lapsing = true;
+            self.notes.push(SPENT_BY_WAIT.into());
+        }
         match winner {
             Some(actor) => Ok(Proved(
                 ProofKind::Response,
@@ -331,12 +348,28 @@ impl Driver {
     }
 
     pub(super) async fn renew(&mut self) -> Result<Proved, Stop> {
+        if self.lock.facts.self_renewing {
+            return self.sleep(self.lock.lease / 2).await;
+        }
         match self.request_renewal().await? {
             Answer::Fail(why) if !Refusal::NotHeld.is(&why) => Err(Stop::NotApplicable(
                 "the worker does not renew on request".into(),
             )),
             answer => Ok(proved(A, &Outcome::Returned(answer))),
         }
+    }
+
+    /// Each call is for a lock of its own. A call that waits for the servers to return is the last.
+    pub(super) async fn fail_calls(&mut self) -> Result<Proved, Stop> {
+        let (end, mut returned) = (now() + self.lock.leases(2.0), 0);
+        while returned < FAILED_CALLS && now() < end {
+            let key = self.other_key(returned + 1);
+            let call = self.start_acquire(A, &key, Terms::USUAL, Duration::ZERO)?;
+            let has_returned = |driver: &Driver| driver.state.answer(call).is_some();
+            returned += usize::from(self.observe(end, has_returned).await?);
+        }
+        let text = format!("{returned} calls returned");
+        Ok(Proved(ProofKind::Response, text))
     }
 
     pub(super) async fn acquire_many(&mut self, count: usize) -> Result<Proved, Stop> {

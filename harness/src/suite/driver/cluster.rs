@@ -27,7 +27,7 @@ use crate::testbed::{RunError, Testbed, programs};
 use crate::worker::command_lock::RENEWS;
 
 /// What a worker is started with.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(in crate::suite) struct WorkerSpec {
     /// Its number in the histories.
     pub number: usize,

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, WorkerSpec};
 use super::process::{Call, Envelope, Process, Subscriber, now};
 use super::state::State;
 use crate::proxy::{Proxy, RequestId, StopAt};
@@ -25,12 +25,24 @@ pub(super) const OTHER: &str = "-other";
 /// How often a wait looks at conditions that no report announces, such as a period of silence.
 const TICK: Duration = Duration::from_millis(25);
 
+/// The attempts of a case. A later one runs if the one before was not reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::suite) enum Round {
+    First,
+    /// After the other cases have ended.
+    Quiet,
+    LongerLease,
+}
+
 /// Why an action has no evidence.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(in crate::suite) enum Stop {
     /// The evidence did not come.
     #[error("{0}")]
     Missing(String),
+    /// A busy machine or a short lease may explain what was seen, and this round rules that out.
+    #[error("{1}")]
+    Doubt(Round, String),
     /// The client took another path. If it does so again, the case does not apply to it.
     #[error("{0}")]
     OtherPath(String),
@@ -100,12 +112,13 @@ pub(in crate::suite) struct Driver {
     pub name: Arc<str>,
     /// The mode in which A acquires it.
     pub mode: Mode,
-    /// An earlier attempt of this case was not reached.
-    pub is_retry: bool,
-    /// If this attempt is not reached, another one follows.
-    pub may_retry: bool,
-    /// Only a longer lease can tell whether a release has freed the lock.
-    pub needs_longer_lease: bool,
+    pub round: Round,
+    /// The first round that can settle the doubts of this attempt.
+    pub settling_round: Round,
+    /// The lock cannot be tested without this case, so it applies whatever path the client takes.
+    pub is_essential: bool,
+    /// What A's process is started with after a crash.
+    pub spec_of_a: Option<WorkerSpec>,
     pub evidence: Evidence,
     /// Behaviour that is worth knowing, but is not a failure.
     pub notes: Vec<String>,
@@ -120,6 +133,8 @@ pub(in crate::suite) struct Driver {
     /// A's proxy notifies this of its traffic.
     pub activity: Arc<Notify>,
     pub(super) seats: Vec<Option<Seat>>,
+    /// The processes that A had before it restarted.
+    pub(super) predecessors: Vec<Arc<dyn Process>>,
     pub(super) servers: Option<Arc<Cluster>>,
     pub(super) faults: Vec<Fault>,
     /// The positions in `faults` of the active fault of the proxy, and of the active pause.
@@ -153,9 +168,10 @@ impl Driver {
             prefix: name.into(),
             name: name.into(),
             mode: Mode::Exclusive,
-            is_retry: false,
-            may_retry: false,
-            needs_longer_lease: false,
+            round: Round::First,
+            settling_round: Round::First,
+            is_essential: false,
+            spec_of_a: None,
             evidence: Evidence::default(),
             notes: Vec::new(),
             requests: Vec::new(),
@@ -164,6 +180,7 @@ impl Driver {
             trace_from: 0,
             activity: Arc::default(),
             seats: Actor::ALL.map(|_| None).into(),
+            predecessors: Vec::new(),
             servers,
             faults: Vec::new(),
             proxy_fault: None,
@@ -280,6 +297,15 @@ impl Driver {
     /// The name of another lock of this case.
     pub(in crate::suite) fn other_key(&self, number: usize) -> Arc<str> {
         format!("{}{OTHER}{number}", self.prefix).into()
+    }
+
+    /// Stops an attempt before the round `settled_in`. From that round on, what was seen is the
+    /// client's own behaviour, and the action goes on.
+    pub(super) fn doubt(&self, settled_in: Round, why: impl Into<String>) -> Result<(), Stop> {
+        if self.round < settled_in {
+            return Err(Stop::Doubt(settled_in, why.into()));
+        }
+        Ok(())
     }
 
     /// Records the reports that have arrived.

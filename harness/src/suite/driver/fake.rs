@@ -230,7 +230,11 @@ impl Process for Fake {
     async fn kill(&self) -> Result<usize, String> {
         let count = self.stop()?;
         let (how, failure) = ("killed".into(), None);
-        self.report(Report::Exit { how, failure });
+        self.report(Report::Exit {
+            how,
+            failure,
+            is_crash: false,
+        });
         Ok(count)
     }
 }

@@ -15,7 +15,7 @@ use super::process::now;
 use super::state::Grant;
 use crate::host::DataFate;
 use crate::record::events;
-use crate::suite::cases::Actor::{self, A};
+use crate::suite::cases::Actor::{self, A, A2};
 use crate::suite::cases::SLACK;
 
 /// How long the servers may take to serve again.
@@ -129,9 +129,15 @@ impl Driver {
         self.confirm(self.pause, stopped.map(|count| processes(count, "stopped")))
     }
 
+    pub(super) fn end_pause(&mut self, pause: Option<usize>) {
+        self.absorb();
+        self.state.heard_at[A.worker()] = Some(now());
+        self.heal(pause, |driver| driver.victim().resume());
+    }
+
     pub(super) async fn resume(&mut self) -> Result<Proved, Stop> {
         let pause = self.pause.take();
-        self.heal(pause, |driver| driver.victim().resume());
+        self.end_pause(pause);
         // A worker with one thread cannot respond to pings during a call.
         if self.state.open_call(A).is_some() {
             let text = "its processes were told to continue";
@@ -158,6 +164,25 @@ impl Driver {
                 .await;
         }
         self.confirm(Some(fault), gone.map(|count| processes(count, "gone")))
+    }
+
+    /// Gives the killed A a new process, which gets the same `init` apart from its seed and the
+    /// addresses of its proxy.
+    pub(super) async fn respawn(&mut self) -> Result<Proved, Stop> {
+        let (cluster, spec) = (self.servers.clone().zip(self.spec_of_a.clone()))
+            .ok_or_else(|| Stop::NotApplicable("A cannot be started again".into()))?;
+        let actors = &[A, A2][..spec.clients as usize];
+        let ttl = self.seats[A.slot()].as_ref().and_then(|seat| seat.ttl);
+        self.let_lapse(Duration::MAX);
+        let (worker, _) = cluster.start_worker(spec).await.map_err(Stop::Missing)?;
+        self.absorb();
+        self.predecessors.push(self.victim().clone());
+        self.state.revive(A.worker());
+        self.seat(actors, worker, 0, ttl);
+        let kill = self.faults.iter().rposition(|fault| fault.ended.is_none());
+        self.heal(kill, |_| {});
+        let text = "a new process has responded to `init`";
+        Ok(Proved(ProofKind::Heal, text.into()))
     }
 
     /// Shifts A's wall clock for the rest of the case. A timer that was set under the skew may be

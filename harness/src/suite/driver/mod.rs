@@ -31,6 +31,7 @@ mod releases;
 mod run;
 mod sender;
 mod servers;
+mod stalls;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -41,7 +42,8 @@ mod writes;
 
 pub(super) use self::calls::Outcome;
 pub(super) use self::cluster::{Cluster, WorkerSpec, cores};
-pub(super) use self::core::{Driver, Stop};
+pub(super) use self::core::{Driver, Round, Stop};
 pub(super) use self::process::{Process, now};
 pub(super) use self::servers::ServerCase;
+pub(super) use self::stalls::WallClock;
 pub(super) use self::worker::Worker;

@@ -7,9 +7,9 @@ use fencepost_reports::suite::ProofKind;
 use fencepost_workloads::protocol::Op;
 
 use super::calls::{Outcome, proved};
-use super::core::{Driver, Proved, Running, Stop, already};
+use super::core::{Driver, Proved, Round, Running, Stop, already};
 use super::process::{Call, now};
-use crate::proxy::RequestId;
+use crate::proxy::{RequestId, Scope};
 use crate::suite::cases::Actor::{A, B, C};
 use crate::suite::cases::{Operation, SLACK, Target, Terms};
 
@@ -17,8 +17,8 @@ use crate::suite::cases::{Operation, SLACK, Target, Terms};
 /// itself may first send others, such as a watch on its key.
 const AFTER_GRANT: f64 = 0.08;
 
-/// After how many leases without a new command such a library's renewal is taken to have ended.
-const AFTER_RENEWAL: f64 = 0.1;
+/// After how many leases without a new command an operation in the background has ended.
+const AFTER_LAST_REQUEST: f64 = 0.1;
 
 /// How many leases pass between a rival's tries while a disturbed renewal has not ended.
 const BETWEEN_TRIES: f64 = 0.05;
@@ -32,11 +32,16 @@ impl Driver {
             self.sleep_until(now() + self.lock.leases(AFTER_GRANT))
                 .await?;
         }
-        self.arm();
         let (mark, closed) = {
-            let capture = self.proxy().capture();
+            let mut capture = self.proxy().capture();
+            capture.scope = self.scope(operation);
             (capture.exchanges.len(), capture.closed)
         };
+        // A client may connect again as soon as the outage ends, which also sets the trap.
+        match operation {
+            Operation::Connect => drop(self.restore_traffic()),
+            _ => self.arm(),
+        }
         let key = self.name.clone();
         let call = match operation {
             Operation::Renew => None,
@@ -55,6 +60,48 @@ impl Driver {
             Some(_) => "the call was sent to A",
             None => "A's own timer starts the renewal",
         }))
+    }
+
+    /// A worker polls only a lock that it holds. If a release sends the same request as a poll, the
+    /// two cannot be told apart.
+    pub(super) fn scope(&self, operation: Operation) -> Scope {
+        let is_in_release = |poll: &String| self.lock.release.iter().any(|r| r.signature == *poll);
+        let mut polls = self.lock.polls.clone();
+        polls.retain(|poll| match operation {
+            Operation::Renew | Operation::Reacquire => true,
+            Operation::Release => !is_in_release(poll),
+            _ => false,
+        });
+        // The names of the locks of one test differ only in the number after their last hyphen.
+        let test = self.prefix.rsplit_once('-').map(|(test, _)| test.into());
+        Scope {
+            is_handshake: operation == Operation::Connect,
+            polls,
+            prefixes: test.map(|test| (test, self.prefix.to_string())),
+        }
+    }
+
+    /// A call that finds its connection reset may fail without opening a new one.
+    pub(super) async fn reconnect(&mut self) -> Result<Proved, Stop> {
+        let (key, end) = (self.name.clone(), now() + self.lock.timeout());
+        while let Some(call) = self.running()?.call {
+            let outcome = |driver: &Driver| driver.outcome_so_far(call, driver.window(call));
+            let has_stopped = |driver: &Driver| driver.is_trapped() || outcome(driver).is_some();
+            self.observe(self.deadline(call), has_stopped).await?;
+            let has_failed = outcome(self).is_some_and(|outcome| outcome.is_error());
+            if !has_failed || self.lock.refuses_with_error || now() >= end {
+                break;
+            }
+            let next_try = now() + self.lock.leases(BETWEEN_TRIES);
+            self.observe(next_try, Driver::is_trapped).await?;
+            let call = self.start_acquire(A, &key, Terms::USUAL, Duration::ZERO)?;
+            self.running.iter_mut().for_each(|r| r.call = Some(call));
+            if self.is_trapped() {
+                break;
+            }
+        }
+        let accepted = self.proxy().capture().accepted;
+        Ok(already(format!("A has opened {accepted} connections")))
     }
 
     /// Sets the trap of the next hold.
@@ -143,12 +190,8 @@ impl Driver {
                 if is_release && self.faults.is_empty() && outcome.is_error() {
                     self.requests = self.requests_so_far();
                     // Whether it frees the lock all the same shows only with a longer lease.
-                    if self.may_retry {
-                        self.needs_longer_lease = true;
-                        return Err(Stop::Missing(format!(
-                            "A {outcome} in an undisturbed release"
-                        )));
-                    }
+                    let why = format!("A {outcome} in an undisturbed release");
+                    self.doubt(Round::LongerLease, why)?;
                     self.notes.push(RELEASE_FAILS.into());
                 }
                 (proved(A, &outcome), !outcome.is_error())
@@ -156,11 +199,28 @@ impl Driver {
             None => (self.finish_renewal().await?, true),
         };
         self.requests = self.requests_so_far();
-        let is_unexplained = has_succeeded && self.faults.is_empty() && self.lock.endpoints > 0;
-        if is_unexplained && self.requests.is_empty() {
-            self.was_silent = !self.has_traffic().await?;
+        if has_succeeded && self.faults.is_empty() && self.lock.endpoints > 0 {
+            self.complete_recording().await?;
         }
         Ok(evidence)
+    }
+
+    /// Adds the requests that an undisturbed release sends after it has returned, and says if an
+    /// operation has none.
+    async fn complete_recording(&mut self) -> Result<(), Stop> {
+        let operation = self.running()?.operation;
+        if self.requests.is_empty() {
+            self.was_silent = !self.has_traffic().await?;
+        }
+        if operation == Operation::Release {
+            self.await_silence().await?;
+            self.requests = self.requests_so_far();
+        }
+        if self.requests.is_empty() {
+            let note = format!("`{operation}` sent no request, so none could be disturbed.");
+            self.notes.push(note);
+        }
+        Ok(())
     }
 
     /// What a disturbed acquire has left on the server shows only if A goes on to hold and release
@@ -170,9 +230,9 @@ impl Driver {
         let is_brief = running.operation == Operation::Acquire && !running.was_prolonged;
         let grant = self.state.grant(A, &self.name);
         let is_spent = grant.is_some_and(|grant| grant.left(now()) <= self.lock.latency);
-        if is_brief && is_spent && self.may_retry && !self.faults.is_empty() {
+        if is_brief && is_spent && !self.faults.is_empty() {
             let why = "A's lease had run out when its acquire returned";
-            return Err(Stop::Missing(why.into()));
+            return self.doubt(Round::LongerLease, why);
         }
         Ok(())
     }
@@ -229,14 +289,18 @@ impl Driver {
             self.observe(now() + self.lock.leases(1.2), has_begun)
                 .await?;
         }
+        self.await_silence().await
+    }
+
+    async fn await_silence(&mut self) -> Result<(), Stop> {
         let (since, mark) = (now(), self.running()?.mark);
-        let window = self.lock.leases(AFTER_RENEWAL) + self.lock.latency / 2;
+        let window = self.lock.leases(AFTER_LAST_REQUEST) + self.lock.latency / 2;
         let is_silent = |driver: &Driver| {
             let last = driver.last_new_command(A, mark, &driver.name);
             (now() >= last.map_or(since, |last| last.max(since)) + window).then_some(())
         };
         let deadline = since + self.lock.timeout() + SLACK;
-        self.wait(deadline, "A's renewal ends", is_silent).await
+        self.wait(deadline, "A's requests end", is_silent).await
     }
 
     /// Lets a fault go on until the operation has ended, but for no longer than `time`.

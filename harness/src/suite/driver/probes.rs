@@ -9,7 +9,7 @@ use fencepost_history::{FaultKind, Mode};
 use fencepost_reports::suite::ProofKind;
 
 use super::calls::{Outcome, proved};
-use super::core::{Driver, Proved, Stop, already};
+use super::core::{Driver, Proved, Round, Stop, already};
 use super::process::now;
 use super::state::Grant;
 use crate::suite::cases::Actor::{self, A, B};
@@ -49,12 +49,16 @@ impl Driver {
         loop {
             let rival = self.prober(key)?;
             let (outcome, answered) = self.answer_to_probe(rival, key).await?;
-            for holder in &holders {
-                // A renewal may just have failed. The holder must report that before it is told to
-                // release, or the history would show neither two holders nor a lost lock.
-                if outcome.is_grant() && self.lock.renews {
-                    self.synchronise(*holder, answered).await?;
+            // An earlier holder must claim the lock or report its loss before it is told to
+            // release, or the history would show neither two holders nor a lost lock.
+            if outcome.is_grant() && self.lock.renews {
+                let earlier = self.state.holders(key).map(|grant| grant.actor);
+                let earlier = earlier.filter(|actor| *actor != rival && self.is_idle(*actor));
+                for holder in earlier.collect::<Vec<_>>() {
+                    self.synchronise(holder, answered).await?;
                 }
+            }
+            for holder in &holders {
                 self.prove_hold(*holder, key, answered).await?;
             }
             let has_room = match self.mode {
@@ -85,7 +89,11 @@ impl Driver {
             true
         } else {
             let lapses = grant.is_lapsing || (is_kept_permit && !self.lock.can_hold());
-            !lapses && !self.is_disturbed(grant)
+            // A fault that blocks a rival, as an open transaction of A does, can use up its lease.
+            let follows = |end: Instant| (end..end + self.lock.lease).contains(&grant.granted);
+            let was_blocked = grant.left(grant.granted) < self.lock.lease / 2
+                && self.faults.iter().filter_map(|f| f.ended).any(follows);
+            !lapses && !was_blocked && !self.is_disturbed(grant)
         }
     }
 
@@ -150,7 +158,14 @@ impl Driver {
         }
         if self.lock.renews {
             self.synchronise(holder, time).await?;
-            if self.state.grant(holder, key).is_some_and(Grant::is_held) {
+            // A worker leaves out a claim for which its library is too slow to vouch.
+            let is_claimed = |driver: &Driver| {
+                let grant = driver.state.grant(holder, key).filter(|g| g.is_held());
+                grant.map_or(Some(false), |g| (g.claimed >= Some(time)).then_some(true))
+            };
+            let missing = format!("{holder} claims the lock, or reports its loss");
+            let deadline = now() + self.lock.timeout();
+            if self.wait(deadline, missing, is_claimed).await? {
                 return Ok(());
             }
         }
@@ -236,9 +251,12 @@ impl Driver {
         // of A can block a rival for good, but a slow rival looks the same.
         let is_blocked = self.lock.refusal.is_some() && matches!(outcome, Outcome::Waiting(_));
         let text = format!("{rival} {outcome}, long after the latest possible expiry");
-        if !self.is_retry || (is_blocked && self.may_retry) {
-            return Err(Stop::Missing(text));
-        }
+        let settled_in = if is_blocked {
+            Round::LongerLease
+        } else {
+            Round::Quiet
+        };
+        self.doubt(settled_in, &text)?;
         if let Some(held) = &mut self.held {
             held.must_be_brief = false;
         }

@@ -44,6 +44,8 @@ pub(in crate::suite) enum Report {
     Exit {
         how: String,
         failure: Option<String>,
+        /// The process ended by itself, and was not ended for breaking the protocol.
+        is_crash: bool,
     },
 }
 

@@ -1,162 +1,295 @@
-//! Implements the actions in which clients race, such as a timeout against a release. The proxy
-//! cannot force the order of such events, so each race is repeated many times, and reports how
-//! often each side won.
+//! Implements the actions in which clients race, such as a timeout against a release. The server
+//! decides who wins, so each race is repeated many times. It has happened only if it had more than
+//! one outcome.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use fencepost_reports::suite::ProofKind;
 use fencepost_workloads::protocol::Op;
 
-use super::core::{Driver, Proved, Stop};
+use super::core::{Driver, Proved, Round, Stop};
 use super::process::{Call, now};
-use super::state::Grant;
+use crate::proxy::StopAt;
 use crate::suite::cases::Actor::{self, A, B, C};
-use crate::suite::cases::{Race, Target, Terms};
+use crate::suite::cases::{Operation, Race, Target, Terms};
 
-/// How long a race is repeated.
-const RACING: Duration = Duration::from_secs(3);
-
-/// A race at a handoff is repeated for longer if it has had fewer rounds, up to `LONGEST_RACING`.
-const WANTED_ROUNDS: u32 = 200;
+/// A race is repeated for at least this long, and up to `LONGEST_RACING` if it lacks rounds.
+const RACING: Duration = Duration::from_millis(1500);
 const LONGEST_RACING: Duration = Duration::from_secs(15);
 
-/// A race with fewer rounds has not happened, however slow the client is.
+/// The rounds that a race at a handoff, and one for a free lock, should have.
+const HANDOFFS: u32 = 200;
+const CONTENTIONS: u32 = 20;
+
+/// A race has at least this many rounds, however slow the client is.
 const FEWEST_ROUNDS: u32 = 5;
 
-/// A delay that converges on the moment of a race. Its step halves whenever it changes direction.
+/// After this many rounds with one outcome, an [`Aim`] has tried its whole range.
+const AIMING_ROUNDS: u32 = 14;
+
+/// The most requests of one call that the proxy aligns with those of a rival.
+const ALIGNED_REQUESTS: usize = 8;
+
+/// How long the proxy holds a request for a rival's, beyond the client's latency.
+const ALIGNING: Duration = Duration::from_millis(20);
+
+/// How long a client waits in a race at a handoff.
+const WAIT: Duration = Duration::from_millis(5);
+
+/// The time between two events in seconds, which converges on the moment of a race. It is negative
+/// if the second event comes first. Its step doubles until the outcome changes, and halves whenever
+/// it does.
 struct Aim {
-    delay: Duration,
-    step: Duration,
-    longest: Duration,
+    offset: f64,
+    step: f64,
+    limit: f64,
     rising: Option<bool>,
+    has_turned: bool,
 }
 
 impl Aim {
-    const FINEST: Duration = Duration::from_micros(100);
+    const FINEST: f64 = 0.0001;
 
-    fn new(delay: Duration, longest: Duration) -> Aim {
+    fn new(offset: Duration, limit: Duration) -> Aim {
         Aim {
-            delay,
-            step: delay / 2,
-            longest,
+            offset: offset.as_secs_f64(),
+            step: offset.as_secs_f64() / 2.0,
+            limit: limit.as_secs_f64(),
             rising: None,
+            has_turned: false,
         }
     }
 
     fn adjust(&mut self, later: bool) {
         if self.rising.replace(later) == Some(!later) {
-            self.step = (self.step / 2).max(Aim::FINEST);
+            (self.step, self.has_turned) = ((self.step / 2.0).max(Aim::FINEST), true);
+        } else if !self.has_turned {
+            self.step = (self.step * 2.0).min(self.limit);
         }
-        self.delay = if later {
-            (self.delay + self.step).min(self.longest)
-        } else {
-            self.delay.saturating_sub(self.step)
-        };
+        let step = if later { self.step } else { -self.step };
+        self.offset = (self.offset + step).clamp(-self.limit, self.limit);
     }
 }
 
-/// `A 12 times, B 9 times`.
-fn winners(wins: &[u32; Actor::ALL.len()]) -> String {
-    let wins = Actor::ALL.iter().zip(wins).filter(|(_, wins)| **wins > 0);
-    let texts: Vec<String> = wins.map(|(actor, n)| format!("{actor} won {n}")).collect();
-    texts.join(", ")
+/// Sleeps for this many seconds, if they are positive. The runtime's timers are too coarse.
+async fn delay(seconds: f64) {
+    if let Ok(time) = Duration::try_from_secs_f64(seconds) {
+        let _ = tokio::task::spawn_blocking(move || std::thread::sleep(time)).await;
+    }
+}
+
+/// How often a race has had each outcome.
+struct Score {
+    started: Instant,
+    rounds: u32,
+    outcomes: BTreeMap<String, u32>,
+}
+
+impl Score {
+    fn add(&mut self, outcome: String) {
+        self.rounds += 1;
+        *self.outcomes.entry(outcome).or_default() += 1;
+    }
+
+    fn add_winner(&mut self, winner: Option<Actor>) {
+        match winner {
+            Some(winner) => self.add(format!("{winner} won")),
+            None => self.rounds += 1,
+        }
+    }
+
+    fn is_one_sided(&self) -> bool {
+        self.outcomes.len() < 2
+    }
+
+    fn is_over(&self, wanted_rounds: u32, least: Duration) -> bool {
+        let has_enough = self.rounds >= wanted_rounds && !self.is_one_sided();
+        let time = if has_enough { least } else { LONGEST_RACING };
+        self.rounds >= FEWEST_ROUNDS && now() - self.started >= time
+    }
 }
 
 impl Driver {
     pub(super) async fn race(&mut self, race: Race) -> Result<Proved, Stop> {
-        let (rounds, outcomes) = match race {
-            Race::TimeoutAtHandoff => self.race_at_handoff(false).await?,
-            Race::CancelAtHandoff => self.race_at_handoff(true).await?,
-            Race::Contention => self.contend().await?,
-            Race::StaleLocks => self.race_for_stale_locks().await?,
+        let mut score = Score {
+            started: now(),
+            rounds: 0,
+            outcomes: BTreeMap::new(),
         };
-        if rounds < FEWEST_ROUNDS {
-            return Err(Stop::Missing(format!("the race had only {rounds} rounds")));
+        match race {
+            Race::TimeoutAtHandoff => self.race_at_handoff(false, &mut score).await?,
+            Race::CancelAtHandoff => self.race_at_handoff(true, &mut score).await?,
+            Race::Contention => self.contend(&mut score).await?,
+            Race::StaleLocks => self.race_for_stale_locks(&mut score).await?,
         }
-        let text = format!("{rounds} rounds: {outcomes}");
+        let outcomes = score.outcomes.iter();
+        let outcomes: Vec<_> = outcomes.map(|(text, n)| format!("{text} {n}")).collect();
+        let text = format!("{} rounds: {}", score.rounds, outcomes.join(", "));
+        if score.is_one_sided() {
+            let why = format!("the race had only one outcome in {text}");
+            return Err(match score.rounds {
+                AIMING_ROUNDS.. => Stop::NotApplicable(why),
+                _ => Stop::OtherPath(why),
+            });
+        }
+        if score.rounds < CONTENTIONS {
+            self.doubt(Round::Quiet, format!("the race had only {text}"))?;
+        }
         Ok(Proved(ProofKind::Rounds, text))
     }
 
     /// Repeats a wait that ends just as the lock is handed over. A timeout is fixed, so the release
     /// is aimed at it. A cancellation is aimed at the grant, which for a polling client is its next
     /// attempt.
-    async fn race_at_handoff(&mut self, cancels: bool) -> Result<(u32, String), Stop> {
-        const WAIT: Duration = Duration::from_millis(5);
-        // The runtime's timers are too coarse for this.
-        let delay = |time| tokio::task::spawn_blocking(move || std::thread::sleep(time));
-        let (key, started, lease) = (self.name.clone(), now(), self.lock.lease);
-        let mut aim = Aim::new(WAIT, if cancels { lease / 4 } else { 4 * WAIT });
-        let (mut rounds, mut grants) = (0, 0);
-        loop {
-            let time = match rounds {
-                ..FEWEST_ROUNDS => Duration::MAX,
-                FEWEST_ROUNDS..WANTED_ROUNDS => LONGEST_RACING,
-                WANTED_ROUNDS.. => RACING,
-            };
-            if now() - started >= time {
-                let missed = rounds - grants;
-                let text = format!("A was granted the lock in {grants}, and gave up in {missed}");
-                return Ok((rounds, text));
+    async fn race_at_handoff(&mut self, cancels: bool, score: &mut Score) -> Result<(), Stop> {
+        let (key, lease) = (self.name.clone(), self.lock.lease);
+        let mut aim = Aim::new(WAIT, lease / 3);
+        while !score.is_over(HANDOFFS, 2 * RACING) {
+            if score.rounds >= AIMING_ROUNDS && score.is_one_sided() {
+                break;
             }
             self.take(B, Target::LOCK).await?;
-            let wait = if cancels { lease } else { WAIT };
-            let acquire = self.acquiring(A, &key, Terms::USUAL, wait).await?;
-            let _ = delay(if cancels { WAIT } else { aim.delay }).await;
-            let release = self.start_under_grant(B, &key, Op::Release)?;
-            if cancels {
-                let _ = delay(aim.delay).await;
-                self.victim().cancel(self.state[acquire].id);
-            }
+            let (acquire, release) = if cancels {
+                self.cancel_at_release(aim.offset).await?
+            } else {
+                self.time_out_at_release(aim.offset).await?
+            };
             self.response(release).await?;
             self.response(acquire).await?;
             let is_granted = self.state.is_granted(acquire);
             aim.adjust(is_granted != cancels);
             self.release_fully(A, &key).await?;
-            rounds += 1;
-            grants += u32::from(is_granted);
+            score.add(if is_granted { "A won" } else { "A lost" }.into());
+        }
+        Ok(())
+    }
+
+    /// B releases `offset` seconds after A's brief wait has begun. Returns the two calls.
+    async fn time_out_at_release(&mut self, offset: f64) -> Result<(Call, Call), Stop> {
+        let (key, mut early) = (self.name.clone(), None);
+        if offset < 0.0 {
+            early = Some(self.start_under_grant(B, &key, Op::Release)?);
+            delay(-offset).await;
+        }
+        let acquire = self.acquiring(A, &key, Terms::USUAL, WAIT).await?;
+        delay(offset).await;
+        match early {
+            Some(release) => Ok((acquire, release)),
+            None => Ok((acquire, self.start_under_grant(B, &key, Op::Release)?)),
         }
     }
 
-    async fn contend(&mut self) -> Result<(u32, String), Stop> {
-        let (key, started) = (self.name.clone(), now());
-        let longest = LONGEST_RACING + self.lock.lease * FEWEST_ROUNDS;
-        let mut wins = [0; Actor::ALL.len()];
-        loop {
-            let rounds = wins.iter().sum();
-            let time = if rounds < FEWEST_ROUNDS {
-                longest
-            } else {
-                RACING / 2
-            };
-            if now() - started >= time {
-                self.release_all(None).await?;
-                return Ok((rounds, winners(&wins)));
-            }
-            for actor in [A, B, C] {
-                if !self.is_idle(actor) {
-                    continue;
-                }
-                // A response arrives only between these steps, so the client stays idle.
-                let grant = self.state.grant(actor, &key);
-                if grant.is_some_and(Grant::owes_release) {
-                    wins[actor.slot()] += u32::from(grant.is_some_and(|g| !g.is_released));
-                    self.start_under_grant(actor, &key, Op::Release)?;
-                } else {
-                    self.start_acquire(actor, &key, Terms::USUAL, self.lock.lease / 4)?;
-                }
-            }
-            let pause = Duration::from_millis(rand::random_range(1..8));
-            self.sleep_until(now() + pause).await?;
+    /// A's wait is cancelled `offset` seconds after B's release has begun. Returns the two calls.
+    async fn cancel_at_release(&mut self, offset: f64) -> Result<(Call, Call), Stop> {
+        let (key, lease) = (self.name.clone(), self.lock.lease);
+        let acquire = self.acquiring(A, &key, Terms::USUAL, lease).await?;
+        delay(WAIT.as_secs_f64()).await;
+        if offset < 0.0 {
+            self.victim().cancel(self.state[acquire].id);
+            delay(-offset).await;
         }
+        let release = self.start_under_grant(B, &key, Op::Release)?;
+        if offset >= 0.0 {
+            delay(offset).await;
+            self.victim().cancel(self.state[acquire].id);
+        }
+        Ok((acquire, release))
+    }
+
+    /// Rounds in which the clients race for the free lock alternate with rounds in which the winner
+    /// releases it while the others try again. A winner keeps the lock until all have an answer.
+    async fn contend(&mut self, score: &mut Score) -> Result<(), Stop> {
+        let (mut racers, mut streak) = ([A, B, C], None);
+        while !score.is_over(CONTENTIONS, RACING) {
+            racers.rotate_left(1);
+            // Without a proxy to hold it back, C would beat the others to a server.
+            let are_even = |racer: &Actor| *racer != C || self.lock.endpoints == 0;
+            let even: Vec<Actor> = racers.into_iter().filter(are_even).collect();
+            self.act_together(&even, streak).await?;
+            let winner = self.state.holders(&self.name).next().map(|g| g.actor);
+            score.add_winner(winner);
+            // A loser may need more requests than the winner, for example for a new session.
+            streak = match streak {
+                Some((last, wins)) if Some(last) == winner => Some((last, wins + 1)),
+                _ => winner.map(|winner| (winner, 0)),
+            };
+            self.act_together(&racers, None).await?;
+            self.release_all(None).await?;
+        }
+        Ok(())
+    }
+
+    /// The proxies of A and B pass their requests on in pairs. C shares its proxy with other cases,
+    /// so it starts when the first pair is passed on. The client of a `handicap` is held back for
+    /// that many requests of its rival.
+    async fn act_together(
+        &mut self,
+        racers: &[Actor],
+        handicap: Option<(Actor, usize)>,
+    ) -> Result<(), Stop> {
+        let (aligned, others): (Vec<Actor>, Vec<Actor>) =
+            (racers.iter()).partition(|racer| **racer != C && self.lock.endpoints > 0);
+        let processes = aligned.iter().filter_map(|actor| self.process(*actor));
+        let processes: Vec<_> = processes.cloned().collect();
+        for process in &processes {
+            process.proxy().capture().scope = self.scope(Operation::Acquire);
+            process.proxy().trap_next(StopAt::Request);
+        }
+        let is_held = |at: usize| processes[at].proxy().capture().trapped.is_some();
+        let stepping = async {
+            self.acquire_or_release(&aligned)?;
+            for step in 0..ALIGNED_REQUESTS {
+                let are_ready =
+                    |d: &Driver| (0..aligned.len()).all(|at| is_held(at) || d.is_idle(aligned[at]));
+                self.observe(now() + ALIGNING + self.lock.latency, are_ready)
+                    .await?;
+                if step == 0 {
+                    self.acquire_or_release(&others)?;
+                }
+                if !(0..aligned.len()).any(is_held) {
+                    break;
+                }
+                for (racer, process) in aligned.iter().zip(&processes) {
+                    if handicap.is_none_or(|(held, steps)| held != *racer || step >= steps) {
+                        process.proxy().trap_next(StopAt::Request);
+                        process.proxy().resume();
+                    }
+                }
+            }
+            Ok(())
+        };
+        let stepped: Result<(), Stop> = stepping.await;
+        for process in &processes {
+            process.proxy().set_trap(None);
+            process.proxy().resume();
+        }
+        stepped?;
+        self.settle().await
+    }
+
+    fn acquire_or_release(&mut self, racers: &[Actor]) -> Result<(), Stop> {
+        let key: Arc<str> = self.name.clone();
+        for racer in racers.iter().copied() {
+            self.absorb();
+            if self.is_idle(racer) && self.owes_release(racer, &key) {
+                self.start_under_grant(racer, &key, Op::Release)?;
+            } else if self.is_idle(racer) {
+                self.start_acquire(racer, &key, Terms::USUAL, Duration::ZERO)?;
+            }
+        }
+        Ok(())
     }
 
     /// Only repetition can hit the moment between a waiter's check of a stale lock and its removal
     /// of that lock.
-    async fn race_for_stale_locks(&mut self) -> Result<(u32, String), Stop> {
-        let (mut rounds, mut wins) = (0, [0; Actor::ALL.len()]);
+    async fn race_for_stale_locks(&mut self, score: &mut Score) -> Result<(), Stop> {
+        let mut rivals = self.rivals().to_vec();
         for key in self.other_keys() {
             let mut calls = Vec::new();
-            for rival in self.rivals() {
+            rivals.rotate_left(1);
+            for rival in &rivals {
                 if self.is_idle(*rival) {
                     calls.push(self.start_acquire(*rival, &key, Terms::USUAL, Duration::ZERO)?);
                 }
@@ -170,14 +303,10 @@ impl Driver {
             // A client that blocks has this long to become a second holder.
             let end = now() + self.lock.lease / 10;
             self.observe(end, have_returned).await?;
-            let winner: Option<Call> = winner(self);
-            if let Some(call) = winner {
-                wins[self.state[call].actor.slot()] += 1;
-                rounds += 1;
-            }
+            score.add_winner(winner(self).map(|call| self.state[call].actor));
             self.release_all(Some(key)).await?;
         }
-        Ok((rounds, winners(&wins)))
+        Ok(())
     }
 }
 
@@ -187,13 +316,13 @@ mod tests {
 
     #[test]
     fn the_aim_converges_on_the_moment_of_a_race() {
-        for micros in [300, 4_000, 15_750, 90_000] {
-            let race = Duration::from_micros(micros);
-            let mut aim = Aim::new(Duration::from_millis(5), Duration::from_millis(250));
-            for _ in 0..60 {
-                aim.adjust(aim.delay < race);
+        for race in [-0.2, -0.0003, 0.0003, 0.004, 0.01575, 0.09] {
+            let mut aim = Aim::new(WAIT, Duration::from_millis(333));
+            for round in 0..80 {
+                assert!(aim.has_turned || round < AIMING_ROUNDS, "{race}");
+                aim.adjust(aim.offset < race);
             }
-            assert!(aim.delay.abs_diff(race) <= 2 * Aim::FINEST, "{race:?}");
+            assert!((aim.offset - race).abs() <= 2.0 * Aim::FINEST, "{race}");
         }
     }
 }

@@ -12,6 +12,7 @@ use super::core::{Driver, Proved, Stop, already};
 use super::process::{Call, now};
 use super::state::{Grant, RELEASE_ATTEMPTS};
 use crate::suite::cases::Actor::{self, A, A2, D};
+use crate::suite::cases::SLACK;
 
 const REPEATED: &str =
     "After a release had failed, the lock stayed taken until the client called release() again.";
@@ -107,9 +108,8 @@ impl Driver {
         }
     }
 
-    /// An application does not repeat a release that has failed, and a second call would repair
-    /// the client's state. It is made only if the lock does not become free without it, as one that
-    /// belongs to a live session does not.
+    /// An application does not repeat a release that has failed, so a rival tries for as long as
+    /// the checks allow a lock to stay taken. Only then does a second call clean up.
     async fn outlive_failed_release(&mut self, grant: usize) -> Result<(), Stop> {
         let failed = &mut self.state.grants[grant];
         let (actor, key) = (failed.actor, failed.hold.key.clone());
@@ -121,10 +121,8 @@ impl Driver {
             return Ok(());
         }
         let healed = self.faults.iter().filter_map(|fault| fault.ended).max();
-        let mut end = healed.map_or(since, |healed| healed.max(since));
-        if self.lock.facts.lease {
-            end += self.longest_lease();
-        }
+        let allowed = self.longest_lease().max(self.lock.expiry() * 2) + SLACK / 2;
+        let end = healed.map_or(since, |healed| healed.max(since)) + allowed;
         let rival = self.prober(&key)?;
         if self.pursue(rival, key.clone(), end).await?.is_grant() {
             return Ok(());

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use fencepost_history::body::Phase;
 use fencepost_history::{Mode, names};
-use fencepost_reports::suite::{Gap, GapKind, Proof, Step, Trigger};
+use fencepost_reports::suite::{Gap, GapKind, Proof, ProofKind, Step};
 use fencepost_workloads::protocol::Answer;
 
-use super::core::{Driver, Proved, Stop, already};
+use super::core::{Driver, Proved, Round, Stop, already};
 use super::process::{Call, now};
-use super::state::Grant;
+use crate::proxy::Scope;
 use crate::record::events;
 use crate::suite::cases::{Action, Actor, Terms};
 
@@ -20,9 +20,10 @@ impl Driver {
     /// Has a client of A's process use another lock once, so that its connections and sessions
     /// exist before the case, even if an earlier case has reset them.
     pub(in crate::suite) async fn warm_up(&mut self, actor: Actor) -> Result<(), Stop> {
-        let key: Arc<str> = format!("{}-warmup-{actor}", self.prefix).into();
+        let key: Arc<str> = format!("{}{}-{actor}", self.prefix, Scope::WARM_UP).into();
         let step = self.plan([format!("{actor} acquires and releases another lock")]);
         let wait = self.lock.leases(2.0);
+        self.trace_from = 0;
         let mut result = self.acquire(actor, &key, Terms::USUAL, wait).await;
         if result.is_ok() {
             result = self.release_fully(actor, &key).await.and(result);
@@ -61,6 +62,7 @@ impl Driver {
     /// and the later actions then prove that.
     pub(in crate::suite) async fn run_ending(&mut self, actions: &[Action]) {
         let first = self.plan(actions.iter().map(Action::to_string));
+        self.evidence.ending.get_or_insert(first);
         for (nth, action) in actions.iter().enumerate() {
             let result = self.step(first + nth, action).await;
             if matches!(result, Err(Stop::Stuck(_))) || self.has_hung_call() {
@@ -87,17 +89,7 @@ impl Driver {
         self.absorb();
         self.evidence.steps[step].began = Some(self.state.time(now()));
         self.evidence.steps[step].trigger = action.trigger();
-        let began = now();
         let result = Box::pin(self.perform(action)).await;
-        // Without renewal, it may be the holder's expiry that serves a waiter.
-        let has_expired =
-            |g: &Grant| g.granted < began && g.owes_release() && g.left(now()).is_zero();
-        if *action == Action::Served
-            && !self.lock.can_hold()
-            && self.state.grants.iter().any(has_expired)
-        {
-            self.evidence.steps[step].trigger = Some(Trigger::ExpiredLease);
-        }
         self.conclude(step, result)
     }
 
@@ -116,7 +108,13 @@ impl Driver {
         };
         let kind = match stop {
             Stop::NotApplicable(_) => GapKind::Impossible,
-            Stop::OtherPath(_) if self.is_retry => GapKind::Impossible,
+            Stop::OtherPath(_) if self.round > Round::First && !self.is_essential => {
+                GapKind::Impossible
+            }
+            Stop::Doubt(round, _) => {
+                self.settling_round = self.settling_round.max(round);
+                GapKind::Missing
+            }
             Stop::OtherPath(_) | Stop::Missing(_) => GapKind::Missing,
             Stop::Stuck(_) => GapKind::Stuck,
         };
@@ -160,6 +158,9 @@ impl Driver {
             Action::Recover => self.recover().await,
             Action::Start(operation) => self.start_operation(*operation).await,
             Action::HandOff => self.hand_off().await,
+            Action::Reconnect => self.reconnect().await,
+            Action::GiveUp(time) => self.await_timeout(*time).await,
+            Action::FailCalls => self.fail_calls().await,
             Action::Finish => self.finish().await,
             Action::Endure(time, note) => self.endure(*time, note.as_ref()).await,
             Action::Hold(trap) => self.hold(trap).await,
@@ -173,6 +174,7 @@ impl Driver {
             Action::Disconnect(reach) => self.disconnect(*reach).await,
             Action::Heal => Ok(self.restore_traffic()),
             Action::Kill(actor) => self.kill(*actor).await,
+            Action::Respawn => self.respawn().await,
             Action::Pause => self.pause().await,
             Action::Resume => self.resume().await,
             Action::Skew(seconds) => self.skew(*seconds).await,
@@ -212,7 +214,7 @@ impl Driver {
         self.next_trap = None;
         self.restore_traffic();
         if let Some(pause) = self.pause.take() {
-            self.heal(Some(pause), |driver| driver.victim().resume());
+            self.end_pause(Some(pause));
         }
         self.continue_write();
     }
@@ -236,6 +238,10 @@ impl Driver {
             }
         }
         self.record(events::phase(Phase::End));
+        self.evidence.stall_ms = self.stall().map(|stall| stall.as_millis() as u64);
+        if let Some((at, how)) = self.state.crashed_at.zip(self.state.failure.clone()) {
+            self.evidence.crash = Some(Proof::new(ProofKind::State, self.state.time(at), how));
+        }
     }
 
     /// Gives up on a call. Only a response to a ping shows whether the call hangs, or its whole

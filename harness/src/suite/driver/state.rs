@@ -8,6 +8,7 @@ use fencepost_history::{Event, F, Stamp, names};
 use fencepost_workloads::protocol::{Answer, Claim, Granted, Hold, Op, WorkerEvent};
 
 use super::process::{Call, Envelope, Report, now};
+use super::worker::PING;
 use crate::record::events::{self, worker_name};
 use crate::suite::cases::Actor;
 
@@ -44,6 +45,8 @@ pub(super) struct Grant {
     pub ttl: Option<Duration>,
     /// When a release by A's process failed, until the lock is known to be free again.
     pub failed_release: Option<Instant>,
+    /// When the last ping was sent whose response claimed it.
+    pub claimed: Option<Instant>,
     /// Its client has reported the loss, or has died.
     pub is_lost: bool,
     /// Its last release has been invoked.
@@ -94,7 +97,13 @@ pub(in crate::suite) struct State {
     /// When the last ping that each worker has answered was sent. A worker reads its input in
     /// order, so it has read every earlier line.
     pub(super) read_up_to: Vec<Option<Instant>>,
+    /// When each worker last answered a ping, or was resumed.
+    pub(super) heard_at: Vec<Option<Instant>>,
+    /// The longest time by which a worker's response to a ping was overdue.
+    pub(super) longest_silence: Duration,
     pub(super) has_exited: Vec<bool>,
+    /// When A's process ended by itself, if that was the first failure.
+    pub(super) crashed_at: Option<Instant>,
     /// When something last happened to which a waiter might react.
     pub(super) changed_at: Instant,
     /// A worker died or broke the protocol.
@@ -131,7 +140,10 @@ impl State {
             renewals: 0,
             good_renewals: 0,
             read_up_to: vec![None; workers],
+            heard_at: vec![None; workers],
+            longest_silence: Duration::ZERO,
             has_exited: vec![false; workers],
+            crashed_at: None,
             changed_at: now(),
             failure: None,
         }
@@ -175,6 +187,19 @@ impl State {
 
     pub(in crate::suite) fn last_call(&self, actor: Actor) -> Option<Call> {
         self.last_calls[actor.slot()]
+    }
+
+    pub(super) fn last_release(&self, key: &str) -> Option<&CallRecord> {
+        let mut calls = self.calls.iter();
+        calls.rfind(|call| call.f == F::Release && *call.key == *key)
+    }
+
+    /// Lets the clients of a worker that has exited go on, as new processes of the history.
+    pub(super) fn revive(&mut self, worker: usize) {
+        (self.has_exited[worker], self.heard_at[worker]) = (false, None);
+        for actor in self.actors.iter().filter(|actor| actor.worker() == worker) {
+            self.processes[actor.slot()] += self.actors.len() as u64;
+        }
     }
 
     pub(super) fn open_call(&self, actor: Actor) -> Option<Call> {
@@ -272,7 +297,16 @@ impl State {
                 self.update_grant(worker, &event, after);
             }
             Report::Claims { claims, pinged } => self.claims(worker, &claims, pinged, at),
-            Report::Exit { how, failure } => self.exit(worker, &how, failure, at),
+            Report::Exit {
+                how,
+                failure,
+                is_crash,
+            } => {
+                if is_crash && worker == Actor::A.worker() && self.failure.is_none() {
+                    self.crashed_at = Some(at);
+                }
+                self.exit(worker, &how, failure, at);
+            }
         }
     }
 
@@ -336,6 +370,7 @@ impl State {
             earliest_expiry: expiry.max(outer.and_then(|outer| outer.earliest_expiry)),
             ttl: (granted.ttl_ms.map(Duration::from_millis)).max(outer.and_then(|outer| outer.ttl)),
             failed_release: None,
+            claimed: None,
             is_lost: false,
             is_released: false,
             is_lapsing: false,
@@ -401,6 +436,19 @@ impl State {
     /// long lease they would be most of it.
     fn claims(&mut self, worker: usize, claims: &[Claim], pinged: Instant, at: Instant) {
         self.read_up_to[worker] = Some(pinged);
+        if let Some(heard) = self.heard_at[worker].replace(at) {
+            let silence = at.saturating_duration_since(heard + PING);
+            self.longest_silence = self.longest_silence.max(silence);
+        }
+        for grant in self
+            .grants
+            .iter_mut()
+            .filter(|g| g.actor.worker() == worker)
+        {
+            if claims.iter().any(|claim| claim.key == grant.hold.key) {
+                grant.claimed = Some(pinged);
+            }
+        }
         if !self.keeps_claims {
             return;
         }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use fencepost_history::body::{Body, FaultStatus};
 use fencepost_history::{EventType, F, Mode, names};
-use fencepost_reports::suite::{GapKind, ProofKind, Trigger};
+use fencepost_reports::suite::{GapKind, ProofKind};
 use fencepost_workloads::protocol::Answer;
 
-use super::core::{Driver, Stop};
+use super::core::{Driver, Round, Stop};
 use super::fake::{Fake, Quirks, Server};
 use super::process::{Report, now};
 use crate::proxy::{Proxy, RequestId, StopAt};
@@ -57,6 +57,7 @@ fn case(driver: &Driver, id: &str) -> Vec<Action> {
     };
     let request = |command: &&str| RequestId {
         command: (*command).into(),
+        signature: (*command).into(),
         occurrence: 1,
         has_error_reply: true,
         is_one_time: false,
@@ -121,7 +122,7 @@ fn a_rival_that_is_only_slow_does_not_prove_that_a_lease_has_run_out() {
     with_driver(
         only(B, |b| b.lateness = millis(3000)),
         async |mut driver| {
-            (driver.is_retry, driver.may_retry) = (true, true);
+            driver.round = Round::Quiet;
             let actions = case(&driver, "release/2/delay-past-lease");
             assert!(driver.run(&actions).await.is_err());
             assert!(
@@ -142,6 +143,30 @@ fn a_holder_reports_its_loss_before_a_granted_probe_counts() {
         assert_eq!(driver.run(&actions).await, Err(Stop::Missing(why.into())));
         assert!(driver.state.events.iter().any(|event| &*event.f == "lost"));
     });
+}
+
+#[test]
+fn a_holder_that_neither_claims_nor_loses_its_lock_proves_no_probe() {
+    with_driver(Default::default(), async |mut driver| {
+        driver.lock.renews = true;
+        let result = driver.run(&[Acquire(A, LOCK), Keep]).await;
+        let why = "no evidence came that A claims the lock, or reports its loss";
+        assert_eq!(result, Err(Stop::Missing(why.into())));
+    });
+}
+
+#[test]
+fn only_a_slow_server_or_worker_is_recorded_as_a_stall() {
+    for (delay, is_stall) in [(0, false), (300, true)] {
+        let quirks = only(A, |a| a.server_delay = millis(delay));
+        with_driver(quirks, async |mut driver| {
+            driver
+                .run(&[Sleep(millis(1)), Acquire(A, LOCK)])
+                .await
+                .unwrap();
+            assert_eq!(driver.stall().is_some(), is_stall);
+        });
+    }
 }
 
 #[test]
@@ -244,11 +269,11 @@ fn a_grant_that_overtakes_the_response_to_the_release_is_matched_to_its_call() {
 
 #[test]
 fn a_disturbed_acquire_whose_lease_is_spent_is_tried_again() {
-    for may_retry in [true, false] {
+    for round in [Round::Quiet, Round::LongerLease] {
         with_driver(
             only(A, |a| a.lateness = millis(1100)),
             async |mut driver| {
-                driver.may_retry = may_retry;
+                driver.round = round;
                 let trap = Trap {
                     request: None,
                     stop_at: StopAt::Request,
@@ -256,7 +281,8 @@ fn a_disturbed_acquire_whose_lease_is_spent_is_tried_again() {
                 };
                 let actions = [Start(Operation::Acquire), Hold(trap), Deliver, Finish];
                 let why = "A's lease had run out when its acquire returned";
-                let expected = may_retry.then(|| Stop::Missing(why.into()));
+                let expected =
+                    (round == Round::Quiet).then(|| Stop::Doubt(Round::LongerLease, why.into()));
                 assert_eq!(driver.run(&actions).await.err(), expected);
             },
         );
@@ -267,7 +293,6 @@ fn a_disturbed_acquire_whose_lease_is_spent_is_tried_again() {
 fn a_lock_that_is_free_only_late_after_its_release_is_tried_again() {
     for leaks in [true, false] {
         with_driver(only(A, |a| a.leaks = leaks), async |mut driver| {
-            driver.may_retry = true;
             let trap = Trap {
                 request: None,
                 stop_at: StopAt::Request,
@@ -279,7 +304,7 @@ fn a_lock_that_is_free_only_late_after_its_release_is_tried_again() {
                 .run(&[Sleep(millis(10)), ReleaseAll, Obtain(C)])
                 .await;
             assert_eq!(
-                matches!(result, Err(Stop::Missing(why)) if why.contains("leak")),
+                matches!(result, Err(Stop::Doubt(_, why)) if why.contains("leak")),
                 leaks
             );
         });
@@ -289,9 +314,8 @@ fn a_lock_that_is_free_only_late_after_its_release_is_tried_again() {
 #[test]
 fn an_undisturbed_release_that_leaks_is_tried_again() {
     with_driver(only(A, |a| a.leaks = true), async |mut driver| {
-        driver.may_retry = true;
         let result = driver.run(&[Acquire(A, LOCK), ReleaseAll, Obtain(C)]).await;
-        assert!(matches!(result, Err(Stop::Missing(why)) if why.contains("leak")));
+        assert!(matches!(result, Err(Stop::Doubt(_, why)) if why.contains("leak")));
     });
 }
 
@@ -299,11 +323,10 @@ fn an_undisturbed_release_that_leaks_is_tried_again() {
 fn a_lock_that_stays_taken_long_after_a_kill_is_tried_again() {
     for leaks in [true, false] {
         with_driver(only(B, |b| b.leaks = leaks), async |mut driver| {
-            driver.may_retry = true;
             let crash = [Acquire(A, LOCK), Kill(A), Sleep(millis(2200))];
             driver.run(&crash).await.unwrap();
             let result = driver.run(&[Acquire(B, LOCK), ReleaseAll, Obtain(C)]).await;
-            let is_retried = matches!(result, Err(Stop::Missing(why)) if why.contains("leak"));
+            let is_retried = matches!(result, Err(Stop::Doubt(_, why)) if why.contains("leak"));
             assert_eq!(is_retried, leaks);
         });
     }
@@ -336,7 +359,6 @@ fn a_lease_that_runs_out_during_a_wait_need_not_be_probed() {
             .run(&[Acquire(B, LOCK), wait, Served, Probe])
             .await
             .unwrap();
-        assert_eq!(driver.evidence.trigger_at(i64::MAX), Trigger::ExpiredLease);
         assert_eq!(driver.evidence.first_gap(), None);
     });
 }
@@ -373,9 +395,12 @@ fn a_waiter_counts_only_once_its_request_has_been_seen() {
 
 #[test]
 fn a_request_that_is_not_sent_is_not_applicable_only_on_a_retry() {
-    for (is_retry, kind) in [(false, GapKind::Missing), (true, GapKind::Impossible)] {
+    for (round, kind) in [
+        (Round::First, GapKind::Missing),
+        (Round::Quiet, GapKind::Impossible),
+    ] {
         with_driver(only(A, |a| a.skips_get = true), async |mut driver| {
-            driver.is_retry = is_retry;
+            driver.round = round;
             let actions = case(&driver, "release/1/drop-request");
             assert!(driver.run(&actions).await.is_err());
             let why = "A does not send request 1 (GET) on this path";

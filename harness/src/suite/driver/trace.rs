@@ -10,8 +10,8 @@ use fencepost_reports::suite::{Effect, LineKind, TraceLine};
 
 use super::core::{Driver, OTHER};
 use super::sender::name_second_clients;
-use crate::proxy::{Exchange, Purpose};
-use crate::suite::cases::Actor;
+use crate::proxy::{Exchange, Purpose, Scope};
+use crate::suite::cases::{Actor, Operation};
 
 /// Requests of one process that a trace keeps. The history is always complete.
 const MAX_REQUESTS: usize = 5000;
@@ -28,16 +28,23 @@ impl Driver {
 fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
     let mut lines = of_history(events);
     lines.extend(stale_claims(events));
-    for actor in [Actor::A, Actor::B, Actor::C, Actor::D] {
-        let Some(worker) = driver.process(actor) else {
-            continue;
-        };
+    let current = [Actor::A, Actor::B, Actor::C, Actor::D].into_iter();
+    let current = current.filter_map(|actor| Some((actor, driver.process(actor)?)));
+    let predecessors = driver.predecessors.iter().map(|worker| (Actor::A, worker));
+    let running = driver.running.as_ref();
+    let is_about_handshake = running.is_some_and(|r| r.operation == Operation::Connect);
+    for (actor, worker) in current.chain(predecessors) {
         let is_private = worker.is_private();
         let capture = worker.proxy().capture();
         // A rival's process may serve other cases too. Then only requests that name the lock count.
         let concerns_case = |exchange: &&Exchange| match &exchange.request {
-            Some(request) if request.purpose == Purpose::Handshake => false,
             _ if driver.state.time(exchange.seen) == 0 => false,
+            Some(request) if driver.trace_from > 0 && request.text.contains(Scope::WARM_UP) => {
+                false
+            }
+            Some(request) if request.purpose == Purpose::Handshake => {
+                is_about_handshake && actor == Actor::A
+            }
             _ if actor == Actor::A || is_private => true,
             Some(request) => request.text.contains(&*driver.prefix),
             None => false,
@@ -132,7 +139,7 @@ fn span(nanos: i64) -> String {
 
 fn of_history(events: &[Event]) -> Vec<TraceLine> {
     let mut invoked: HashMap<u64, i64> = HashMap::new();
-    let mut lines = Vec::new();
+    let (mut lines, mut owners) = (Vec::new(), Vec::new());
     for event in events {
         let line = |actor: Actor, kind, text: String| {
             TraceLine::new(event.time, actor.to_string(), kind, text)
@@ -141,6 +148,10 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
         match (&event.process, Body::decode(event)) {
             (Process::Client(process), Body::Call(_)) => drop(invoked.insert(*process, event.time)),
             (Process::Client(process), body) => {
+                if let Body::Granted(granted) = &body {
+                    let actor = Actor::of_process(*process);
+                    owners.push((actor, &event.key, granted.owner.clone()));
+                }
                 let (kind, text) = result(event, &body);
                 let mut line = line(Actor::of_process(*process), kind, text);
                 line.invoked = invoked.remove(process);
@@ -160,6 +171,17 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                 lines.push(line);
             }
             (Process::Named(name), body) => {
+                let worker = worker_named(name).and_then(|n| Actor::ALL.get(2 * n as usize));
+                let Some(mut actor) = worker.copied() else {
+                    continue;
+                };
+                // Two clients can share the worker that reports a loss.
+                if let Body::Lost { grant, .. } = &body {
+                    let mut own = owners.iter().filter(|(a, ..)| a.worker() == actor.worker());
+                    let lost =
+                        own.rfind(|(_, key, owner)| **key == event.key && *owner == grant.owner);
+                    actor = lost.map_or(actor, |(holder, ..)| *holder);
+                }
                 let (kind, text) = match body {
                     Body::Lost { reason, .. } => (
                         LineKind::Event,
@@ -173,8 +195,7 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                     }
                     _ => continue,
                 };
-                let actor = worker_named(name).and_then(|n| Actor::ALL.get(2 * n as usize));
-                lines.extend(actor.map(|actor| line(*actor, kind, text)));
+                lines.push(line(actor, kind, text));
             }
         }
     }
@@ -187,8 +208,15 @@ fn of_fault(
     action: Action,
     status: Option<FaultStatus>,
 ) -> Option<(&'static str, Option<Effect>)> {
-    if (name, action, status) == ("pause", Action::Heal, Some(FaultStatus::Started)) {
-        return Some(("is resumed", Some(Effect::Resumes)));
+    if (action, status) == (Action::Heal, Some(FaultStatus::Started)) {
+        return match name {
+            "pause" => Some(("is resumed", Some(Effect::Resumes))),
+            "kill" => Some(("starts again", Some(Effect::Resumes))),
+            _ if name.strip_prefix(names::PROXY) == Some("outage") => {
+                Some(("can reach the servers again", None))
+            }
+            _ => None,
+        };
     }
     status.filter(|status| *status == FaultStatus::Installed)?;
     Some(match name {

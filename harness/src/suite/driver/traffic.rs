@@ -3,11 +3,11 @@
 //! back, delivered or dropped.
 
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fencepost_reports::suite::ProofKind;
 
-use super::core::{Driver, Held, Proved, Stop};
+use super::core::{Driver, Held, Proved, Round, Stop};
 use super::process::now;
 use crate::proxy::{Exchange, Refused, StopAt};
 use crate::suite::cases::Actor::{A, B};
@@ -32,10 +32,6 @@ impl Driver {
         let trapped = self.trapped(trap).await;
         self.proxy().set_trap(None);
         let (exchange, stop_at) = (trapped?, trap.stop_at);
-        if self.is_about_another_case(exchange) {
-            let why = "the proxy caught a request that an earlier case had left running";
-            return Err(Stop::Missing(why.into()));
-        }
         self.held = Some(Held {
             exchange,
             stop_at,
@@ -59,15 +55,6 @@ impl Driver {
         Ok(evidence)
     }
 
-    /// The names of the locks of one test differ only in the number after their last hyphen.
-    fn is_about_another_case(&self, exchange: usize) -> bool {
-        let request = self.exchange(exchange).request;
-        let of_test = self.prefix.rsplit_once('-').map(|(test, _)| test);
-        request.zip(of_test).is_some_and(|(request, of_test)| {
-            request.text.contains(of_test) && !request.text.contains(&*self.prefix)
-        })
-    }
-
     /// The position in A's capture of the request at which the trap has stopped.
     async fn trapped(&mut self, trap: &Trap) -> Result<usize, Stop> {
         let call = self.running()?.call;
@@ -81,6 +68,11 @@ impl Driver {
         };
         self.observe(end, |driver| driver.is_trapped() || has_ended(driver))
             .await?;
+        if self.running()?.operation == Operation::Release {
+            // A release may go on in the background.
+            self.observe(now() + self.lock.lease / 2, Driver::is_trapped)
+                .await?;
+        }
         let request = Trap {
             stop_at: StopAt::Request,
             ..trap.clone()
@@ -97,8 +89,10 @@ impl Driver {
     }
 
     fn await_hold(&self, exchange: usize) -> Result<String, Stop> {
-        match self.exchange(exchange).forwarded {
-            None => Ok("the proxy has the request, and has not forwarded it".into()),
+        let exchange = self.exchange(exchange);
+        let request = exchange.request.map(|r| r.text).unwrap_or_default();
+        match exchange.forwarded {
+            None => Ok(format!("the proxy has not forwarded {request}")),
             Some(_) => Err(Stop::Missing("the request passed the proxy".into())),
         }
     }
@@ -157,6 +151,24 @@ impl Driver {
         Ok(Proved(ProofKind::State, text.into()))
     }
 
+    /// A has given a request up if its call has returned, or if it goes on to use the connection.
+    pub(super) async fn await_timeout(&mut self, time: Duration) -> Result<Proved, Stop> {
+        let held = self.held()?;
+        let connection = self.exchange(held.exchange).connection;
+        // The rest of a pipeline comes at once.
+        let after = held.since + self.lock.silence();
+        let has_given_up = |driver: &Driver| {
+            let capture = driver.proxy().capture();
+            let mut later = capture.exchanges[held.exchange..].iter();
+            later.any(|e| e.connection == connection && e.request.is_some() && e.seen > after)
+                || driver.state.open_call(A).is_none()
+        };
+        Ok(match self.observe(held.since + time, has_given_up).await? {
+            true => Proved(ProofKind::Response, "A went on without it".into()),
+            false => Proved(ProofKind::Time, "A still waits for it".into()),
+        })
+    }
+
     /// Ends the proxy's fault by calling `undo`. The operation's requests then count anew.
     fn end_proxy_fault(&mut self, undo: impl FnOnce(&Driver)) {
         self.arm();
@@ -185,10 +197,13 @@ impl Driver {
         // A call that has timed out never acts on the late message.
         let is_too_late = held.must_be_brief && delay >= timeout;
         let can_be_brief = self.longest_lease() < timeout * 4 / 5;
-        // A busy machine inflates the measured lease, so a release always gets a quiet attempt.
-        let is_release = self.running()?.operation == Operation::Release;
-        if is_too_late && (can_be_brief || (is_release && !self.is_retry)) {
-            return Err(Stop::Missing("the delay outlasted A's timeout".into()));
+        let why = "the delay outlasted A's timeout";
+        if is_too_late && can_be_brief {
+            return Err(Stop::Missing(why.into()));
+        }
+        // A busy machine inflates the measured lease.
+        if is_too_late && self.running()?.operation == Operation::Release {
+            self.doubt(Round::Quiet, why)?;
         }
         let delay = delay.as_secs_f64();
         if held.stop_at == StopAt::Response {
@@ -272,15 +287,15 @@ impl Driver {
         let forwarded = |driver: &Driver| driver.exchange(exchange).forwarded;
         self.wait(self.soon(), "the request goes on", forwarded)
             .await?;
-        let responded = |driver: &Driver| driver.exchange(exchange).response;
-        let response = self.wait(self.soon(), "A gets an error reply", responded);
-        let response = response.await;
+        let has_reply = |driver: &Driver| driver.exchange(exchange).response.is_some();
+        self.observe(self.soon(), has_reply).await?;
         if !self.exchange(exchange).is_refused {
             let why = "the request arrives in pieces, so the proxy cannot refuse it";
             return Err(Stop::OtherPath(why.into()));
         }
         let why = "A gives the request up before it can get an error reply";
-        let response = response.map_err(|_| Stop::OtherPath(why.into()))?;
+        let response = self.exchange(exchange).response;
+        let response = response.ok_or_else(|| Stop::OtherPath(why.into()))?;
         Ok(Proved(ProofKind::Heal, format!("A got {response}")))
     }
 

@@ -29,7 +29,7 @@ use crate::worker::stack::{STACK, Stack};
 use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
 /// How often a worker is asked for its claims.
-const PING: Duration = Duration::from_millis(100);
+pub(super) const PING: Duration = Duration::from_millis(100);
 
 /// A running worker is frozen if it ignores a ping for this long, and for four call timeouts more.
 /// A worker with one thread cannot respond to pings during a call.
@@ -255,7 +255,7 @@ impl Worker {
     }
 
     /// Reports its end to its cases, which fail unless it was killed on purpose.
-    fn ended(&self, how: String) {
+    fn ended(&self, how: String, has_exited: bool) {
         let mut state = self.state.lock();
         self.kill_at_once();
         let oldest = state
@@ -269,6 +269,7 @@ impl Worker {
             case.send(Report::Exit {
                 how: how.clone(),
                 failure: failure.clone(),
+                is_crash: has_exited && !state.killed,
             });
         }
         self.status.send_replace(Status::Gone(how));
@@ -284,6 +285,7 @@ impl Worker {
             subscriber.send(Report::Exit {
                 how: how.clone(),
                 failure: Some(self.explain(how)),
+                is_crash: false,
             });
         }
     }
@@ -377,7 +379,7 @@ impl Process for Worker {
     fn resume(&self) {
         // This read shows that it reported no loss while it was stopped.
         if let Err(why) = self.read() {
-            return self.ended(why);
+            return self.ended(why, false);
         }
         let mut state = self.state.lock();
         state.running_since = Some(Instant::now());
@@ -436,18 +438,17 @@ async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child) {
             Ok(Reading::Drained) if !exited => {}
             Ok(_) => {
                 let status = tokio::time::timeout(Duration::from_secs(2), child.wait()).await;
-                return worker.ended(match status {
-                    Ok(Ok(status)) => format!("exited ({status})"),
-                    _ => "closed its output".into(),
-                });
+                return match status {
+                    Ok(Ok(status)) => worker.ended(format!("exited ({status})"), true),
+                    _ => worker.ended("closed its output".into(), false),
+                };
             }
-            Err(why) => return worker.ended(why),
+            Err(why) => return worker.ended(why, false),
         }
         if ping && worker.is_frozen() {
             let seconds = worker.patience.as_secs();
-            return worker.ended(format!(
-                "stopped responding, even to pings, for {seconds} s"
-            ));
+            let how = format!("stopped responding, even to pings, for {seconds} s");
+            return worker.ended(how, false);
         } else if ping {
             worker.ping();
             worker.trim_log();

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, VerdictFile};
-use fencepost_history::{EventType, F, Reader};
-use fencepost_reports::suite::{CaseResult, Failure};
+use fencepost_history::{EventType, F, Mode, Reader, RunFile};
+use fencepost_reports::suite::{CaseResult, Failure, Trigger};
 
 use super::free_lock;
 use super::past::Past;
@@ -38,6 +38,10 @@ pub(super) struct Diagnosis {
     pub is_within_process: bool,
     /// A killed holder's lock passed on when its lease ended, but it had reported a later end.
     pub counts_from_response: bool,
+    /// A was killed while a request was still to come.
+    pub was_cut_off: bool,
+    /// The client asks several servers, of which some may have failed and others not.
+    pub uses_quorum: bool,
     /// The case cancels acquires without a fault.
     pub is_cancel_race: bool,
 }
@@ -46,9 +50,7 @@ pub(super) struct Diagnosis {
 pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> Option<Diagnosis> {
     let named = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
     let (check, result) = told(named).into_iter().find(|(_, c)| !c.as_expected())?;
-    let time = result.details.at.map(|at| at.time);
-    let time = time.or(result.story.iter().map(|step| step.time).max());
-    let time = time.unwrap_or(i64::MAX);
+    let time = time_of(result);
     let (past, details) = (Past::read(dir, time), &result.details);
     // No live holder outlasts its lease in a race, so a stale release follows a double grant.
     let is_race = plan::is_race(&case.id);
@@ -62,6 +64,9 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
         (Some(Role::StaleRenewal), _) => Some(Operation::Renew),
         _ if check == checks::RETURNS_IN_TIME => hung_call(dir, result),
         (_, Some(Symptom::Timeout | Symptom::EarlyTimeout)) => Some(Operation::Acquire),
+        (_, Some(Symptom::Refused)) if past.fails_after_good_release(time) => {
+            Some(Operation::Acquire)
+        }
         _ if case.request.is_some() && past.may_blame_fault(details.symptom, grant) => None,
         _ if !is_race && grant.is_some_and(|g| past.follows_release(g, time)) => {
             Some(Operation::Release)
@@ -81,15 +86,17 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
     let mut failure = Failure::new(check, method, result.reason.clone(), time);
     failure.symptom = details.symptom;
     failure.since = past.start_of_round(&details.grants).filter(|_| is_race);
+    classify(&mut failure, &run_file(dir)?, &past, &details.grants);
     refine(&mut failure, dir, verdict, result, &past);
+    // The cases of earlier releases have no evidence, and so no trigger.
+    failure.trigger = failure.trigger.filter(|_| case.evidence.is_some());
     let fault = past.faults.last();
     let mut of_a = past.calls.iter().filter(|call| call.actor == Actor::A);
-    let last = past.call_ending_at(time);
-    let worker = |grant: &GrantRecord| Actor::of_process(grant.who.process).worker();
-    let is_within_process = matches!(&details.grants[..], [a, b] if worker(a) == worker(b));
     Some(Diagnosis {
         counts_from_response: failure.holder_was_killed
             && grant.is_some_and(|grant| past.lasts_only_from_response(grant, time)),
+        was_cut_off: case.id.ends_with("/kill-before"),
+        uses_quorum: past.uses_quorum,
         is_cancel_race: plan::is_cancel_race(&case.id),
         failure,
         role,
@@ -97,8 +104,8 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
         follows_refusal: grant.is_some_and(|grant| past.has_refusal_beside(grant, i64::MIN)),
         was_cut_short,
         ends_in_late_grant: check.starts_with(checks::FREED_IN_TIME)
-            && last.is_some_and(|call| call.is(F::Acquire, EventType::Ok)),
-        is_within_process,
+            && (past.call_ending_at(time)).is_some_and(|c| c.is(F::Acquire, EventType::Ok)),
+        is_within_process: is_within_process(&details.grants),
         fault: fault.map(|(name, _)| name.clone()),
         has_error: of_a
             .clone()
@@ -107,6 +114,36 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
             .is_some_and(|(_, at)| of_a.any(|c| c.f == F::Acquire && c.is_open_at(*at))),
         outlived_waiter,
     })
+}
+
+/// Adds what depends on the kind of lock: whether a lease had expired, and whether it has permits.
+fn classify(failure: &mut Failure, run: &RunFile, past: &Past, grants: &[GrantRecord]) {
+    let has_expired = !run.system.self_renewing && past.has_expiry(grants);
+    if has_expired && !past.was_cut_short(failure.time) {
+        failure.trigger = Some(Trigger::ExpiredLease);
+    }
+    failure.is_semaphore = run.mode == Mode::Semaphore;
+    // Any of the permits that a library renews by itself may be the one that the service has lost.
+    let is_unattributed =
+        failure.is_semaphore && run.system.self_renewing && past.faults.is_empty();
+    if is_unattributed && failure.check == checks::DOUBLE_HOLDER_CLIENT {
+        failure.check = checks::DOUBLE_HOLDER_SERVICE.into();
+    }
+}
+
+pub(super) fn run_file(dir: &Path) -> Option<RunFile> {
+    RunFile::parse(&std::fs::read_to_string(dir.join("run.json")).ok()?).ok()
+}
+
+fn time_of(violation: &CheckResult) -> i64 {
+    let last_step = violation.story.iter().map(|step| step.time).max();
+    let time = violation.details.at.map(|at| at.time);
+    time.or(last_step).unwrap_or(i64::MAX)
+}
+
+fn is_within_process(grants: &[GrantRecord]) -> bool {
+    let worker = |grant: &GrantRecord| Actor::of_process(grant.who.process).worker();
+    matches!(grants, [a, b] if worker(a) == worker(b))
 }
 
 /// Whether `check` has found a lock taken after its release.

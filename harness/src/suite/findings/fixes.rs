@@ -132,7 +132,7 @@ const FIXES: &[Fix] = &[
         name: "count-from-request",
         fits: |d| {
             let is_late = d.follows(LATE_RESPONSES) && d.role != Some(Role::StaleRenewal);
-            d.shows("two-holders") && (is_late || d.counts_from_response)
+            d.shows("two-holders") && !d.is_in(Release) && (is_late || d.counts_from_response)
         },
         text: "Count the lease from when the first request was sent, not from the response. Fail an operation that ends after that lease, and tell the holder when it ends without a renewal.",
     },
@@ -148,7 +148,9 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "error-is-no-renewal",
-        fits: |d| d.breaks_exclusion(Renew) && d.follows(ERRORS) && !d.shows("lost"),
+        fits: |d| {
+            d.breaks_exclusion(Renew) && d.follows(ERRORS) && !d.shows("lost") && !d.uses_quorum
+        },
         text: "Report a renewal as successful only if the server has confirmed it. An error extends nothing.",
     },
     Fix {
@@ -183,8 +185,13 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "expiry-with-grant",
-        fits: |d| d.blocks(Acquire) && d.follows(&["kill"]) && d.hit_acquire,
+        fits: |d| d.blocks(Acquire) && d.follows(&["kill"]) && d.hit_acquire && d.was_cut_off,
         text: "Set the lease in the same request that takes the lock, so that the lock expires if its client crashes.",
+    },
+    Fix {
+        name: "expire-or-promise-delay",
+        fits: |d| d.blocks(Acquire) && d.follows(&["kill"]) && d.hit_acquire,
+        text: "The acquire was complete, but the lock outlasted its lease. Give it an expiry. If the server removes it later, for example in a periodic sweep, promise that time as `lock_delay`.",
     },
     Fix {
         name: "find-own-write",
@@ -247,6 +254,8 @@ mod tests {
             ends_in_late_grant: false,
             counts_from_response: false,
             is_cancel_race: false,
+            was_cut_off: false,
+            uses_quorum: false,
         }
     }
 

@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use fencepost_checker::verdict::{GrantRecord, Symptom};
-use fencepost_history::body::{Action, Body};
+use fencepost_history::body::{Action, Body, worker_named};
 use fencepost_history::stamp::millis;
-use fencepost_history::{Event, EventType, F, Process, Reader, names};
+use fencepost_history::{Baseline, Event, EventType, F, Process, Reader, Refusal, names};
 
 use crate::suite::cases::{Actor, Operation};
 
@@ -21,6 +21,7 @@ pub(super) struct Call {
     result: Option<(i64, EventType)>,
     /// The lease that it was granted.
     ttl_ms: Option<u64>,
+    is_busy: bool,
 }
 
 impl Call {
@@ -46,6 +47,9 @@ pub(super) struct Past {
     healed: Option<i64>,
     /// The workers that have exited.
     pub dead: Vec<usize>,
+    /// The worker, the lock and the time of each renewal that succeeded.
+    renewals: Vec<(usize, Option<String>, i64)>,
+    pub uses_quorum: bool,
 }
 
 impl Past {
@@ -59,6 +63,8 @@ impl Past {
             faults: Vec::new(),
             healed: None,
             dead: Vec::new(),
+            renewals: Vec::new(),
+            uses_quorum: false,
         };
         events
             .take_while(|e| e.time <= end)
@@ -67,6 +73,7 @@ impl Past {
     }
 
     fn add(&mut self, event: &Event) {
+        self.uses_quorum |= Baseline::of(event).is_some_and(|baseline| baseline.uses_quorum);
         match (&event.process, Body::decode(event)) {
             (Process::Client(process), Body::Call(call)) => self.calls.push(Call {
                 actor: Actor::of_process(*process),
@@ -75,11 +82,13 @@ impl Past {
                 invoked: event.time,
                 result: None,
                 ttl_ms: None,
+                is_busy: false,
             }),
             (Process::Client(process), body) => {
                 let actor = Actor::of_process(*process);
                 if let Some(call) = self.calls.iter_mut().rfind(|call| call.actor == actor) {
                     call.result = Some((event.time, event.kind));
+                    call.is_busy = event.says(Refusal::Busy);
                     if let Body::Granted(granted) = body {
                         call.ttl_ms = granted.ttl_ms.flatten().map(|ms| ms as u64);
                     }
@@ -94,11 +103,62 @@ impl Past {
             }
             (_, Body::Fault(_)) => self.healed = Some(event.time),
             (Process::Named(name), Body::Exit { .. }) => {
-                let worker = fencepost_history::body::worker_named(name);
-                self.dead.extend(worker.map(|worker| worker as usize));
+                self.dead
+                    .extend(worker_named(name).map(|worker| worker as usize));
+            }
+            (Process::Named(name), Body::OwnRenewal { ok: Some(true), .. }) => {
+                let worker = worker_named(name).unwrap_or_default() as usize;
+                let key = event.key.as_deref().map(Into::into);
+                self.renewals.push((worker, key, event.time));
             }
             _ => {}
         }
+    }
+
+    /// Whether one of these grants took the lock from a live holder whose lease had run out, or was
+    /// such a holder's.
+    pub(super) fn has_expiry(&self, grants: &[GrantRecord]) -> bool {
+        let granted = || {
+            self.calls
+                .iter()
+                .filter(|c| c.is(F::Acquire, EventType::Ok))
+        };
+        let is_cited = |call: &Call| grants.iter().any(|g| g.granted.time == call.ended());
+        granted().any(|old| {
+            let is_relevant = |new: &&Call| grants.is_empty() || is_cited(old) || is_cited(new);
+            let mut takers = granted().filter(is_relevant);
+            takers.any(|new| self.takes_expired(old, new))
+        })
+    }
+
+    fn takes_expired(&self, old: &Call, new: &Call) -> bool {
+        let (hold, worker) = (old.ended()..=new.ended(), old.actor.worker());
+        let mut calls = self.calls.iter();
+        let is_released = calls.any(|call| {
+            let is_own = call.actor == old.actor && call.key == old.key && call.f == F::Release;
+            is_own && hold.contains(&call.ended())
+        });
+        let mut renewals = self.renewals.iter();
+        let renewal = renewals
+            .rfind(|(of, key, time)| *of == worker && *key == old.key && hold.contains(time));
+        let confirmed = renewal.map_or(old.ended(), |(.., time)| *time);
+        // The lease began a little before the response that confirmed it.
+        let has_run_out = |ms| new.ended() - confirmed > millis(ms) / 10 * 9;
+        let is_rival = new.actor != old.actor && new.key == old.key;
+        is_rival
+            && !is_released
+            && !self.dead.contains(&worker)
+            && old.ttl_ms.is_some_and(has_run_out)
+    }
+
+    /// Whether the call that ended at `end` had an error, although that client's last release, if
+    /// any, had succeeded.
+    pub(super) fn fails_after_good_release(&self, end: i64) -> bool {
+        self.call_ending_at(end).is_some_and(|failed| {
+            let mut own = self.calls.iter().filter(|call| call.actor == failed.actor);
+            let release = own.rfind(|call| call.f == F::Release);
+            !failed.is_busy && release.is_none_or(|call| call.is(F::Release, EventType::Ok))
+        })
     }
 
     /// The calls of other clients that overlapped the hold of `grant`, oldest first.

@@ -7,10 +7,11 @@ use std::path::Path;
 use fencepost_checker::checks;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
-use fencepost_history::RunFile;
-use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, GapKind, SERVICE};
+use fencepost_reports::suite::{
+    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapKind, SERVICE,
+};
 
-use super::diagnosis::diagnose;
+use super::diagnosis::{diagnose, run_file};
 use super::{fixes, server_failure};
 use crate::suite::cases::Waiver;
 
@@ -47,8 +48,18 @@ pub(in crate::suite) fn judge_case(
         },
     };
     check_history(dir, result, waiver)?;
+    let is_open = result.status != CaseStatus::Failed && result.method != SERVICE;
+    if let Some(crash) = evidence.crash.clone().filter(|_| is_open) {
+        let failure = Failure::new(CLIENT_CRASH, &result.method, crash.text, crash.time);
+        (result.status, result.reason) = (CaseStatus::Failed, String::new());
+        (result.failure, result.fix, result.advice) = (Some(failure), None, None);
+    }
     if let Some(failure) = result.failure.as_mut().filter(|f| f.fault.is_none()) {
-        failure.trigger = Some(evidence.trigger_at(failure.time));
+        failure.trigger = failure.trigger.max(Some(evidence.trigger_at(failure.time)));
+        let action = evidence.ending_at(failure.time);
+        if let Some(action) = action.filter(|_| failure.method != result.method) {
+            failure.explanation += &format!("; this came in the case's ending, at \"{action}\"");
+        }
     }
     Ok(())
 }
@@ -102,8 +113,7 @@ pub(in crate::suite) fn check_history(
 
 /// Whether a worker or the harness failed during the case.
 fn has_failed(dir: &Path) -> bool {
-    let text = std::fs::read_to_string(dir.join("run.json")).unwrap_or_default();
-    RunFile::parse(&text).is_ok_and(|run| run.failure.is_some())
+    run_file(dir).is_some_and(|run| run.failure.is_some())
 }
 
 fn notes(verdict: &VerdictFile, waiver: Option<Waiver>) -> Vec<String> {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use fencepost_checker::verdict::Symptom;
 use fencepost_history::body::Phase;
 use fencepost_history::{Baseline, Mode};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Repeats};
@@ -14,17 +15,8 @@ use super::seating::{self, Demand};
 use crate::proxy::RequestId;
 use crate::record::events;
 use crate::suite::cases::{Action, Actor, Case, Need, Operation, ending};
-use crate::suite::driver::{Driver, Stop};
+use crate::suite::driver::{Driver, Round, Stop, WallClock};
 use crate::suite::findings::verdict;
-
-/// The attempts of a case, each of which follows if the one before was not reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Round {
-    First,
-    /// After the other cases have ended.
-    Quiet,
-    LongerLease,
-}
 
 impl Round {
     /// What earlier cases have left running in a process could get into a recording.
@@ -68,8 +60,15 @@ pub(super) struct Attempt {
     pub failed_early: bool,
     /// Its undisturbed operation succeeded without any traffic through the proxy.
     pub was_silent: bool,
-    /// A quiet machine would not give it the evidence that it lacks.
-    needs_longer_lease: bool,
+    /// The cases that A's process had served before.
+    pub earlier_cases: Vec<Case>,
+    /// A clause that says how the machine was slow during the attempt, if that was recorded.
+    pub slowness: Option<String>,
+    /// A lost its lock after renewals that may have met connections which a reset had closed.
+    pub has_stale_connections: bool,
+    /// The round that follows if it was not reached, or if the wall clock has stepped.
+    next_round: Option<Round>,
+    has_clock_step: bool,
 }
 
 impl Attempt {
@@ -83,7 +82,11 @@ impl Attempt {
             reached: false,
             failed_early: false,
             was_silent: false,
-            needs_longer_lease: false,
+            earlier_cases: Vec::new(),
+            slowness: None,
+            has_stale_connections: false,
+            next_round: None,
+            has_clock_step: false,
         }
     }
 }
@@ -106,9 +109,9 @@ impl Drop for Starting {
 
 /// Runs a case from the queue.
 pub(super) async fn run(starting: Starting, case: &Case, round: Round) -> Attempt {
-    let cx = starting.0.clone();
+    let (cx, folder) = (starting.0.clone(), folder_of(&case.id()));
     if round.has_spare_servers(case, &cx) {
-        let attempt = run_on(starting, case, round, Demand::SpareServers).await;
+        let attempt = run_on(starting, case, (round, Demand::SpareServers), folder).await;
         cx.spare.stop().await;
         return attempt;
     }
@@ -118,21 +121,30 @@ pub(super) async fn run(starting: Starting, case: &Case, round: Round) -> Attemp
         cx.retire_rivals().await;
         demand = demand.max(Demand::Fresh);
     }
-    run_on(starting, case, round, demand).await
+    run_on(starting, case, (round, demand), folder).await
 }
 
 /// Runs a case under a lock name of its own.
-async fn run_on(starting: Starting, case: &Case, round: Round, demand: Demand) -> Attempt {
-    let cx = &*starting.0.clone();
-    let mut result = planned(cx, case);
-    let dir = cx.dir.join(folder_of(&result.id));
+async fn run_on(
+    starting: Starting,
+    case: &Case,
+    (round, demand): (Round, Demand),
+    folder: String,
+) -> Attempt {
+    let (cx, clock) = (&*starting.0.clone(), WallClock::read());
+    let (mut result, dir) = (planned(cx, case), cx.dir.join(&folder));
+    result.folder = Some(folder);
     let (mut driver, mut cast) = match seating::open(cx, case, demand, &dir).await {
         Ok(opened) => opened,
         Err(why) => return Attempt::without_run(cx, case, CaseStatus::Error, why),
     };
     prepare(&mut driver, case, round);
     let actions = case.actions(&driver.lock);
-    let played = play(&mut driver, case, &actions, starting).await;
+    let earlier_cases = cast.earlier_cases();
+    let played = match warm_up(&mut driver, case, &earlier_cases).await {
+        Ok(()) => play(&mut driver, case, &actions, starting).await,
+        Err(stop) => Err(stop),
+    };
     let folder = Folder::new(cx, case, &driver.lock);
     let is_violated = end(cx, &mut driver, case, &actions, &played, &folder).await;
     let baseline = if is_violated {
@@ -141,9 +153,11 @@ async fn run_on(starting: Starting, case: &Case, round: Round, demand: Demand) -
         Some(*cx.lock.measured.baseline.wait().await)
     };
     result.notes = std::mem::take(&mut driver.notes);
-    result.folder = Some(folder_of(&result.id));
+    let has_clock_step = note_clock_steps(cx, &clock, &mut result);
     let (requests, was_silent) = (std::mem::take(&mut driver.requests), driver.was_silent);
-    let (waiver, needs_longer_lease) = (case.waiver(&driver.lock), driver.needs_longer_lease);
+    let waiver = case.waiver(&driver.lock);
+    let next_round = round.next().map(|next| next.max(driver.settling_round));
+    let (stall, is_stale) = (driver.evidence.stall_ms, driver.has_stale_connections());
     if !driver.sent_from.is_empty() {
         result.source.get_or_insert_default().frames = driver.sent_from.clone();
     }
@@ -155,10 +169,28 @@ async fn run_on(starting: Starting, case: &Case, round: Round, demand: Demand) -
         saved.map_err(|e| format!("{}: {e}", dir.display()))?;
         verdict::judge_case(&dir, &mut result, waiver)?;
         if result.status == CaseStatus::Passed {
-            cast.hand_on(cx, &actions);
+            cast.hand_on(cx, case);
         }
         Ok(())
     });
+    conclude(cx, &mut result, saved).await;
+    let symptom = result.failure.as_ref().and_then(|failure| failure.symptom);
+    Attempt {
+        has_stale_connections: is_stale && symptom == Some(Symptom::Lost),
+        result,
+        round,
+        requests,
+        reached: played.is_ok(),
+        failed_early: is_violated,
+        was_silent,
+        earlier_cases,
+        slowness: stall.map(|ms| format!("a worker or a server stalled for {ms} ms")),
+        next_round,
+        has_clock_step,
+    }
+}
+
+async fn conclude(cx: &Context, result: &mut CaseResult, saved: Result<(), String>) {
     if let Err(why) = saved {
         (result.status, result.reason) = (CaseStatus::Error, why);
     }
@@ -166,16 +198,18 @@ async fn run_on(starting: Starting, case: &Case, round: Round, demand: Demand) -
     if result.status == CaseStatus::Failed {
         cx.rivals.retire().await;
     }
-    result.known = cx.known(&result, false);
-    Attempt {
-        result,
-        round,
-        requests,
-        reached: played.is_ok(),
-        failed_early: is_violated,
-        was_silent,
-        needs_longer_lease,
-    }
+    result.known = cx.known(result, false);
+}
+
+/// Gives `result` a note for each step of the wall clock in an attempt at its case. Returns whether
+/// there was one since `clock` was read.
+fn note_clock_steps(cx: &Context, clock: &WallClock, result: &mut CaseResult) -> bool {
+    let (mut steps, step) = (cx.clock_steps.lock(), clock.step());
+    let note = |step| format!("During an attempt, {step}.");
+    steps.extend(step.iter().map(|step| (result.id.clone(), note(step))));
+    let own = steps.iter().filter(|(id, _)| *id == result.id);
+    result.notes.extend(own.map(|(_, note)| note.clone()));
+    step.is_some()
 }
 
 /// Runs the ending, and sends the case's recording as early as possible. Returns whether the case
@@ -191,7 +225,7 @@ async fn end(
     // The ending can add nothing to a case that did not take place, and could wake a hung call.
     let has_ending = match played {
         Ok(()) => true,
-        Err(Stop::Missing(_)) => !driver.has_hung_call(),
+        Err(Stop::Missing(_) | Stop::Doubt(..)) => !driver.has_hung_call(),
         Err(_) => false,
     };
     let ending = ending::actions(&driver.lock, case.mode, actions);
@@ -201,7 +235,7 @@ async fn end(
     }
     // The proxies of other cases run on this thread, and must not wait for it.
     let is_violated = tokio::task::block_in_place(|| folder.is_violated(driver));
-    let is_recorded = has_recorded(driver, played) && !is_violated;
+    let is_recorded = has_recorded(played) && !is_violated;
     if let Some(operation) = case.records().filter(|_| is_recorded) {
         let _ = cx.recorded.send((operation, driver.requests.clone()));
     }
@@ -215,14 +249,25 @@ async fn end(
 /// Tells the driver which attempt it runs, and begins the history.
 fn prepare(driver: &mut Driver, case: &Case, round: Round) {
     driver.mode = case.mode;
-    // Without its three operations a lock cannot be tested, so they always apply.
-    driver.is_retry = round != Round::First && !case.is_basic();
-    driver.may_retry = round.next().is_some();
+    (driver.round, driver.is_essential) = (round, case.is_basic());
     let lease_ms = driver.lock.lease.as_millis() as u64;
     driver.evidence.lease_ms = driver.lock.facts.lease.then_some(lease_ms);
     // The first event is replaced by the baseline once that has been measured.
     driver.record(Baseline::default().to_event());
     driver.record(events::phase(Phase::Load));
+}
+
+/// If the warm-up fails in a reused process, its trigger is what the `earlier` cases have done.
+async fn warm_up(driver: &mut Driver, case: &Case, earlier: &[Case]) -> Result<(), Stop> {
+    let mut result = driver.warm_up(Actor::A).await;
+    if result.is_ok() && case.has_second_caller() {
+        result = driver.warm_up(Actor::A2).await;
+    }
+    if let Some(step) = driver.evidence.steps.last_mut().filter(|_| result.is_err()) {
+        let actions = earlier.iter().flat_map(|case| case.actions(&driver.lock));
+        step.trigger = actions.filter_map(|action| action.trigger()).max();
+    }
+    result
 }
 
 async fn play(
@@ -231,10 +276,6 @@ async fn play(
     actions: &[Action],
     starting: Starting,
 ) -> Result<(), Stop> {
-    driver.warm_up(Actor::A).await?;
-    if case.has_second_caller() {
-        driver.warm_up(Actor::A2).await?;
-    }
     drop(starting);
     // Waiting for the measurement later would stretch a delay past the client's timeout.
     if actions.contains(&Action::Outlast) {
@@ -242,8 +283,8 @@ async fn play(
     }
     let played = driver.run(actions).await;
     if let Some((Mode::Exclusive, operation)) = case.records()
-        && has_recorded(driver, &played)
-        && operation != Operation::Takeover
+        && has_recorded(&played)
+        && !operation.follows_crash()
         && driver.requests.len() > 1
     {
         mark_one_time_requests(driver, operation).await?;
@@ -252,8 +293,8 @@ async fn play(
 }
 
 /// Whether the operation has run to its end. That of a release may be an error.
-fn has_recorded(driver: &Driver, played: &Result<(), Stop>) -> bool {
-    played.is_ok() || driver.needs_longer_lease
+fn has_recorded(played: &Result<(), Stop>) -> bool {
+    matches!(played, Ok(()) | Err(Stop::Doubt(..)))
 }
 
 /// Runs the operation again on a new name. A request that it does not repeat, such as one that
@@ -279,7 +320,8 @@ pub(super) async fn run_alone(cx: &Arc<Context>, case: &Case, mut round: Round) 
     loop {
         cx.retire_rivals().await;
         let demand = round.demand(case).max(Demand::Fresh);
-        let mut attempt = run_on(Starting::new(cx), case, round, demand).await;
+        let folder = folder_of(&case.id());
+        let mut attempt = run_on(Starting::new(cx), case, (round, demand), folder).await;
         match attempt.retry() {
             Some(next) => round = next,
             None => return attempt,
@@ -288,14 +330,32 @@ pub(super) async fn run_alone(cx: &Arc<Context>, case: &Case, mut round: Round) 
     }
 }
 
+/// Has one new process serve the cases that led to the `first` attempt at `case`, and then that
+/// case. Returns whether one of them has a result that `is_alike`. No other case may be running.
+pub(super) async fn replay(
+    cx: &Arc<Context>,
+    case: &Case,
+    first: &Attempt,
+    is_alike: impl Fn(&CaseResult) -> bool,
+) -> bool {
+    cx.retire_rivals().await;
+    cx.victims.clear();
+    for (number, next) in (1..).zip(first.earlier_cases.iter().chain([case])) {
+        let folder = format!("{}-replay-{number}", folder_of(&case.id()));
+        let attempt = run_on(Starting::new(cx), next, (Round::First, Demand::Any), folder).await;
+        if is_alike(&attempt.result) {
+            return true;
+        }
+    }
+    false
+}
+
 impl Attempt {
     /// The round that follows if it was not reached, unless the team has accepted that.
     pub(super) fn retry(&self) -> Option<Round> {
         let is_open = self.result.status == CaseStatus::NotReached && self.result.known.is_none();
-        match self.round.next().filter(|_| is_open && !self.was_silent)? {
-            _ if self.needs_longer_lease => Some(Round::LongerLease),
-            next => Some(next),
-        }
+        let is_due = self.has_clock_step || (is_open && !self.was_silent);
+        self.next_round.filter(|_| is_due)
     }
 }
 

@@ -1,24 +1,109 @@
-//! Decides which failed test cases must run again before their failure is reported.
+//! Runs failed test cases again, and decides whether their failures count.
 //!
-//! A safety violation, such as two holders, counts at once. A busy machine can cause any other
-//! failure, which therefore counts only if it recurs in fresh processes while no other case runs.
+//! A safety violation, such as two holders, counts at once. Any other failure runs again while no
+//! other case does: first in fresh processes, and then after the cases that A's process had served.
+//! If it recurs in neither, it still counts, unless a stall was recorded that can explain it.
+
+use std::sync::Arc;
 
 use fencepost_checker::checks;
-use fencepost_reports::suite::{CaseResult, CaseStatus};
+use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus};
 
+use super::attempt::{self, Attempt};
+use super::context::Context;
+use crate::suite::cases::Case;
 use crate::suite::findings::verdict::is_safety;
 
 /// How many cases of one safety finding are tried in search of one that fails alone.
 const CANDIDATES: usize = 3;
 
-/// What happened when a case ran alone, in fresh processes.
+/// How often a case with a known symptom must fail alone before it counts as a new finding.
+const ATTEMPTS: u32 = 3;
+
+const NEEDS_OTHERS: &str = "A failure did not recur when its case ran alone in fresh processes. It needs the other cases' traffic, or rare timing, so its command repeats the whole test.";
+
+/// What happened when a case ran alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Alone {
     NotTried,
     /// Its result is from that attempt.
     Confirmed,
-    /// Its safety violation did not recur.
+    /// Its failure did not recur in fresh processes, but counts.
     NotRepeated,
+}
+
+/// Runs the case of `first` again. Returns the attempt that replaces it, unless it stands.
+/// `is_established` means that its finding counts already. No other case may be running.
+pub(super) async fn repeat_alone(
+    cx: &Arc<Context>,
+    case: &Case,
+    first: &mut Attempt,
+    is_established: bool,
+) -> Option<Attempt> {
+    attempt::set_aside(cx, &mut first.result);
+    let known = cx.known(&first.result, true);
+    let mut again = attempt::run_alone(cx, case, first.round).await;
+    // A known bug can fail any case by chance, and a new bug fails its case every time.
+    for _ in (1..ATTEMPTS).filter(|_| known.is_some()) {
+        if is_alike(&first.result, &again.result) {
+            attempt::set_aside(cx, &mut again.result);
+            again = attempt::run_alone(cx, case, first.round).await;
+        }
+    }
+    if is_alike(&first.result, &again.result) {
+        return Some(again);
+    }
+    let may_need_earlier =
+        known.is_none() && !first.earlier_cases.is_empty() && !first.has_stale_connections;
+    let recurs = |replayed: &CaseResult| is_alike(&first.result, replayed);
+    let note = if is_established {
+        NEEDS_OTHERS.into()
+    } else if may_need_earlier && attempt::replay(cx, case, first, recurs).await {
+        let earlier: Vec<String> = first.earlier_cases.iter().map(Case::id).collect();
+        let earlier = earlier.join(", ");
+        format!("A case fails only in a process that has served other cases: {earlier}.")
+    } else if let Some(excuse) = excuse(first, &again.result) {
+        let (what, folder) = (outcome(&first.result), first.result.folder.as_deref());
+        let place = folder.map(|f| format!(", so read {f}")).unwrap_or_default();
+        again.result.notes.push(format!(
+            "An attempt ended in another way, but {excuse}{place}. It showed this: {what}"
+        ));
+        return Some(again);
+    } else {
+        NEEDS_OTHERS.into()
+    };
+    let result = &mut first.result;
+    (result.repeat, result.known) = (cx.options.command(&[]), known);
+    result.notes.push(note);
+    if again.result.failure.is_some() {
+        let other = outcome(&again.result);
+        (result.notes).push(format!("Alone, the case showed this instead: {other}"));
+    }
+    None
+}
+
+/// Why `again` may replace the `first` attempt, whose result has not recurred.
+fn excuse(first: &Attempt, again: &CaseResult) -> Option<String> {
+    let result = &first.result;
+    if is_safety_violation(result) || is_crash(result) {
+        None
+    } else if is_safety_violation(again) {
+        Some("a safety violation comes first".into())
+    } else if result.folder.is_none() {
+        Some("its processes did not start".into())
+    } else if first.has_stale_connections {
+        Some("A's renewals failed before it had replaced the connections that were reset".into())
+    } else {
+        first.slowness.clone()
+    }
+}
+
+fn outcome(result: &CaseResult) -> &str {
+    (result.failure.as_ref()).map_or(&result.reason, |failure| failure.headline())
+}
+
+fn is_crash(result: &CaseResult) -> bool {
+    (result.failure.as_ref()).is_some_and(|failure| failure.check == CLIENT_CRASH)
 }
 
 pub(super) fn is_safety_violation(result: &CaseResult) -> bool {
@@ -34,7 +119,7 @@ pub(super) fn is_incidental(result: &CaseResult) -> bool {
 /// would only wait for the same.
 pub(super) fn is_fatal(result: &CaseResult) -> bool {
     let hangs = (result.failure.as_ref()).is_some_and(|f| f.check == checks::RETURNS_IN_TIME);
-    result.id == result.method && (hangs || result.status == CaseStatus::Error)
+    result.id == result.method && (hangs || is_crash(result) || result.status == CaseStatus::Error)
 }
 
 /// Whether a result would keep the test from passing.
@@ -54,7 +139,8 @@ pub(super) fn is_alike(known: &CaseResult, other: &CaseResult) -> bool {
 /// Turns a failure that a busy machine can cause into an unknown result, unless it belongs to a
 /// `confirmed` finding. Only a test that ends early has such failures left.
 pub(super) fn discount(result: &mut CaseResult, confirmed: &[CaseResult]) {
-    let counts = is_safety_violation(result) || confirmed.iter().any(|c| c.explains(result));
+    let is_proof = is_safety_violation(result) || is_crash(result);
+    let counts = is_proof || confirmed.iter().any(|c| c.explains(result));
     if result.failure.is_some() && !counts {
         // Without a folder, `fencepost check` does not revive the failure.
         (result.status, result.failure, result.folder) = (CaseStatus::Unknown, None, None);

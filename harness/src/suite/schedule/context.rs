@@ -30,6 +30,8 @@ pub(super) struct Context {
     pub started: AtomicUsize,
     /// How many of them still wait for their workers.
     pub starting: AtomicUsize,
+    /// The name of each case that a step of the wall clock has touched, with a note about it.
+    pub clock_steps: parking_lot::Mutex<Vec<(String, String)>>,
     /// Receives the requests of each undisturbed operation, before the ending of its case.
     pub recorded: UnboundedSender<Recording>,
 }
@@ -55,6 +57,7 @@ impl Context {
             dir: dir.into(),
             started: AtomicUsize::default(),
             starting: AtomicUsize::default(),
+            clock_steps: Default::default(),
             recorded,
         }
     }

@@ -322,6 +322,9 @@ async fn take(driver: &mut Driver, actor: Actor) -> Result<Granted, String> {
 /// because a broken release may leave the last one taken.
 async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Stop> {
     driver.lock.renews = driver.lock.facts.lease && renews(driver).await?;
+    if driver.lock.facts.self_renewing && driver.lock.endpoints > 0 {
+        driver.lock.polls = find_polls(driver).await?;
+    }
     driver.release(A, &driver.name.clone()).await?;
     let (mut latencies, mut refusals) = (Vec::new(), 0);
     for number in 1..=CYCLES {
@@ -365,6 +368,22 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
     driver.name = driver.other_key(3);
     driver.lock.helpers = driver.find_helpers().await?;
     Ok(())
+}
+
+/// The requests with which A's worker asks its library whether it holds the lock. It does that
+/// before each response to a ping, and so more often than any library renews.
+async fn find_polls(driver: &mut Driver) -> Result<Vec<String>, Stop> {
+    const PINGS: usize = 5;
+    const MOST_RENEWALS_PER_LEASE: f64 = 12.0;
+    let (mark, began) = (driver.proxy().capture().exchanges.len(), now());
+    for _ in 0..PINGS {
+        driver.synchronise(A, now()).await?;
+    }
+    let renewals = MOST_RENEWALS_PER_LEASE * (now() - began).div_duration_f64(driver.lock.lease);
+    let often = (renewals as usize + 2).max(PINGS - 1);
+    let requests = driver.requests_since(mark).into_iter();
+    let polls = requests.filter(|request| request.occurrence == often);
+    Ok(polls.map(|request| request.signature).collect())
 }
 
 /// Whether a request of A from `mark` on has the long lease, in seconds or in milliseconds.

@@ -2,8 +2,8 @@
 //!
 //! Starting a worker costs far more processor time than a case does. If a case passes, its last
 //! actions have shown that the worker's clients still work, so the next case can use that worker
-//! with a new lock. A fresh process is always used to retry a case, to confirm a failure, or to
-//! record which requests an operation sends.
+//! with a new lock. A fresh process is always used to retry a case, or to record which requests an
+//! operation sends.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::suite::cases::Case;
 use crate::suite::driver::Worker;
 
 /// A process of A.
@@ -23,6 +24,8 @@ pub(super) struct Victim {
     /// The log that it goes on writing, and how much of that earlier cases have written.
     pub log: PathBuf,
     pub logged: u64,
+    /// The cases that it has passed, in order.
+    pub served: Vec<Case>,
 }
 
 impl Victim {

@@ -12,7 +12,7 @@ use fencepost_reports::suite::{CaseResult, CaseStatus};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::{AbortHandle, Id, JoinSet};
 
-use super::attempt::{self, Attempt, Round, Starting};
+use super::attempt::{self, Attempt, Starting};
 use super::capacity::{Capacity, FEWEST};
 use super::confirm::{self, Alone};
 use super::context::Context;
@@ -21,15 +21,10 @@ use super::progress::Progress;
 use super::recordings::{Recording, Recordings};
 use super::waiting::{Entry, Waiting};
 use crate::suite::cases::{Case, List, Need, plan};
+use crate::suite::driver::Round;
 
 /// How often the schedule looks whether the machine has room for another case.
 const TICK: Duration = Duration::from_millis(20);
-
-/// How often a case with a known symptom must fail alone before it counts as a new finding.
-const ATTEMPTS: u32 = 3;
-
-const NOT_RECURRED: &str = "A case failed beside other cases, but not when it ran alone in fresh processes. A busy machine or a rare race can cause this, so read the attempt whose folder ends in `-first`. It showed this:";
-const NEEDS_OTHERS: &str = "A safety violation did not recur when its case ran alone in fresh processes. It needs the other cases' traffic in the rivals' processes, or rare timing, so its command repeats the whole test.";
 
 struct Finished {
     case: Case,
@@ -119,7 +114,8 @@ impl Schedule {
         cases.retain(|case| cx.options.cases.needs(case));
         cases.retain(|case| !self.broken.iter().any(|smaller| case.contains(smaller)));
         for case in cases {
-            match case.needs().into_iter().find_map(|n| cx.lock.lacks(n)) {
+            let lack = case.needs().into_iter().find_map(|n| cx.lock.lacks(n));
+            match lack.or(case.omission) {
                 None if cx.options.only_lists && case.records().is_none() => {
                     let listed =
                         Attempt::without_run(&cx, &case, CaseStatus::NotReached, String::new());
@@ -307,35 +303,15 @@ impl Schedule {
         }
     }
 
-    /// Runs a finished case again, in fresh processes. No other case may be running.
+    /// Runs a finished case again. No other case may be running.
     async fn repeat_alone(&mut self, at: usize) {
-        let (cx, first) = (self.cx.clone(), &mut self.finished[at]);
-        let (result, round) = (&mut first.attempt.result, first.attempt.round);
-        attempt::set_aside(&cx, result);
-        let known = cx.known(result, true);
-        let mut again = attempt::run_alone(&cx, &first.case, round).await;
-        // A known bug can fail any case by chance, and a new bug fails its case every time.
-        for _ in (1..ATTEMPTS).filter(|_| known.is_some()) {
-            if confirm::is_alike(result, &again.result) {
-                attempt::set_aside(&cx, &mut again.result);
-                again = attempt::run_alone(&cx, &first.case, round).await;
-            }
-        }
-        if confirm::is_safety_violation(result) && !confirm::is_alike(result, &again.result) {
-            result.repeat = cx.options.command(&[]);
-            result.notes.push(NEEDS_OTHERS.into());
-            (result.known, first.alone) = (known, Alone::NotRepeated);
-            return;
-        }
-        let was_overloaded = !confirm::is_bad(&again.result);
-        if let Some(failure) = result.failure.as_ref().filter(|_| was_overloaded) {
-            again
-                .result
-                .notes
-                .push(format!("{NOT_RECURRED} {}", failure.headline()));
-        }
-        let case = self.finished.remove(at).case;
-        self.finish(case, again, Alone::Confirmed);
+        let Finished { case, attempt, .. } = &mut self.finished[at];
+        let is_established = self.progress.has_printed(&attempt.result);
+        let again = confirm::repeat_alone(&self.cx, case, attempt, is_established).await;
+        let alone = (again.as_ref()).map_or(Alone::NotRepeated, |_| Alone::Confirmed);
+        let was_overloaded = again.as_ref().is_some_and(|a| !confirm::is_bad(&a.result));
+        let first = self.finished.remove(at);
+        self.finish(first.case, again.unwrap_or(first.attempt), alone);
         if was_overloaded {
             self.requeue_doubtful();
         }
@@ -361,7 +337,7 @@ impl Schedule {
             let (lock, options) = (&self.cx.lock, &self.cx.options);
             self.failure = Some(diagnose::bypass(&result.method, lock, options));
         }
-        let counts = alone == Alone::Confirmed || confirm::is_safety_violation(result);
+        let counts = alone != Alone::NotTried || confirm::is_safety_violation(result);
         // A failure with a known symptom may yet turn out to be the known bug.
         let may_be_known = self.cx.known(result, true).is_some();
         let is_new = result.failure.is_some()
@@ -431,15 +407,15 @@ impl Schedule {
     fn record(&mut self, recording: Recording) {
         let cases = self.recorded.add(recording, &self.cx.options);
         if self.is_thorough() {
-            let combined = cases
-                .iter()
+            let combined = (cases.iter().filter(|case| case.omission.is_none()))
                 .flat_map(|case| plan::after_steps(case, &self.cx.lock));
             self.add(combined.collect());
         }
         self.add(cases);
     }
 
-    /// Puts the cases that best explain a bug first, beginning with its most serious trigger.
+    /// Puts the cases that best explain a bug first, beginning with its worst symptom and its most
+    /// serious trigger.
     fn sort(&mut self) {
         self.finished.sort_by_key(|Finished { case, attempt, .. }| {
             let failure = attempt.result.failure.as_ref();
@@ -447,6 +423,7 @@ impl Schedule {
             (
                 // A race cannot be repeated at will.
                 failure.is_some() && plan::is_race(&attempt.result.id),
+                failure.is_some() && !confirm::is_safety_violation(&attempt.result),
                 failure.and_then(|failure| failure.trigger),
                 confirm::is_incidental(&attempt.result),
                 failure.is_some() && !attempt.reached && case.records().is_none(),
@@ -461,14 +438,18 @@ impl Schedule {
     /// The results. A finding begins with a case that fails alone, if it has one.
     pub(super) fn into_results(mut self) -> Vec<CaseResult> {
         self.sort();
-        let confirmed = self.finished.iter().filter(|f| f.alone == Alone::Confirmed);
-        let confirmed: Vec<CaseResult> = confirmed.map(|f| f.attempt.result.clone()).collect();
+        let with = |alone: Alone| -> Vec<CaseResult> {
+            let finished = self.finished.iter().filter(|f| f.alone == alone);
+            finished.map(|f| f.attempt.result.clone()).collect()
+        };
+        let confirmed = with(Alone::Confirmed);
+        let counting = [with(Alone::NotRepeated), confirmed.clone()].concat();
         for f in self
             .finished
             .iter_mut()
             .filter(|f| f.alone == Alone::NotTried)
         {
-            confirm::discount(&mut f.attempt.result, &confirmed);
+            confirm::discount(&mut f.attempt.result, &counting);
         }
         self.finished.sort_by_key(|f| {
             f.alone == Alone::NotRepeated && confirmed.iter().any(|c| c.explains(&f.attempt.result))

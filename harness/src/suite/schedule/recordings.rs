@@ -9,6 +9,8 @@ use crate::proxy::RequestId;
 use crate::suite::cases::{Case, Operation, plan};
 use crate::suite::options::Options;
 
+const DUPLICATE: &str = "another case leaves the same state";
+
 /// An operation that failed or was not reached has no requests.
 pub(super) type Recording = ((Mode, Operation), Vec<RequestId>);
 
@@ -37,8 +39,11 @@ impl Recordings {
             if let Some((requests, baseline)) = self.requests((mode, *operation)).zip(baseline) {
                 let disturbed = plan::disturbed((mode, *operation), requests, baseline);
                 cases.extend(disturbed.distinct);
-                if options.thorough || !selection.0.is_empty() {
-                    cases.extend(disturbed.duplicates);
+                cases.extend(disturbed.omitted);
+                let omission = (!options.thorough && selection.0.is_empty()).then_some(DUPLICATE);
+                for mut duplicate in disturbed.duplicates {
+                    duplicate.omission = omission;
+                    cases.push(duplicate);
                 }
                 let polls = plan::later_polls((mode, *operation), requests).into_iter();
                 cases.extend(polls.filter(|case| selection.0.contains(&case.id())));

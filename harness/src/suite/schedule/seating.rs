@@ -13,12 +13,15 @@ use super::context::Context;
 use super::pool::Victim;
 use super::rivals::{Rivals, Seats};
 use crate::suite::cases::Actor::{self, A, A2, B, D};
-use crate::suite::cases::{Action, Case, LONG_LEASE, Lease, Lock, Need};
+use crate::suite::cases::{Action, Case, Lease, Lock, Need, Race};
 use crate::suite::driver::{Cluster, Driver, Worker, WorkerSpec};
 
 /// A fractional lease exceeds the usual one by this much. Both truncation and rounding to whole
 /// seconds lose it.
 const FRACTION: Duration = Duration::from_millis(450);
+
+/// The lease of a client that must keep the lock throughout a case, in ordinary leases.
+const LASTING_LEASE: u32 = 6;
 
 /// The lease of the last attempt, in ordinary leases.
 const LONGER_LEASE: u32 = 3;
@@ -40,14 +43,19 @@ impl Cast {
         self.victim.copy_log(&dir.join("logs/worker-0.log"))
     }
 
+    /// The cases that A's process has served before this one.
+    pub(super) fn earlier_cases(&self) -> Vec<Case> {
+        self.victim.served.clone()
+    }
+
     /// Hands the processes of a passed case on, unless it has changed them for good.
-    pub(super) fn hand_on(self, cx: &Context, actions: &[Action]) {
-        if actions.contains(&Action::Restart) || !self.has_usual_rivals {
+    pub(super) fn hand_on(mut self, cx: &Context, case: &Case) {
+        if case.needs().contains(&Need::OwnServers) || !self.has_usual_rivals {
             return;
         }
         cx.rivals.vacate(self.rivals);
-        let is_skewed = actions.iter().any(|a| matches!(a, Action::Skew(_)));
-        if self.has_usual_init && !is_skewed {
+        if self.has_usual_init && !case.ends_process(&cx.lock) {
+            self.victim.served.push(case.clone());
             cx.victims.put(self.victim);
         }
     }
@@ -111,16 +119,8 @@ pub(super) async fn open(
     if demand != Demand::SpareServers && case.needs().contains(&Need::OwnServers) {
         cx.victims.clear();
     }
-    let has_dead_holder = case.actions(&lock).contains(&Action::Kill(D));
-    for (actor, ttl, needs_process) in [
-        (B, of_b, in_init(of_b) != lock.ttl),
-        (D, lock.ttl, has_dead_holder),
-    ] {
-        if needs_process {
-            let log = dir.join(format!("logs/worker-{}.log", actor.worker()));
-            start(&cluster, &mut driver, actor, ttl, &log).await?;
-        }
-    }
+    driver.spec_of_a = Some(spec(&driver, A, in_init(of_a), &victim.log));
+    start_rivals(&cluster, &mut driver, case, in_init(of_b), dir).await?;
     rivals.assign(&mut driver);
     driver.request_lease(clients(A, &lock), of_a);
     driver.request_lease(&[B], of_b);
@@ -131,6 +131,30 @@ pub(super) async fn open(
         has_usual_rivals,
     };
     Ok((driver, cast))
+}
+
+/// Starts the rivals that cannot share a process with other cases. `of_b` is the lease that the
+/// `init` of B's process must have.
+async fn start_rivals(
+    cluster: &Cluster,
+    driver: &mut Driver,
+    case: &Case,
+    of_b: Option<Duration>,
+    dir: &Path,
+) -> Result<(), String> {
+    let (actions, usual) = (case.actions(&driver.lock), driver.lock.ttl);
+    // The proxy of a shared process cannot hold requests for one case.
+    let is_aligned = actions.contains(&Action::Race(Race::Contention)) && driver.lock.endpoints > 0;
+    for (actor, ttl, needs_process) in [
+        (B, of_b, of_b != usual || is_aligned),
+        (D, usual, actions.contains(&Action::Kill(D))),
+    ] {
+        if needs_process {
+            let log = dir.join(format!("logs/worker-{}.log", actor.worker()));
+            start(cluster, driver, actor, ttl, &log).await?;
+        }
+    }
+    Ok(())
 }
 
 async fn new_victim(
@@ -145,6 +169,7 @@ async fn new_victim(
         activity: driver.activity.clone(),
         log,
         logged: 0,
+        served: Vec::new(),
     })
 }
 
@@ -153,7 +178,7 @@ fn leases(case: &Case, lock: &Lock) -> (Option<Duration>, Option<Duration>) {
     let Some(usual) = lock.ttl.filter(|_| !lock.has_fixed_lease) else {
         return (lock.ttl, lock.ttl);
     };
-    let long = usual * LONG_LEASE;
+    let long = usual * LASTING_LEASE;
     let (of_a, of_b) = match case.lease() {
         Lease::Usual => (usual, usual),
         Lease::Fractional => (usual + FRACTION, usual),
@@ -180,17 +205,19 @@ pub(super) async fn start(
     ttl: Option<Duration>,
     log: &Path,
 ) -> Result<(Arc<Worker>, Hello), String> {
-    let actors = clients(actor, &driver.lock);
-    let spec = WorkerSpec {
+    let (worker, hello) = cluster.start_worker(spec(driver, actor, ttl, log)).await?;
+    driver.seat(clients(actor, &driver.lock), worker.clone(), 0, ttl);
+    Ok((worker, hello))
+}
+
+fn spec(driver: &Driver, actor: Actor, ttl: Option<Duration>, log: &Path) -> WorkerSpec {
+    WorkerSpec {
         number: actor.worker(),
-        clients: actors.len() as u32,
+        clients: clients(actor, &driver.lock).len() as u32,
         ttl,
         timeout: driver.lock.timeout(),
         log: log.into(),
         activity: driver.activity.clone(),
         ..WorkerSpec::default()
-    };
-    let (worker, hello) = cluster.start_worker(spec).await?;
-    driver.seat(actors, worker.clone(), 0, ttl);
-    Ok((worker, hello))
+    }
 }

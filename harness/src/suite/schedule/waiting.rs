@@ -1,8 +1,8 @@
 //! Keeps the test cases that are waiting to run, in order of priority. All first attempts come
 //! before any retry.
 
-use super::attempt::Round;
 use crate::suite::cases::{Case, Lock};
+use crate::suite::driver::Round;
 
 /// A case with the round of its next attempt.
 pub(super) struct Entry {

@@ -95,6 +95,21 @@ impl<'a> Finding<'a> {
         })
     }
 
+    /// The first case with each other trigger, and a sentence that introduces its trace. Such a
+    /// case may show another bug with the same symptom.
+    pub(crate) fn variants(&self) -> Vec<(String, Finding<'a>)> {
+        let mut shown = BTreeSet::from_iter(self.failure.trigger);
+        let mut variants = Vec::new();
+        for other in self.others.iter().copied().filter_map(Finding::of) {
+            if let Some(trigger) = other.failure.trigger.filter(|t| shown.insert(*t)) {
+                let (id, description) = (&other.case.id, &other.case.description);
+                let text = format!("With {}, in {id}: {description}", phrase(trigger));
+                variants.push((text, other));
+            }
+        }
+        variants
+    }
+
     pub(crate) fn other_ids(&self) -> Vec<&'a str> {
         self.others.iter().map(|case| &*case.id).collect()
     }

@@ -3,7 +3,7 @@
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
-use crate::read::suite::{CaseResult, Failure};
+use crate::read::suite::{CLIENT_CRASH, CaseResult, Failure};
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
 /// and a lock that cannot be taken over stays taken after any fault.
@@ -103,6 +103,9 @@ impl Failure {
             let headline = "A killed holder's lock was free before its lease had ended.";
             return Some((TWO_HOLDERS, headline));
         }
+        if self.is_semaphore && self.check == checks::DOUBLE_HOLDER_SERVICE {
+            return Some((TWO_HOLDERS, "A semaphore had more holders than permits."));
+        }
         self.symptom.map(of_symptom).or(of_check(&self.check))
     }
 }
@@ -173,6 +176,7 @@ fn of_check(check: &str) -> Option<Named> {
             "token-order",
             "A fencing token was missing, repeated or out of order.",
         ),
+        CLIENT_CRASH => ("crash", "The client's process crashed."),
         checks::SERVERS_RUN_ON => ("crash", "A server crashed."),
         checks::REVOKED_EARLY => ("lost", "The service ended a lease before its time."),
         checks::FAIR => ("unfair", "A waiter lost its turn."),

@@ -114,6 +114,14 @@ pub(super) fn of_finding(dir: &Path, finding: &Finding<'_>) -> Vec<String> {
     if let Some(fix) = likely_fix(finding, dir) {
         lines.extend(wrap("  Likely fix: ", fix));
     }
+    for (introduction, variant) in finding.variants() {
+        lines.extend(wrap("  ", &introduction));
+        let trace = variant.trace(dir, TRACE_WIDTH);
+        lines.extend(trace.iter().map(|line| format!("{INDENT}{line}")));
+    }
+    for note in &finding.case.notes {
+        lines.extend(wrap("  Note: ", note));
+    }
     if !finding.others.is_empty() {
         lines.extend(wrap("  Also fails: ", &some_of(&finding.other_ids())));
     }

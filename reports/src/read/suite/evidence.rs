@@ -108,6 +108,15 @@ pub struct Evidence {
     /// Why the first action without a proof has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
+    /// The position in `steps` at which the ending begins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ending: Option<usize>,
+    /// The longest stall of a worker or a server, if it exceeded a tenth of the lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stall_ms: Option<u64>,
+    /// When and how the process under test ended by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crash: Option<Proof>,
 }
 
 /// How much evidence a case has.
@@ -174,6 +183,13 @@ impl Evidence {
             .filter(has_begun)
             .filter_map(|step| step.trigger);
         triggers.max().unwrap_or(Trigger::OrdinaryUse)
+    }
+
+    /// The action of the ending that was under way at this time, unless it is the first probe.
+    pub fn ending_at(&self, time: i64) -> Option<&str> {
+        let mut ending = self.steps.iter().skip(self.ending?.saturating_add(1));
+        let step = ending.rfind(|step| step.began.is_some_and(|began| began <= time))?;
+        Some(&step.action)
     }
 
     /// The distinct kinds of fault that had been injected into the servers by this time.

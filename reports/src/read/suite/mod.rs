@@ -12,8 +12,8 @@ pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapKind, Proof, ProofKind, Step, Tally, Trigger,
 };
 pub use self::results::{
-    CaseResult, CaseStatus, Failure, Known, RESULTS_FILE, Recorded, Repeats, Results, SERVICE,
-    ServerSummary,
+    CLIENT_CRASH, CaseResult, CaseStatus, Failure, Known, RESULTS_FILE, Recorded, Repeats, Results,
+    SERVICE, ServerSummary,
 };
 pub use self::source::{Frame, Source};
 pub use self::trace::{Effect, LineKind, TRACE_FILE, TraceLine, read_trace};

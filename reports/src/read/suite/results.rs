@@ -15,6 +15,8 @@ use crate::error::ReportError;
 pub const RESULTS_FILE: &str = "test.json";
 /// The [`CaseResult::method`] of the cases of `fencepost test --servers`.
 pub const SERVICE: &str = "service";
+/// The [`Failure::check`] of a case in which the process under test ended by itself.
+pub const CLIENT_CRASH: &str = "client-crash";
 
 words! {
     /// How a case ended.
@@ -58,6 +60,9 @@ pub struct Failure {
     /// The earlier of two holders was dead by then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holder_was_killed: bool,
+    /// The lock was held as a semaphore, which may have several holders.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_semaphore: bool,
     /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
@@ -199,6 +204,7 @@ impl Failure {
             trigger: None,
             since: None,
             holder_was_killed: false,
+            is_semaphore: false,
             fault: None,
             lock: None,
             unpromised: None,

@@ -37,6 +37,7 @@ pub(in crate::suite) struct About {
     pub description: &'static str,
     pub stop_at: StopAt,
     pub needs: &'static [Need],
+    pub needs_error_reply: bool,
     /// Its first action begins a fault of its own, so the hold is not recorded as one.
     pub has_own_fault: bool,
     /// In this operation, B holds the lock with a longer lease than A's.
@@ -54,10 +55,12 @@ pub(in crate::suite) struct Position {
     pub operation: Operation,
     pub is_first: bool,
     pub is_last: bool,
-    /// No simpler operation begins with the same requests up to this one. This is false in a
-    /// re-entry, because nobody knows how often to release a lock after one that ends in an error.
+    /// No simpler operation begins with the same requests up to this one. This is false in
+    /// `reclaim` and `connect`. It is false in a re-entry too, because nobody knows how often to
+    /// release a lock after one that ends in an error.
     pub is_new: bool,
-    pub has_error_reply: bool,
+    /// An earlier request of this operation can get an error reply.
+    pub follows_refusable: bool,
     /// The request changes nothing on the server.
     pub is_read: bool,
     /// The request before it in this operation changes nothing on the server.

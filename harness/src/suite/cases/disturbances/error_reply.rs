@@ -21,13 +21,14 @@ impl Disturbance for ErrorReply {
         About {
             name,
             description,
+            needs_error_reply: true,
             starts_pair: !self.is_lasting,
             ..About::default()
         }
     }
 
     fn applies(&self, at: &Position) -> bool {
-        at.is_new && at.has_error_reply && (at.is_first || !self.is_lasting)
+        at.is_new && !(self.is_lasting && at.follows_refusable)
     }
 
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {

@@ -19,7 +19,12 @@ impl Disturbance for Interleave {
     }
 
     fn applies(&self, at: &Position) -> bool {
-        at.is_new || at.operation == Operation::Wait
+        match at.operation {
+            Operation::Wait => true,
+            // A client may act on having read its own name.
+            Operation::Reclaim => !at.is_first,
+            _ => at.is_new,
+        }
     }
 
     fn actions(&self, operation: Operation, _: &Lock) -> Vec<Action> {

@@ -12,6 +12,8 @@ mod late_request;
 mod no_response;
 mod outage;
 mod reset;
+mod retry;
+mod slow_handshake;
 mod slow_response;
 mod slow_servers;
 
@@ -36,6 +38,8 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
     &slow_response::SlowResponse,
     &slow_servers::SlowServers,
     &late_request::LateRequest,
+    &retry::Retry,
+    &slow_handshake::SlowHandshake,
 ];
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Hand-written test cases in which the wall clock of A, the client under test, is wrong, or in
-//! which the servers restart.
+//! which the servers are unreachable or restart.
 
 use fencepost_checker::checks;
 
@@ -69,6 +69,14 @@ pub(super) const ALL: &[Sequence] = &[
             ]
         },
         ..CLOCK
+    },
+    Sequence {
+        name: "long-outage",
+        description: "Many calls of A fail during an outage, and A then uses the lock",
+        needs: &[Need::Server],
+        is_fruitful: true,
+        actions: |_| vec![Disconnect(Reach::Nothing), FailCalls, Heal, Obtain(A)],
+        ..PLAIN
     },
     Sequence {
         name: "server-restart",

@@ -3,6 +3,7 @@
 //! release, which must not free B's lock.
 
 use super::api::*;
+use crate::suite::cases::model::NO_TAKEOVER_IN_PROCESS;
 
 const NO_EXPIRY: &str = "the lock does not expire while its holder is paused";
 
@@ -40,7 +41,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "stale-renew",
         description: "A renews its expired lock while B holds it, and again afterwards",
-        needs: &[Need::Renewal, Need::RenewalOnRequest],
+        needs: &[Need::Renewal],
         method: Operation::Renew,
         is_fruitful: true,
         actions: |_| expire(&[Renew, Probe, Release(B, Name::Lock), Renew]),
@@ -74,10 +75,7 @@ pub(super) const ALL: &[Sequence] = &[
                 Resume,
                 Notice,
                 TryFor(A2, LOCK, lock.leases(2.0)),
-                NeedsHolder(
-                    A2,
-                    "a second caller cannot take over before the first releases",
-                ),
+                NeedsHolder(A2, NO_TAKEOVER_IN_PROCESS),
                 Release(A, Name::Lock),
             ]
         },
@@ -87,6 +85,7 @@ pub(super) const ALL: &[Sequence] = &[
         name: "expired-waiter",
         description: "A is paused past its lease while it waits behind B",
         needs: &[Need::Lease, Need::Waiting],
+        is_race: true,
         actions: |lock| {
             let wait = lock.expiry() * 3 + lock.leases(2.0);
             vec![

@@ -7,6 +7,9 @@ use super::api::*;
 /// More than the 256 slots of a typical table of local locks.
 const MANY_NAMES: usize = 300;
 
+/// One probe tries this many other locks.
+const OTHER_NAMES: usize = 4;
+
 pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "long-hold",
@@ -111,6 +114,21 @@ pub(super) const ALL: &[Sequence] = &[
                 StillWaits(A),
             ]
         },
+        ..PLAIN
+    },
+    Sequence {
+        name: "several-names",
+        description: "A holds several locks for longer than the lease that the service grants",
+        needs: &[Need::Renewal],
+        method: Operation::Renew,
+        actions: |_| vec![Regain, AcquireMany(OTHER_NAMES), Outlast],
+        ..PLAIN
+    },
+    Sequence {
+        name: "reuse",
+        description: "A acquires the lock again, more than a lease after it has released it",
+        needs: &[Need::Lease],
+        actions: |_| vec![Regain, Free, Outlast, Obtain(A)],
         ..PLAIN
     },
     Sequence {

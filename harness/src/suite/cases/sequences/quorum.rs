@@ -62,7 +62,7 @@ fn partitioned(lock: &Lock, operation: Operation, reach: Reach) -> Vec<Action> {
     let mut actions = Vec::from_iter((operation != Operation::Acquire).then_some(Regain));
     actions.extend([Disconnect(reach), Start(operation)]);
     if operation == Operation::Renew {
-        actions.push(Sleep(lock.leases(1.2)));
+        actions.push(Contest(lock.leases(1.2)));
     } else {
         actions.push(Endure(lock.lease + lock.timeout(), None));
     }

@@ -1,5 +1,5 @@
 //! Hand-written test cases in which clients race, such as a wait that times out just as the lock is
-//! released. The proxy cannot force the order of such events, so only repetition finds these bugs.
+//! released. The server decides who wins, so only repetition finds these bugs.
 
 use super::api::*;
 
@@ -45,6 +45,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "timeout-at-handoff",
         description: "A's wait times out just as B releases the lock",
+        needs: &[Need::Refusal],
         is_race: true,
         actions: |_| vec![Action::Race(Race::TimeoutAtHandoff)],
         ..PLAIN
@@ -59,7 +60,7 @@ pub(super) const ALL: &[Sequence] = &[
     },
     Sequence {
         name: "contention",
-        description: "Three clients take the lock as fast as they can",
+        description: "The requests of several clients for the lock reach the server together",
         is_race: true,
         actions: |_| vec![Action::Race(Race::Contention)],
         ..PLAIN

@@ -47,6 +47,7 @@ pub(super) const ALL: &[Sequence] = &[
         name: "second-caller-overtakes",
         description: "Another caller in A's process acquires the lock while the response to A's release is held",
         needs: &[Need::TwoClients, Need::Server],
+        method: Operation::Release,
         is_step: true,
         actions: |lock| {
             let trap = Trap {

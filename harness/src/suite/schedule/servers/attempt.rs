@@ -12,7 +12,7 @@ use tokio::sync::{RwLock, Semaphore};
 use super::deployment::{Deployment, Site};
 use super::survey::Survey;
 use crate::suite::cases::{ServerFault, ServerList};
-use crate::suite::driver::{Driver, ServerCase};
+use crate::suite::driver::{Driver, ServerCase, WallClock};
 use crate::suite::findings::verdict;
 use crate::suite::schedule::folder::Folder;
 use crate::testbed::RunError;
@@ -114,6 +114,7 @@ async fn attempt(cx: &Context, list: &ServerList, number: u32) -> Option<CaseRes
     if cx.site.stop.initialized() {
         return None;
     }
+    let clock = WallClock::read();
     let outcome = match Deployment::start(&cx.site, is_layered, &dir).await {
         Ok(deployment) => {
             let played = play(cx, list, &deployment, &dir, turn).await;
@@ -134,6 +135,10 @@ async fn attempt(cx: &Context, list: &ServerList, number: u32) -> Option<CaseRes
     });
     if let Err(why) = judged {
         (result.status, result.reason) = (CaseStatus::Error, why);
+    }
+    if let Some(step) = clock.step() {
+        result = planned(cx, list);
+        result.reason = step;
     }
     if cx.site.stop.initialized()
         && !matches!(result.status, CaseStatus::Failed | CaseStatus::Passed)

@@ -1,0 +1,34 @@
+//! Delays the response to a request that sets up a connection, until the client has stopped waiting
+//! for it. This exposes a client that uses the connection all the same, and takes the late response
+//! for that of its next request.
+
+use std::time::Duration;
+
+use super::api::*;
+
+/// This outlasts the default read timeouts of common drivers.
+const LONGEST_DELAY: Duration = Duration::from_secs(6);
+
+pub(super) struct SlowHandshake;
+
+impl Disturbance for SlowHandshake {
+    fn about(&self) -> About {
+        About {
+            name: "slow-handshake",
+            description: "gets its response only after A has stopped waiting for it",
+            stop_at: StopAt::Response,
+            is_fruitful: true,
+            ..About::default()
+        }
+    }
+
+    fn applies(&self, at: &Position) -> bool {
+        at.operation == Operation::Connect
+    }
+
+    fn actions(&self, _: Operation, lock: &Lock) -> Vec<Action> {
+        // B's lease must last, even if it is not renewed.
+        let delay = LONGEST_DELAY.min(lock.leases(4.0));
+        vec![Admit(Passage::AllButResponse), GiveUp(delay), Deliver]
+    }
+}

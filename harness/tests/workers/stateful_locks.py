@@ -1,0 +1,179 @@
+"""Redis locks whose bugs depend on what their process has been through. The argument names one."""
+
+import os
+import secrets
+import socket
+import sys
+import threading
+import time
+from contextlib import suppress
+from typing import ClassVar
+
+from fencepost_worker import Held, Lock, NoEffect, run
+
+IF_OWNER = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call({}) end return 0"
+RELEASE, RENEW = IF_OWNER.format("'del',KEYS[1]"), IF_OWNER.format("'pexpire',KEYS[1],ARGV[2]")
+
+
+def send(connection, *words):
+    connection.sendall((f"*{len(words)}\r\n" + "".join(f"${len(str(w))}\r\n{w}\r\n" for w in words)).encode())
+
+
+def receive(connection):
+    def line():
+        text = b""
+        while not text.endswith(b"\n") and (byte := connection.recv(1)):
+            text += byte
+        return text.decode().strip()
+
+    first = line()
+    if not first or first.startswith("-"):
+        raise ConnectionError(first)
+    if first in ("$-1", ":0"):
+        return None
+    return line() if first.startswith("$") else first[1:]
+
+
+class Correct(Lock):
+    """Opens a connection for each request, and does not renew."""
+
+    def connect(self):
+        return socket.create_connection(self.setup.address(), self.setup.timeout)
+
+    def call(self, *words):
+        with self.connect() as connection:
+            send(connection, *words)
+            return receive(connection)
+
+    def acquire(self, ask):
+        owner = secrets.token_hex(8)
+        return Held(owner, ttl=ask.ttl) if self.call("SET", ask.key, owner, "NX", "PX", round(ask.ttl * 1000)) else None
+
+    def release(self, held):
+        return bool(self.call("EVAL", RELEASE, 1, held.key, held.owner))
+
+
+class CrashesOnError(Correct):
+    def release(self, held):
+        try:
+            return super().release(held)
+        except OSError:
+            print("fatal error: no handler", file=sys.stderr, flush=True)
+            os._exit(70)
+
+
+class WearsOut(Correct):
+    """The process under test can use only four names."""
+
+    names: ClassVar = set()
+
+    def acquire(self, ask):
+        if self.setup.worker == 0 and "probe" not in ask.key:
+            self.names.add(ask.key)
+        if len(self.names) > 4:
+            raise NoEffect("the table of names is full")
+        return super().acquire(ask)
+
+
+class LeaksConnections(Correct):
+    leaked = 0
+
+    def acquire(self, ask):
+        if self.leaked >= 10:
+            raise NoEffect("the pool is exhausted")
+        try:
+            return super().acquire(ask)
+        except OSError:
+            self.leaked += 1
+            raise
+
+
+class ReleasesInBackground(Correct):
+    def release(self, held):
+        def unlock():
+            with suppress(OSError):
+                if self.call("GET", held.key) == held.owner:
+                    self.call("DEL", held.key)
+
+        threading.Timer(0.005, unlock).start()
+
+
+class DeletesSlowly(Correct):
+    """Does not check the owner, and releases an old hold only once its lease has run out."""
+
+    def acquire(self, ask):
+        if held := super().acquire(ask):
+            held.handle = time.monotonic()
+        return held
+
+    def release(self, held):
+        age = time.monotonic() - held.handle
+        if age > 0.2 * held.ttl and self.setup.worker > 0:
+            time.sleep(max(0, 1.3 * held.ttl - age))
+        return bool(self.call("DEL", held.key))
+
+
+class CachesFailedInsert(Correct):
+    """Creates a marker once for each name, even if that fails, and finds the lock busy without it."""
+
+    inserted: ClassVar = set()
+
+    def acquire(self, ask):
+        if ask.key not in self.inserted:
+            self.inserted.add(ask.key)
+            self.call("SET", f"{ask.key}:row", 1)
+        return super().acquire(ask) if self.call("EXISTS", f"{ask.key}:row") else None
+
+
+class TrustsOwnName(Correct):
+    """A new process that finds its own name as the last holder does not look at the result of its update."""
+
+    seen: ClassVar = set()
+
+    def acquire(self, ask):
+        name = f"{self.setup.worker}-{self.setup.client}"
+        is_own = self.call("GET", f"{ask.key}:last") == name and ask.key not in self.seen
+        self.seen.add(ask.key)
+        if held := super().acquire(ask):
+            self.call("SET", f"{ask.key}:last", name)
+        return held or (Held("unchecked", ttl=ask.ttl) if is_own else None)
+
+
+class IgnoresSlowHandshake(Correct):
+    def connect(self):
+        connection = super().connect()
+        connection.settimeout(0.5)
+        send(connection, "CLIENT", "SETNAME", "test")
+        with suppress(TimeoutError):
+            receive(connection)
+        connection.settimeout(self.setup.timeout)
+        return connection
+
+
+class Watchdog(Correct):
+    """Renews by itself until a request fails. Its `is_held` asks the server."""
+
+    promises: ClassVar = {"self_renewing": True, "waits": False}
+
+    def acquire(self, ask):
+        if held := super().acquire(ask):
+            held.handle = threading.Event()
+            threading.Thread(target=self.keep, args=(ask, held), daemon=True).start()
+        return held
+
+    def keep(self, ask, held):
+        with suppress(OSError):
+            while not held.handle.wait(ask.ttl / 3):
+                self.call("EVAL", RENEW, 1, ask.key, held.owner, round(ask.ttl * 1000))
+
+    def is_held(self, held):
+        return bool(self.call("EVAL", IF_OWNER.format("'exists',KEYS[1]"), 1, held.key, held.owner))
+
+    def release(self, held):
+        """An error leaves the watchdog running."""
+        released = super().release(held)
+        held.handle.set()
+        return released
+
+
+run(globals()[sys.argv[1]])
