@@ -412,7 +412,7 @@ impl Judging {
         if let Some(why) = &around.useless {
             outcome::not_of_the_service(why, &mut checks);
         }
-        if run.foreign_worker {
+        if run.foreign_worker && !run.is_server_case() {
             outcome::of_the_lock(&mut checks);
         }
         if let Some(check) = checks.get_mut(LEADERSHIP_CHECK) {

@@ -148,7 +148,12 @@ impl Page {
                 let id = format!("cell-{y}-{x}");
                 row.entries.push(entry(id, candidate, cell));
             }
-            let error = |why: &String| format!("{} was not fully tested: {why}", candidate.name);
+            let error = |why: &String| {
+                format!(
+                    "{} could not be tested in some or all events: {why}",
+                    candidate.name
+                )
+            };
             errors.extend(candidate.errors.iter().map(error));
         }
         let loads = || columns.iter().filter_map(|column| column.load.as_ref());
@@ -299,9 +304,9 @@ fn code(line: &str) -> String {
 }
 
 const LEGEND: [&str; 4] = [
-    "Safe: the event provably happened while a lock was held, and no second client got that lock. Needs tokens: two clients held it, and only a fenced store, which checks fencing tokens, protected the data. Unsafe: the lock broke, and tokens were not shown to help. Failed: the lock stopped working.",
+    "Safe: the event provably happened while a lock was held, and no second client got that lock while it was held. Needs tokens: two clients held it, and only a fenced store, which checks fencing tokens, protected the data. Unsafe: the lock broke, and tokens were not shown to help. Failed: the lock stopped working.",
     "Data is damaged if an old holder's write arrives after a new holder's, and the store accepts both. An unfenced store always does.",
-    "Unavailable: the time from the event to the next grant, of the same lock after a holder's event and of a new lock otherwise. Clients poll, so it is an upper bound.",
+    "Unavailable: the time from the event to the next grant, of the same lock after a holder's event and of a new lock otherwise. Clients poll, so it is an upper bound. \"Until repair\" means that nothing was granted while the event lasted. Server events also hold locks with a lease of 120 s, to see whether they survive.",
     "Race: the result depends on timing inside the service, and another run may differ. Each event was tested once, so a safe cell is evidence and not a proof.",
 ];
 

@@ -33,7 +33,7 @@ fn a_candidate_without_evidence_is_not_tested_and_its_name_stays_text() {
     assert_eq!(overview.errors.len(), 1);
     for page in review::PAGES {
         let text = std::fs::read_to_string(folder.path().join(page)).unwrap();
-        assert!(text.contains("was not fully tested: no such program"));
+        assert!(text.contains("in some or all events: no such program"));
         assert!(text.contains("ours") && !text.contains("<b>a"), "{page}");
     }
 }

@@ -111,9 +111,15 @@ impl Driver {
     }
 
     /// Whether a fault on its holder or on the servers may have ended this grant. If the lock
-    /// relies on synchronised clocks, a skewed client may also take it from any holder.
+    /// relies on synchronised clocks, a skewed client may also have taken it.
     pub(super) fn is_disturbed(&self, grant: &Grant) -> bool {
-        if self.lock.synchronised_clocks && self.skew.lock().is_some() {
+        let takes_it = |other: &Grant| {
+            other.actor.is_under_test()
+                && other.hold.key == grant.hold.key
+                && other.granted > grant.granted
+        };
+        let is_skewed = self.lock.synchronised_clocks && self.skew.lock().is_some();
+        if is_skewed && self.state.grants.iter().any(takes_it) {
             return true;
         }
         let hits_holder = |id: &ProcId| matches!(id, ProcId::Node(_)) || *id == target(grant.actor);

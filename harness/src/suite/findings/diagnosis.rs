@@ -2,12 +2,13 @@
 //! two holders, and the operation that caused it, such as a release. It also has the circumstances
 //! from which `fixes.rs` chooses a fix, such as the last fault before the failure.
 
+use std::ops::Range;
 use std::path::Path;
 
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, VerdictFile};
 use fencepost_history::{EventType, F, Mode, Reader, RunFile};
-use fencepost_reports::suite::{CaseResult, Failure, Trigger};
+use fencepost_reports::suite::{CaseResult, Failure, LineKind, TraceLine, Trigger, read_trace};
 
 use super::free_lock;
 use super::past::Past;
@@ -28,6 +29,8 @@ pub(super) struct Diagnosis {
     pub has_error: bool,
     /// The grant that the failure is about was requested after the last fault had ended.
     pub is_later_hold: bool,
+    /// A sent no request between that grant and the failure.
+    pub was_silent: bool,
     /// An acquire was refused during that grant's hold.
     pub follows_refusal: bool,
     /// It came after the shorter of two joint leases had ended, but within the longer one.
@@ -101,6 +104,7 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
         failure,
         role,
         is_later_hold: grant.is_some_and(|grant| past.is_later_hold(grant)),
+        was_silent: grant.is_some_and(|grant| is_silent(dir, grant.granted.time..time)),
         follows_refusal: grant.is_some_and(|grant| past.has_refusal_beside(grant, i64::MIN)),
         was_cut_short,
         ends_in_late_grant: check.starts_with(checks::FREED_IN_TIME)
@@ -139,6 +143,14 @@ fn time_of(violation: &CheckResult) -> i64 {
     let last_step = violation.story.iter().map(|step| step.time).max();
     let time = violation.details.at.map(|at| at.time);
     time.or(last_step).unwrap_or(i64::MAX)
+}
+
+fn is_silent(dir: &Path, period: Range<i64>) -> bool {
+    let is_of_a = |line: &TraceLine| line.kind == LineKind::Request && line.actor.starts_with('A');
+    let trace = read_trace(dir).unwrap_or_default();
+    !trace
+        .iter()
+        .any(|line| is_of_a(line) && period.contains(&line.time))
 }
 
 fn is_within_process(grants: &[GrantRecord]) -> bool {

@@ -143,7 +143,7 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "renew-every-hold",
-        fits: |d| d.shows("lost") && d.is_in(Renew) && d.is_later_hold,
+        fits: |d| d.shows("lost") && d.is_in(Renew) && d.is_later_hold && d.was_silent,
         text: "After the fault, the client no longer renewed a new grant. Start a renewal for every grant, whatever became of the last one.",
     },
     Fix {
@@ -168,7 +168,7 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "error-is-no-grant",
-        fits: |d| d.breaks_exclusion(Acquire) && d.follows(ERRORS),
+        fits: |d| d.breaks_exclusion(Acquire) && d.follows(ERRORS) && d.hit_acquire,
         text: "After an error, report no grant unless the server confirms one, and clean up only what this attempt created.",
     },
     Fix {
@@ -255,6 +255,7 @@ mod tests {
             counts_from_response: false,
             is_cancel_race: false,
             was_cut_off: false,
+            was_silent: false,
             uses_quorum: false,
         }
     }

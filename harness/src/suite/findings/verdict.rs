@@ -47,12 +47,14 @@ pub(in crate::suite) fn judge_case(
             _ => (CaseStatus::NotReached, gap.reason),
         },
     };
+    let source = result.source.clone();
     check_history(dir, result, waiver)?;
     let is_open = result.status != CaseStatus::Failed && result.method != SERVICE;
     if let Some(crash) = evidence.crash.clone().filter(|_| is_open) {
         let failure = Failure::new(CLIENT_CRASH, &result.method, crash.text, crash.time);
         (result.status, result.reason) = (CaseStatus::Failed, String::new());
         (result.failure, result.fix, result.advice) = (Some(failure), None, None);
+        result.source = source;
     }
     if let Some(failure) = result.failure.as_mut().filter(|f| f.fault.is_none()) {
         failure.trigger = failure.trigger.max(Some(evidence.trigger_at(failure.time)));

@@ -114,6 +114,15 @@ impl Cell {
         if let Some((step, proof)) = fault.zip(proof) {
             evidence.push(format!("{}: {}.", step.action, proof.text));
         }
+        let proofs = record
+            .evidence
+            .steps
+            .iter()
+            .filter_map(|s| s.proof.as_ref());
+        let mut probes = proofs.filter(|p| p.kind == ProofKind::Probe && p.time > began);
+        if let Some(probe) = probes.next().filter(|_| grade == Grade::Safe) {
+            evidence.push(format!("Afterwards, {}.", probe.text));
+        }
         let failure = case.failure.as_ref().map(|f| f.explanation.clone());
         let reason = violation.and_then(|(_, reason)| reason).or(failure);
         evidence.extend(reason.map(|text| format!("Violation: {}.", with_lock_alias(&text))));
@@ -232,7 +241,9 @@ fn unavailable(event: Event, fault: &Step, record: &Record) -> Option<String> {
 /// What was hit instead of a leader, if the service has none.
 fn stand_in(event: Event, case: &str) -> Option<&'static str> {
     match event {
-        Event::LeaderCrash | Event::LeaderPause if case.contains(".all") => Some("The only server"),
+        Event::LeaderCrash | Event::LeaderPause if case.contains(".all") => {
+            Some("No leader: the only server")
+        }
         _ if case.contains(".minority") => Some("No leader: a minority"),
         _ => None,
     }

@@ -23,10 +23,11 @@ pub(crate) fn headline(columns: &[(&str, &[Cell])]) -> String {
     let (mut names, mut needs_tokens) = (Vec::new(), false);
     for (name, cells) in columns {
         if (cells.iter()).all(|cell| is_protected(cell) || !tested.contains(&cell.event)) {
-            names.push(*name);
+            names.push(format!("“{name}”"));
             needs_tokens |= cells.iter().any(|cell| cell.grade == Grade::NeedsTokens);
         }
     }
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let events = format!("all {}", of(tested.len(), "tested event"));
     match (names.is_empty(), needs_tokens) {
         (true, _) => format!("No candidate was shown to keep the data safe in {events}"),

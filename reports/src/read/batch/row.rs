@@ -306,7 +306,9 @@ impl Row {
         let broke = self.checks.iter().filter(|(_, v)| **v == Verdict::Violated);
         let named = |name: &&str| !self.reason.contains(name);
         let broke: Vec<&str> = broke.map(|(n, _)| n.as_str()).filter(named).collect();
-        let label = if self.outcome == Came::WELL {
+        let label = if self.outcome == Came::WELL && self.planned.test.is_some() {
+            "violated only in findings"
+        } else if self.outcome == Came::WELL {
             "allowed violations"
         } else {
             "also violated"

@@ -227,6 +227,10 @@ impl Stage {
         }
         let injected = self.inject(order_of(fault), nodes).await?;
         self.remember(nodes, injected.since);
+        // A lock that is granted in between may still get the old time.
+        if fault.is_of_clock() {
+            self.announce(nodes, "confirmed to read the new time");
+        }
         Ok(injected)
     }
 
@@ -251,7 +255,7 @@ impl Stage {
         let outage = served_at.map(|at| at.saturating_duration_since(since));
         let then = match outage {
             Some(time) => format!("a lock was granted {:.1} s later", time.as_secs_f64()),
-            None => "no lock was seen to be granted after that".into(),
+            None => "no lock was seen to be granted while it lasted".into(),
         };
         let text = format!(
             "it hit {} while {holds} locks were held, and {then}",
@@ -362,7 +366,7 @@ impl Stage {
         };
         let since = now();
         for (fault, nodes) in &active {
-            self.announce(nodes, &format!("no longer under `{fault}`"));
+            self.announce(nodes, &format!("being healed ({fault} ends)"));
         }
         self.undo_all().await?;
         self.faults.lock().active.clear();
