@@ -36,6 +36,8 @@ pub struct Grant {
     pub name: Arc<str>,
     pub owner: Value,
     pub fence: Option<u64>,
+    /// The last token that a re-entry returned, if that was higher than `fence`.
+    pub(crate) raised_fence: Option<u64>,
     /// No token had gone backwards before this grant, so its token shows its order.
     pub ordered: bool,
     pub mode: Mode,
@@ -82,6 +84,11 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// Whether this is its token, or one that a re-entry may have returned.
+    pub(crate) fn has_fence(&self, fence: Option<u64>) -> bool {
+        self.fence == fence || (self.fence < fence && fence <= self.raised_fence)
+    }
+
     /// The bounds on the end of its lease, or `None` if it is held until it is released.
     pub fn lease(&self) -> Option<&LeaseBounds> {
         self.lease.as_ref()

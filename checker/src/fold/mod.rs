@@ -158,6 +158,8 @@ pub struct Fold {
     ttl_default: Option<i64>,
     lease: bool,
     reentrant: bool,
+    /// A re-entry has returned a higher token.
+    pub(crate) raises_fences: bool,
     self_renewing: bool,
     clients: Clients,
     pub(crate) naming: Naming,
@@ -206,6 +208,7 @@ impl Fold {
             ttl_default: run.lease.ttl_ms.filter(|_| lease).map(millis),
             lease,
             reentrant: run.system.reentrant,
+            raises_fences: false,
             self_renewing: run.system.self_renewing,
             clients: Clients::new(&run.slots),
             naming: Naming::of(run),
@@ -343,7 +346,7 @@ impl Fold {
             if nameless {
                 return matches!(by, By::Client(process) if process == g.process);
             }
-            (*owner == Value::Null || g.owner == *owner) && (fence.is_none() || g.fence == fence)
+            (*owner == Value::Null || g.owner == *owner) && (fence.is_none() || g.has_fence(fence))
         };
         let book = &self.books[key as usize];
         let mut named = book

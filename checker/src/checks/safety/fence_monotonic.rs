@@ -153,6 +153,12 @@ impl Check for FenceMonotonic {
                     Some(b) => self.granted(cx, b),
                     None => drop(self.floor.remove(&op.process)),
                 }
+                // The next holder must also exceed the token of a re-entry.
+                if let Some(top) = self.top.get_mut(&op.key)
+                    && let Some(now) = cx.fold.grant(top.id).filter(|g| g.raised_fence > top.fence)
+                {
+                    Arc::make_mut(top).fence = now.raised_fence;
+                }
             }
             _ => {}
         }

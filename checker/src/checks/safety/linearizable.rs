@@ -257,6 +257,7 @@ impl Check for Linearizable {
                     plural(n + self.fenceless, "grant")
                 )),
             },
+            (Ok(_), _) if fold.raises_fences => not_applicable("a re-entry raises the token"),
             (Ok(_), None) => unknown("no acquire or release to check"),
             (Ok(_), Some((to, thread))) => {
                 drop(to);

@@ -152,7 +152,7 @@ fn verb(f: F) -> &'static str {
 fn granted(fold: &Fold, pair: &Pair, line: &Line) -> Option<Grant> {
     let key = fold.find_key(&pair.key)?;
     fold.grants_of(key)
-        .find(|g| g.fence == Some(line.fence))
+        .find(|g| g.has_fence(Some(line.fence)))
         .cloned()
 }
 

@@ -228,5 +228,5 @@ fn rivals(a: &Grant, deadline: i64, b: &Grant) -> bool {
 fn under(g: &Grant, line: &StoreOp) -> bool {
     let owner = line.owner == Value::Null || line.owner == g.owner;
     let named = line.owner != Value::Null || line.fence.is_some();
-    named && owner && line.fence == g.fence
+    named && owner && g.has_fence(line.fence)
 }

@@ -115,11 +115,7 @@ impl Fold {
         let lease = length.map(|length| LeaseBounds::new(sent, seen.now, length));
         self.known.insert(op.key, &owner, fence);
         if let Some(id) = self.entered_again(op, &owner, fence) {
-            if let Some(g) = self.grants.get_mut(&id) {
-                g.depth += u32::from(self.reentrant);
-                g.set_lease(g.lease.zip(lease).map(|(old, new)| old.reentered(new)));
-            }
-            return;
+            return self.reenter(id, fence, lease);
         }
         self.disordered |= fence.is_some_and(|f| self.goes_back(op.key, asked, f));
         let id = self.next_grant;
@@ -131,6 +127,7 @@ impl Fold {
             name: op.name.clone(),
             owner,
             fence,
+            raised_fence: None,
             ordered: !self.disordered,
             mode: op.mode,
             process: op.process,
@@ -164,6 +161,15 @@ impl Fold {
             self.retire_lapsed(op.key, seen);
         }
         seen.granted = Some(id);
+    }
+
+    fn reenter(&mut self, id: GrantId, fence: Option<u64>, lease: Option<LeaseBounds>) {
+        if let Some(g) = self.grants.get_mut(&id) {
+            g.depth += u32::from(self.reentrant);
+            g.raised_fence = fence.filter(|_| fence > g.fence);
+            self.raises_fences |= g.raised_fence.is_some();
+            g.set_lease(g.lease.zip(lease).map(|(old, new)| old.reentered(new)));
+        }
     }
 
     /// The lease of a new grant, narrowed by the grants that were returned while its response was
@@ -246,8 +252,10 @@ impl Fold {
         }
         self.live_of(op.key)
             .find(|g| {
+                let last = g.raised_fence.or(g.fence);
+                let is_raised = self.reentrant && last.is_some() && fence > last;
                 g.owner == *owner
-                    && g.fence == fence
+                    && (fence == last || is_raised)
                     && g.worker == op.worker
                     && g.caller.is_none_or(|c| c == self.caller(op.process))
                     && g.release.is_none()

@@ -60,3 +60,24 @@ fn without_any_grant_it_applies_where_fences_are_promised() {
     assert!(answer(&script().unknown(CHECK), CHECK).applicable);
     assert!(!answer(&with("{}"), CHECK).applicable);
 }
+
+#[test]
+fn a_re_entry_may_raise_the_token() {
+    for lease in [true, false] {
+        let run = format!(r#"{{"system":{{"lease":{lease},"fence":true,"reentrant":true}}}}"#);
+        let inner = || {
+            with(&run)
+                .grant(0, "a", 1)
+                .grant(0, "a", 5)
+                .rel(0, "a", 5)
+                .held(0, true)
+        };
+        inner().grant(1, "b", 6).violates("double-holder.service");
+        // The outer release may name either token.
+        for token in [1, 5] {
+            let free = || inner().rel(0, "a", token).held(0, true);
+            free().grant(1, "b", 6).clean();
+            free().grant(1, "b", 3).violates("fence-monotonic");
+        }
+    }
+}
