@@ -9,7 +9,7 @@ use flate2::read::GzDecoder;
 use serde_json::Value;
 
 use super::input::KEPT;
-use super::text;
+use super::{kubernetes, text};
 use crate::passwords::{HIDDEN, is_secret};
 
 /// The fields of a JSON object, sorted by name.
@@ -22,8 +22,10 @@ pub(super) fn describe(body: &[u8]) -> String {
     let _ = GzDecoder::new(body)
         .take(KEPT as u64)
         .read_to_end(&mut inflated);
-    let body = if inflated.is_empty() { body } else { &inflated }.trim_ascii();
-    if let Ok(object) = serde_json::from_slice(body) {
+    let body = if inflated.is_empty() { body } else { &inflated };
+    let resource = kubernetes::resource(body).map(serde_json::from_value);
+    let body = body.trim_ascii();
+    if let Ok(object) = resource.unwrap_or_else(|| serde_json::from_slice(body)) {
         return describe_resource(&object).unwrap_or_else(|| describe_object(&object));
     }
     if let Some(code) = xml_error_code(body) {

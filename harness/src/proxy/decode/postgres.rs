@@ -7,7 +7,7 @@ use super::input::{Fields, Input, Stop, big_endian, require};
 use super::message::Purpose;
 use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::sql::Statement;
-use super::text;
+use super::{postgres_types, text};
 
 const CANCEL_REQUEST: i32 = 80_877_102;
 const SSL_REQUEST: i32 = 80_877_103;
@@ -18,10 +18,6 @@ const MAX_STATEMENTS: usize = 4096;
 
 /// Parameter types that are remembered for each statement. A trace has no room for more values.
 const MAX_TYPES: usize = 32;
-
-/// The OIDs of the floating-point types.
-const FLOAT4: i32 = 700;
-const FLOAT8: i32 = 701;
 
 /// The type of the messages before startup, which have no type byte.
 const UNTYPED: u8 = 0;
@@ -62,6 +58,7 @@ struct Batch {
     command: String,
     text: String,
     secret: bool,
+    described: VecDeque<String>,
 }
 
 impl Batch {
@@ -85,6 +82,8 @@ struct Pending {
     secret: bool,
     first_row: Option<String>,
     tag: Option<String>,
+    /// The statements whose parameter types the server is yet to describe.
+    described: VecDeque<String>,
 }
 
 #[derive(Default)]
@@ -94,7 +93,7 @@ pub(super) struct Postgres {
     started: bool,
     /// The request for encryption that the server answers with a single byte.
     negotiation: Option<u64>,
-    /// Each with the types that the client declared for its parameters.
+    /// Each with the types of its parameters, as the client or the server declared them.
     statements: HashMap<String, (Statement, Vec<i32>)>,
     batch: Batch,
     pending: VecDeque<Pending>,
@@ -167,6 +166,12 @@ impl Protocol for Postgres {
                     describe_values(fields, pending.secret, |_| None)
                 ));
             }
+            (b't', Some(pending)) => {
+                let name = pending.described.pop_front();
+                if let Some((_, types)) = name.and_then(|name| self.statements.get_mut(&name)) {
+                    *types = parameter_types(fields);
+                }
+            }
             (b'Z', _) => {
                 // After an error, the server skips everything up to the next Sync.
                 while self
@@ -219,10 +224,12 @@ impl Postgres {
                 self.statements.remove(&name);
                 if self.statements.len() < MAX_STATEMENTS {
                     let statement = Statement::new(fields.c_string());
-                    let count = fields.u16().unwrap_or_default().min(MAX_TYPES);
-                    let types = std::iter::from_fn(|| fields.i32()).take(count).collect();
-                    self.statements.insert(name, (statement, types));
+                    self.statements
+                        .insert(name, (statement, parameter_types(fields)));
                 }
+            }
+            b'D' if fields.take(1) == Some(b"S") && self.batch.described.len() < MAX_TYPES => {
+                self.batch.described.push_back(name(fields.c_string()))
             }
             b'C' if fields.take(1) == Some(b"S") => {
                 drop(self.statements.remove(&name(fields.c_string())))
@@ -281,6 +288,7 @@ impl Postgres {
             id,
             unanswered,
             secret: batch.secret,
+            described: batch.described,
             ..Pending::default()
         });
     }
@@ -295,13 +303,9 @@ impl Postgres {
     }
 }
 
-/// A binary value of a floating-point type.
-fn describe_float(bytes: &[u8], oid: i32) -> Option<String> {
-    match oid {
-        FLOAT4 => Some(f32::from_be_bytes(bytes.try_into().ok()?).to_string()),
-        FLOAT8 => Some(f64::from_be_bytes(bytes.try_into().ok()?).to_string()),
-        _ => None,
-    }
+fn parameter_types(mut fields: Fields) -> Vec<i32> {
+    let count = fields.u16().unwrap_or_default().min(MAX_TYPES);
+    std::iter::from_fn(|| fields.i32()).take(count).collect()
 }
 
 /// The parameters of a Bind, or the columns of a row. `binary_type` gives the type of each value
@@ -317,15 +321,15 @@ fn describe_values(
         .take(count)
         .enumerate()
     {
-        // Apart from floats, a binary value is recognised by its length.
+        // A binary value of an unknown type is recognised by its length.
         let shown = match value {
             None => "NULL".into(),
             Some(bytes) if secret => text::hidden(bytes),
             Some(bytes)
-                if let Some(float) =
-                    binary_type(nth).and_then(|oid| describe_float(bytes, oid)) =>
+                if let Some(typed) =
+                    binary_type(nth).and_then(|oid| postgres_types::describe(bytes, oid)) =>
             {
-                float
+                typed
             }
             Some(bytes) if text::is_printable(bytes) => text::argument(bytes),
             Some([0]) => "f".into(),

@@ -50,7 +50,7 @@ impl Output {
             error_reply: None,
             command: text::line(command, text::COMMAND_WIDTH),
             signature: command.into(),
-            text: text::line(text, text::REQUEST_WIDTH),
+            text: text::line(text, text::request_width(text)),
             purpose,
             is_partial: false,
         });

@@ -3,6 +3,9 @@
 use super::text;
 
 const SQL_WIDTH: usize = 140;
+/// A condition decides who gets a lock, so the text before it is shortened first, down to this.
+const HEAD_WIDTH: usize = 64;
+const CONDITION_WIDTH: usize = 240;
 
 /// A statement that contains one of these words has its literals, parameters and results hidden.
 const SECRET_WORDS: [&str; 8] = [
@@ -31,6 +34,7 @@ impl Statement {
         let secret = SECRET_WORDS.iter().any(|word| lower.contains(word));
         let (mut command, mut shown) = (String::new(), String::new());
         let mut rest = source.trim_end_matches([';', ' ', '\n']);
+        let mut condition = None;
         while !rest.is_empty() {
             let (kind, length) = token(rest);
             let (token, after) = rest.split_at(length);
@@ -43,6 +47,9 @@ impl Statement {
                 }
                 continue;
             }
+            if token.eq_ignore_ascii_case("where") {
+                condition.get_or_insert(shown.len());
+            }
             command.push_str(if kind == Token::Fixed { token } else { "?" });
             match kind {
                 Token::String if secret => {
@@ -52,9 +59,13 @@ impl Statement {
                 _ => shown += token,
             }
         }
+        let (head, condition) = shown.split_at(condition.unwrap_or(shown.len()));
+        let head_width = SQL_WIDTH.saturating_sub(condition.len()).max(HEAD_WIDTH);
+        let head = text::shorten(head.trim_end(), head_width);
+        let shown = format!("{head} {}", text::shorten(condition, CONDITION_WIDTH));
         Statement {
             command: command.trim_end().into(),
-            text: text::shorten(shown.trim_end(), SQL_WIDTH),
+            text: shown.trim().into(),
             secret,
         }
     }

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 use std::ops::Range;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::passwords::{HIDDEN, mask_bytes, mask_known};
 
@@ -100,6 +101,23 @@ pub(super) fn argument(bytes: &[u8]) -> String {
         return format!("{a:02x}{b:02x}{c:02x}…{y:02x}{z:02x}");
     }
     shorten(&redacted(bytes), ARGUMENT_WIDTH)
+}
+
+/// A time since 1970, unless its year has more than four digits.
+pub(super) fn timestamp(time: Duration) -> Option<String> {
+    let (time, mut text) = (UNIX_EPOCH.checked_add(time)?, String::new());
+    write!(text, "{}", humantime::format_rfc3339_millis(time)).ok()?;
+    Some(text)
+}
+
+/// The width of a request's line. A statement needs more, to show its condition and its values.
+pub(super) fn request_width(text: &str) -> usize {
+    let has_condition = text.contains(" WHERE ") || text.contains(" where ");
+    if has_condition {
+        2 * REQUEST_WIDTH
+    } else {
+        REQUEST_WIDTH
+    }
 }
 
 /// Whether the bytes look random, as opposed to a serialised value with text or padding in it.

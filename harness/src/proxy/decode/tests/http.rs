@@ -54,6 +54,27 @@ fn later_events_of_a_chunked_response_are_notifications() {
 }
 
 #[test]
+fn only_leases_and_errors_are_read_from_protobuf() {
+    let field = |number: u8, bytes: &[u8]| [&[number << 3 | 2, bytes.len() as u8], bytes].concat();
+    let describe = |kind: &str, resource: &[u8]| {
+        let kind = field(1, &field(2, kind.as_bytes()));
+        super::super::body::describe(&[b"k8s\0", &kind[..], &field(2, resource)].concat())
+    };
+    let spec = [field(1, b"pod-a"), vec![2 << 3, 15], field(4, &[1 << 3, 9])].concat();
+    let lease = [field(1, &field(6, b"42")), field(2, &spec)].concat();
+    assert_eq!(
+        describe("Lease", &lease),
+        "resourceVersion=42 holderIdentity=pod-a leaseDurationSeconds=15 leaseTransitions=0 \
+         renewTime=1970-01-01T00:00:09.000Z"
+    );
+    assert_eq!(
+        describe("Status", &field(4, b"Conflict")),
+        "reason=Conflict"
+    );
+    assert_eq!(describe("Secret", &lease), "***");
+}
+
+#[test]
 fn credentials_are_hidden() {
     check(
         &[

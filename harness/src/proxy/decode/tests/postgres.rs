@@ -82,6 +82,59 @@ fn a_binary_float_is_shown_by_its_declared_type() {
 }
 
 #[test]
+fn the_server_can_declare_the_type_of_a_parameter() {
+    let types = [&[0, 1][..], &1700_i32.to_be_bytes()].concat();
+    let prepare = [message('P', "s\0SELECT $1\0\0\0"), message('D', "Ss\0")];
+    let parameters = values(&[b"\0\x01\xff\xff\0\0\0\x03\x13\x88"]);
+    let bind = [b"\0s\0\0\x01\0\x01", &parameters[..], b"\0\0"].concat();
+    check_session(
+        &[
+            client([prepare.concat(), message('S', "")].concat()),
+            ready(&[message('1', ""), message('t', types)]),
+            client([message('B', bind), message('S', "")].concat()),
+        ],
+        &[
+            "4 handshake [PREPARE] PREPARE",
+            "4 -> OK",
+            "5 [SELECT ?] SELECT $1 [0.500]",
+        ],
+    );
+}
+
+#[test]
+fn binary_values_are_shown_by_their_type() {
+    use super::super::postgres_types::describe;
+    let interval = [&1_500_000_i64.to_be_bytes()[..], &[0; 8]].concat();
+    for (oid, bytes, expected) in [
+        (23, &b"abcd"[..], Some("1633837924")),
+        (1700, b"\0\x02\0\x01\x40\0\0\0\0\x01\0\x02", Some("-10002")),
+        (1700, b"\0\0\0\0\0\0\0\0", Some("0")),
+        (1700, b"\0\0\x7f\xff\0\0\0\0", None),
+        (
+            1184,
+            &1_500_000_i64.to_be_bytes(),
+            Some("2000-01-01T00:00:01.500Z"),
+        ),
+        (1184, &(i64::MAX / 2).to_be_bytes(), None),
+        (1186, &interval, Some("1.5s")),
+        (20, b"short", None),
+    ] {
+        assert_eq!(describe(bytes, oid).as_deref(), expected, "{oid}");
+    }
+}
+
+#[test]
+fn a_long_statement_keeps_its_condition() {
+    let condition = "WHERE name = $3 AND lock_until <= timezone('utc', CURRENT_TIMESTAMP)";
+    let sql = format!("UPDATE locks SET {} {condition}", "a = now(), ".repeat(30));
+    let text = Statement::new(sql.as_bytes()).text;
+    assert!(
+        text.starts_with("UPDATE locks SET a") && text.ends_with(condition),
+        "{text}"
+    );
+}
+
+#[test]
 fn simple_queries_show_a_tag_or_an_error() {
     check_session(
         &[
