@@ -21,10 +21,18 @@ const DRIVERS: &str = "redis/ valkey/ aioredis/ coredis/ psycopg/ psycopg2/ psyc
     go-redis/ gomodule/ jackc/ lib/pq go-sql-driver/ go-zookeeper/ go.etcd.io/ google.golang.org/ \
     golang.org/x/ grpc-ecosystem/ hashicorp/ k8s.io/ aws/ \
     org/apache/zookeeper/ org/apache/curator/ org/postgresql/ io/lettuce/ io/netty/ io/grpc/ io/etcd/ \
-    com/mysql/ com/mongodb/ com/zaxxer/ okhttp3/ okio/";
+    com/mysql/ com/mongodb/ com/zaxxer/ okhttp3/ okio/ redis/clients/ org/mariadb/ reactor/ \
+    org/redisson/command/ org/springframework/jdbc/ org/springframework/data/ \
+    org/springframework/transaction/";
 
 /// Many drivers have a lock of their own. A file whose name has one of these words is kept.
 const LOCK_WORDS: [&str; 5] = ["lock", "mutex", "semaphore", "elect", "session.go"];
+
+/// Words that contain one of those by accident.
+const OTHER_WORDS: [&str; 3] = ["select", "block", "clock"];
+
+/// The function of etcd's client that writes renewals to a stream. It does not await the response.
+const STREAM_SENDER: &str = "sendKeepAliveLoop";
 
 /// How long the request is held for the sake of the stack at most, in leases.
 const PATIENCE: f64 = 0.2;
@@ -32,6 +40,9 @@ const PATIENCE: f64 = 0.2;
 fn is_driver(frame: &Frame) -> bool {
     let path = format!("/{}", frame.file);
     let name = path.rsplit('/').next().unwrap_or_default().to_lowercase();
+    let name = OTHER_WORDS
+        .iter()
+        .fold(name, |name, word| name.replace(word, " "));
     // The user's own code may well be in a folder such as `locks/redis/`.
     let is_installed = ["-packages/", "/pkg/mod/", "/gocode/", "/vendor/"]
         .iter()
@@ -48,6 +59,10 @@ fn is_driver(frame: &Frame) -> bool {
 /// network code is more likely to be that one than a thread in the lock's `method`, which may be
 /// waiting for a pool. If equally likely threads are in different places, there is no result.
 fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
+    let mut frames = stacks.iter().flat_map(|stack| &stack.frames);
+    if let Some(frame) = frames.find(|f| method == "renew" && f.function == STREAM_SENDER) {
+        return vec![frame.clone()];
+    }
     let rate = |stack: Stack| {
         let waits = stack.io || stack.frames.first().is_some_and(is_driver);
         let frames: Vec<Frame> = stack.frames.into_iter().filter(|f| !is_driver(f)).collect();
@@ -56,7 +71,10 @@ fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
         let is_main = frames
             .iter()
             .all(|f| ["<module>", "main"].contains(&&*f.function));
-        (!is_main).then(|| ((waits, frames.iter().any(is_method)), frames))
+        // The kit's own polls are no part of an operation.
+        let is_poll = |f: &Frame| ["is_held", "isHeld", "IsHeld"].contains(&&*f.function);
+        (!is_main && !frames.iter().any(is_poll))
+            .then(|| ((waits, frames.iter().any(is_method)), frames))
     };
     let rated: Vec<_> = stacks.into_iter().filter_map(rate).collect();
     let best = rated
@@ -161,5 +179,18 @@ mod tests {
         assert_eq!(chosen(&[caller, pooled, pooled]), ["unlock"]);
         assert_eq!(chosen(&[caller, &["/w.py:<module>"]]), ["release"]);
         assert!(chosen(&[listener, pooled]).is_empty());
+        assert_eq!(chosen(&[caller, &[READ, "/w.py:is_held"]]), ["release"]);
+    }
+
+    #[test]
+    fn a_selector_is_not_an_elector() {
+        let event_loop: &[&str] =
+            &["io/netty/channel/nio/SelectedSelectionKeySetSelector.java:select"];
+        let caller: &[&str] = &[
+            "org/redisson/RedissonLock.java:unlock",
+            "Worker.java:release",
+        ];
+        assert_eq!(chosen(&[event_loop, caller]), ["unlock", "release"]);
+        assert!(chosen(&[event_loop]).is_empty());
     }
 }
