@@ -3,16 +3,17 @@
 //! workflow.
 //!
 //! The files come from `templates/init/`, where `LANG/SYSTEM.EXT`, such as `python/redis.py`, is
-//! the worker for one lock service. The files in `LANG/common/` and `LANG/SYSTEM/` are written next
-//! to the worker.
+//! the worker for one lock service, and `LANG/skeleton.EXT` is that for all others.
+//! `toolchains.toml` says how each kind of project is recognised and built.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
+use serde::Deserialize;
 
 use super::process::fail;
 
@@ -26,21 +27,22 @@ const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 
 /// Write a worker, a gate file and a CI workflow to start from
 ///
-/// This writes a working lock client and its kit into lock-test/, the gate file gate.toml, and the
-/// GitHub workflow .github/workflows/fencepost.yml. If any of these files exists, nothing is
-/// written. It also adds runs/ to .gitignore. Replace the worker's acquire, renew and release with
-/// calls to your own lock.
+/// This writes a lock client and its kit into lock-test/, the gate file gate.toml, and the GitHub
+/// workflow .github/workflows/fencepost.yml. If any of these files exists, nothing is written. It
+/// also adds runs/ to .gitignore. Replace the worker's acquire, renew and release with calls to
+/// your own lock. In a Maven, Gradle, Go or Node project, the worker can import your code.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The language of the worker
-    #[arg(long, value_enum, default_value = "python")]
-    lang: Language,
-    /// The lock service, such as redis, valkey, etcd or raftlock; Python has more
+    /// The language of the worker [default: that of the project in this folder, or else python]
+    #[arg(long, value_enum)]
+    lang: Option<Language>,
+    /// The lock service: a name from `fencepost list systems`, or `none`
     #[arg(long, value_name = "NAME")]
     system: String,
 }
 
-#[derive(Clone, Copy, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, clap::ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
 enum Language {
     Python,
     Go,
@@ -49,91 +51,55 @@ enum Language {
     Rust,
 }
 
-/// How a worker in one language is named, built and run.
+/// How a worker is written, built and run in one kind of project. `toolchains.toml` describes the
+/// fields.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 struct Toolchain {
-    /// The folder of the language's templates.
-    name: &'static str,
-    extension: &'static str,
-    /// The name of the worker's source file, without the extension.
-    stem: &'static str,
-    build: Option<&'static str>,
-    run: &'static str,
-}
-
-impl Language {
-    fn toolchain(self) -> Toolchain {
-        match self {
-            Self::Python => Toolchain {
-                name: "python",
-                extension: ".py",
-                stem: "worker",
-                build: None,
-                run: "python3 lock-test/worker.py",
-            },
-            Self::Go => Toolchain {
-                name: "go",
-                extension: ".go",
-                stem: "worker",
-                // The worker is a module of its own, which a go.work above it does not list.
-                build: Some("(cd lock-test && GOWORK=off go build -o build/worker .)"),
-                run: "lock-test/build/worker",
-            },
-            Self::Java => Toolchain {
-                name: "java",
-                extension: ".java",
-                stem: "Worker",
-                build: Some("javac -d lock-test/build lock-test/*.java"),
-                // Every case of a test starts a process, and these flags make that cheaper.
-                run: "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp lock-test/build Worker",
-            },
-            Self::Node => Toolchain {
-                name: "node",
-                extension: ".mjs",
-                stem: "worker",
-                build: None,
-                run: "node lock-test/worker.mjs",
-            },
-            Self::Rust => Toolchain {
-                name: "rust",
-                extension: ".rs",
-                stem: "worker",
-                build: Some(
-                    "cargo build --manifest-path lock-test/Cargo.toml --target-dir lock-test/build",
-                ),
-                run: "lock-test/build/debug/worker",
-            },
-        }
-    }
+    language: Option<Language>,
+    needs: Vec<Vec<String>>,
+    folders: Vec<String>,
+    worker: String,
+    edits: Vec<[String; 3]>,
+    build: Option<String>,
+    run: String,
+    steps: String,
+    note: String,
 }
 
 impl Toolchain {
-    /// Each system that has a worker in this language, and the worker's source.
-    fn workers(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        templates_in(self.name)
-            .filter(|(path, _)| !path.contains('/'))
-            .filter_map(|(path, text)| Some((path.strip_suffix(self.extension)?, text)))
+    /// The first toolchain that fits the project in the current folder.
+    fn detect(language: Option<Language>) -> Toolchain {
+        let text = template("toolchains.toml").unwrap_or_default();
+        let mut file: BTreeMap<String, Vec<Toolchain>> =
+            toml::from_str(text).expect("a test reads the embedded toolchains");
+        let is_there = |need: &String| {
+            let (name, text) = need.split_once(':').unwrap_or((need, ""));
+            fs::read(name).is_ok_and(|file| String::from_utf8_lossy(&file).contains(text))
+        };
+        let fits = |toolchain: &Toolchain| {
+            let is_wanted = language.is_none() || language == toolchain.language;
+            is_wanted && toolchain.needs.iter().all(|any| any.iter().any(is_there))
+        };
+        let mut all = file.remove("toolchain").into_iter().flatten();
+        all.find(fits)
+            .expect("each language has a toolchain without needs")
     }
 
-    fn worker_path(&self) -> String {
-        format!("{FOLDER}/{}{}", self.stem, self.extension)
-    }
-
-    /// The commands that build the worker and run the gate.
-    fn commands(&self) -> Vec<&'static str> {
-        self.build.into_iter().chain(["fencepost ci"]).collect()
+    /// The template of the worker with this name, which is a system or `skeleton`.
+    fn source(&self, name: &str) -> Option<&'static str> {
+        let (language, _) = self.folders.first()?.split_once('/')?;
+        let (_, extension) = self.worker.rsplit_once('.')?;
+        template(&format!("{language}/{name}.{extension}"))
     }
 }
 
 #[derive(Debug, thiserror::Error)]
 enum InitError {
     #[error(
-        "there is no {language} worker for `{system}`; use one of {available}, or start from one of them and change the system in {GATE}"
+        "`{0}` is not a built-in system; use one of {1}, or start from one of them and change the system in {GATE}"
     )]
-    NoTemplate {
-        language: &'static str,
-        system: String,
-        available: String,
-    },
+    UnknownSystem(String, String),
     #[error(
         "{} already exists, so nothing was written; move it away, or run this in another folder",
         .0.display()
@@ -144,7 +110,7 @@ enum InitError {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
-    let toolchain = args.lang.toolchain();
+    let toolchain = Toolchain::detect(args.lang);
     match project(&toolchain, &args.system).and_then(|files| write_all(&files)) {
         Ok(()) => {
             if let Err(e) = ignore_runs() {
@@ -165,50 +131,63 @@ fn templates_in(folder: &str) -> impl Iterator<Item = (&'static str, &'static st
     })
 }
 
+fn template(path: &str) -> Option<&'static str> {
+    let found = TEMPLATES.iter().find(|(name, _)| *name == path);
+    found.map(|(_, text)| *text)
+}
+
 /// The path and text of each file to write.
 fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>, InitError> {
-    let language = toolchain.name;
-    let Some((_, worker)) = toolchain.workers().find(|(name, _)| *name == system) else {
-        let available: Vec<&str> = toolchain.workers().map(|(name, _)| name).collect();
-        return Err(InitError::NoTemplate {
-            language,
-            system: system.into(),
-            available: available.join(", "),
-        });
-    };
-    let mut files = vec![(toolchain.worker_path().into(), worker.to_owned())];
-    for folder in ["common", system].map(|name| format!("{language}/{name}")) {
-        // `cargo package` would leave out a folder that has a Cargo.toml.
-        let next_to_worker = |(path, text): (&str, &str)| {
-            (
-                Path::new(FOLDER).join(path.trim_end_matches(".in")),
-                text.into(),
-            )
-        };
-        files.extend(templates_in(&folder).map(next_to_worker));
+    let built_in = crate::system::all().into_iter().map(|(name, _)| name);
+    let systems: Vec<String> = built_in.chain([crate::suite::NO_SYSTEM.into()]).collect();
+    if !systems.iter().any(|name| name == system) {
+        return Err(InitError::UnknownSystem(system.into(), systems.join(", ")));
     }
-    for &(template, text) in TEMPLATES {
-        let path = match template {
-            "gate.toml" => GATE.into(),
-            "workflow.yml" => WORKFLOW.into(),
-            "gitignore" => Path::new(FOLDER).join(".gitignore"),
-            _ => continue,
-        };
-        let text = text
+    let worker = toolchain.source(system).or(toolchain.source("skeleton"));
+    let mut kit = Vec::new();
+    for folder in &toolchain.folders {
+        kit.extend(templates_in(&folder.replace("@SYSTEM@", system)));
+    }
+    let sources = [vec![(&*toolchain.worker, worker.unwrap_or_default())], kit].concat();
+    let mut files = Vec::new();
+    for (name, text) in sources {
+        let edits = toolchain.edits.iter().filter(|[file, ..]| file == name);
+        let text = edits.fold(text.to_owned(), |text, [_, old, new]| {
+            text.replacen(old, &new.replace("@MODULE@", &go_module()), 1)
+        });
+        // `cargo package` would leave out a folder that has a Cargo.toml.
+        files.push((Path::new(FOLDER).join(name.trim_end_matches(".in")), text));
+    }
+    let step = |name: &str| template(&format!("steps/{name}.yml")).unwrap_or_default();
+    let build = (toolchain.build.as_ref()).map(|command| format!("build = {command:?}\n"));
+    for (name, path) in [
+        ("gate.toml", GATE.into()),
+        ("workflow.yml", WORKFLOW.into()),
+        ("gitignore", Path::new(FOLDER).join(".gitignore")),
+    ] {
+        let text = (template(name).unwrap_or_default())
             .replace("@SYSTEM@", system)
-            .replace("@WORKER@", toolchain.run)
-            .replace("@COMMANDS@", &toolchain.commands().join(" && "))
-            .replace("@OTHER_SERVERS@\n", &other_servers(system))
+            .replace("@WORKER@", &toolchain.run)
+            .replace("@BUILD@\n", build.as_deref().unwrap_or_default())
+            .replace(
+                "@STEPS@\n",
+                &[step(system), step(&toolchain.steps)].concat(),
+            )
             .replace("@VERSION@", env!("CARGO_PKG_VERSION"));
         files.push((path, text));
     }
     Ok(files)
 }
 
-/// The step of the workflow that installs the servers which Debian lacks, if the system has one.
-fn other_servers(system: &str) -> String {
-    let steps = templates_in("steps").find(|(name, _)| name.strip_suffix(".yml") == Some(system));
-    steps.map_or(String::new(), |(_, text)| text.into())
+/// The path of the Go module in the current folder.
+fn go_module() -> String {
+    let text = fs::read_to_string("go.mod").unwrap_or_default();
+    let code = text.lines().filter_map(|line| line.split("//").next());
+    let words = code
+        .flat_map(str::split_whitespace)
+        .filter(|word| *word != "(");
+    let path = words.skip_while(|word| *word != "module").nth(1);
+    path.unwrap_or_default().trim_matches(['"', '`']).into()
 }
 
 /// Appends `runs/` to `.gitignore`, unless that has it.
@@ -275,8 +254,11 @@ fn create(file: &Path, text: &str, created: &mut Vec<PathBuf>) -> io::Result<()>
 }
 
 fn print_next_steps(toolchain: &Toolchain, system: &str) {
-    let worker = toolchain.worker_path();
-    println!("Wrote {worker} and its kit, {GATE} and {WORKFLOW}.\n");
+    let worker = format!("{FOLDER}/{}", toolchain.worker);
+    println!(
+        "Wrote {worker} and its kit, {GATE} and {WORKFLOW}.\n{}",
+        toolchain.note
+    );
     let mut packages = BTreeSet::new();
     for missing in super::packages::missing_for_system(system) {
         if missing.packages.is_empty() {
@@ -288,14 +270,18 @@ fn print_next_steps(toolchain: &Toolchain, system: &str) {
         }
         packages.extend(missing.packages);
     }
+    let is_skeleton = toolchain.source(system).is_none();
+    if is_skeleton {
+        println!("The worker is a skeleton. Fill in the places that are marked TODO first.\n");
+    }
     println!("Run the gate:\n");
     if !packages.is_empty() {
         let packages = Vec::from_iter(packages).join(" ");
         println!("    sudo apt-get install {packages}");
     }
-    for command in toolchain.commands() {
-        println!("    {command}");
+    println!("    fencepost ci\n");
+    if !is_skeleton {
+        println!("Then call your own lock from {worker}.");
     }
-    println!("\nThen call your own lock from {worker}.");
     println!("Before you push, set FENCEPOST_TARBALL at the top of the workflow.");
 }

@@ -43,6 +43,9 @@ pub(crate) struct Args {
     /// A parameter of the system or its client; may be repeated
     #[arg(long = "param", value_name = "NAME=VALUE")]
     params: Vec<String>,
+    /// A variable for the worker, such as REDIS_URL=redis://{addr}; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = crate::worker::launch::assignment)]
+    env: Vec<String>,
     /// How long the worker may take to respond to `init`
     #[arg(long, value_name = "TIME", default_value = "20s")]
     start_timeout: Span,
@@ -147,7 +150,8 @@ async fn with_service(
         wrong: 0,
         skipped: 0,
     };
-    let words = programs::launched(&args.command, &mut terms.init.system, &folder.dir);
+    let words = [&args.env[..], &args.command].concat();
+    let words = programs::launched(&words, &mut terms.init.system, &folder.dir);
     let words = words.map_err(|e| e.to_string())?;
     let started = std::cell::Cell::new(0);
     let runtime = tokio::runtime::Handle::current();
@@ -205,7 +209,8 @@ fn terms(
         seed: 1,
         system,
         store,
-        ttl_ms: facts.lease.then_some(TTL.as_millis() as u64),
+        // A worker may need the lease to make its client, before it can promise that it has one.
+        ttl_ms: Some(TTL.as_millis() as u64),
         timeout_ms: 2_000,
     };
     Ok(Terms {

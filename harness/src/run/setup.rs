@@ -286,6 +286,8 @@ impl Setup {
         let mut system = self.system.client(host.site());
         let program = programs::worker(self.worker.as_deref())?;
         let program = programs::launched(&program, &mut system, &self.folder.dir)?;
+        // A worker may need the lease to make its client, before it can promise that it has one.
+        let offered = self.worker.as_ref().map(|_| s.ttl().as_millis() as u64);
         let init = Init {
             protocol: protocol::VERSION,
             worker: 0,
@@ -293,7 +295,7 @@ impl Setup {
             seed: options.seed,
             system,
             store: self.store.clone(),
-            ttl_ms: self.file.lease.ttl_ms,
+            ttl_ms: self.file.lease.ttl_ms.or(offered),
             timeout_ms: s.timeout().as_millis() as u64,
         };
         Ok(Arc::new(Launcher::new(

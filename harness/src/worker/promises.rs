@@ -1,13 +1,15 @@
-//! Reads two promises that a worker can declare only for `fencepost test`: `synchronised_clocks`
-//! and `waits`. Adding them to the public type `Promises` would break its users, so this module
-//! removes both from the worker's response to `init` before the rest is parsed.
+//! Reads the promises that a worker can declare only for `fencepost test`: `synchronised_clocks`,
+//! `waits` and `library`. Adding them to the public type `Promises` would break its users, so this
+//! module removes them from the worker's response to `init` before the rest is parsed.
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TestPromises {
     /// The wall clocks of the worker's clients agree.
     pub synchronised_clocks: bool,
     /// The worker promises `waits` as false: its acquire tries only once.
     pub cannot_wait: bool,
+    /// The name and version of the library under test.
+    pub library: Option<String>,
 }
 
 impl TestPromises {
@@ -16,16 +18,23 @@ impl TestPromises {
     pub(super) fn take(line: &[u8]) -> Option<(Vec<u8>, TestPromises)> {
         let mut reply: serde_json::Value = serde_json::from_slice(line).ok()?;
         let promises = reply.pointer_mut("/value/promises")?.as_object_mut()?;
+        let library = promises
+            .get("library")
+            .and_then(|name| name.as_str().map(String::from));
+        promises.retain(|name, value| name != "library" || !value.is_string());
         let mut take = |name: &str| {
             let value = promises.get(name)?.as_bool()?;
             promises.remove(name);
             Some(value)
         };
         let (clocks, waits) = (take("synchronised_clocks"), take("waits"));
-        clocks.or(waits)?;
+        if clocks.or(waits).is_none() && library.is_none() {
+            return None;
+        }
         let promised = TestPromises {
             synchronised_clocks: clocks == Some(true),
             cannot_wait: waits == Some(false),
+            library,
         };
         Some((serde_json::to_vec(&reply).ok()?, promised))
     }

@@ -295,7 +295,7 @@ impl Session {
             let is_greeting = op_of(self.first_id) == Some(OpName::Init);
             let stripped = is_greeting.then(|| TestPromises::take(line)).flatten();
             if let Some((_, promised)) = &stripped {
-                self.test_promises = *promised;
+                self.test_promises = promised.clone();
             }
             match FromWorker::parse(stripped.as_ref().map_or(line, |(rest, _)| rest), op_of) {
                 Ok(said) => each(self.take(said)?),

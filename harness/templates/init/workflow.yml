@@ -30,10 +30,10 @@ jobs:
             sudo apt-get update
             echo "$packages" | xargs sudo env DEBIAN_FRONTEND=noninteractive SYSTEMD_OFFLINE=1 apt-get install -y --
           fi
-@OTHER_SERVERS@
+@STEPS@
       - name: Run the gate
         run: |
-          @COMMANDS@ --format github
+          fencepost ci --format github
       - uses: actions/upload-artifact@v7
         if: always()
         with:

@@ -335,6 +335,24 @@ fn the_unit_tests_of_the_python_kit() {
 }
 
 #[test]
+#[ignore = "needs node and redis-server"]
+fn a_summary_names_the_worker_its_library_and_the_server() {
+    require(&["node", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    fencepost(dir.path(), "init --lang node --system redis");
+    let file = dir.path().join("lock-test/worker.mjs");
+    let source = std::fs::read_to_string(&file).unwrap();
+    let stated = "promises: { library: 'mylock 1' }, async acquire(";
+    std::fs::write(file, source.replace("async acquire(", stated)).unwrap();
+    let line = "test --system redis --case stale-release --out out -- node lock-test/worker.mjs";
+    let out = fencepost(dir.path(), &format!("{line} --unchecked-delete"));
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let summary = std::fs::read_to_string(dir.path().join("out/summary.md")).unwrap();
+    let versions = "Worker: worker.mjs. Library: mylock 1. Server: redis ";
+    assert!(summary.replace('\\', "").contains(versions), "{summary}");
+}
+
+#[test]
 #[ignore = "needs python3 and redis-server"]
 fn an_elector_in_python() {
     require(&["python3", "redis-server"]);

@@ -1,7 +1,8 @@
 //! Tests that each language's worker kit tolerates an awkward lock client. The client prints to
 //! standard output, which the worker protocol also uses, and lets a holder acquire its lock again.
 //! The test for each language runs `fencepost init`, and replaces the generated worker with one
-//! from `tests/workers/noisy/`.
+//! from `tests/workers/noisy/`. A second worker, from `tests/workers/shapes/`, tests the kit's
+//! adapters, and how it makes clients and identifies their holds.
 //!
 //! Two further tests cover a lock without a server, and a system file that names no lock client.
 
@@ -22,14 +23,31 @@ fn project(language: &str, file: &str, build: &str) -> TempDir {
         &format!("init --lang {language} --system redis"),
     );
     assert_eq!(code(&out), 0, "{}", told(&out));
+    replace_worker(&dir, "noisy", file, build);
+    dir
+}
+
+fn replace_worker(dir: &TempDir, kind: &str, file: &str, build: &str) {
     let folder = dir.path().join("lock-test");
-    let source = repo("harness/tests/workers/noisy").join(file);
+    let source = repo("harness/tests/workers").join(kind).join(file);
     fs::copy(source, folder.join(file.trim_end_matches(".in"))).unwrap();
     let mut shell = Command::new("sh");
     shell.args(["-ec", build]).current_dir(folder);
     let out = shell.output().unwrap();
     assert!(out.status.success(), "{}", told(&out));
-    dir
+}
+
+fn fits_every_shape(dir: &TempDir, file: &str, build: &str, worker: &str) {
+    require(&["python3"]);
+    replace_worker(dir, "shapes", file, build);
+    let mut check = Command::new("python3");
+    check.arg(repo("harness/tests/workers/shapes/check.py"));
+    let out = check
+        .args(worker.split(' '))
+        .current_dir(dir)
+        .output()
+        .unwrap();
+    assert!(out.status.success(), "{}", told(&out));
 }
 
 fn its_output_goes_to_the_log(dir: &Path, worker: &str) {
@@ -94,6 +112,7 @@ fn in_python() {
     require(&["python3"]);
     let dir = project("python", "worker.py", "");
     is_tolerated(&dir, "python3 lock-test/worker.py");
+    fits_every_shape(&dir, "worker.py", "", "python3 lock-test/worker.py");
 }
 
 #[test]
@@ -109,22 +128,27 @@ fn in_node() {
         "{}",
         told(&out)
     );
+    fits_every_shape(&dir, "worker.mjs", "", "node lock-test/worker.mjs");
 }
 
 #[test]
 #[ignore = "needs go"]
 fn in_go() {
     require(&["go"]);
-    let dir = project("go", "worker.go.in", "GOWORK=off go build -o worker .");
+    let (file, build) = ("worker.go.in", "GOWORK=off go build -o worker .");
+    let dir = project("go", file, build);
     is_tolerated(&dir, "lock-test/worker");
+    fits_every_shape(&dir, file, build, "lock-test/worker");
 }
 
 #[test]
 #[ignore = "needs java and javac"]
 fn in_java() {
     require(&["java", "javac"]);
-    let dir = project("java", "Worker.java", "javac -d build *.java");
-    is_tolerated(&dir, "java -cp lock-test/build Worker");
+    let (build, worker) = ("javac -d build *.java", "java -cp lock-test/build Worker");
+    let dir = project("java", "Worker.java", build);
+    is_tolerated(&dir, worker);
+    fits_every_shape(&dir, "Worker.java", build, worker);
 }
 
 #[test]
@@ -134,6 +158,8 @@ fn in_rust() {
         cargo build --quiet --target-dir build"#;
     let dir = project("rust", "worker.rs", build);
     is_tolerated(&dir, "lock-test/build/debug/worker");
+    let build = "cargo build --quiet --target-dir build";
+    fits_every_shape(&dir, "worker.rs", build, "lock-test/build/debug/worker");
 }
 
 #[test]

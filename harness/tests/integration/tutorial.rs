@@ -123,3 +123,53 @@ fn the_test_runs_from_cargo_test() {
     let runner = "cargo test --offline --target-dir target";
     runs_from_a_test_suite("rust", "worker.rs", runner);
 }
+
+/// Runs `init` in a copy of a project from `tests/projects/`, whose `adopt.sh` then makes the
+/// worker import the project's own code. The guide's block in this language must pass, and must
+/// fail once that code has a bug.
+fn runs_in_a_project(project: &str, language: &str, runner: &str) {
+    let page = fs::read_to_string(repo("docs/guides/kits.md")).unwrap();
+    let (_, text) = blocks(&page).find(|(of, _)| *of == language).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let source = repo("harness/tests/projects").join(project);
+    let setup = format!(
+        "cp -R '{}'/. . && fencepost init --system redis && sh -e adopt.sh
+        sed -i 's/^systems = .*/&\\ncases = [\"stale-release\"]/' gate.toml",
+        source.display()
+    );
+    let out = shell(dir.path(), &setup);
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let file = dir.path().join(text.split_whitespace().nth(1).unwrap());
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, text).unwrap();
+    let out = shell(dir.path(), runner);
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(dir.path().join("runs/ci/junit.xml").exists());
+
+    let bug = "find . -iname 'scripts.*' -not -name '*.class' -exec sed -i 's/ then return/ or true&/' {} +";
+    let out = shell(dir.path(), &format!("{bug}; {runner}"));
+    assert_ne!(code(&out), 0, "{}", told(&out));
+    assert!(told(&out).contains("Repeat: "), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs redis-server and mvn, which downloads JUnit"]
+fn the_test_runs_from_junit() {
+    require(&["redis-server", "mvn"]);
+    runs_in_a_project("maven", "java", "mvn -q -B test");
+}
+
+#[test]
+#[ignore = "needs redis-server and go"]
+fn the_test_runs_from_go_test() {
+    require(&["redis-server", "go"]);
+    let runner = "go list -m all && go vet ./... && go test -count=1 ./...";
+    runs_in_a_project("go", "go", runner);
+}
+
+#[test]
+#[ignore = "needs redis-server and npm, which downloads TypeScript"]
+fn the_test_runs_from_node_test() {
+    require(&["redis-server", "npm"]);
+    runs_in_a_project("typescript", "js", "node --test lock.test.mjs");
+}

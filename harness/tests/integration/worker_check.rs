@@ -63,3 +63,43 @@ fn a_password_in_the_standard_error_is_masked() {
     assert!(stdout(&out).contains("app:***@db"), "{}", told(&out));
     assert!(!told(&out).contains("hunter2pw"), "{}", told(&out));
 }
+
+/// The worker needs its variable and the lease to make a client. Its grants have one owner, its
+/// second release raises an error, and it does not promise the shared locks of its service.
+#[test]
+#[ignore = "needs python3 and PostgreSQL"]
+fn it_accepts_the_workers_that_the_test_accepts() {
+    require(&["python3", "psql"]);
+    let dir = tempfile::tempdir().unwrap();
+    let worker = "
+import os, time
+from fencepost_worker import Held, Lock, run
+class Directory(Lock):
+    promises = {'lease': True, 'ends_with_connection': True, 'library': 'mkdir 1.2'}
+    def __init__(self, setup):
+        assert setup.ttl > 0 and os.environ['URL'] == setup.endpoints[0]
+    def acquire(self, ask):
+        try:
+            os.mkdir(ask.key)
+        except FileExistsError:
+            return None
+        return Held('host', ttl=ask.ttl)
+    def release(self, held):
+        os.rmdir(held.key)
+run(Directory)
+";
+    std::fs::write(dir.path().join("lock.py"), worker).unwrap();
+    let run = |name: &str| {
+        let line = format!("{name} --system postgres --env URL={{addr}} -- python3 -B lock.py");
+        let mut command = command(dir.path(), &line);
+        let kit = repo("workloads/kits/python");
+        command.env("PYTHONPATH", kit).output().unwrap()
+    };
+    let out = run("worker-check");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("skipped  shared"), "{}", told(&out));
+    // The test gets past `init`, and then notices that this lock does not use the server.
+    let out = run("test");
+    assert!(!told(&out).contains("TypeError"), "{}", told(&out));
+    assert!(told(&out).contains("sent nothing"), "{}", told(&out));
+}

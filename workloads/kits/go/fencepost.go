@@ -1,4 +1,4 @@
-// Package fencepost is a worker for Fencepost in one file: write a Lock and hand it to Run. Watchdog, own deadline, stamps,
+// Package fencepost is a worker for Fencepost: write a Lock and hand it to Run. Watchdog, own deadline, stamps,
 // points and the fenced store come with it; `fencepost explain worker-protocol` says what they are.
 package fencepost
 
@@ -13,6 +13,7 @@ import (
 	"math/rand"
 	"net"
 	"os"
+	"path"
 	"reflect"
 	"regexp"
 	"runtime"
@@ -48,6 +49,12 @@ type Holder interface {
 	IsHeld(held *Held) (bool, error)
 }
 
+// A Leaser is a Lock whose library has a deadline of its own, which the kit then uses instead of its own.
+type Leaser interface {
+	// LeaseLeft is called after the acquire and after each renewal. For a deadline, return time.Until(deadline).
+	LeaseLeft(held *Held) time.Duration
+}
+
 // NoEffect is an error after which there surely was no effect and never will be. After any other the outcome is unknown.
 type NoEffect string
 
@@ -61,11 +68,27 @@ type Setup struct {
 	System    string
 	Endpoints []string // host:port
 	Params    map[string]any
-	TTL       time.Duration // 0: the service has no leases
+	TTL       time.Duration // 0: neither the service nor the lock promises a lease
 	Timeout   time.Duration // the longest that one call to the service may take
 	Worker    int
 	Client    int
 	Lose      func(reason string) // to be called once the service told that what this client holds is over
+}
+
+var shared sync.Map
+
+// Once calls create once in this process, such as for a pool or a schema, and gives every client its result.
+// Call it from the function that makes a client.
+func Once[T any](name string, create func() (T, error)) (T, error) {
+	if known, ok := shared.Load(name); ok {
+		value, _ := known.(T)
+		return value, nil
+	}
+	value, err := create()
+	if err == nil {
+		shared.Store(name, value)
+	}
+	return value, err
 }
 
 // Ask is a try for a lock.
@@ -86,7 +109,7 @@ type Ask struct {
 
 // Held is a grant.
 type Held struct {
-	Owner  string // no other grant has it
+	Owner  string // the library's name for the holder, which a re-entry repeats; if it is empty, the kit chooses one
 	Fence  uint64 // 0: none
 	TTL    time.Duration
 	Handle any // the client's own
@@ -122,13 +145,18 @@ const (
 	pollPatience = 100 * time.Millisecond // how long a ping waits for IsHeld before it leaves the grant out
 )
 
+// A holdID is a key, and the owner as the controller knows it.
+type holdID struct{ key, name string }
+
 type worker struct {
 	sync.Mutex // over all of this, and the order of the lines
 	out        *os.File
 	lastRead   int // the only clock of a worker
 	params     object
 	clients    []*client
-	live       map[string]*grant // by owner
+	live       map[holdID]*grant
+	lastOwners map[string]string // by key
+	opening    sync.Mutex        // clients are made one at a time
 	stopped    map[int]chan bool
 	promises   object
 	cancels    map[int]func() // of the open acquires, by request id
@@ -136,7 +164,7 @@ type worker struct {
 
 // Run carries clients until the controller is done. What anybody prints goes to the worker's log.
 func Run(name string, open func(Setup) (Lock, error)) {
-	w := &worker{out: os.Stdout, live: map[string]*grant{}, stopped: map[int]chan bool{}, cancels: map[int]func(){}}
+	w := &worker{out: os.Stdout, live: map[holdID]*grant{}, lastOwners: map[string]string{}, stopped: map[int]chan bool{}, cancels: map[int]func(){}}
 	os.Stdout = os.Stderr
 	lines := json.NewDecoder(bufio.NewReader(os.Stdin))
 	lines.UseNumber()
@@ -285,7 +313,7 @@ func stacks() []object {
 			line, _ := strconv.Atoi(found[3])
 			root, _, _ := strings.Cut(file, "/")
 			isStandard := strings.HasPrefix(file, standard) && (standard != "" || strings.Contains(trimmedPackages, " "+root+" "))
-			if file != kit && !isStandard {
+			if path.Dir(file) != path.Dir(kit) && !isStandard {
 				frames = append(frames, object{"file": file, "line": line, "function": function})
 			}
 		}
@@ -325,9 +353,13 @@ func (w *worker) init(r *request, open func(Setup) (Lock, error)) error {
 	for n := 0; n < r.Clients; n++ {
 		c := &client{w: w, todo: make(chan *request, 64), granted: map[string]*grant{}, store: store{addr: r.Store.Addr, timeout: setup.Timeout}}
 		setup.Client, setup.Lose = n, c.lose
-		var err error
-		if c.lock, err = open(setup); err != nil {
-			return NoEffect(err.Error())
+		own := setup
+		c.number, c.create = n, func() (Lock, error) { return open(own) }
+		// Many clients are seldom all used, so each is made for its first acquire.
+		if n == 0 || r.Clients <= 2 {
+			if err := c.open(); err != nil {
+				return NoEffect(err.Error())
+			}
 		}
 		w.clients = append(w.clients, c)
 		go c.run()
@@ -339,8 +371,8 @@ func (w *worker) init(r *request, open func(Setup) (Lock, error)) error {
 func (w *worker) close(id int) {
 	w.Lock()
 	freed := make(chan bool, len(w.live))
-	for owner, g := range w.live {
-		delete(w.live, owner)
+	for hold, g := range w.live {
+		delete(w.live, hold)
 		go func(g *grant) {
 			g.c.lock.Release(g.held)
 			freed <- true
@@ -360,6 +392,7 @@ func (w *worker) close(id int) {
 type grant struct {
 	outerDeadline time.Time // a re-entry with a shorter lease does not shorten the hold
 
+	id       holdID
 	c        *client
 	held     *Held
 	deadline time.Time // zero: none
@@ -424,13 +457,13 @@ func (g *grant) check() error {
 
 // continues reports whether its hold goes on. A later hold may have the same owner.
 func (g *grant) continues() bool {
-	current := g.c.w.live[g.held.Owner]
+	current := g.c.w.live[g.id]
 	return current != nil && current.first == g.first
 }
 
 func (g *grant) loseAfter(reason string, after int) {
 	if g.continues() {
-		delete(g.c.w.live, g.held.Owner)
+		delete(g.c.w.live, g.id)
 		g.say("lost", object{"reason": reason, "after": after})
 	}
 }
@@ -445,14 +478,16 @@ type loss struct {
 func (l *loss) report(reason string) {
 	l.w.Lock()
 	defer l.w.Unlock()
-	l.reason = &reason
+	if l.reason == nil {
+		l.reason = &reason
+	}
 	if l.grant != nil {
 		l.grant.loseAfter(reason, l.w.lastRead)
 	}
 }
 
 func (g *grant) claim() object {
-	claim := object{"key": g.held.Key, "owner": g.held.Owner, "fence": nil}
+	claim := object{"key": g.held.Key, "owner": g.id.name, "fence": nil}
 	if g.held.Fence != 0 {
 		claim["fence"] = g.held.Fence
 	}
@@ -467,12 +502,15 @@ func (g *grant) say(event string, more object) {
 	g.c.w.say(more)
 }
 
-func (g *grant) isLive() bool { return g.c.w.live[g.held.Owner] == g }
+func (g *grant) isLive() bool { return g.c.w.live[g.id] == g }
 
 // extend counts the lease from the sending of what was answered ok; it is over for us a little before its end.
-func (g *grant) extend(sent time.Time) {
+func (g *grant) extend(sent, libraryDeadline time.Time) {
 	if ttl := g.held.TTL; ttl != 0 {
 		g.deadline = sent.Add(ttl - g.c.w.millis("margin_ms", ttl/20+10*time.Millisecond))
+		if !libraryDeadline.IsZero() {
+			g.deadline = libraryDeadline
+		}
 		if g.deadline.Before(g.outerDeadline) {
 			g.deadline = g.outerDeadline
 		}
@@ -517,6 +555,7 @@ func (g *grant) watch(sent time.Time) {
 		}
 		sent = time.Now()
 		ok, err := lock.Renew(g.held)
+		until := g.c.libraryDeadline(g.held)
 		g.c.w.Lock()
 		var none NoEffect
 		told := object{"ok": ok, "ttl_ms": nil, "after": after}
@@ -524,7 +563,7 @@ func (g *grant) watch(sent time.Time) {
 			told["ok"] = nil // an answer that did not come extends nothing
 		} else if ok && err == nil {
 			told["ttl_ms"] = g.held.TTL.Milliseconds()
-			g.extend(sent)
+			g.extend(sent, until)
 		}
 		if g.isLive() {
 			g.say("renew", told)
@@ -538,10 +577,52 @@ func (g *grant) watch(sent time.Time) {
 
 type client struct {
 	w       *worker
-	lock    Lock
+	number  int
+	create  func() (Lock, error)
+	lock    Lock // nil until it is needed
 	todo    chan *request
 	store   store
 	granted map[string]*grant // the last of each key: it is released once more after its loss
+}
+
+func (c *client) open() error {
+	if c.lock != nil {
+		return nil
+	}
+	c.w.opening.Lock()
+	defer c.w.opening.Unlock()
+	lock, err := c.create()
+	if err == nil {
+		c.lock = lock
+	}
+	return err
+}
+
+// libraryDeadline is zero unless the lock is a Leaser.
+func (c *client) libraryDeadline(held *Held) time.Time {
+	if lock, ok := c.lock.(Leaser); ok {
+		asked := time.Now()
+		return asked.Add(lock.LeaseLeft(held))
+	}
+	return time.Time{}
+}
+
+// identify tells apart clients that have one owner, unless that makes them one holder of a re-entrant lock.
+func (c *client) identify(held *Held) holdID {
+	previous, reentrant := c.granted[held.Key], c.w.promises["reentrant"] == true
+	if held.Owner == "" && reentrant && previous != nil && previous.continues() {
+		held.Owner = previous.held.Owner
+	} else if held.Owner == "" {
+		held.Owner = fmt.Sprintf("%x-%x-%d", os.Getpid(), time.Now().UnixNano(), c.number)
+	}
+	id := holdID{held.Key, held.Owner}
+	if previous != nil && previous.held.Owner == held.Owner {
+		id = previous.id
+	} else if c.w.lastOwners[held.Key] == held.Owner && !reentrant {
+		id.name = fmt.Sprintf("%s#%d", held.Owner, c.number)
+	}
+	c.w.lastOwners[held.Key] = held.Owner
+	return id
 }
 
 func (c *client) run() {
@@ -587,6 +668,10 @@ func (c *client) acquire(r *request) error {
 		defer c.w.Unlock()
 		delete(c.w.cancels, r.ID)
 	}()
+	if err := c.open(); err != nil {
+		advice := "if each client opens connections, share one pool with fencepost.Once"
+		return NoEffect(fmt.Sprintf("the worker cannot create client %d (%s): %v", c.number, advice, err))
+	}
 	var sent time.Time
 	var after int
 	stamp := func() {
@@ -628,16 +713,17 @@ func (c *client) acquire(r *request) error {
 }
 
 func (c *client) begin(id int, held *Held, sent time.Time, after int, lost *loss) {
+	until := c.libraryDeadline(held)
 	c.w.Lock()
 	defer c.w.Unlock()
-	g := &grant{c: c, held: held, depth: 1}
+	g := &grant{id: c.identify(held), c: c, held: held, depth: 1}
 	g.first, lost.grant = g, g
-	if before := c.w.live[held.Owner]; before != nil {
+	if before := c.w.live[g.id]; before != nil {
 		g.depth += before.depth
 		g.first, g.outerDeadline = before.first, before.deadline
 	}
-	c.granted[held.Key], c.w.live[held.Owner] = g, g
-	value := object{"owner": held.Owner, "fence": g.claim()["fence"], "ttl_ms": nil, "after": after}
+	c.granted[held.Key], c.w.live[g.id] = g, g
+	value := object{"owner": g.id.name, "fence": g.claim()["fence"], "ttl_ms": nil, "after": after}
 	if held.TTL != 0 {
 		value["ttl_ms"] = held.TTL.Milliseconds()
 	}
@@ -645,7 +731,7 @@ func (c *client) begin(id int, held *Held, sent time.Time, after int, lost *loss
 		g.monitor = &monitor{lock: lock, confirmed: after, wake: make(chan bool, 1), next: make(chan bool)}
 		go g.poll()
 	} else if held.TTL != 0 && !c.w.selfRenewing() {
-		g.extend(sent)
+		g.extend(sent, until)
 		go g.expire()
 		go g.watch(sent)
 	}
@@ -661,7 +747,7 @@ func (c *client) renew(r *request) (any, error) {
 	g, sent := c.granted[r.Key], time.Now()
 	c.w.Unlock()
 	lock, renewable := c.lock.(Renewer)
-	if g == nil || g.held.Owner != r.Owner {
+	if g == nil || g.id.name != r.Owner {
 		return nil, NoEffect("this client was not granted " + r.Key + " as " + r.Owner)
 	} else if c.w.selfRenewing() {
 		return nil, NoEffect("the library renews by itself")
@@ -675,22 +761,23 @@ func (c *client) renew(r *request) (any, error) {
 	} else if g.held.TTL == 0 {
 		return object{"ttl_ms": nil}, nil
 	}
+	until := c.libraryDeadline(g.held)
 	c.w.Lock()
 	defer c.w.Unlock()
-	g.extend(sent)
+	g.extend(sent, until)
 	return object{"ttl_ms": g.held.TTL.Milliseconds()}, nil
 }
 
 func (c *client) release(r *request) (any, error) {
 	c.w.Lock()
 	g := c.granted[r.Key]
-	if live := c.w.live[r.Owner]; live != nil { // whatever the service answers
+	if live := c.w.live[holdID{r.Key, r.Owner}]; live != nil { // whatever the service answers
 		if live.depth--; live.depth == 0 {
-			delete(c.w.live, r.Owner)
+			delete(c.w.live, live.id)
 		}
 	}
 	c.w.Unlock()
-	if g == nil || g.held.Owner != r.Owner {
+	if g == nil || g.id.name != r.Owner {
 		return nil, NoEffect("this client was not granted " + r.Key + " as " + r.Owner)
 	}
 	held, err := c.lock.Release(g.held)
@@ -714,7 +801,7 @@ func (c *client) ask(r *request, op string, more object) (object, error) {
 		return nil, err
 	}
 	c.w.Lock()
-	g := c.w.live[r.Owner]
+	g := c.w.live[holdID{r.Key, r.Owner}]
 	c.w.Unlock()
 	if g != nil && g.monitor != nil && c.w.on("deadline_check") {
 		if err := g.check(); err != nil {
@@ -722,7 +809,7 @@ func (c *client) ask(r *request, op string, more object) (object, error) {
 		}
 	}
 	c.w.Lock()
-	g, proceed := c.w.live[r.Owner], make(chan bool)
+	g, proceed := c.w.live[holdID{r.Key, r.Owner}], make(chan bool)
 	late := (g == nil || !g.sweep()) && c.w.on("deadline_check")
 	stops := !late && r.StopAt != "" && op != "read-set"
 	if stops {

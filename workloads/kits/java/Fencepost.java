@@ -11,6 +11,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 /**
  * A worker for Fencepost in one file: write a {@link Lock} and hand it to {@link #run}. Watchdog, own deadline, stamps, points
  * and the fenced store come with it; `fencepost explain worker-protocol` says what they are. Times are in milliseconds.
+ * For common shapes of library, extend {@link JavaLock}, {@link CallbackLock} or {@link Elector}.
  */
 public final class Fencepost {
     /** One caller of a lock service: acquire and release one after another on a thread of its own, renew on another. */
@@ -32,6 +33,22 @@ public final class Fencepost {
          */
         default boolean isHeld(Held held) throws Exception {
             return true;
+        }
+
+        /**
+         * For how long the library considers the grant valid, or null. The kit asks after the acquire and after each renewal, and
+         * then uses this deadline instead of its own.
+         */
+        default Long leaseLeft(Held held) throws Exception {
+            return null;
+        }
+
+        /**
+         * Whether renew and isHeld must be called on the thread that called acquire. The kit also does that once renew has thrown
+         * IllegalMonitorStateException on another thread, or isHeld has returned true only on that one.
+         */
+        default boolean threadBound() {
+            return false;
         }
 
         default void close() throws Exception {}
@@ -60,7 +77,24 @@ public final class Fencepost {
     /** What a client is made from. Endpoints are host:port; ttl is null without a lease; lose is to be called, from any thread and
      * with the reason, once the service told that what this client holds is over. */
     public record Setup(String system, List<String> endpoints, Map<String, Object> params, Long ttl, long timeout, int worker,
-            int client, Consumer<String> lose) {}
+            int client, Consumer<String> lose) {
+        private static final Map<String, Object> SHARED = new HashMap<>();
+
+        /** Calls make once in this process, such as for a pool or a schema, and gives every client its result. */
+        @SuppressWarnings("unchecked")
+        public <T> T once(String name, Callable<T> make) {
+            synchronized (SHARED) {
+                try {
+                    if (!SHARED.containsKey(name)) {
+                        SHARED.put(name, make.call());
+                    }
+                } catch (Exception e) {
+                    throw new IllegalStateException("cannot set up " + name + ": " + e, e);
+                }
+                return (T) SHARED.get(name);
+            }
+        }
+    }
 
     /**
      * A try for a lock; patience is what is left of the time to wait. queued is to be called once the service has queued it; stamp
@@ -72,10 +106,210 @@ public final class Fencepost {
         public Ask(String key, Long ttl, long patience, String mode, int permits, Runnable queued, Runnable stamp) {
             this(key, ttl, patience, mode, permits, queued, stamp, reason -> {});
         }
+
+        /** A grant with the requested lease and no fencing token. */
+        public Held held(Object handle) {
+            return new Held(key, null, null, ttl, handle);
+        }
     }
 
-    /** A grant. No other has this owner; fence and ttl are null where it has none; handle is the client's own. */
+    /**
+     * A grant. owner is the library's name for the holder, which a re-entry repeats; if it is null, the kit chooses one. fence and
+     * ttl are null where it has none; handle is the client's own.
+     */
     public record Held(String key, String owner, Number fence, Long ttl, Object handle) {}
+
+    /** A java.util.concurrent.locks.Lock. Every method runs on the holder's thread, and a grant's handle is the lock. */
+    public abstract static class JavaLock implements Lock {
+        protected abstract java.util.concurrent.locks.Lock obtain(Ask ask) throws Exception;
+
+        @Override
+        public Held acquire(Ask ask) throws Exception {
+            var lock = obtain(ask);
+            return lock.tryLock(ask.patience(), TimeUnit.MILLISECONDS) ? ask.held(lock) : null;
+        }
+
+        /** Many locks check only their own process in unlock, so its success does not show that the lock was still held. */
+        @Override
+        public Boolean release(Held held) throws Exception {
+            try {
+                ((java.util.concurrent.locks.Lock) held.handle()).unlock();
+                return null;
+            } catch (IllegalMonitorStateException e) {
+                return false;
+            }
+        }
+
+        @Override
+        public boolean threadBound() {
+            return true;
+        }
+    }
+
+    /** A lock that runs a callback while it is held. */
+    public abstract static class CallbackLock implements Lock {
+        private final Map<String, Section> sections = new ConcurrentHashMap<>();
+
+        /**
+         * Calls work under the lock, with a grant such as ask.held(null). work returns when the lock is to be released. If another
+         * client holds the lock, this returns without calling work. Each call has a thread of its own.
+         */
+        protected abstract void withLock(Ask ask, Consumer<Held> work) throws Exception;
+
+        @Override
+        public Held acquire(Ask ask) throws Exception {
+            var granted = new CompletableFuture<Held>();
+            var section = new Section();
+            var thread = new Thread(() -> {
+                try {
+                    withLock(ask, held -> {
+                        sections.put(ask.key(), section);
+                        granted.complete(held == null ? ask.held(null) : held);
+                        section.leave.join();
+                    });
+                    (granted.isDone() ? section.ended : granted).complete(null);
+                } catch (Throwable e) {
+                    (granted.isDone() ? section.ended : granted).completeExceptionally(e);
+                }
+                ask.lose().accept("withLock has ended");
+            });
+            thread.start();
+            try {
+                return result(granted);
+            } catch (InterruptedException e) {
+                if (!granted.isDone()) {
+                    thread.interrupt();
+                }
+                return result(granted);
+            }
+        }
+
+        @Override
+        public Boolean release(Held held) throws Exception {
+            var section = sections.remove(held.key());
+            return section == null ? null : section.end();
+        }
+    }
+
+    /** What an elector reports about one candidacy. Any thread may call these methods. */
+    public static final class Campaign {
+        private static final long SETTLING = 30; // after a refusal, an elector may still follow it with a takeover
+        private final Ask ask;
+        private final CompletableFuture<Held> elected = new CompletableFuture<>();
+        private final Section term = new Section();
+        private volatile boolean hasRequests;
+        private volatile Long refusedAt;
+
+        private Campaign(Ask ask) {
+            this.ask = ask;
+        }
+
+        /** The candidate has started leading, with the requested lease. */
+        public void started() {
+            started(ask.held(null));
+        }
+
+        public void started(Held held) {
+            elected.complete(held);
+        }
+
+        public void stopped(String reason) {
+            if (elected.isDone()) {
+                ask.lose().accept(reason);
+                term.leave.complete(null);
+            }
+        }
+
+        /** Optional. The elector is about to send a request, so a wait that ends now has an unknown outcome. */
+        public void requesting() {
+            hasRequests = true;
+            refusedAt = null;
+        }
+
+        /** The elector has seen another leader. Without this call, a wait that ends has an unknown outcome. */
+        public void refused() {
+            hasRequests = true;
+            refusedAt = now();
+        }
+
+        private boolean isRefused() {
+            Long since = refusedAt;
+            return since != null && now() - since > SETTLING;
+        }
+    }
+
+    /** A leader elector, which reports by callbacks when it starts and stops leading. It promises "self_renewing". */
+    public abstract static class Elector implements Lock {
+        private final Map<String, Section> terms = new ConcurrentHashMap<>();
+        private final long timeout;
+
+        protected Elector(Setup setup) {
+            timeout = setup.timeout();
+        }
+
+        /** Starts a candidate in the background. Closing the result stops it, and waits until it has resigned. */
+        protected abstract AutoCloseable start(Ask ask, Campaign campaign) throws Exception;
+
+        @Override
+        public Map<String, Object> promises() {
+            return Map.of("self_renewing", true);
+        }
+
+        @Override
+        public Held acquire(Ask ask) throws Exception {
+            var campaign = new Campaign(ask);
+            long end = now() + ask.patience();
+            var candidate = start(ask, campaign);
+            while (!campaign.elected.isDone()) {
+                long late = now() - end, patience = campaign.hasRequests ? timeout : (ask.ttl() == null ? timeout : ask.ttl()) / 4;
+                boolean isRefused = campaign.isRefused();
+                if (Thread.interrupted() || isRefused && late >= 0 || late > patience) {
+                    candidate.close();
+                    if (isRefused && !campaign.elected.isDone()) {
+                        return null;
+                    }
+                    throw new TimeoutException("the candidate was stopped, and may have been elected");
+                }
+                java.util.concurrent.locks.LockSupport.parkNanos(5_000_000);
+            }
+            // A deposed candidate is stopped too, or it could be elected again unasked.
+            campaign.term.leave.thenRunAsync(() -> {
+                try {
+                    candidate.close();
+                    campaign.term.ended.complete(null);
+                } catch (Throwable e) {
+                    campaign.term.ended.completeExceptionally(e);
+                }
+            }, task -> new Thread(task).start());
+            terms.put(ask.key(), campaign.term);
+            return campaign.elected.join();
+        }
+
+        @Override
+        public Boolean release(Held held) throws Exception {
+            return terms.get(held.key()).end();
+        }
+    }
+
+    /** A hold that another thread ends. */
+    private static final class Section {
+        final CompletableFuture<Void> leave = new CompletableFuture<>();
+        final CompletableFuture<Boolean> ended = new CompletableFuture<>();
+
+        Boolean end() throws Exception {
+            leave.complete(null);
+            return result(ended);
+        }
+    }
+
+    /** Waits for a result, and throws the exception of the thread that computed it. */
+    private static <T> T result(Future<T> future) throws Exception {
+        try {
+            return future.get();
+        } catch (ExecutionException e) {
+            throw e.getCause() instanceof Exception cause ? cause : e;
+        }
+    }
 
     /** Carries clients until the controller is done. What anybody prints goes to the worker's log. */
     public static void run(String name, Function<Setup, Lock> make) {
@@ -100,12 +334,22 @@ public final class Fencepost {
     private final ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
     private final ExecutorService renewals = Executors.newCachedThreadPool();
     private final Map<Long, CountDownLatch> stopped = new ConcurrentHashMap<>();
-    private final Map<String, Grant> live = new LinkedHashMap<>(); // guarded by this, as the order of the lines is
+    private final Map<HoldId, Grant> live = new LinkedHashMap<>(); // guarded by this, as the order of the lines is
+    private final Map<String, String> lastOwners = new HashMap<>(); // by key, and guarded by this
     private final List<Client> clients = new ArrayList<>();
     private volatile long lastRead; // the only clock of a worker
     private Map<String, Object> params = Map.of();
-    private boolean selfRenewing, cancellable;
+    private boolean selfRenewing, cancellable, reentrant;
     private long lastPing; // guarded by this
+
+    /** A key, and the owner as the controller knows it. It is no record, because a record's first hashCode takes a JVM long. */
+    private static final class HoldId extends AbstractMap.SimpleImmutableEntry<Object, Object> {
+        private static final long serialVersionUID = 1;
+
+        HoldId(Object key, Object name) {
+            super(key, name);
+        }
+    }
 
     private void say(Object... members) {
         say(Json.map(members));
@@ -149,7 +393,9 @@ public final class Fencepost {
                 if (cancellable && r.get("op").equals("acquire")) { // its cancellation may be the next line
                     client.cancelled.put(id, false);
                 }
-                client.calls.execute(() -> client.answer(id, r));
+                // A write that waits must not keep the holder's thread from renewing.
+                boolean usesStore = List.of("read", "write", "add").contains(r.get("op"));
+                (usesStore ? renewals : client.calls).execute(() -> client.answer(id, r));
             }
         }
     }
@@ -223,13 +469,19 @@ public final class Fencepost {
             var client = new Client();
             client.store.addr = (String) store.get("addr");
             client.store.timeout = (int) number(r, "timeout_ms");
-            client.lock = make.apply(new Setup((String) system.get("name"), endpoints, params, (Long) r.get("ttl_ms"),
-                    number(r, "timeout_ms"), (int) number(r, "worker"), n, client::lose));
+            client.make = make;
+            client.setup = new Setup((String) system.get("name"), endpoints, params, (Long) r.get("ttl_ms"),
+                    number(r, "timeout_ms"), (int) number(r, "worker"), n, client::lose);
+            // Many clients are seldom all used, so each is made for its first acquire.
+            if (n == 0 || number(r, "clients") <= 2) {
+                client.open();
+            }
             clients.add(client);
         }
         var promises = clients.get(0).lock.promises();
         selfRenewing = Boolean.TRUE.equals(promises.get("self_renewing"));
         cancellable = Boolean.TRUE.equals(promises.get("cancellable"));
+        reentrant = Boolean.TRUE.equals(promises.get("reentrant"));
         say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", List.of(POINT, "stack"),
                 "deadline", params.getOrDefault("deadline_check", true), "promises", promises));
     }
@@ -256,7 +508,9 @@ public final class Fencepost {
     /** A lock from its grant to its release or its loss: renewed at a third of its lease, given up a little before its end. */
     private final class Grant {
         final Held held;
-        final Lock lock;
+        final HoldId id;
+        final Client client;
+        volatile Long libraryDeadline;
         long deadline, renewAt;
         int depth = 1; // how often its holder has taken it
         Future<?> next;
@@ -265,10 +519,12 @@ public final class Fencepost {
         long checked, confirmed; // the last request that was read before a call of isHeld, and before one that returned true
         long slowFrom = Long.MAX_VALUE; // when pings stop waiting for the current call of isHeld
 
-        Grant(Held held, Lock lock, long sent) {
+        Grant(Held held, HoldId id, Client client, long sent, Long libraryDeadline) {
             this.held = held;
-            this.lock = lock;
-            outerDeadline = live.containsKey(held.owner) ? live.get(held.owner).deadline : Long.MIN_VALUE;
+            this.id = id;
+            this.client = client;
+            this.libraryDeadline = libraryDeadline;
+            outerDeadline = live.containsKey(id) ? live.get(id).deadline : Long.MIN_VALUE;
             extend(sent);
             if (held.ttl != null && !selfRenewing) {
                 watch();
@@ -281,12 +537,12 @@ public final class Fencepost {
                 return;
             }
             long margin = held.ttl == null ? 0 : params.get("margin_ms") instanceof Long ms ? ms : held.ttl / 20 + 10;
-            deadline = held.ttl == null ? Long.MAX_VALUE : Math.max(outerDeadline, sent + held.ttl - margin);
+            deadline = held.ttl == null ? Long.MAX_VALUE : Math.max(outerDeadline, libraryDeadline != null ? libraryDeadline : sent + held.ttl - margin);
             renewAt = held.ttl == null || Boolean.FALSE.equals(params.get("watchdog")) ? Long.MAX_VALUE : sent + held.ttl / 3;
         }
 
         Map<String, Object> claim() {
-            return Json.map("key", held.key, "owner", held.owner, "fence", held.fence);
+            return Json.map("key", held.key, "owner", id.getValue(), "fence", held.fence);
         }
 
         void event(String name, Object... more) {
@@ -297,24 +553,24 @@ public final class Fencepost {
         }
 
         boolean isLive() {
-            return live.get(held.owner) == this;
+            return live.get(id) == this;
         }
 
         void lose(String reason) {
-            if (live.remove(held.owner, this)) {
+            if (live.remove(id, this)) {
                 event("lost", "reason", reason, "after", lastRead);
             }
         }
 
         /** Whether its hold goes on. A later hold may have the same owner. */
         boolean continues() {
-            var current = live.get(held.owner);
+            var current = live.get(id);
             return current != null && current.first == first;
         }
 
         void loseAfter(String reason, long after) {
             if (continues()) {
-                live.remove(held.owner);
+                live.remove(id);
                 event("lost", "reason", reason, "after", after);
             }
         }
@@ -355,7 +611,7 @@ public final class Fencepost {
             long after = lastRead;
             boolean isHeld;
             try {
-                isHeld = lock.isHeld(held);
+                isHeld = client.isHeld(held);
             } catch (Exception e) {
                 throw (NoEffect) new NoEffect("isHeld failed: " + e).initCause(e);
             }
@@ -398,7 +654,7 @@ public final class Fencepost {
             Boolean ok = null; // an answer that did not come extends nothing
             boolean over = false;
             try {
-                ok = lock.renew(held);
+                ok = client.renewInBackground(this);
                 over = !ok;
             } catch (UnsupportedOperationException e) {
                 return;
@@ -444,11 +700,114 @@ public final class Fencepost {
         final ExecutorService calls = Executors.newSingleThreadExecutor();
         final Map<String, Grant> granted = new ConcurrentHashMap<>(); // the last of each key: released once more after its loss
         final Store store = new Store();
-        Lock lock;
+        final Queue<Runnable> handedOver = new ConcurrentLinkedQueue<>();
+        Function<Setup, Lock> make;
+        Setup setup;
+        volatile Lock lock; // null until it is needed
+        volatile Boolean threadBound; // null until it is known
         long sent, after;
         final Map<Long, Boolean> cancelled = new ConcurrentHashMap<>(); // of the open acquires that can be, by request id
         Thread acquiring; // guarded by this client, as is the next
         long acquiringId;
+
+        void open() {
+            synchronized (clients) { // they are made one at a time
+                lock = make.apply(setup);
+            }
+            threadBound = lock.threadBound() ? Boolean.TRUE : null;
+        }
+
+        /** Calls a method of the lock on the thread that acquires and releases. */
+        boolean onHolderThread(Callable<Boolean> method) throws Exception {
+            var task = new FutureTask<>(method);
+            handedOver.add(task);
+            calls.execute(this::serve);
+            return result(task);
+        }
+
+        /** Runs the calls that were handed over. A waiting acquire does that between its attempts. */
+        void serve() {
+            for (Runnable task; (task = handedOver.poll()) != null;) {
+                task.run();
+            }
+        }
+
+        /** Until isHeld has returned true on another thread, only a false on the holder's thread is believed. */
+        boolean isHeld(Held held) throws Exception {
+            Boolean isBound = threadBound;
+            if (isBound != null) {
+                return isBound ? onHolderThread(() -> lock.isHeld(held)) : lock.isHeld(held);
+            }
+            if (lock.isHeld(held)) {
+                threadBound = false;
+            } else if (onHolderThread(() -> lock.isHeld(held))) {
+                threadBound = true;
+            }
+            return threadBound != null;
+        }
+
+        boolean renewInBackground(Grant grant) throws Exception {
+            if (!Boolean.TRUE.equals(threadBound)) {
+                try {
+                    return extend(grant);
+                } catch (IllegalMonitorStateException e) {
+                    threadBound = true;
+                }
+            }
+            // The grant may have been released while the call waited for its turn.
+            return onHolderThread(() -> isLive(grant) && extend(grant));
+        }
+
+        boolean isLive(Grant grant) {
+            synchronized (Fencepost.this) {
+                return grant.continues();
+            }
+        }
+
+        boolean extend(Grant grant) throws Exception {
+            boolean isRenewed = lock.renew(grant.held);
+            if (isRenewed) {
+                grant.libraryDeadline = libraryDeadline(grant.held);
+            }
+            return isRenewed;
+        }
+
+        Long libraryDeadline(Held held) throws Exception {
+            long asked = now();
+            Long left = lock.leaseLeft(held);
+            return left == null ? null : asked + left;
+        }
+
+        /** The thread of a thread-bound lock must be free in time to renew the client's other grants. */
+        long longestAttempt() {
+            long longest = Long.MAX_VALUE;
+            if (Boolean.TRUE.equals(threadBound)) {
+                for (var grant : granted.values()) {
+                    longest = grant.held.ttl != null && isLive(grant) ? Math.min(longest, grant.held.ttl / 6) : longest;
+                }
+            }
+            return longest;
+        }
+
+        Held withOwner(Held held) {
+            if (held.owner != null) {
+                return held;
+            }
+            var previous = granted.get(held.key);
+            boolean isReentry = reentrant && previous != null && isLive(previous);
+            String owner = isReentry ? previous.held.owner : Long.toHexString(ThreadLocalRandom.current().nextLong());
+            return new Held(held.key, owner, held.fence, held.ttl, held.handle);
+        }
+
+        /** Tells apart clients that have one owner, unless that makes them one holder of a re-entrant lock. */
+        HoldId identify(Held held) {
+            var previous = granted.get(held.key);
+            boolean isShared = held.owner.equals(lastOwners.put(held.key, held.owner));
+            if (previous != null && previous.held.owner.equals(held.owner)) {
+                return previous.id;
+            }
+            return new HoldId(held.key, isShared && !reentrant ? held.owner + "#" + setup.client : held.owner);
+        }
 
         synchronized void cancel(long id) {
             if (cancelled.replace(id, false, true) && acquiring != null && acquiringId == id) {
@@ -511,12 +870,22 @@ public final class Fencepost {
 
         Grant acquire(long id, Map<String, Object> r) throws Exception {
             long until = now() + number(r, "wait_ms"), retry = params.get("retry_ms") instanceof Long ms ? ms : 20;
+            try {
+                if (lock == null) {
+                    open();
+                }
+            } catch (RuntimeException e) {
+                e.printStackTrace();
+                String advice = "if each client opens connections, share one pool with setup.once";
+                throw new NoEffect("the worker cannot create client " + setup.client + " (" + advice + "): " + e);
+            }
             Held held;
             Loss loss;
             while (true) {
+                serve();
                 stamp();
                 loss = new Loss();
-                long patience = selfRenewing ? number(r, "wait_ms") : Math.max(0, until - sent);
+                long patience = selfRenewing ? number(r, "wait_ms") : Math.max(0, Math.min(until - sent, longestAttempt()));
                 held = lock.acquire(new Ask((String) r.get("key"), (Long) r.get("ttl_ms"), patience,
                         (String) r.get("mode"), (int) Math.max(1, number(r, "permits")), () -> say("event", "queued", "id", id),
                         this::stamp, loss));
@@ -530,15 +899,17 @@ public final class Fencepost {
                 }
                 Thread.sleep(Math.min(left, retry / 2 + ThreadLocalRandom.current().nextLong(retry + 1)));
             }
+            held = withOwner(held);
+            Long libraryDeadline = libraryDeadline(held);
             synchronized (Fencepost.this) {
-                var grant = new Grant(held, lock, sent);
+                var grant = new Grant(held, identify(held), this, sent, libraryDeadline);
                 granted.put(held.key, grant);
-                var before = live.put(held.owner, grant);
+                var before = live.put(grant.id, grant);
                 grant.depth += before == null ? 0 : before.depth;
                 grant.first = before == null ? grant : before.first;
                 grant.checked = grant.confirmed = after;
                 loss.grant = grant;
-                say("id", id, "type", "ok", "value", Json.map("owner", held.owner, "fence", held.fence, "ttl_ms", held.ttl, "after", after));
+                say("id", id, "type", "ok", "value", Json.map("owner", grant.id.getValue(), "fence", held.fence, "ttl_ms", held.ttl, "after", after));
                 if (loss.reason != null) {
                     grant.loseAfter(loss.reason, after);
                 } else if (selfRenewing) {
@@ -555,7 +926,7 @@ public final class Fencepost {
             try {
                 if (selfRenewing) {
                     throw new NoEffect("the library renews by itself");
-                } else if (!lock.renew(grant.held)) {
+                } else if (!extend(grant)) {
                     throw new NoEffect("not-held");
                 }
             } catch (UnsupportedOperationException e) {
@@ -572,7 +943,7 @@ public final class Fencepost {
 
         Grant grantOf(Map<String, Object> r) throws NoEffect {
             var grant = granted.get((String) r.get("key"));
-            if (grant == null || !grant.held.owner.equals(r.get("owner"))) {
+            if (grant == null || !grant.id.getValue().equals(r.get("owner"))) {
                 throw new NoEffect("this client was not granted " + r.get("key") + " as " + r.get("owner"));
             }
             return grant;
@@ -586,7 +957,7 @@ public final class Fencepost {
 
         boolean ends(Grant grant) {
             synchronized (Fencepost.this) {
-                return --grant.depth <= 0 && live.remove(grant.held.owner, grant);
+                return --grant.depth <= 0 && live.remove(grant.id, grant);
             }
         }
 
@@ -603,7 +974,9 @@ public final class Fencepost {
                         lock.release(grant.held);
                     }
                 }
-                lock.close();
+                if (lock != null) {
+                    lock.close();
+                }
             } catch (Exception e) {
                 e.printStackTrace(); // what is left runs out
             }
@@ -629,14 +1002,14 @@ public final class Fencepost {
             if (selfRenewing && !Boolean.FALSE.equals(params.get("deadline_check"))) {
                 Grant grant;
                 synchronized (Fencepost.this) {
-                    grant = live.get((String) r.get("owner"));
+                    grant = live.get(new HoldId(r.get("key"), r.get("owner")));
                 }
                 if (grant != null) {
                     grant.check();
                 }
             }
             synchronized (Fencepost.this) {
-                var grant = live.get((String) r.get("owner"));
+                var grant = live.get(new HoldId(r.get("key"), r.get("owner")));
                 if ((grant == null || now() >= grant.deadline) && !Boolean.FALSE.equals(params.get("deadline_check"))) {
                     throw new NoEffect("deadline");
                 }

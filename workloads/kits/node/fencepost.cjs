@@ -3,6 +3,7 @@
 const { randomUUID } = require("node:crypto");
 const { once } = require("node:events");
 const net = require("node:net");
+const path = require("node:path");
 const readline = require("node:readline");
 const { setTimeout: sleep } = require("node:timers/promises");
 
@@ -10,19 +11,26 @@ const { setTimeout: sleep } = require("node:timers/promises");
  * @typedef {Record<string, any>} Json
  * @typedef {import("./fencepost.cjs").Lock<Json>} Lock
  * @typedef {import("./fencepost.cjs").Held<Json>} Held
- * @typedef {{ held: Held, client: Client, depth: number, deadline: number, outerDeadline?: number, confirmed: number, probing: boolean }} Hold
+ * @typedef {import("./fencepost.cjs").Acquire} Acquire
+ * @typedef {{ held: Held, name: string }} Granted `name` is the owner as the controller knows it.
+ * @typedef {Granted & { client: Client, depth: number, deadline: number, outerDeadline?: number, confirmed: number, probing: boolean }} Hold
  */
 
 const POINT = "before-store-write";
 const MARK = " \t \t"; // tells the lines of the protocol from whatever else the program prints
 const PROBING = 100; // how long a ping waits for isHeld
 const CLOSING = 5000; // how long `close` waits for the releases
+const SETTLING = 30; // after a refusal, an elector may still follow it with a takeover
 
 class NoEffect extends Error {}
 
 const write = process.stdout.write.bind(process.stdout);
-/** @type {Map<string, Hold>} The holds that the worker believes in, by owner. */
+/** @type {Map<string, Hold>} The holds that the worker believes in, by `holdId`. */
 const live = new Map();
+/** @type {Map<string, string>} The owner of the last grant of each key. */
+const lastOwners = new Map();
+/** @type {Map<string, any>} The results of `setup.once`. */
+const shared = new Map();
 /** @type {Map<number, () => void>} What the line `go` or `cancel` does to each open request. */
 const signals = new Map();
 /** The id of the last request, which is the only clock that the controller trusts. */
@@ -46,20 +54,22 @@ function stringify(value) {
 
 /** @param {Json} line */
 const say = (line) => write(`${MARK}${stringify(line)}\n`);
-/** @param {Held} held */
-const claim = ({ key, owner, fence }) => ({ key, owner, fence });
+/** @param {Granted} grant */
+const claim = ({ held, name }) => ({ key: held.key, owner: name, fence: held.fence });
+/** @param {Json} named A request or a claim. */
+const holdId = ({ key, owner }) => JSON.stringify([key, owner]);
 
 /** @param {Hold} hold @param {string} reason */
 function lose(hold, reason, after = lastRead) {
   if (isLive(hold)) {
-    live.delete(hold.held.owner);
-    say({ event: "lost", reason: String(reason), after, ...claim(hold.held) });
+    live.delete(holdId(claim(hold)));
+    say({ event: "lost", reason: String(reason), after, ...claim(hold) });
   }
 }
 
 // A later hold may have the same owner.
 /** @param {Hold} hold */
-const isLive = (hold) => live.get(hold.held.owner) === hold;
+const isLive = (hold) => live.get(holdId(claim(hold))) === hold;
 
 function sweep() {
   for (const hold of live.values()) if (performance.now() >= hold.deadline) lose(hold, "deadline");
@@ -88,19 +98,20 @@ async function ping(id) {
   if (probed.length) await Promise.race([Promise.allSettled(probed.map(probe)), sleep(PROBING)]);
   sweep();
   const claimed = [...live.values()].filter((hold) => !hold.client.selfRenewing || hold.confirmed >= id);
-  say({ id, type: "ok", value: { claims: claimed.map((hold) => claim(hold.held)) } });
+  say({ id, type: "ok", value: { claims: claimed.map(claim) } });
 }
 
 /** The operations of one client: on its lock, and on the store under a grant. */
 class Client {
-  /** @type {Map<string, Held>} The last grant of each key, because even a lost one is released. */
+  /** @type {Map<string, Granted>} The last grant of each key, because even a lost one is released. */
   granted = new Map();
   /** @type {{ socket: net.Socket, lines: AsyncIterator<string> } | undefined} */
   store;
 
-  /** @param {Lock} lock @param {Json} init */
-  constructor(lock, init) {
+  /** @param {Lock} lock @param {Json} init @param {number} number */
+  constructor(lock, init, number) {
     this.lock = lock;
+    this.number = number;
     this.init = init;
     this.params = init.system.params;
     this.selfRenewing = lock.promises?.self_renewing === true;
@@ -108,8 +119,22 @@ class Client {
 
   // The lease counts from the sending of the request, and is given up shortly before its end.
   /** @param {Held} held @param {number} sent */
-  deadline({ ttl }, sent) {
-    return ttl && !this.selfRenewing ? sent + ttl - (this.params.margin_ms ?? ttl / 20 + 10) : Infinity;
+  deadline(held, sent) {
+    if (!held.ttl || this.selfRenewing) return Infinity;
+    const [asked, left] = [performance.now(), this.lock.leaseLeft?.(held)];
+    return typeof left === "number" ? asked + left : sent + held.ttl - (this.params.margin_ms ?? held.ttl / 20 + 10);
+  }
+
+  // Tells apart clients that have one owner, unless that makes them one holder of a re-entrant lock.
+  /** @param {string} key @param {Json} grant @param {number} ttl @returns {Granted} */
+  identify(key, grant, ttl) {
+    const [previous, reentrant] = [this.granted.get(key), this.lock.promises?.reentrant];
+    const isReentry = reentrant && previous && live.has(holdId(claim(previous)));
+    const owner = grant.owner ?? (isReentry ? previous.held.owner : randomUUID());
+    const isShared = lastOwners.get(key) === owner && !reentrant;
+    lastOwners.set(key, owner);
+    const name = previous && previous.held.owner === owner ? previous.name : isShared ? `${owner}#${this.number}` : owner;
+    return { held: { ...grant, key, owner, ttl: grant.ttl ?? ttl }, name };
   }
 
   // It responds by itself, so that no event about the grant can come first.
@@ -128,9 +153,8 @@ class Client {
       const report = (/** @type {string} */ reason) => (loss.hold ? lose(loss.hold, reason) : void (loss.reason = String(reason)));
       const grant = await this.lock.acquire({ key, ttl: ttl_ms ?? 0, wait, mode, permits, signal, stamp, queued, lose: report });
       if (grant) {
-        const held = { ...grant, key, owner: grant.owner ?? randomUUID(), ttl: grant.ttl ?? ttl_ms ?? 0 };
-        say({ id, type: "ok", value: { owner: held.owner, fence: held.fence, ttl_ms: Math.round(held.ttl) || null, after } });
-        loss.hold = this.begin(held, sent, after);
+        const { held, name } = (loss.hold = this.begin(this.identify(key, grant, ttl_ms ?? 0), sent, after));
+        say({ id, type: "ok", value: { owner: name, fence: held.fence, ttl_ms: Math.round(held.ttl) || null, after } });
         return loss.reason === undefined ? undefined : lose(loss.hold, loss.reason, after);
       }
       const left = end - performance.now();
@@ -141,14 +165,15 @@ class Client {
     throw new NoEffect("cancelled");
   }
 
-  /** @param {Held} held @param {number} sent @param {number} after */
-  begin(held, sent, after) {
-    this.granted.set(held.key, held);
-    const hold = live.get(held.owner) ?? { held, client: this, depth: 0, deadline: 0, confirmed: after, probing: false };
+  /** @param {Granted} grant @param {number} sent @param {number} after */
+  begin(grant, sent, after) {
+    const [{ held }, id] = [grant, holdId(claim(grant))];
+    this.granted.set(held.key, grant);
+    const hold = live.get(id) ?? { ...grant, client: this, depth: 0, deadline: 0, confirmed: after, probing: false };
     // A re-entry with a shorter lease does not shorten the hold.
     const deadline = Math.max(hold.deadline, this.deadline(held, sent));
     Object.assign(hold, { held, depth: hold.depth + 1, deadline, outerDeadline: hold.deadline });
-    live.set(held.owner, hold);
+    live.set(id, hold);
     if (hold.depth === 1 && hold.deadline < Infinity && this.lock.renew && this.params.watchdog !== false) this.watch(hold, sent);
     return hold;
   }
@@ -162,43 +187,44 @@ class Client {
       if (!isLive(hold)) return;
       const after = lastRead;
       sent = performance.now();
-      const result = await this.extend(hold.held).catch((error) => (console.error(error), error));
+      const result = await this.extend(hold).catch((error) => (console.error(error), error));
       const ok = typeof result === "boolean" ? result : result instanceof NoEffect ? false : null;
-      if (isLive(hold)) say({ event: "renew", ok, ttl_ms: ok ? Math.round(hold.held.ttl) : null, after, ...claim(hold.held) });
+      if (isLive(hold)) say({ event: "renew", ok, ttl_ms: ok ? Math.round(hold.held.ttl) : null, after, ...claim(hold) });
       if (result === false) lose(hold, "not-held");
     }
   }
 
-  /** @param {Held} held */
-  async extend(held) {
+  /** @param {Granted} grant */
+  async extend(grant) {
+    const { held } = grant;
     if (this.selfRenewing || !this.lock.renew) throw new NoEffect("this lock is not renewed on request");
     const sent = performance.now();
     const ok = Boolean(await this.lock.renew(held));
     sweep();
-    const hold = live.get(held.owner);
+    const hold = live.get(holdId(claim(grant)));
     if (ok && hold) hold.deadline = Math.max(hold.outerDeadline ?? 0, this.deadline(held, sent));
     return ok;
   }
 
   /** @param {Json} request */
   grantOf({ key, owner }) {
-    const held = this.granted.get(key);
-    if (!held || held.owner !== owner) throw new NoEffect("this client does not have that grant");
-    return held;
+    const grant = this.granted.get(key);
+    if (!grant || grant.name !== owner) throw new NoEffect("this client does not have that grant");
+    return grant;
   }
 
   /** @param {Json} request */
   async renew(request) {
-    const held = this.grantOf(request);
-    if (!(await this.extend(held))) throw new NoEffect("not-held");
-    return { ttl_ms: Math.round(held.ttl) || null };
+    const grant = this.grantOf(request);
+    if (!(await this.extend(grant))) throw new NoEffect("not-held");
+    return { ttl_ms: Math.round(grant.held.ttl) || null };
   }
 
   // The grant is no longer claimed, whatever the service responds.
   /** @param {Json} request */
   async release(request) {
-    const [held, hold] = [this.grantOf(request), live.get(request.owner)];
-    if (hold && --hold.depth === 0) live.delete(request.owner);
+    const [{ held }, hold] = [this.grantOf(request), live.get(holdId(request))];
+    if (hold && --hold.depth === 0) live.delete(holdId(request));
     const result = await this.lock.release(held);
     return { held: typeof result === "boolean" || (typeof result === "number" && result >= 0) ? Boolean(result) : null };
   }
@@ -236,10 +262,10 @@ class Client {
   async useStore({ id, key, owner, fence, stop_at }, operation) {
     if (this.init.store.addr && !this.store?.socket.writable) this.store = await this.connect();
     if (this.params.deadline_check !== false) {
-      const hold = live.get(owner);
+      const hold = live.get(holdId({ key, owner }));
       if (hold && this.selfRenewing) await probe(hold);
       sweep();
-      if (!live.has(owner)) throw new NoEffect("deadline");
+      if (!live.has(holdId({ key, owner }))) throw new NoEffect("deadline");
     }
     if (stop_at && operation.op !== "read-set") {
       await new Promise((resume) => signals.set(id, () => resume(null)) && say({ event: "point", name: POINT, id }));
@@ -260,6 +286,24 @@ class Client {
 
 /** @type {Client[]} */
 const clients = [];
+/** @type {(() => Promise<void>)[]} What makes each client. */
+const makers = [];
+/** @type {Promise<unknown>} Clients are made one at a time. */
+let making = Promise.resolve();
+
+/** @template T @param {string} name @param {() => T} make @returns {T} */
+function onlyOnce(name, make) {
+  if (!shared.has(name)) shared.set(name, make());
+  return shared.get(name);
+}
+
+/** @param {number} number */
+function openLate(number) {
+  const made = making.then(makers[number]);
+  making = made.catch(console.error);
+  const advice = "if each client opens connections, share one pool with setup.once";
+  return made.catch((error) => Promise.reject(new NoEffect(`the worker cannot create client ${number} (${advice}): ${error}`)));
+}
 
 /** @param {Json} request @param {(setup: import("./fencepost.cjs").Setup) => Lock | Promise<Lock>} open */
 async function init(request, open) {
@@ -270,21 +314,29 @@ async function init(request, open) {
   const endpoints = system.endpoints.map((/** @type {Json} */ endpoint) => endpoint.addr);
   for (let number = 0; number < request.clients; number++) {
     const loseAll = (/** @type {string} */ reason) => live.forEach((hold) => hold.client === clients[number] && lose(hold, reason));
-    const setup = { endpoints, params: system.params, ttl: request.ttl_ms, timeout: request.timeout_ms, lose: loseAll };
-    clients.push(new Client(await open(setup), request));
+    const setup = { endpoints, params: system.params, ttl: request.ttl_ms, timeout: request.timeout_ms, lose: loseAll, once: onlyOnce };
+    makers.push(async () => void (clients[number] = new Client(await open(setup), request, number)));
+    // Many clients are seldom all used, so each is made for its first acquire.
+    if (number === 0 || request.clients <= 2) await makers[number]();
   }
   const deadline = system.params.deadline_check !== false;
-  return { protocol: 1, name: "node", clients: 256, points: [POINT], deadline, promises: clients[0].lock.promises ?? {} };
+  return { protocol: 1, name: path.basename(process.argv[1] ?? "node"), clients: 256, points: [POINT], deadline, promises: clients[0].lock.promises ?? {} };
 }
 
 // Returns the value of the response, or undefined if it has been written already.
 /** @param {Json} request @param {Parameters<typeof init>[1]} open */
 async function perform(request, open) {
+  if (request.op === "acquire" && !clients[request.client] && makers[request.client]) {
+    let isCancelled = false;
+    signals.set(request.id, () => void (isCancelled = true));
+    await openLate(request.client);
+    if (isCancelled) throw new NoEffect("cancelled");
+  }
   const [op, client] = [request.op, clients[request.client]];
   if (op === "ping") return ping(request.id);
   if (op === "init") return init(request, open);
   if (op === "close") {
-    const releases = [...live.values()].map((hold) => hold.client.release(hold.held));
+    const releases = [...live.values()].map((hold) => hold.client.release(claim(hold)));
     return Promise.race([Promise.allSettled(releases), sleep(CLOSING)]).then(() => null);
   }
   const known = /** @type {const} */ (["acquire", "renew", "release", "read", "write", "add"]).find((name) => name === op);
@@ -314,4 +366,59 @@ function run(open) {
   });
 }
 
-module.exports = { run, NoEffect };
+/** @type {typeof import("./fencepost.cjs").callbackLock} */
+function callbackLock({ withLock, ...rest }) {
+  /** @type {Map<string, () => Promise<unknown>>} What ends the callback of each key. */
+  const sections = new Map();
+  return {
+    ...rest,
+    acquire: (ask) =>
+      new Promise((granted, failed) => {
+        /** @param {any} grant @returns {Promise<void>} */
+        const work = (grant) => new Promise((leave) => (sections.set(ask.key, () => (leave(), ended)), granted(grant ?? {})));
+        /** @type {Promise<unknown>} */
+        const ended = Promise.resolve().then(() => withLock(ask, work));
+        ended.then(() => granted(null), failed).then(() => ask.lose("withLock has ended"));
+      }),
+    async release({ key }) {
+      const end = sections.get(key);
+      sections.delete(key);
+      await end?.();
+    },
+  };
+}
+
+/** @type {typeof import("./fencepost.cjs").elector} */
+function elector({ timeout }, { start, promises }) {
+  /** @type {Map<string, () => Promise<unknown>>} What stops the candidate of each key. */
+  const terms = new Map();
+  /** @param {Acquire} ask */
+  async function acquire(ask) {
+    /** @type {{ grant?: Json, refusedAt: number, hasRequests?: boolean, resigned?: Promise<unknown> }} */
+    const state = { refusedAt: Infinity };
+    const end = performance.now() + ask.wait;
+    const resign = () => state.resigned ?? (state.resigned = candidate.then((stop) => stop()));
+    /** @type {import("./fencepost.cjs").Campaign} */
+    const campaign = {
+      started: (grant) => void (state.grant = grant ?? {}),
+      // A deposed candidate is stopped too, or it could be elected again unasked.
+      stopped: (reason) => void (state.grant && (ask.lose(reason ?? "stopped leading"), resign().catch(console.error))),
+      requesting: () => void Object.assign(state, { hasRequests: true, refusedAt: Infinity }),
+      refused: () => void Object.assign(state, { hasRequests: true, refusedAt: performance.now() }),
+    };
+    const candidate = Promise.resolve().then(() => start(ask, campaign));
+    for (await candidate; !state.grant; await sleep(5)) {
+      const [late, isRefused] = [performance.now() - end, performance.now() - state.refusedAt > SETTLING];
+      if ((isRefused && late >= 0) || late > (state.hasRequests ? timeout : (ask.ttl || timeout) / 4) || ask.signal.aborted) {
+        await resign();
+        if (isRefused && !state.grant) return null;
+        throw new Error("the candidate was stopped, and may have been elected");
+      }
+    }
+    terms.set(ask.key, resign);
+    return state.grant;
+  }
+  return { promises: { self_renewing: true, ...promises }, acquire, release: async ({ key }) => void (await terms.get(key)?.()) };
+}
+
+module.exports = { run, callbackLock, elector, NoEffect };

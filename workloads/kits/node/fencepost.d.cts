@@ -7,12 +7,38 @@ export interface Setup {
   /** The servers, each as `host:port`. */
   endpoints: string[];
   params: Record<string, unknown>;
-  /** The lease that will be requested, if the service has leases. */
+  /** The lease that will be requested, if the service or the lock promises one. */
   ttl: number | null;
   /** The longest that one call to the service may take. */
   timeout: number;
   /** Ends every grant of this client. */
   lose(reason: string): void;
+  /** Calls `make` once in this process, such as for a pool or a schema, and gives every client its result. */
+  once<T>(name: string, make: () => T): T;
+}
+
+/** How a lock differs from its service. `fencepost explain promises` describes each. A duration is a text such as "1s". */
+export interface Promises {
+  lease?: boolean;
+  ends_with_connection?: boolean;
+  fence?: boolean;
+  fifo?: boolean;
+  shared?: boolean;
+  semaphore?: boolean;
+  reentrant?: boolean;
+  granularity?: string;
+  min_ttl?: string;
+  lock_delay?: string;
+  idle_limit?: string;
+  durable?: boolean;
+  asynchronous?: boolean;
+  leaderless?: boolean;
+  self_renewing?: boolean;
+  cancellable?: boolean;
+  synchronised_clocks?: boolean;
+  waits?: boolean;
+  /** The name and version of the library under test, for the summary of a finding. */
+  library?: string;
 }
 
 /** A request for a lock. */
@@ -36,7 +62,7 @@ export interface Acquire {
 
 /** What `acquire` returns. Add whatever `renew` and `release` need. */
 export interface Grant {
-  /** No other grant may have it, except a re-entry by the same client. The default is random. */
+  /** The library's name for the holder, which a re-entry repeats. By default, the kit chooses one. */
   owner?: string;
   fence?: number | bigint | string | null;
   /** The lease that was granted, or 0. The default is the requested one. */
@@ -48,7 +74,7 @@ export type Held<G> = G & { key: string; owner: string; ttl: number };
 /** One caller of a lock service. After any error other than `NoEffect`, the outcome is unknown. */
 export interface Lock<G extends object> {
   /** How the lock differs from its service, such as `{ self_renewing: true }`. */
-  promises?: Record<string, unknown>;
+  promises?: Promises;
   /** Makes one attempt, and returns null if another client holds the lock. */
   acquire(ask: Acquire): Awaitable<(G & Grant) | null | undefined | false>;
   /** Extends the lease, and returns false if the grant has ended. */
@@ -57,7 +83,37 @@ export interface Lock<G extends object> {
   release(held: Held<G>): Awaitable<boolean | number | null | void>;
   /** Whether a self-renewing library believes that it holds the grant. */
   isHeld?(held: Held<G>): Awaitable<boolean>;
+  /** For how long the library considers the grant valid, after the acquire and each renewal. It replaces the kit's deadline. */
+  leaseLeft?(held: Held<G>): number;
 }
+
+export interface CallbackLock<G extends object> extends Omit<Lock<G>, "acquire" | "release"> {
+  /** Awaits `work` under the lock, or returns without calling it if another client holds the lock. */
+  withLock(ask: Acquire, work: (grant?: G & Grant) => Promise<void>): Awaitable<unknown>;
+}
+
+/** Adapts a lock that runs a callback while it is held. */
+export function callbackLock<G extends object>(lock: CallbackLock<G>): Lock<G>;
+
+/** What an elector reports about one candidacy. */
+export interface Campaign {
+  started(grant?: Grant): void;
+  stopped(reason?: string): void;
+  /** Optional. The elector is about to send a request, so a wait that ends now has an unknown outcome. */
+  requesting(): void;
+  /** The elector has seen another leader. Without this call, a wait that ends has an unknown outcome. */
+  refused(): void;
+}
+
+export interface Elector {
+  /** `self_renewing` is promised already. */
+  promises?: Promises;
+  /** Starts a candidate. Returns a function that stops it, and waits until it has resigned. */
+  start(ask: Acquire, campaign: Campaign): Awaitable<() => Awaitable<unknown>>;
+}
+
+/** Adapts a leader elector, which reports by callbacks when it starts and stops leading. */
+export function elector(setup: Setup, elector: Elector): Lock<object>;
 
 /** The operation certainly had no effect, and never will. */
 export class NoEffect extends Error {}

@@ -20,6 +20,8 @@ use crate::worker::launch;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Gate {
+    /// A shell command that builds the workers.
+    pub build: Option<String>,
     /// No run starts after this time.
     #[serde(default, deserialize_with = "budget")]
     pub budget: Option<Duration>,
@@ -93,6 +95,7 @@ impl Gate {
     pub(crate) fn of_test(systems: &[String], thorough: bool) -> Gate {
         let name = if thorough { test::THOROUGH } else { test::NAME };
         Gate {
+            build: None,
             budget: None,
             jobs: one(),
             retries: one_more(),

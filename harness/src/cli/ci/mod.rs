@@ -116,6 +116,10 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     }
     let before = baselines(&args.baselines, &planned).map_err(usage)?;
     let test_options = known_options(args, &gate).map_err(usage)?;
+    gate.build
+        .as_deref()
+        .map_or(Ok(()), build)
+        .map_err(harness)?;
     let mut results = open(args, planned).map_err(usage)?;
     results.test_options = test_options;
     let pool = Pool {
@@ -152,6 +156,23 @@ fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
         }
     }
     Ok(ExitCode::from(results.exit_code()))
+}
+
+/// Runs the gate's `build`. Its output must not mix with the results on standard output.
+fn build(command: &str) -> Result<(), String> {
+    eprintln!("Building: {command}");
+    let mut shell = std::process::Command::new("sh");
+    match shell
+        .args(["-c", command])
+        .stdout(std::io::stderr())
+        .status()
+    {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!(
+            "the gate's `build` failed ({status}), so nothing was run"
+        )),
+        Err(e) => Err(format!("cannot start sh for the gate's `build`: {e}")),
+    }
 }
 
 /// The options that give the file of known findings to each test.

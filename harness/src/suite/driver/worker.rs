@@ -130,7 +130,19 @@ impl Worker {
     /// A sentence about the worker, followed by the end of its standard error.
     pub(in crate::suite) fn explain(&self, what: &str) -> String {
         let last = last_words(&self.log).map(|words| format!("; {words}"));
-        format!("the worker {what}{}", last.unwrap_or_default())
+        let text = format!("the worker {what}{}", last.unwrap_or_default());
+        let limits = [
+            "too many clients",
+            "many connections",
+            "connection slots",
+            "number of clients",
+        ];
+        if limits.iter().any(|limit| text.contains(limit)) {
+            return format!(
+                "{text}. A test runs many clients, so share one pool with `setup.once`"
+            );
+        }
+        text
     }
 
     pub(in crate::suite) fn is_running(&self) -> bool {
@@ -151,7 +163,7 @@ impl Worker {
     }
 
     pub(in crate::suite) fn test_promises(&self) -> TestPromises {
-        self.state.lock().session.test_promises
+        self.state.lock().session.test_promises.clone()
     }
 
     /// Sends a line that is not a request, such as `go`.

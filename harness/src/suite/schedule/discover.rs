@@ -138,7 +138,11 @@ impl Setting<'_> {
         // A lease that the test chooses is a whole number of seconds, which every service grants.
         let whole = |ttl: Duration| Duration::from_secs(ttl.as_secs_f64().ceil() as u64);
         let ttl = options.ttl.or(ttl.map(whole));
-        let service = Lock::of_service(cluster.facts.clone(), cluster.endpoints(), ttl);
+        let mut service = Lock::of_service(cluster.facts.clone(), cluster.endpoints(), ttl);
+        // A worker may need the lease to make its client, before it can promise that it has one.
+        if !options.worker.is_empty() && !launch::is_command_lock(&options.worker) {
+            service.ttl = Some(service.lease);
+        }
         let mut probe = self.open(&service, number).await?;
         let mut lock = service.declared(&probe.hello, ttl);
         if lock.ttl != service.ttl {

@@ -57,7 +57,9 @@ pub(in crate::suite) async fn test(
     };
     let lock = probe.driver.lock.clone();
     let mut results = empty_results(&options, &lock, bar);
-    results.library = source::library(&probe.driver.sent_from);
+    let stated = probe.worker.test_promises().library;
+    results.library = stated.or_else(|| source::library(&probe.driver.sent_from));
+    results.worker = Some(probe.hello.name.to_string());
     let may_be_delayed = lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
     let capacity = Capacity::new(jobs(&options, &lock, system), &probe.worker, lock.lease);
     let own_lists = options.cases.lists(&lock).map_err(RunError::Wrong)?;

@@ -110,7 +110,7 @@ fn kept(terms: &Terms, started: Started, lock: Acquire) -> Found {
         Ok((number, talk.answer_unless_blocked(number)?))
     });
     match asked {
-        Ok((_, None | Some(Answer::Fail(_)))) => Found::Right("the lock stays held until its lease expires".into()),
+        Ok((_, None | Some(Answer::Fail(_) | Answer::Info(_)))) => Found::Right("the lock stays held until its lease expires".into()),
         Ok((number, _)) => Found::Wrong(talk.wrong(
             number,
             "the previous worker released its lock when its input ended; without `close` it must release nothing, as in a crash",

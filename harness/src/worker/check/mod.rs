@@ -38,6 +38,14 @@ pub(crate) fn check(
     };
     tell("init", &Found::Right(introduced(&hello)));
     let terms = &terms.promised(&hello.promises);
+    if terms.init.ttl_ms.is_none() {
+        // As in a test, a lock without a lease is checked in a process that was offered none.
+        talk = Talk::with(1, start(1)?, terms.timeout);
+        if let Err(wrong) = greet(terms, &mut talk, 1) {
+            tell("init", &Found::Wrong(wrong));
+            return Ok(false);
+        }
+    }
     let mut bench = steps::Bench::new(terms, hello, talk);
     for (name, step) in steps::STEPS.iter().chain(modes::STEPS) {
         tell(name, &step(&mut bench).unwrap_or_else(Found::Wrong));

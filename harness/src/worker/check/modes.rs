@@ -45,7 +45,7 @@ impl Bench<'_> {
 
     fn refused(&mut self, client: u32, name: &str, mode: Mode, why: &str) -> Result<(), Wrong> {
         match self.ask(client, name, mode)? {
-            (_, Answer::Fail(_)) => Ok(()),
+            (_, Answer::Fail(_) | Answer::Info(_)) => Ok(()),
             (number, _) => Err(self.talk.wrong(number, why)),
         }
     }
@@ -95,8 +95,8 @@ fn reentrant(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         let why = "the holder of a re-entrant lock was refused that lock";
         return Err(b.talk.wrong(number, why));
     };
-    if (&again.owner, again.fence) != (&first.owner, first.fence) {
-        let why = "a re-entrant acquire must keep its `owner` and its `fence`";
+    if again.owner != first.owner || again.fence < first.fence {
+        let why = "a re-entrant acquire must keep its `owner`, and must not lower its `fence`";
         return Err(b.talk.wrong(number, why));
     }
     b.free(hold.clone())?;

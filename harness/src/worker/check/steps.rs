@@ -180,8 +180,8 @@ fn write_of(hold: &Hold, value: Item, stop_at: Option<&str>) -> Op {
     })
 }
 
-/// A free lock is granted, appears in ping responses until it is released, and then gets a new
-/// owner.
+/// A free lock is granted, appears in ping responses until it is released, and then gets a higher
+/// token.
 fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (number, before) = b.claims()?;
     b.talk.require(
@@ -208,8 +208,6 @@ fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     b.talk
         .require(claims.is_empty(), number, "claims a lock that was released")?;
     let (number, second, hold) = b.take("acquire")?;
-    let why = "two grants have the same `owner`, which must be unique";
-    b.talk.require(second.owner != first.owner, number, why)?;
     let why = "the fencing token of a later grant is not higher";
     b.talk.require(
         second.fence.is_none() || second.fence > first.fence,
@@ -244,6 +242,12 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     match answer {
         Answer::Fail(why) if Refusal::Busy.is(&why) => {}
         Answer::Granted(_) => return Err(b.talk.wrong(number, "two clients hold one lock")),
+        Answer::Info(why) => {
+            b.free(hold)?;
+            return skipped(format!(
+                "it reports a held lock as an error, which proves less: {why}"
+            ));
+        }
         _ => {
             let why = "an acquire of a held lock must return `fail` with the error `busy`";
             return Err(b.talk.wrong(number, why));
@@ -257,6 +261,9 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
 fn wait(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if let Some(skipped) = b.second_client() {
         return Ok(skipped);
+    }
+    if b.talk.cannot_wait() {
+        return skipped("its acquire only tries (`promises`)");
     }
     let (_, _, hold) = b.take("wait")?;
     let waits = b.talk.ask(b.lock(1, "wait", 8_000));
@@ -436,6 +443,7 @@ fn release_twice(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         }
         (_, Answer::Released { held: None }) => right("does not report whether the lock was held"),
         (_, Answer::Fail(_)) => right("the second release is refused"),
+        (_, Answer::Info(_)) => right("the second release ends in an error"),
         (number, _) => Err(b
             .talk
             .wrong(number, "reported that a released lock was still held")),

@@ -109,6 +109,11 @@ impl Talk {
         number
     }
 
+    /// Whether the worker promises `waits` as false.
+    pub(crate) fn cannot_wait(&self) -> bool {
+        self.session.test_promises.cannot_wait
+    }
+
     /// Resumes an operation that is suspended at a point.
     pub(crate) fn go(&mut self, id: u64) {
         self.session.go(id);

@@ -54,6 +54,10 @@ impl Terms {
     pub(crate) fn promised(&self, said: &Promises) -> Terms {
         let mut all = self.clone();
         all.facts = merged(&self.facts, &[said]);
+        // As in a test, a lock has only those modes of its service that it promises itself.
+        let own = said.over(Facts::default());
+        (all.facts.shared, all.facts.semaphore) = (own.shared, own.semaphore);
+        all.facts.reentrant = own.reentrant;
         all.init.ttl_ms = all.facts.lease.then_some(all.ttl_ms);
         all
     }

@@ -115,6 +115,14 @@ fn every_offered_project_has_a_valid_gate_and_cites_no_file_of_the_checkout() {
         let offered = error.split_once("use one of ").unwrap().1;
         for system in offered.split_once(", or").unwrap().0.split(", ") {
             let (dir, _) = project(language, system);
+            let worker = files(&dir.path().join("lock-test"))
+                .into_iter()
+                .find(|file| {
+                    let stem = file.file_stem().unwrap();
+                    stem.eq_ignore_ascii_case("worker")
+                        && file.parent().unwrap().ends_with("lock-test")
+                });
+            assert!(worker.unwrap().metadata().unwrap().len() > 0);
             let out = fencepost(dir.path(), "ci --missing-packages");
             assert_eq!(code(&out), 0, "{}", told(&out));
             for file in files(dir.path()).iter().filter(|path| path.is_file()) {
@@ -125,6 +133,55 @@ fn every_offered_project_has_a_valid_gate_and_cites_no_file_of_the_checkout() {
             }
         }
     }
+}
+
+#[test]
+fn the_language_is_that_of_the_project() {
+    for (names, worker, in_gate) in [
+        ("pom.xml package.json", "Worker.java", "mvn"),
+        ("build.gradle.kts", "Worker.java", "gradle"),
+        ("go.mod", "worker.go", "./lock-test"),
+        ("package.json", "worker.mjs", "node"),
+        ("package.json tsconfig.json", "worker.ts", "tsc"),
+        ("package.json pyproject.toml", "worker.py", "python3"),
+        ("Cargo.toml", "worker.rs", "cargo"),
+        ("README.md", "worker.py", "python3"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "// module other\nmodule \"example.com/app\" // comment\n";
+        for name in names.split(' ') {
+            fs::write(dir.path().join(name), text).unwrap();
+        }
+        let out = fencepost(dir.path(), "init --system zookeeper");
+        assert!(stdout(&out).contains("skeleton"), "{}", told(&out));
+        let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
+        let source = read(&format!("lock-test/{worker}"));
+        assert!(source.contains("TODO") && read("gate.toml").contains(in_gate));
+        assert!(names != "go.mod" || source.contains("\"example.com/app/lock-test/fencepost\""));
+        assert!(names.split(' ').all(|name| read(name) == text));
+    }
+}
+
+#[test]
+#[ignore = "needs go, javac and node"]
+fn a_skeleton_builds_and_cannot_pass() {
+    require(&["go", "javac", "node"]);
+    for language in ["go", "java", "node", "rust"] {
+        let (dir, _) = project(language, "none");
+        let out = fencepost(dir.path(), "ci");
+        assert_eq!(code(&out), 3, "{language}: {}", told(&out));
+        assert!(told(&out).contains("skeleton"), "{}", told(&out));
+    }
+}
+
+#[test]
+fn a_gate_whose_build_fails_runs_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let gate = "build = 'echo broken; exit 7'\n[[runs]]\nscenarios = ['test']";
+    fs::write(dir.path().join("gate.toml"), gate).unwrap();
+    let out = fencepost(dir.path(), "ci --format json");
+    assert_eq!((code(&out), &*stdout(&out)), (3, ""), "{}", told(&out));
+    assert!(stderr(&out).contains("`build` failed") && !dir.path().join("runs").exists());
 }
 
 #[test]

@@ -162,16 +162,16 @@ fn phrase(trigger: Trigger) -> &'static str {
     }
 }
 
-/// The library and the server that a finding was made with.
+/// The worker, the library and the server that a finding was made with.
 pub(crate) fn versions(results: &Results) -> String {
-    let (server, library) = (&results.lock, results.library.as_ref());
-    let library = library
-        .map(|name| format!("Library: {name}. "))
-        .unwrap_or_default();
-    format!(
-        "{library}Server: {}.",
-        format!("{} {}", server.name, server.version).trim()
-    )
+    let server = format!("{} {}", results.lock.name, results.lock.version);
+    let parts = [
+        ("Worker", results.worker.as_deref()),
+        ("Library", results.library.as_deref()),
+        ("Server", Some(server.trim())),
+    ];
+    let stated = parts.map(|(what, name)| Some(format!("{what}: {}.", name?)));
+    Vec::from_iter(stated.into_iter().flatten()).join(" ")
 }
 
 /// The findings that fail the test, simplest first.

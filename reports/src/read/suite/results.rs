@@ -156,7 +156,10 @@ pub struct Results {
     pub command: Vec<String>,
     /// What the lock was found to offer.
     pub lock: Facts,
-    /// The name and version of the library under test, if its stack shows them.
+    /// The name that the worker gave itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker: Option<String>,
+    /// The name and version of the library under test, if the worker or its stack shows them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub library: Option<String>,
     pub lease_ms: Option<u64>,
@@ -285,6 +288,7 @@ impl Results {
             format: 1,
             command,
             lock,
+            worker: None,
             library: None,
             lease_ms: None,
             renews: false,

@@ -3,7 +3,8 @@
 Watchdog, own deadline, stamps, points and the fenced store come with the kit; `fencepost explain worker-protocol` says what they are.
 """
 
+from .adapters import CallbackLock, Campaign, Elector, Work
 from .lock import Acquire, AsyncLock, Held, Lock, NoEffect, Setup, choose
 from .worker import run
 
-__all__ = ["Acquire", "AsyncLock", "Held", "Lock", "NoEffect", "Setup", "choose", "run"]
+__all__ = ["Acquire", "AsyncLock", "CallbackLock", "Campaign", "Elector", "Held", "Lock", "NoEffect", "Setup", "Work", "choose", "run"]

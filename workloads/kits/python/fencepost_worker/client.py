@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import math
 import random
 import sys
 import traceback
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from time import monotonic, sleep
 from typing import Any, Callable, Optional, Union
 
 from .cancel import Cancellation
 from .grants import Grant, Grants, Rules, millis
+from .holder import HolderThread
 from .lock import Acquire, AsyncLock, Held, Lock, NoEffect
 from .settle import settled
 from .witness import Witness
@@ -42,16 +45,22 @@ class Loss:
 
 class Client:
     def __init__(
-        self, lock: Union[Lock, AsyncLock], grants: Grants, rules: Rules, store: Witness, stop: Callable[[int], None]
+        self,
+        number: int,
+        make: Callable[[Client], Union[Lock, AsyncLock]],
+        grants: Grants,
+        rules: Rules,
+        store: Witness,
+        stop: Callable[[int], None],
     ) -> None:
-        self.lock, self.grants, self.rules, self.store, self.stop = lock, grants, rules, store, stop
+        self.number, self.make, self.grants, self.rules, self.store, self.stop = number, make, grants, rules, store, stop
         self.lines = grants.lines
-        self.renewable = not rules.self_renewing and type(lock).renew not in (Lock.renew, AsyncLock.renew)
-        self.monitored = rules.self_renewing and type(lock).is_held not in (Lock.is_held, AsyncLock.is_held)
+        self.is_open = False
         self.cancellations: dict[int, Cancellation] = {}  # of the open acquires, by request id
-        self.held: dict[str, Held] = {}  # the last grant of each key: it is released once more after its loss
+        self.granted: dict[str, Grant] = {}  # the last grant of each key: it is released once more after its loss
         self.losses = 0
-        self.calls = ThreadPoolExecutor(1)
+        self.holder = HolderThread(None)
+        self.store_calls = ThreadPoolExecutor(1)  # a write that waits must not keep the holder's thread from renewing
         self.operations: dict[str, Callable[[Request], Any]] = {
             "acquire": self.acquire,
             "renew": self.renew,
@@ -61,10 +70,17 @@ class Client:
             "add": self.add,
         }
 
+    def open(self) -> None:
+        self.lock = lock = self.make(self)
+        self.renewable = not self.rules.self_renewing and type(lock).renew not in (Lock.renew, AsyncLock.renew)
+        self.monitored = self.rules.self_renewing and type(lock).is_held not in (Lock.is_held, AsyncLock.is_held)
+        self.holder.is_bound = False if isinstance(lock, AsyncLock) else lock.thread_bound or None
+        self.is_open = True
+
     def submit(self, r: Request) -> None:
         if r["op"] == "acquire":  # its cancellation may be the next line
             self.cancellations[r["id"]] = Cancellation()
-        self.calls.submit(self.answer, r)
+        (self.store_calls if r["op"] in ("read", "write", "add") else self.holder.executor).submit(self.answer, r)
 
     def cancel(self, id: int) -> None:
         cancellation = self.cancellations.get(id)
@@ -96,8 +112,23 @@ class Client:
             return settled(cancellation.task(lambda: lock.acquire(ask)))
         return cancellation.call(lambda: lock.acquire(ask), lambda: lock.cancel(ask))
 
+    def longest_attempt(self) -> float:
+        """The thread of a thread-bound lock must be free in time to renew the client's other grants."""
+        if not self.holder.is_bound:
+            return math.inf
+        with self.lines.lock:
+            leases = [grant.held.ttl for grant in self.granted.values() if self.grants.is_live(grant)]
+        return min(filter(None, leases), default=math.inf) / 6
+
     def acquire(self, r: Request) -> None:
         until = monotonic() + r["wait_ms"] / 1000
+        if not self.is_open:
+            try:
+                self.open()
+            except Exception as e:
+                traceback.print_exc()
+                advice = "if each client opens connections, share one pool with setup.once"
+                raise NoEffect(f"the worker cannot create client {self.number} ({advice}): {e}"[:500]) from e
         sent, after, losses = 0.0, 0, 0
 
         def stamp() -> None:
@@ -107,12 +138,13 @@ class Client:
         ttl = None if r.get("ttl_ms") is None else r["ttl_ms"] / 1000
         cancellation = self.cancellations[r["id"]]
         while True:
+            self.holder.serve()
             stamp()
             loss = Loss(self.grants)
             ask = Acquire(
                 key=r["key"],
                 ttl=ttl,
-                wait=r["wait_ms"] / 1000 if self.rules.self_renewing else max(0.0, until - sent),
+                wait=r["wait_ms"] / 1000 if self.rules.self_renewing else max(0.0, min(until - sent, self.longest_attempt())),
                 mode=r["mode"],
                 permits=r.get("permits") or 1,
                 queued=lambda: self.lines.say(event="queued", id=r["id"]),
@@ -131,58 +163,77 @@ class Client:
                 raise NoEffect("busy")
             cancellation.requested.wait(min(left, self.rules.retry * random.uniform(0.5, 1.5)))
         held.key = r["key"]
-        renew = (lambda held: bool(settled(self.lock.renew(held)))) if self.renewable else None
-        value = {"owner": held.owner, "fence": held.fence, "ttl_ms": millis(held.ttl), "after": after}
+        previous = self.granted.get(held.key)
+        if not held.owner:
+            is_reentry = self.rules.reentrant and previous is not None and self.grants.is_live(previous)
+            held.owner = previous.held.owner if previous is not None and is_reentry else uuid.uuid4().hex
+        renew = (lambda grant: self.holder.call(lambda: self.extend(grant))) if self.renewable else None
+        grant = Grant(held, self.rules, renew)
+        self.read_deadline(grant)
+        grant.extend(sent)
         with self.lines.lock:
-            self.held[held.key] = held
-            grant = loss.grant = Grant(held, self.rules, renew, sent)
+            self.grants.name(grant, previous, self.number)
+            self.granted[held.key] = loss.grant = grant
             self.grants.add(grant)
             if self.monitored:
-                self.grants.monitor(grant, lambda: bool(settled(self.lock.is_held(grant.held))), after)
+                self.grants.monitor(grant, lambda: self.holder.confirm(lambda: bool(settled(self.lock.is_held(grant.held)))), after)
+            value = {"owner": grant.name, "fence": held.fence, "ttl_ms": millis(held.ttl), "after": after}
             self.lines.say(id=r["id"], type="ok", value=value)
             if loss.reason is not None:
-                self.grants.lose(held.owner, loss.reason, after)
+                self.grants.lose(grant.id, loss.reason, after)
             elif losses != self.losses:
-                self.grants.lose(held.owner, "lost before it was told")
+                self.grants.lose(grant.id, "lost before it was told")
 
-    def of(self, r: Request) -> Held:
-        held = self.held.get(r["key"])
-        if held is None or held.owner != r["owner"]:
+    def read_deadline(self, grant: Grant) -> None:
+        asked = monotonic()
+        left = None if type(self.lock).lease_left is AsyncLock.lease_left else settled(self.lock.lease_left(grant.held))
+        grant.library_deadline = None if left is None else asked + left
+
+    def extend(self, grant: Grant) -> bool:
+        is_renewed = bool(settled(self.lock.renew(grant.held)))
+        if is_renewed:
+            self.read_deadline(grant)
+        return is_renewed
+
+    def of(self, r: Request) -> Grant:
+        grant = self.granted.get(r["key"])
+        if grant is None or grant.name != r["owner"]:
             raise NoEffect(f"this client was not granted {r['key']} as {r['owner']}")
-        return held
+        return grant
 
     def renew(self, r: Request) -> Any:
-        held, sent = self.of(r), monotonic()
+        grant, sent = self.of(r), monotonic()
         if self.rules.self_renewing:
             raise NoEffect("the library renews by itself")
         if not self.renewable:
             raise NoEffect("this lock has no renew method")
-        if not settled(self.lock.renew(held)):
+        if not self.extend(grant):
             raise NoEffect("not-held")
         with self.lines.lock:
-            if held.owner in self.grants.live:
-                self.grants.live[held.owner].extend(sent)
-        return {"ttl_ms": millis(held.ttl)}
+            if grant.id in self.grants.live:
+                self.grants.live[grant.id].extend(sent)
+        return {"ttl_ms": millis(grant.held.ttl)}
 
     def release(self, r: Request) -> Any:
-        held = self.of(r)
+        grant = self.of(r)
         with self.lines.lock:  # whatever the service answers
-            self.grants.give_back(held.owner)
-        return {"held": was_held(settled(self.lock.release(held)))}
+            self.grants.give_back(grant.id)
+        return {"held": was_held(settled(self.lock.release(grant.held)))}
 
     def lose(self, reason: str) -> None:
         with self.lines.lock:
             self.losses += 1
-            for held in self.held.values():
-                self.grants.lose(held.owner, reason)
+            for grant in self.granted.values():
+                self.grants.lose(grant.id, reason)
 
     def close(self) -> None:
-        for held in self.held.values():
+        for grant in self.granted.values():
             with self.lines.lock:
-                live = self.grants.live.pop(held.owner, None)
+                live = self.grants.live.pop(grant.id, None)
             if live is not None:
-                settled(self.lock.release(held))
-        settled(self.lock.close())
+                settled(self.lock.release(grant.held))
+        if self.is_open:
+            settled(self.lock.close())
 
     def read(self, r: Request) -> Any:
         return {"value": self.ask(r, "read").get("value")}
@@ -201,10 +252,10 @@ class Client:
     def ask(self, r: Request, op: str, **more: Any) -> dict[str, Any]:
         """Does nothing under a grant that is known to be over."""
         self.store.open()
-        grant = self.grants.live.get(r["owner"])
+        grant = self.grants.live.get((r["key"], r["owner"]))
         if self.rules.deadline_check and grant is not None and grant.monitor is not None:
             grant.monitor.check()
-            grant = self.grants.live.get(r["owner"])
+            grant = self.grants.live.get(grant.id)
         if self.rules.deadline_check and (grant is None or monotonic() >= grant.deadline):
             raise NoEffect("deadline")
         if r.get("stop_at") and op != "read-set":

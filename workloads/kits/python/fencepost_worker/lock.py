@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from threading import Event
+from threading import Event, RLock
 from typing import Any, Callable, ClassVar, Optional, TypeVar
 
 Choice = TypeVar("Choice")
+Shared = TypeVar("Shared")
+
+_shared: dict[str, Any] = {}
+_sharing = RLock()
 
 
 class NoEffect(Exception):
@@ -24,7 +28,7 @@ class Setup:
     params: Mapping[str, Any]
     """The scenario's `params`."""
     ttl: Optional[float]
-    """The lease that will be asked for; None where the service has none."""
+    """The lease that will be asked for; None if neither the service nor the lock promises one."""
     timeout: float
     """The longest that one call to the service may take."""
     worker: int
@@ -37,6 +41,14 @@ class Setup:
     def address(self, server: int = 0) -> tuple[str, int]:
         host, port = self.endpoints[server].rsplit(":", 1)
         return host.strip("[]"), int(port)
+
+    def once(self, name: str, make: Callable[[], Shared]) -> Shared:
+        """Calls `make` once in this process, such as for a pool or a schema, and gives every client its result."""
+        with _sharing:
+            if name not in _shared:
+                _shared[name] = make()
+            shared: Shared = _shared[name]
+            return shared
 
 
 def _nothing(*_: object) -> None:
@@ -71,8 +83,8 @@ class Acquire:
 class Held:
     """A grant."""
 
-    owner: str
-    """No other grant has it, but one of this lock to the same client while it has it: that is one grant, taken twice."""
+    owner: str = ""
+    """The library's name for the holder, which a re-entry repeats. If it is empty, the kit chooses one."""
     fence: Optional[int] = None
     ttl: Optional[float] = None
     """The lease as granted, which counts from the call of acquire; None: it has none."""
@@ -91,6 +103,9 @@ class Lock:
 
     promises: ClassVar[Mapping[str, Any]] = {}
     """What this lock promises otherwise than its service: `{"shared": True}` (`fencepost explain adding-a-system` has the words)."""
+
+    thread_bound: ClassVar[bool] = False
+    """If it is true, renew and is_held are called on the thread that called acquire."""
 
     def __init__(self, setup: Setup) -> None:
         self.setup = setup
@@ -111,6 +126,11 @@ class Lock:
         """Whether a self-renewing library believes that it holds the grant. The kit calls this from other threads:
         before each claim and store access, and every 50 ms. Omit it if the library reports a loss by callback."""
         raise NotImplementedError
+
+    def lease_left(self, held: Held) -> Optional[float]:
+        """For how long the library considers the grant valid. The kit asks after the acquire and after each renewal,
+        and then uses this deadline instead of its own."""
+        return None
 
     def cancel(self, ask: Acquire) -> None:
         """Interrupts the call of acquire that was given `ask`, if the lock promises `cancellable`. It runs on another
@@ -142,6 +162,9 @@ class AsyncLock:
 
     async def is_held(self, held: Held) -> bool:
         raise NotImplementedError
+
+    async def lease_left(self, held: Held) -> Optional[float]:
+        return None
 
     async def close(self) -> None:
         pass

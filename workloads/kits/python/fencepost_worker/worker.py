@@ -8,7 +8,7 @@ import sys
 import traceback
 from collections.abc import Iterable
 from concurrent.futures import wait
-from threading import Event, Thread
+from threading import Event, RLock, Thread
 from typing import Any, NoReturn, Union
 
 from .client import Client
@@ -44,6 +44,7 @@ class Worker:
         self.make, self.lines, self.grants = make, lines, Grants(lines)
         self.clients: list[Client] = []
         self.stopped: dict[int, Event] = {}
+        self.making = RLock()  # clients are made one at a time
 
     def read(self, lines: Iterable[bytes]) -> None:
         for line in lines:
@@ -93,6 +94,9 @@ class Worker:
         rules = Rules.of(r["system"]["params"], self.make.promises)
         try:
             self.clients = [self.client(r, rules, n) for n in range(r["clients"])]
+            # Many clients are seldom all used, so each is made for its first acquire.
+            for client in self.clients[: 1 if len(self.clients) > 2 else 2]:
+                client.open()
         except Exception as e:
             traceback.print_exc()
             return {"type": "fail", "error": f"{self.make.__name__}: {type(e).__name__}: {e}"}
@@ -101,12 +105,10 @@ class Worker:
         return {"type": "ok", "value": {**hello, "promises": dict(self.make.promises)}}
 
     def client(self, r: Request, rules: Rules, number: int) -> Client:
-        made: list[Client] = []
+        store = Witness(r["store"]["addr"], r["timeout_ms"] / 1000)
+        return Client(number, lambda client: self.open(r, client), self.grants, rules, store, self.stop)
 
-        def lose(reason: str) -> None:
-            for client in made:
-                client.lose(reason)
-
+    def open(self, r: Request, client: Client) -> Union[Lock, AsyncLock]:
         system = r["system"]
         setup = Setup(
             system=system["name"],
@@ -115,18 +117,17 @@ class Worker:
             ttl=None if r.get("ttl_ms") is None else r["ttl_ms"] / 1000,
             timeout=r["timeout_ms"] / 1000,
             worker=r["worker"],
-            client=number,
+            client=client.number,
             seed=r["seed"],
-            lose=lose,
+            lose=client.lose,
         )
 
         async def inside_the_loop() -> Union[Lock, AsyncLock]:
             return self.make(setup)
 
-        lock = settled(inside_the_loop()) if issubclass(self.make, AsyncLock) else self.make(setup)
-        store = Witness(r["store"]["addr"], setup.timeout)
-        made.append(Client(lock, self.grants, rules, store, self.stop))
-        return made[0]
+        with self.making:
+            lock: Union[Lock, AsyncLock] = settled(inside_the_loop()) if issubclass(self.make, AsyncLock) else self.make(setup)
+        return lock
 
     def stop(self, id: int) -> None:
         """Until the controller says `go`."""
@@ -136,5 +137,5 @@ class Worker:
 
     def close(self, id: int) -> None:
         """A client that hangs in a call keeps nobody waiting: its locks run out."""
-        wait([client.calls.submit(client.close) for client in self.clients], timeout=5)
+        wait([client.holder.executor.submit(client.close) for client in self.clients], timeout=5)
         self.lines.say(id=id, type="ok", value=None)

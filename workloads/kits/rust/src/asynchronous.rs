@@ -4,6 +4,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::runtime::{Handle, Runtime};
@@ -32,6 +33,10 @@ pub trait AsyncLock: Send + Sync + 'static {
 
     async fn is_held(&self, _held: &Held<Self::Guard>) -> Result<bool> {
         Ok(true)
+    }
+
+    fn lease_left(&self, _held: &Held<Self::Guard>) -> Option<Duration> {
+        None
     }
 }
 
@@ -68,6 +73,10 @@ impl<L: AsyncLock> Lock for Blocking<L> {
 
     fn is_held(&self, held: &Held<L::Guard>) -> Result<bool> {
         self.1.block_on(self.0.is_held(held))
+    }
+
+    fn lease_left(&self, held: &Held<L::Guard>) -> Option<Duration> {
+        self.0.lease_left(held)
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::grants::{Grant, Grants, Loss, Probe, locked};
+use crate::grants::{Grant, Grants, HoldId, Loss, Probe, locked};
 use crate::lock::{Acquire, Call, Held, Lock, NO_RENEWAL, NoEffect, Result, no_effect};
 use crate::store::Store;
 use crate::thread::spawn;
@@ -35,6 +35,7 @@ pub(crate) struct Shared<L> {
     pub grants: Arc<Grants>,
     pub params: Value,
     pub is_self_renewing: bool,
+    pub is_reentrant: bool,
 }
 
 pub(crate) struct Client<L: Lock> {
@@ -53,15 +54,18 @@ impl<L: Lock> Shared<L> {
         let margin =
             millis(&self.params["margin_ms"]).unwrap_or(held.ttl / 20 + Duration::from_millis(10));
         let has_deadline = !held.ttl.is_zero() && !self.is_self_renewing;
-        has_deadline.then(|| sent + held.ttl.saturating_sub(margin))
+        let (asked, left) = (Instant::now(), self.lock.lease_left(held));
+        has_deadline
+            .then(|| left.map_or(sent + held.ttl.saturating_sub(margin), |left| asked + left))
     }
 
     fn renew(&self, held: &Held<L::Guard>) -> Result<bool> {
         let sent = Instant::now();
         let is_renewed = self.lock.renew(held)?;
+        let deadline = self.deadline(held, sent);
         let mut state = self.grants.state();
-        if let Some(grant) = state.live.get_mut(&held.owner).filter(|_| is_renewed) {
-            grant.deadline = later(grant.deadline, self.deadline(held, sent));
+        if let Some(grant) = state.live.get_mut(&held.id).filter(|_| is_renewed) {
+            grant.deadline = later(grant.deadline, deadline);
         }
         Ok(is_renewed)
     }
@@ -149,7 +153,11 @@ impl<L: Lock> Client<L> {
         let wait = millis(&request["wait_ms"]).unwrap_or_default();
         let end = Instant::now() + wait;
         let retry = millis(&self.shared.params["retry_ms"]).unwrap_or(Duration::from_millis(20));
+        let is_live = |id| self.shared.grants.state().live.contains_key(id);
+        let previous = self.held.get(&text(&request["key"]));
+        let outer = previous.filter(|held| self.shared.is_reentrant && is_live(&held.id));
         let mut ask = Acquire {
+            outer: outer.map(|held| held.owner.clone()),
             key: text(&request["key"]),
             ttl: millis(&request["ttl_ms"]).unwrap_or_default(),
             wait,
@@ -165,7 +173,8 @@ impl<L: Lock> Client<L> {
         while !ask.is_cancelled() {
             ask.stamp();
             locked(&self.loss.reason).take();
-            if let Some(held) = self.shared.lock.acquire(&ask)? {
+            if let Some(mut held) = self.shared.lock.acquire(&ask)? {
+                held.id = self.identify(&held);
                 self.begin(Arc::new(held), &ask);
                 return Ok(());
             }
@@ -179,20 +188,33 @@ impl<L: Lock> Client<L> {
         no_effect("cancelled")
     }
 
+    /// Tells apart clients that have one owner, unless that makes them one holder of a re-entrant
+    /// lock.
+    fn identify(&self, Held { key, owner, .. }: &Held<L::Guard>) -> HoldId {
+        let last = (self.shared.grants.state().last_owners).insert(key.clone(), owner.clone());
+        match self.held.get(key) {
+            Some(previous) if previous.owner == *owner => previous.id.clone(),
+            _ if last.as_ref() == Some(owner) && !self.shared.is_reentrant => {
+                (key.clone(), format!("{owner}#{}", self.loss.client))
+            }
+            _ => (key.clone(), owner.clone()),
+        }
+    }
+
     /// Responds to an acquire, and keeps its grant.
     fn begin(&mut self, held: Arc<Held<L::Guard>>, ask: &Acquire) {
         self.held.insert(held.key.clone(), held.clone());
         let ((sent, after), id) = (*locked(&ask.call.stamp), ask.call.id);
         let (shared, probed) = (self.shared.clone(), held.clone());
         let probe: Probe = Arc::new(move || shared.lock.is_held(&probed).ok());
-        let mut state = self.shared.grants.state();
-        let outer = state.live.remove(&held.owner);
         let mut deadline = self.shared.deadline(&held, sent);
+        let mut state = self.shared.grants.state();
+        let outer = state.live.remove(&held.id);
         if let Some(outer) = &outer {
             deadline = later(deadline, outer.deadline);
         }
         let grant = Grant {
-            claim: json!({"key": held.key, "owner": held.owner, "fence": held.fence}),
+            claim: json!({"key": held.key, "owner": held.id.1, "fence": held.fence}),
             client: self.loss.client,
             hold: outer.as_ref().map_or(id, |outer| outer.hold),
             depth: outer.as_ref().map_or(1, |outer| outer.depth + 1),
@@ -201,8 +223,8 @@ impl<L: Lock> Client<L> {
             confirmed: after,
         };
         let (hold, is_leased) = (grant.hold, grant.deadline.is_some());
-        state.live.insert(held.owner.clone(), grant);
-        let value = json!({"owner": held.owner, "fence": held.fence, "ttl_ms": held.ttl_ms(), "after": after});
+        state.live.insert(held.id.clone(), grant);
+        let value = json!({"owner": held.id.1, "fence": held.fence, "ttl_ms": held.ttl_ms(), "after": after});
         state.write(&json!({"id": id, "type": "ok", "value": value}));
         if let Some(reason) = locked(&ask.loss.reason)
             .take()
@@ -218,15 +240,15 @@ impl<L: Lock> Client<L> {
 
     fn grant_of(&self, request: &Value) -> Result<Arc<Held<L::Guard>>> {
         match self.held.get(&text(&request["key"])) {
-            Some(held) if request["owner"] == *held.owner => Ok(held.clone()),
+            Some(held) if request["owner"] == *held.id.1 => Ok(held.clone()),
             _ => no_effect("this client does not have that grant"),
         }
     }
 
     /// The grant is no longer claimed, whatever the service responds.
     fn release(&self, held: &Held<L::Guard>) -> Result<Option<bool>> {
-        self.shared.grants.state().live.retain(|owner, grant| {
-            grant.depth -= u32::from(*owner == held.owner);
+        self.shared.grants.state().live.retain(|id, grant| {
+            grant.depth -= u32::from(*id == held.id);
             grant.depth > 0
         });
         self.shared.lock.release(held)
@@ -234,7 +256,7 @@ impl<L: Lock> Client<L> {
 
     pub(crate) fn close(&self) {
         for held in self.held.values() {
-            while self.shared.grants.state().live.contains_key(&held.owner) {
+            while self.shared.grants.state().live.contains_key(&held.id) {
                 // A lock that cannot be released expires.
                 let _ = self.release(held);
             }
@@ -244,12 +266,13 @@ impl<L: Lock> Client<L> {
     /// Sends nothing under a grant that is known to have ended.
     fn use_store(&mut self, request: &Value, mut operation: Value) -> Result<Value> {
         self.store.open()?;
-        let (grants, owner) = (&self.shared.grants, text(&request["owner"]));
+        let grants = &self.shared.grants;
+        let id = (text(&request["key"]), text(&request["owner"]));
         if self.shared.params["deadline_check"] != false {
             let probe =
-                (grants.state().live.get(&owner)).and_then(|g| Some((g.hold, g.probe.clone()?)));
+                (grants.state().live.get(&id)).and_then(|g| Some((g.hold, g.probe.clone()?)));
             probe.inspect(|(hold, probe)| grants.check(*hold, probe));
-            if !grants.state().live.contains_key(&owner) {
+            if !grants.state().live.contains_key(&id) {
                 return no_effect("deadline");
             }
         }

@@ -13,6 +13,9 @@ use serde_json::{Value, json};
 /// Asks a self-renewing library whether it holds a grant. `None` means that it did not say.
 pub(crate) type Probe = Arc<dyn Fn() -> Option<bool> + Send + Sync>;
 
+/// A key, and the owner as the controller knows it.
+pub(crate) type HoldId = (String, String);
+
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -35,8 +38,9 @@ pub(crate) struct State {
     pub out: File,
     /// The id of the last request, which is the only clock that the controller trusts.
     pub last_read: u64,
-    /// By owner.
-    pub live: HashMap<String, Grant>,
+    pub live: HashMap<HoldId, Grant>,
+    /// The owner of the last grant of each key.
+    pub last_owners: HashMap<String, String>,
 }
 
 pub(crate) struct Grants {

@@ -35,6 +35,7 @@
 //! run(|_setup| Ok(FileLock));
 //! ```
 
+mod adapters;
 #[cfg(feature = "tokio")]
 mod asynchronous;
 mod client;
@@ -46,6 +47,7 @@ mod worker;
 
 pub use serde_json::{Value, json};
 
+pub use self::adapters::{Campaign, callback_lock, elector};
 #[cfg(feature = "tokio")]
 pub use self::asynchronous::{AsyncLock, run_async};
 pub use self::grants::Loss;

@@ -1,5 +1,7 @@
 //! The `Lock` trait, which the author of a worker implements, and the types that it uses.
 
+use std::any::Any;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::Waker;
@@ -7,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::grants::{Grants, Loss, locked};
+use crate::grants::{Grants, HoldId, Loss, locked};
 
 /// The error of a lock operation. Unless it is [`NoEffect`], the operation's outcome is unknown.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -60,6 +62,12 @@ pub trait Lock: Send + Sync + 'static {
     fn is_held(&self, _held: &Held<Self::Guard>) -> Result<bool> {
         Ok(true)
     }
+
+    /// For how long the library considers the grant valid. The worker asks after the acquire and
+    /// after each renewal, and then uses this deadline instead of its own.
+    fn lease_left(&self, _held: &Held<Self::Guard>) -> Option<Duration> {
+        None
+    }
 }
 
 /// The settings from which a worker creates one client.
@@ -69,7 +77,7 @@ pub struct Setup {
     /// The servers, each as `host:port`.
     pub endpoints: Vec<String>,
     pub params: Value,
-    /// The lease that will be requested, if the service has leases.
+    /// The lease that will be requested, if the service or the lock promises one.
     pub ttl: Option<Duration>,
     /// The longest that one call to the service may take.
     pub timeout: Duration,
@@ -78,7 +86,29 @@ pub struct Setup {
     pub loss: Loss,
 }
 
+impl Setup {
+    /// Calls `make` once in this process, such as for a pool or a schema, and gives every client a
+    /// clone of its result.
+    pub fn once<T: Clone + Send + 'static>(
+        &self,
+        name: &str,
+        make: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        static SHARED: Mutex<BTreeMap<String, Box<dyn Any + Send>>> = Mutex::new(BTreeMap::new());
+        if let Some(known) = locked(&SHARED)
+            .get(name)
+            .and_then(|any| any.downcast_ref::<T>())
+        {
+            return Ok(known.clone());
+        }
+        let value = make()?;
+        locked(&SHARED).insert(name.into(), Box::new(value.clone()));
+        Ok(value)
+    }
+}
+
 /// A request for a lock.
+#[derive(Clone)]
 #[non_exhaustive]
 pub struct Acquire {
     pub key: String,
@@ -92,6 +122,8 @@ pub struct Acquire {
     /// A handle for reporting the loss of the grant that this acquire returns.
     pub loss: Loss,
     pub(crate) call: Arc<Call>,
+    /// The owner of the hold that this acquire re-enters.
+    pub(crate) outer: Option<String>,
 }
 
 /// One acquire request of the controller.
@@ -124,14 +156,15 @@ impl Acquire {
         self.call.is_cancelled.load(Ordering::SeqCst)
     }
 
-    /// Creates the grant that `acquire` returns, with a new owner, the requested lease and no
-    /// fencing token. [`Held::with_fence`] adds a token.
+    /// Creates the grant that `acquire` returns, with the requested lease and no fencing token.
+    /// Its owner is new, except for a re-entry. [`Held::with_fence`] adds a token.
     pub fn held<G>(&self, guard: G) -> Held<G> {
         static GRANTS: AtomicU64 = AtomicU64::new(0);
         let number = GRANTS.fetch_add(1, Ordering::Relaxed);
         Held {
             key: self.key.clone(),
-            owner: format!("{:x}-{number}", self.call.grants.nonce),
+            owner: (self.outer.clone()).unwrap_or(format!("{:x}-{number}", self.call.grants.nonce)),
+            id: HoldId::default(),
             fence: None,
             ttl: self.ttl,
             guard,
@@ -143,13 +176,13 @@ impl Acquire {
 #[non_exhaustive]
 pub struct Held<G> {
     pub key: String,
-    /// The holder's id. It must be unique to this grant, unless the same client re-enters the
-    /// lock.
+    /// The library's name for the holder, which a re-entry repeats.
     pub owner: String,
     pub fence: Option<u64>,
     /// The lease that was granted, or zero if the lock has no lease.
     pub ttl: Duration,
     pub guard: G,
+    pub(crate) id: HoldId,
 }
 
 impl<G> Held<G> {

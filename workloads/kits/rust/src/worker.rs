@@ -35,8 +35,10 @@ enum Job {
 
 struct Worker {
     grants: Arc<Grants>,
-    /// The jobs of each client, and its line `go`.
-    clients: Vec<(Sender<Job>, Sender<()>)>,
+    /// The request `init`.
+    init: Value,
+    /// The jobs of each client that has been made, and its line `go`.
+    clients: HashMap<usize, (Sender<Job>, Sender<()>)>,
     /// The open requests by id, each with its client.
     calls: HashMap<u64, (Weak<Call>, usize)>,
     is_cancellable: bool,
@@ -57,11 +59,13 @@ fn serve<L: Lock>(open: &impl Fn(Setup) -> Result<L>) -> Result<()> {
         out,
         last_read: 0,
         live: HashMap::new(),
+        last_owners: HashMap::new(),
     });
     let nonce = RandomState::new().hash_one(0);
     let mut worker = Worker {
         grants: Arc::new(Grants { nonce, state }),
-        clients: Vec::new(),
+        init: Value::Null,
+        clients: HashMap::new(),
         calls: HashMap::new(),
         is_cancellable: false,
     };
@@ -76,7 +80,7 @@ fn serve<L: Lock>(open: &impl Fn(Setup) -> Result<L>) -> Result<()> {
             "init" => respond(&worker.grants.clone(), id, worker.init(&request, open)),
             "ping" => ping(&worker.grants, id),
             "close" => worker.close(id),
-            _ => worker.submit(id, request),
+            _ => worker.submit(id, request, open),
         }
     }
     Ok(())
@@ -154,69 +158,83 @@ impl Worker {
                 "this worker speaks protocol 1, and writes to the store witness or none",
             );
         }
-        let (system, mut promises) = (&request["system"], json!({}));
-        let endpoints = system["endpoints"].as_array().into_iter().flatten();
-        let endpoints: Vec<String> = endpoints.map(|endpoint| text(&endpoint["addr"])).collect();
-        let timeout = millis(&request["timeout_ms"]).unwrap_or_default();
-        for client in 0..request["clients"].as_u64().unwrap_or(1) as usize {
-            let (grants, params) = (self.grants.clone(), system["params"].clone());
-            let loss = Loss {
-                grants: grants.clone(),
-                client,
-                hold: None,
-                reason: Arc::default(),
-            };
-            let ttl = millis(&request["ttl_ms"]);
-            let setup = Setup {
-                endpoints: endpoints.clone(),
-                params: params.clone(),
-                ttl,
-                timeout,
-                loss: loss.clone(),
-            };
-            let lock = open(setup).map_err(|e| NoEffect(e.to_string()))?;
-            promises = lock.promises();
-            let is_self_renewing = promises["self_renewing"] == true;
-            let shared = Arc::new(Shared {
-                lock,
-                grants,
-                params,
-                is_self_renewing,
-            });
-            let store = Store {
-                address: text(&request["store"]["addr"]),
-                timeout,
-                connection: None,
-            };
-            let ((submit, jobs), (resume, go)) = (channel(), channel());
-            let client = Client {
-                shared,
-                loss,
-                store,
-                held: HashMap::new(),
-                go,
-            };
-            spawn(move || work(client, jobs));
-            self.clients.push((submit, resume));
+        self.init = request.clone();
+        let promises = self.open(0, &open).map_err(|e| NoEffect(e.to_string()))?;
+        // Many clients are seldom all used, so each is made for its first acquire.
+        if request["clients"] == 2 {
+            self.open(1, &open).map_err(|e| NoEffect(e.to_string()))?;
         }
         self.is_cancellable = promises["cancellable"] == true;
         let name = std::any::type_name::<L>()
             .rsplit("::")
             .next()
             .map(|name| name.trim_end_matches('>'));
-        let deadline = system["params"]["deadline_check"] != false;
+        let deadline = request["system"]["params"]["deadline_check"] != false;
         Ok(
             json!({"protocol": 1, "name": name, "clients": 256, "points": [POINT], "deadline": deadline, "promises": promises}),
         )
     }
 
-    fn submit(&mut self, id: u64, request: Value) {
-        let client = request["client"]
-            .as_u64()
-            .map_or(usize::MAX, |n| n as usize);
-        let Some((jobs, _)) = self.clients.get(client) else {
+    /// Makes a client, and returns its promises.
+    fn open<L: Lock>(&mut self, number: usize, open: impl Fn(Setup) -> Result<L>) -> Result<Value> {
+        let (grants, params) = (self.grants.clone(), self.init["system"]["params"].clone());
+        let endpoints = self.init["system"]["endpoints"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let timeout = millis(&self.init["timeout_ms"]).unwrap_or_default();
+        let loss = Loss {
+            grants: grants.clone(),
+            client: number,
+            hold: None,
+            reason: Arc::default(),
+        };
+        let lock = open(Setup {
+            endpoints: endpoints.map(|endpoint| text(&endpoint["addr"])).collect(),
+            params: params.clone(),
+            ttl: millis(&self.init["ttl_ms"]),
+            timeout,
+            loss: loss.clone(),
+        })?;
+        let promises = lock.promises();
+        let shared = Arc::new(Shared {
+            lock,
+            grants,
+            params,
+            is_self_renewing: promises["self_renewing"] == true,
+            is_reentrant: promises["reentrant"] == true,
+        });
+        let store = Store {
+            address: text(&self.init["store"]["addr"]),
+            timeout,
+            connection: None,
+        };
+        let ((submit, jobs), (resume, go)) = (channel(), channel());
+        let client = Client {
+            shared,
+            loss,
+            store,
+            held: HashMap::new(),
+            go,
+        };
+        spawn(move || work(client, jobs));
+        self.clients.insert(number, (submit, resume));
+        Ok(promises)
+    }
+
+    fn submit<L: Lock>(&mut self, id: u64, request: Value, open: impl Fn(Setup) -> Result<L>) {
+        let clients = self.init["clients"].as_u64().unwrap_or(0);
+        let Some(client) = request["client"].as_u64().filter(|n| *n < clients) else {
             return respond(&self.grants, id, no_effect("there is no such client"));
         };
+        let client = client as usize;
+        if !self.clients.contains_key(&client)
+            && let Err(e) = self.open(client, open)
+        {
+            let advice = "if each client opens connections, share one pool with `Setup::once`";
+            let why = format!("the worker cannot create client {client} ({advice}): {e}");
+            return respond(&self.grants, id, no_effect(&why));
+        }
         let call = Arc::new(Call {
             id,
             grants: self.grants.clone(),
@@ -226,14 +244,14 @@ impl Worker {
         });
         self.calls.retain(|_, (call, _)| call.strong_count() > 0);
         self.calls.insert(id, (Arc::downgrade(&call), client));
-        let _ = jobs.send(Job::Request(request, call));
+        let _ = self.clients[&client].0.send(Job::Request(request, call));
     }
 
     /// Handles the lines `go` and `cancel`.
     fn signal(&self, line: &Value) {
         let open = |field: &str| self.calls.get(&line[field].as_u64()?);
         if let Some((_, client)) = open("go") {
-            let _ = self.clients[*client].1.send(());
+            let _ = self.clients[client].1.send(());
         }
         if let Some(call) = open("cancel").and_then(|(call, _)| call.upgrade()) {
             call.is_cancelled
@@ -244,7 +262,7 @@ impl Worker {
 
     fn close(&self, id: u64) {
         let ((closing, closed), grants) = (channel(), self.grants.clone());
-        for (jobs, _) in &self.clients {
+        for (jobs, _) in self.clients.values() {
             let _ = jobs.send(Job::Close(closing.clone()));
         }
         spawn(move || {

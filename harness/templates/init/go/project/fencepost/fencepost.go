@@ -1,0 +1,1 @@
+../../../../../embedded/kits/go/fencepost.go

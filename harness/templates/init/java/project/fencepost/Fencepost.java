@@ -1,0 +1,1 @@
+../../../../../embedded/kits/java/Fencepost.java

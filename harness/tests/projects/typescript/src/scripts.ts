@@ -1,0 +1,1 @@
+export const release: string = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
