@@ -99,6 +99,7 @@ WORKLOADS: dict[str, Callable[[Bench], float]] = {
     "slow-import": lambda bench: bench.correct_client("redis", str(TRACK_RECORD / "slow_import.py")),
     "kazoo": lambda bench: bench.library("kazoo"),
     "curator": lambda bench: bench.library("curator"),
+    "redisson": lambda bench: bench.library("redisson"),
     "consul-lock": lambda bench: bench.library("consul"),
     "fail-fast": Bench.time_to_finding,
     "overhead": Bench.overhead,

@@ -22,7 +22,8 @@ class Release:
 
     id: str
     requirement: str
-    """`NAME==VERSION` from PyPI for a Python adapter, or else `NAME=VERSION` of a crate, Debian package or program."""
+    """`NAME==VERSION` from PyPI for a Python adapter, or else `NAME=VERSION` of a crate, Debian package or program.
+    With the prefix `maven:`, `go:` or `npm:`, it comes from that registry."""
     pins: tuple[str, ...]
     system: str
     adapter: Path | None
@@ -35,8 +36,21 @@ class Release:
     probe: tuple[str, ...] = ()
 
     @property
+    def registry(self) -> str:
+        prefix = self.requirement.partition(":")[0]
+        return prefix if prefix in ("maven", "go", "npm") else ""
+
+    @property
+    def packages(self) -> list[tuple[str, str]]:
+        """The name and version of the release and its pins, if it comes from one of those registries."""
+        wanted = (self.requirement.removeprefix(f"{self.registry}:"), *self.pins)
+        return [(name, version) for name, _, version in (each.partition("=") for each in wanted)]
+
+    @property
     def version(self) -> str:
         version = self.requirement.rpartition("=")[2]
+        if self.registry:
+            return version.removeprefix("v")
         is_debian = "==" not in self.requirement
         return re.sub(r"^\d+:|(\+dfsg)?-[^-]*$", "", version) if is_debian else version
 

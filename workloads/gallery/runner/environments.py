@@ -25,7 +25,7 @@ def call(*command: str | Path, cwd: Path | None = None, **variables: str) -> str
     except OSError as error:
         raise InstallError(f"cannot run {command[0]}: {error.strerror}") from error
     if done.returncode:
-        raise InstallError(f"`{shlex.join(map(str, command))[:200]}` failed:\n{done.stderr.strip()[-2000:]}")
+        raise InstallError(f"`{shlex.join(map(str, command))[:200]}` failed:\n{(done.stderr.strip() or done.stdout)[-2000:]}")
     return done.stdout
 
 
@@ -58,12 +58,41 @@ def unpack_from_debian(release: Release, folder: Path) -> None:
         archive.unlink()
 
 
+def install_from_maven(release: Release, folder: Path) -> None:
+    entry = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
+    dependencies = "".join(entry.format(*name.split(":"), version) for name, version in release.packages)
+    (folder / "pom.xml").write_text(
+        "<project><modelVersion>4.0.0</modelVersion><groupId>gallery</groupId><artifactId>adapter</artifactId>"
+        f"<version>1</version><dependencies>{dependencies}</dependencies></project>"
+    )
+    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+    call("mvn", "-q", "-B", goal, "-DoutputDirectory=jars", cwd=folder)
+
+
+def install_from_npm(release: Release, folder: Path) -> None:
+    wanted = (f"{name}@{version}" for name, version in release.packages)
+    call("npm", "install", "--prefix", folder, "--ignore-scripts", "--no-audit", "--no-fund", *wanted)
+
+
+def install_go_modules(release: Release, folder: Path) -> None:
+    call("go", "mod", "init", "adapter", cwd=folder)
+    call("go", "get", *(f"{name}@{version}" for name, version in release.packages), cwd=folder)
+
+
+def build_go_module(adapter: Path, folder: Path) -> list[str]:
+    call("go", "mod", "edit", "-require=fencepost@v0.0.0", f"-replace=fencepost={KITS / 'go'}", cwd=folder)
+    shutil.copy(adapter, folder / "main.go")
+    call("go", "build", "-mod=mod", "-o", adapter.stem, ".", cwd=folder)
+    return [str(folder / adapter.stem)]
+
+
 def build_java(release: Release, adapter: Path, folder: Path) -> list[str]:
     jars = [jar for pattern in release.jars for jar in sorted(folder.glob(f"usr/share/java/{pattern}.jar"))]
+    jars += sorted(folder.glob("jars/*.jar"))
     classes = folder / "classes"
     class_path = os.pathsep.join(map(str, [classes, *jars]))
     call("javac", "-cp", class_path, "-d", classes, KITS / "java/Fencepost.java", adapter)
-    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", class_path, adapter.stem]
+    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xms16m", "-cp", class_path, adapter.stem]
 
 
 def build_go(adapter: Path, folder: Path) -> list[str]:
@@ -99,11 +128,16 @@ def prepare_worker(release: Release, cache: Path) -> list[str]:
         case ".py":
             command = [str(cached(release, cache, install_from_pypi) / "bin/python"), str(adapter)]
         case ".java":
-            command = build_java(release, adapter, cached(release, cache, unpack_from_debian))
+            install = install_from_maven if release.registry else unpack_from_debian
+            command = build_java(release, adapter, cached(release, cache, install))
+        case ".go" if release.registry:
+            command = build_go_module(adapter, cached(release, cache, install_go_modules))
         case ".go":
             command = build_go(adapter, cached(release, cache, unpack_from_debian))
         case ".rs":
             command = build_rust(release, adapter, cache)
+        case ".cjs" if release.registry:
+            command = [f"NODE_PATH={cached(release, cache, install_from_npm)}/node_modules", "node", str(adapter)]
         case ".cjs":
             folder = cached(release, cache, unpack_from_debian)
             command = [f"NODE_PATH={folder}/usr/share/nodejs", f"TMPDIR={folder}", "node", str(adapter)]
