@@ -148,10 +148,10 @@ pub(super) fn discount(result: &mut CaseResult, confirmed: &[CaseResult]) {
     }
 }
 
-/// The next case to run alone. `results` begin with those that explain a bug best. The first case
-/// of a finding that is confirmed stands for the rest, and its command repeats the finding.
-pub(super) fn next(results: &[(&CaseResult, Alone)]) -> Option<usize> {
-    (0..results.len()).find(|at| {
+/// The cases that must run alone. `results` begin with those that explain a bug best. The first
+/// case of a finding that is confirmed stands for the rest, and its command repeats the finding.
+pub(super) fn due(results: &[(&CaseResult, Alone)]) -> Vec<usize> {
+    let is_due = |at: &usize| {
         let (result, alone) = results[*at];
         let alike = |wanted: Alone| {
             let earlier = results[..*at].iter().filter(|(_, alone)| *alone == wanted);
@@ -161,7 +161,8 @@ pub(super) fn next(results: &[(&CaseResult, Alone)]) -> Option<usize> {
             && is_bad(result)
             && alike(Alone::Confirmed) == 0
             && alike(Alone::NotRepeated) < CANDIDATES
-    })
+    };
+    (0..results.len()).filter(is_due).collect()
 }
 
 #[cfg(test)]
@@ -196,10 +197,10 @@ mod tests {
         let (late, twice) = (failed("freed-in-time.leak"), failed("double-holder.client"));
         assert!(is_safety_violation(&twice) && !is_safety_violation(&late));
         let of = [(&late, Confirmed), (&late, NotTried), (&twice, NotTried)];
-        assert_eq!(next(&of), Some(2));
+        assert_eq!(due(&of), [2]);
         let mut of = vec![(&twice, NotRepeated), (&twice, NotTried)];
-        assert_eq!(next(&of), Some(1));
+        assert_eq!(due(&of), [1]);
         of.splice(0..0, [(&twice, NotRepeated); CANDIDATES - 1]);
-        assert_eq!(next(&of), None);
+        assert!(due(&of).is_empty());
     }
 }

@@ -147,7 +147,7 @@ impl Schedule {
             }
             // No case runs alone before the measurements have ended.
             self.cx.lock.measured.expiry.wait().await;
-            if let Some(at) = self.doubtful() {
+            if let Some(&at) = self.doubtful().first() {
                 self.repeat_alone(at).await;
                 continue;
             }
@@ -180,11 +180,11 @@ impl Schedule {
             || self.failure.is_some()
     }
 
-    /// The next case whose result must be confirmed.
-    fn doubtful(&mut self) -> Option<usize> {
+    /// The cases whose results must be confirmed, in order.
+    fn doubtful(&mut self) -> Vec<usize> {
         self.sort();
         let results = self.finished.iter().map(|f| (&f.attempt.result, f.alone));
-        confirm::next(&results.collect::<Vec<_>>())
+        confirm::due(&results.collect::<Vec<_>>())
     }
 
     /// The waiting case that may start beside the running ones, and is the most urgent. A case
@@ -384,9 +384,14 @@ impl Schedule {
     }
 
     /// Whether a basic case has failed, and must still be confirmed.
-    fn doubts_basics(&self) -> bool {
+    fn doubts_basics(&mut self) -> bool {
         let is_doubtful = |f: &Finished| f.case.is_basic() && f.is_doubtful();
-        self.finished.iter().any(is_doubtful) && !self.broken.iter().any(Case::is_basic)
+        if !self.finished.iter().any(is_doubtful) || self.broken.iter().any(Case::is_basic) {
+            return false;
+        }
+        // A case for which another one stands never runs alone, so nothing may wait for it.
+        let due = self.doubtful();
+        due.iter().any(|at| is_doubtful(&self.finished[*at]))
     }
 
     /// Prints the findings that count, with the case that explains each best.
@@ -423,6 +428,8 @@ impl Schedule {
             (
                 // A race cannot be repeated at will.
                 failure.is_some() && plan::is_race(&attempt.result.id),
+                // Any other failure may only repeat that of a basic case.
+                failure.is_some() && !case.is_basic(),
                 failure.is_some() && !confirm::is_safety_violation(&attempt.result),
                 failure.and_then(|failure| failure.trigger),
                 confirm::is_incidental(&attempt.result),
