@@ -99,7 +99,12 @@ class CorrectAdvisory(Lock):
         self.session = Session(setup)
 
     def call(self, function: str, key: str) -> bool:
-        return self.session.query(f"SELECT {function}(hashtextextended(%s, 0))", key) == (True,)
+        try:
+            return self.session.query(f"SELECT {function}(hashtextextended(%s, 0))", key) == (True,)
+        except psycopg.Error:
+            if self.session.connection:
+                self.session.connection.close()  # The session may hold a lock that nobody would release.
+            raise
 
     def acquire(self, ask: Acquire) -> Held | None:
         return Held(secrets.token_hex(8)) if self.call("pg_try_advisory_lock", ask.key) else None

@@ -96,7 +96,8 @@ fn a_late_response_to_a_handshake_is_shown_in_the_trace() {
 #[ignore = "needs python3 and redis-server"]
 fn the_renewal_is_disturbed_and_not_the_poll_of_the_kit() {
     let dir = tempfile::tempdir().unwrap();
-    test(dir.path(), "--case renew/1/error-reply --out o", "Watchdog");
+    let out = test(dir.path(), "--case renew/1/error-reply --out o", "Watchdog");
+    assert_eq!(code(&out), 1, "{}", told(&out));
     let trace = dir.path().join("o/cases/renew-1-error-reply/trace.jsonl");
     let trace = std::fs::read_to_string(trace).unwrap();
     let refused = trace.lines().find(|line| line.contains("injected error"));

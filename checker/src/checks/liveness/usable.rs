@@ -66,6 +66,18 @@ fn may_lose_requests(fault: &Fault) -> bool {
     !names::BRIEF_DELAYS.contains(&&*fault.fault)
 }
 
+/// Whether the only faults were single error replies, the last of which left the holder of `g` more
+/// than half a lease. A holder that gives its lock up at the error has not lost it in this way.
+fn had_time_to_renew(cx: &Cx<'_>, g: &Grant) -> bool {
+    let others = calm_since(cx.fold, |fault| *fault.fault != *names::ERROR_REPLY);
+    let since_reply = cx
+        .seen
+        .now
+        .time
+        .saturating_sub(calm_since(cx.fold, |_| true));
+    others == i64::MIN && g.ttl.is_some_and(|ttl| since_reply > ttl / 100 * 55)
+}
+
 /// How long the effects of a fault may last.
 fn recovery(cx: &Cx<'_>) -> i64 {
     millis(cx.run.allow.recovery_ms)
@@ -112,6 +124,8 @@ impl Usable {
             Some("without any fault")
         } else if is_taken_away && is_calm(&hits_holder) {
             Some("within its lease and without any fault of its own")
+        } else if is_due && had_time_to_renew(cx, g) {
+            Some("although only one request was refused, and it had time to renew again")
         } else {
             None
         };

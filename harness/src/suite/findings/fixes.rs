@@ -147,6 +147,17 @@ const FIXES: &[Fix] = &[
         text: "After the fault, the client no longer renewed a new grant. Start a renewal for every grant, whatever became of the last one.",
     },
     Fix {
+        name: "retry-renewal",
+        fits: |d| {
+            d.shows("lost")
+                && d.is_in(Renew)
+                && !d.is_later_hold
+                && d.follows(&["error-reply"])
+                && !d.uses_quorum
+        },
+        text: "If a renewal fails, try again while the lease lasts, or tell the holder at once.",
+    },
+    Fix {
         name: "error-is-no-renewal",
         fits: |d| {
             d.breaks_exclusion(Renew) && d.follows(ERRORS) && !d.shows("lost") && !d.uses_quorum

@@ -111,7 +111,7 @@ pub struct Evidence {
     /// The position in `steps` at which the ending begins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ending: Option<usize>,
-    /// The longest stall of a worker or a server, if it exceeded a tenth of the lease.
+    /// The longest stall of a worker or a server, if it exceeded 5% of the lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_ms: Option<u64>,
     /// When and how the process under test ended by itself.
