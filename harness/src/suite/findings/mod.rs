@@ -10,4 +10,5 @@ mod known_file;
 mod past;
 mod server_failure;
 pub(super) mod source;
+mod stale_response;
 pub(super) mod verdict;

@@ -8,11 +8,11 @@ use fencepost_checker::checks;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_reports::suite::{
-    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapKind, SERVICE,
+    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapKind, SERVICE, read_trace,
 };
 
 use super::diagnosis::{diagnose, run_file};
-use super::{fixes, server_failure};
+use super::{fixes, server_failure, stale_response};
 use crate::suite::cases::Waiver;
 
 /// Violations of these checks are proof on any machine.
@@ -50,8 +50,7 @@ pub(in crate::suite) fn judge_case(
     let source = result.source.clone();
     check_history(dir, result, waiver)?;
     let is_open = result.status != CaseStatus::Failed && result.method != SERVICE;
-    if let Some(crash) = evidence.crash.clone().filter(|_| is_open) {
-        let failure = Failure::new(CLIENT_CRASH, &result.method, crash.text, crash.time);
+    if is_open && let Some(failure) = failure_outside_history(dir, &evidence, &result.method) {
         (result.status, result.reason) = (CaseStatus::Failed, String::new());
         (result.failure, result.fix, result.advice) = (Some(failure), None, None);
         result.source = source;
@@ -64,6 +63,15 @@ pub(in crate::suite) fn judge_case(
         }
     }
     Ok(())
+}
+
+/// A failure of the client that the checker cannot see.
+fn failure_outside_history(dir: &Path, evidence: &Evidence, method: &str) -> Option<Failure> {
+    match evidence.crash.clone() {
+        Some(crash) => Some(Failure::new(CLIENT_CRASH, method, crash.text, crash.time)),
+        // A case that ended before its first action has no trace.
+        None => stale_response::find(&read_trace(dir).ok()?, method),
+    }
 }
 
 /// Writes the folder's `verdict.json`. A violation or a harness failure overrides the status of

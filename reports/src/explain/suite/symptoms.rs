@@ -3,7 +3,7 @@
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
-use crate::read::suite::{CLIENT_CRASH, CaseResult, Failure};
+use crate::read::suite::{CLIENT_CRASH, CaseResult, Failure, STALE_RESPONSE};
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
 /// and a lock that cannot be taken over stays taken after any fault.
@@ -62,6 +62,7 @@ impl Failure {
         "unfair",
         "crash",
         "no-recovery",
+        "stale-response",
     ];
 
     /// The name of the symptom in a file of known findings, such as `two-holders`.
@@ -177,6 +178,10 @@ fn of_check(check: &str) -> Option<Named> {
             "A fencing token was missing, repeated or out of order.",
         ),
         CLIENT_CRASH => ("crash", "The client's process crashed."),
+        STALE_RESPONSE => (
+            "stale-response",
+            "A client took a late response for that of its next request.",
+        ),
         checks::SERVERS_RUN_ON => ("crash", "A server crashed."),
         checks::REVOKED_EARLY => ("lost", "The service ended a lease before its time."),
         checks::FAIR => ("unfair", "A waiter lost its turn."),

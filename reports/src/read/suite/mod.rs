@@ -13,7 +13,7 @@ pub use self::evidence::{
 };
 pub use self::results::{
     CLIENT_CRASH, CaseResult, CaseStatus, Failure, Known, RESULTS_FILE, Recorded, Repeats, Results,
-    SERVICE, ServerSummary,
+    SERVICE, STALE_RESPONSE, ServerSummary,
 };
 pub use self::source::{Frame, Source};
 pub use self::trace::{Effect, LineKind, TRACE_FILE, TraceLine, read_trace};

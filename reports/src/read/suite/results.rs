@@ -17,6 +17,9 @@ pub const RESULTS_FILE: &str = "test.json";
 pub const SERVICE: &str = "service";
 /// The [`Failure::check`] of a case in which the process under test ended by itself.
 pub const CLIENT_CRASH: &str = "client-crash";
+/// The [`Failure::check`] of a case in which a client took a late response for that of a later
+/// request.
+pub const STALE_RESPONSE: &str = "stale-response";
 
 words! {
     /// How a case ended.
