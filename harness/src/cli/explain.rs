@@ -8,7 +8,7 @@ use fencepost_checker::checks::{USABLE, meaning, result_names};
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Symptom;
 use fencepost_nemesis::registry::FAULTS;
-use fencepost_reports::suite::Failure;
+use fencepost_reports::suite::{CLIENT_CRASH, Failure, STALE_RESPONSE};
 
 use super::list;
 use super::manual::{self, render};
@@ -134,7 +134,8 @@ fn describe_symptom(name: &str) -> Option<String> {
         return None;
     }
     let failure_of = |check: &str| Failure::new(check, "", String::new(), 0);
-    let mut failures: Vec<Failure> = result_names().map(failure_of).collect();
+    let checks = result_names().chain([CLIENT_CRASH, STALE_RESPONSE]);
+    let mut failures: Vec<Failure> = checks.map(failure_of).collect();
     for symptom in Symptom::ALL {
         let mut failure = failure_of(USABLE);
         failure.symptom = Some(*symptom);
