@@ -21,7 +21,11 @@ class Advisory(Lock):
                 self.session = psycopg.connect(self.where, autocommit=True)
             except psycopg.OperationalError as e:
                 raise NoEffect(str(e)) from e
-        return self.session.execute(f"select {query}(%s)", (zlib.crc32(key.encode()),)).fetchone()[0]
+        try:
+            return self.session.execute(f"select {query}(%s)", (zlib.crc32(key.encode()),)).fetchone()[0]
+        except psycopg.Error:
+            self.session.close()  # The session may hold a lock that nobody would release.
+            raise
 
     def acquire(self, ask):
         return Held(uuid.uuid4().hex) if self.ask("pg_try_advisory_lock", ask.key) else None
