@@ -100,6 +100,19 @@ fn a_correct_service_passes_with_evidence_and_an_audit_under_the_faulted_server(
 }
 
 #[test]
+#[ignore = "needs python3 and nft, and takes half a minute"]
+fn errors_on_other_locks_do_not_excuse_a_lock_that_came_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = "--param bug=install_merges --case isolate.follower+fill+heal";
+    let mut test = on_small_service(dir.path(), options);
+    test.args(["--", "python3"]);
+    test.arg(repo("harness/tests/workers/failing_load.py"));
+    let out = test.arg(dir.path().join("filling")).output().unwrap();
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(stdout(&out).contains("stayed taken"), "{}", told(&out));
+}
+
+#[test]
 #[ignore = "needs python3, nft and FUSE"]
 fn a_log_that_is_not_synced_is_found_by_a_power_cut() {
     let dir = tempfile::tempdir().unwrap();

@@ -88,7 +88,9 @@ impl Stage {
                     return Ok(self.remote.release(&held).await && is_certain);
                 }
                 Ok(Attempt::Refused) if is_last => break,
-                Ok(Attempt::Refused | Attempt::Skipped) => {}
+                // Each acquire of the load that fails would restart the time that the checks allow.
+                Ok(Attempt::Refused) => self.locks.lock().is_quiet = true,
+                Ok(Attempt::Skipped) => {}
                 Ok(Attempt::Failed) => (is_certain, end) = (false, now() + patience),
                 Err(_) => break,
             }

@@ -56,7 +56,8 @@ pub(super) struct Locks {
     /// The lock that has waiters, and how many of them have not been served.
     pub awaited: Option<Held>,
     pub waiters: usize,
-    /// No task may draw new tokens, because they would hide what a snapshot has lost.
+    /// The load takes no new locks. Their tokens would hide what a snapshot has lost, and their
+    /// errors would excuse a stuck lock.
     pub is_quiet: bool,
     /// The first audit has begun.
     pub is_audited: bool,
