@@ -9,6 +9,7 @@ use fencepost_history::body::Phase;
 use fencepost_history::{Baseline, Mode};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Repeats};
 
+use super::confirm::clock_step_note;
 use super::context::Context;
 use super::folder::Folder;
 use super::seating::{self, Demand};
@@ -153,7 +154,7 @@ async fn run_on(
         Some(*cx.lock.measured.baseline.wait().await)
     };
     result.notes = std::mem::take(&mut driver.notes);
-    let has_clock_step = note_clock_steps(cx, &clock, &mut result);
+    let clock_step = clock.step();
     let (requests, was_silent) = (std::mem::take(&mut driver.requests), driver.was_silent);
     let waiver = case.waiver(&driver.lock);
     let next_round = round.next().map(|next| next.max(driver.settling_round));
@@ -174,6 +175,7 @@ async fn run_on(
         Ok(())
     });
     conclude(cx, &mut result, saved).await;
+    note_clock_steps(cx, clock_step.as_deref(), &mut result);
     let symptom = result.failure.as_ref().and_then(|failure| failure.symptom);
     Attempt {
         has_stale_connections: is_stale && symptom == Some(Symptom::Lost),
@@ -186,7 +188,7 @@ async fn run_on(
         earlier_cases,
         slowness: stall.map(|ms| format!("a worker or a server stalled for {ms} ms")),
         next_round,
-        has_clock_step,
+        has_clock_step: clock_step.is_some(),
     }
 }
 
@@ -201,15 +203,13 @@ async fn conclude(cx: &Context, result: &mut CaseResult, saved: Result<(), Strin
     result.known = cx.known(result, false);
 }
 
-/// Gives `result` a note for each step of the wall clock in an attempt at its case. Returns whether
-/// there was one since `clock` was read.
-fn note_clock_steps(cx: &Context, clock: &WallClock, result: &mut CaseResult) -> bool {
-    let (mut steps, step) = (cx.clock_steps.lock(), clock.step());
-    let note = |step| format!("During an attempt, {step}.");
-    steps.extend(step.iter().map(|step| (result.id.clone(), note(step))));
+/// Gives `result` a note for the wall clock's `step` in this attempt, and for those in earlier
+/// attempts at its case.
+fn note_clock_steps(cx: &Context, step: Option<&str>, result: &mut CaseResult) {
+    let mut steps = cx.clock_steps.lock();
+    steps.extend(step.map(|step| (result.id.clone(), clock_step_note(step, result))));
     let own = steps.iter().filter(|(id, _)| *id == result.id);
     result.notes.extend(own.map(|(_, note)| note.clone()));
-    step.is_some()
 }
 
 /// Runs the ending, and sends the case's recording as early as possible. Returns whether the case

@@ -85,7 +85,7 @@ pub(super) async fn repeat_alone(
 /// Why `again` may replace the `first` attempt, whose result has not recurred.
 fn excuse(first: &Attempt, again: &CaseResult) -> Option<String> {
     let result = &first.result;
-    if is_safety_violation(result) || is_crash(result) {
+    if is_proof(result) {
         None
     } else if is_safety_violation(again) {
         Some("a safety violation comes first".into())
@@ -102,8 +102,25 @@ fn outcome(result: &CaseResult) -> &str {
     (result.failure.as_ref()).map_or(&result.reason, |failure| failure.headline())
 }
 
+/// The note for a `step` of the wall clock. The attempt will be replaced, so the note keeps its
+/// failure.
+pub(super) fn clock_step_note(step: &str, attempt: &CaseResult) -> String {
+    match &attempt.failure {
+        Some(failure) => {
+            let headline = failure.headline();
+            format!("During an attempt, {step}. That can explain what it showed: {headline}")
+        }
+        None => format!("During an attempt, {step}."),
+    }
+}
+
 fn is_crash(result: &CaseResult) -> bool {
     (result.failure.as_ref()).is_some_and(|failure| failure.check == CLIENT_CRASH)
+}
+
+/// Whether the failure counts without confirmation, because a busy machine cannot cause it.
+fn is_proof(result: &CaseResult) -> bool {
+    is_safety_violation(result) || is_crash(result)
 }
 
 pub(super) fn is_safety_violation(result: &CaseResult) -> bool {
@@ -139,8 +156,7 @@ pub(super) fn is_alike(known: &CaseResult, other: &CaseResult) -> bool {
 /// Turns a failure that a busy machine can cause into an unknown result, unless it belongs to a
 /// `confirmed` finding. Only a test that ends early has such failures left.
 pub(super) fn discount(result: &mut CaseResult, confirmed: &[CaseResult]) {
-    let is_proof = is_safety_violation(result) || is_crash(result);
-    let counts = is_proof || confirmed.iter().any(|c| c.explains(result));
+    let counts = is_proof(result) || confirmed.iter().any(|c| c.explains(result));
     if result.failure.is_some() && !counts {
         // Without a folder, `fencepost check` does not revive the failure.
         (result.status, result.failure, result.folder) = (CaseStatus::Unknown, None, None);
@@ -190,6 +206,12 @@ mod tests {
         assert_eq!(status(leak, &[]), CaseStatus::Unknown);
         assert_eq!(status(leak, &[failed(leak)]), CaseStatus::Failed);
         assert_eq!(status("double-holder.client", &[]), CaseStatus::Failed);
+    }
+
+    #[test]
+    fn a_failure_that_a_clock_step_excuses_stays_in_the_note() {
+        let note = clock_step_note("the clock stepped", &failed("double-holder.client"));
+        assert!(note.contains("Two clients held"), "{note}");
     }
 
     #[test]

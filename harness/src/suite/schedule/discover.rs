@@ -350,10 +350,11 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
         let acquire = last_duration(driver, A);
         // A number that the usual acquire has too is not the long lease.
         let has_number = names_long_lease(driver, mark);
-        driver.lock.shows_lease = match terms.is_long {
-            true => has_number && driver.lock.takes_any_lease,
-            false => driver.lock.shows_lease && !has_number,
-        };
+        if terms.is_long {
+            driver.lock.shows_lease = has_number && driver.lock.takes_any_lease;
+        } else if has_number {
+            driver.lock.shows_lease = false;
+        }
         times.was_silent = driver.lock.endpoints > 0 && driver.requests_since(mark).is_empty();
         if driver.lock.renews && !driver.lock.facts.self_renewing {
             let mark = driver.proxy().capture().exchanges.len();

@@ -14,6 +14,7 @@ use super::survey::Survey;
 use crate::suite::cases::{ServerFault, ServerList};
 use crate::suite::driver::{Driver, ServerCase, WallClock};
 use crate::suite::findings::verdict;
+use crate::suite::schedule::confirm::clock_step_note;
 use crate::suite::schedule::folder::Folder;
 use crate::testbed::RunError;
 
@@ -51,10 +52,14 @@ pub(super) async fn run(cx: &Context, list: &ServerList) -> Option<CaseResult> {
         };
         if let Some(first) = result.take_if(|result| is_open(result) && result.known.is_none()) {
             result = attempt(cx, list, attempts.next()?).await;
-            let note = format!("A case was run again, because {}.", first.reason);
-            result
-                .iter_mut()
-                .for_each(|result| result.notes.push(note.clone()));
+            if let Some(result) = &mut result {
+                let note = format!("A case was run again, because {}.", first.reason);
+                result.notes.push(note);
+                // A first attempt that a clock step spoiled has no folder to keep its notes.
+                result
+                    .notes
+                    .extend(first.notes.into_iter().filter(|_| first.folder.is_none()));
+            }
         }
         let is_in_doubt = cx.jobs > 1 && !*stalls_alone;
         drop(stalls_alone);
@@ -137,8 +142,9 @@ async fn attempt(cx: &Context, list: &ServerList, number: u32) -> Option<CaseRes
         (result.status, result.reason) = (CaseStatus::Error, why);
     }
     if let Some(step) = clock.step() {
+        let note = (result.failure.is_some()).then(|| clock_step_note(&step, &result));
         result = planned(cx, list);
-        result.reason = step;
+        (result.reason, result.notes) = (step, Vec::from_iter(note));
     }
     if cx.site.stop.initialized()
         && !matches!(result.status, CaseStatus::Failed | CaseStatus::Passed)
