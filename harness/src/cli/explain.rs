@@ -130,10 +130,17 @@ fn describe_system(name: &str) -> Option<String> {
 /// A symptom in a file of known findings, such as `two-holders`: the headlines that a test prints
 /// for it, each with the checks that detect it.
 fn describe_symptom(name: &str) -> Option<String> {
+    let failure_of = |check: &str| Failure::new(check, "", String::new(), 0);
+    // This check is not one of the checker's, so only its symptom describes it.
+    let crash = failure_of(CLIENT_CRASH);
+    let name = if name == CLIENT_CRASH {
+        crash.symptom_name()
+    } else {
+        name
+    };
     if !Failure::SYMPTOMS.contains(&name) {
         return None;
     }
-    let failure_of = |check: &str| Failure::new(check, "", String::new(), 0);
     let checks = result_names().chain([CLIENT_CRASH, STALE_RESPONSE]);
     let mut failures: Vec<Failure> = checks.map(failure_of).collect();
     for symptom in Symptom::ALL {

@@ -54,6 +54,7 @@ fn the_names_that_a_test_prints_are_explained() {
         ("kill-before", "A is killed"),
         ("two-holders", "Two clients held the lock at once."),
         ("late-timeout", "longer than its timeout"),
+        ("client-crash", "The client's process crashed."),
         ("none", "--system"),
     ] {
         let dir = tempfile::tempdir().unwrap();

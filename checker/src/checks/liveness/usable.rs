@@ -67,7 +67,7 @@ fn may_lose_requests(fault: &Fault) -> bool {
 }
 
 /// Whether the only faults were single error replies, the last of which left the holder of `g` more
-/// than half a lease. A holder that gives its lock up at the error has not lost it in this way.
+/// than 55% of its lease. A holder that gives its lock up at the error has not lost it in this way.
 fn had_time_to_renew(cx: &Cx<'_>, g: &Grant) -> bool {
     let others = calm_since(cx.fold, |fault| *fault.fault != *names::ERROR_REPLY);
     let since_reply = cx
