@@ -76,7 +76,7 @@ pub struct Entry {
     /// One line for `fencepost list`.
     pub about: &'static str,
     pub new: New,
-    /// The constructor for use during a run, whose memory use is bounded by what is open. `None`
-    /// if the check can prove nothing before the end.
+    /// The constructor for checking during a run, which keeps only the state that is still open.
+    /// It is `None` if the check can prove nothing before the end.
     pub live: Option<New>,
 }

@@ -121,9 +121,9 @@ impl Finding {
         }
     }
 
-    /// Completes a violation at `at`, in which `g` was used after its hold had ended. The trace
-    /// shows what ended the hold and the fault that hid this from the holder, if they preceded
-    /// `at`.
+    /// Completes a finding in which grant `g` was used at `at`, after its hold had ended. It adds
+    /// to the trace what ended the hold, and any fault that hid this from the holder, if they
+    /// preceded `at`.
     #[must_use]
     pub(crate) fn outlived(mut self, g: &Grant, at: Stamp, faults: &Faults) -> Finding {
         self = self.at(at, faults).hidden_from(g, faults);

@@ -278,7 +278,8 @@ pub(super) mod tests {
         })
     }
 
-    /// Checks two grants with this engine, and a near-linear checker that always returns `says`.
+    /// Runs `engine` on the history of `two_grants`. A stub that returns `says` replaces the
+    /// near-linear checker.
     fn decide(engine: Engine, says: Fast) -> Result<Decided, Disagreement> {
         let options = Options {
             engine,

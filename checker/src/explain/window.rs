@@ -28,8 +28,8 @@ const EFFORT: u64 = 2_000_000;
 /// Windows larger than this are not searched again.
 const LARGE: usize = 3_000;
 
-/// Where a search got stuck. That is the return of the first of `ops`. If later reads pruned the
-/// search, the violation may show only at the return of one of the others.
+/// Where a search got stuck, which is at the return of the first of `ops`. The others are later
+/// reads that pruned the search, so the violation may show only when one of them returns.
 pub(crate) struct Stuck<'a, S> {
     pub ops: &'a [usize],
     /// A stamp at which no operation of known outcome was pending, and the states possible there.

@@ -172,7 +172,8 @@ pub(crate) fn no_room(holds: &[Hold], ghost: &Ghost) -> Fast {
     Fast::violated("ghost-without-room", what, ops)
 }
 
-/// Checks that the cores fit, and leave the free capacity that ghosts and "is free" reads need.
+/// Checks that the cores (the periods of certain holding) never exceed the capacity, and that they
+/// leave room for the ghosts and the "is free" reads.
 fn rooms(ops: &[Timed<LockOp>], found: &Holds, capacity: u64) -> Option<Fast> {
     let load = match sweep(
         ops,
@@ -254,7 +255,8 @@ pub(crate) fn busy(ops: &[Timed<LockOp>], found: &Holds) -> Fast {
     }
 }
 
-/// Converts holds that last only an instant into ghosts, which have the same requirement.
+/// Converts each hold that lasts only an instant into a ghost, because both need just one moment
+/// with free capacity.
 fn points(found: &mut Holds) {
     let Holds { holds, ghosts, .. } = found;
     holds.retain(|h| {

@@ -90,8 +90,8 @@ fn in_order(ops: &[Timed<LockOp>], holds: &[Hold], leased: bool) -> Result<Vec<u
     Ok(precede)
 }
 
-/// Assigns each ghost an unused token in some gap. Gap k lies before hold k, and the last gap after
-/// all holds.
+/// Gives each ghost (a grant of unknown outcome) an unused token in a gap between the holds'
+/// tokens. Gap k lies before hold k, and the last gap lies after all holds.
 fn place(ops: &[Timed<LockOp>], holds: &[Hold], precede: &[u64], ghosts: &[Ghost]) -> Fast {
     let n = holds.len();
     // A ghost in gap k must take effect before any acquire from k on has returned.
@@ -141,8 +141,8 @@ fn place(ops: &[Timed<LockOp>], holds: &[Hold], precede: &[u64], ghosts: &[Ghost
     }
 }
 
-/// Reports the ghosts for which there are too few tokens: all that must lie in the gaps up to
-/// `last`.
+/// Reports that the gaps up to `last` have fewer unused tokens than the ghosts that must lie in
+/// them.
 fn crowded(
     holds: &[Hold],
     ghosts: &[Ghost],

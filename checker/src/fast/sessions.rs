@@ -58,8 +58,8 @@ impl Hold {
 }
 
 impl Hold {
-    /// Whether the core is empty. The hold then lasts one instant between `end`, the latest call
-    /// that it needs, and `start`, the ok of its acquire.
+    /// Whether the core is empty. The hold may then last a single instant, anywhere between `end`
+    /// (the latest call that needs it) and `start` (the response to its acquire).
     pub(crate) fn is_point(&self) -> bool {
         self.end < self.start
     }
@@ -122,7 +122,8 @@ impl Holds {
         }
     }
 
-    /// The releases of the splittable holds inside which another hold begins or a ghost lies.
+    /// Finds the holds that could be split and that contain a ghost or the start of another hold.
+    /// Returns their releases.
     fn crossed(&self) -> Set<usize> {
         let holds = self.holds.iter().map(|h| (h.start, h.start));
         let ghosts = self.ghosts.iter().map(|g| (g.from, g.to));
@@ -186,7 +187,8 @@ struct Walk<'a> {
     /// The releases whose holds are treated as split.
     cut: &'a Set<usize>,
     out: Holds,
-    /// This owner's unknown acquires and releases that are not used yet, in order of call.
+    /// This owner's acquires of unknown outcome that no hold has used yet, in order of call.
+    /// `releases` has the same for its releases.
     acquires: VecDeque<usize>,
     releases: VecDeque<usize>,
     open: Option<usize>,

@@ -46,7 +46,7 @@ impl Excuse {
 pub(crate) enum Harm {
     /// A grant ended before its earliest possible expiry.
     EndedEarly,
-    /// The same, and the request that was sent at `asked` was granted the lock.
+    /// A grant ended early, and the lock was granted again to a request that was sent at `asked`.
     Regranted { asked: Stamp },
     /// The service forgot a token or a release.
     Forgotten,
@@ -98,8 +98,8 @@ impl Excuses {
         }
     }
 
-    /// Whether every server was dead from `from` to `to`. What a client was granted in that time
-    /// did not come from the service, so no loss of the service's data explains it.
+    /// Whether every server was dead from `from` to `to`. A grant in that time cannot have come
+    /// from the service, so data loss on the servers does not excuse it.
     fn all_were_dead(&self, faults: &Faults, from: Stamp, to: Stamp) -> bool {
         let spans_it = |fault: &&Fault| {
             fault.is(FaultKind::ends)

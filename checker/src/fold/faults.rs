@@ -45,7 +45,8 @@ impl Fault {
         self.fault.starts_with(fencepost_history::names::PROXY)
     }
 
-    /// Whether it left the worker running, with a clock by which it can time a lease.
+    /// Whether the worker kept running and kept a correct monotonic clock, so that it could still
+    /// tell when its lease ended.
     fn leaves_a_clock(&self) -> bool {
         self.is_proxy() || *self.fault == *fencepost_history::names::WALL_CLOCK
     }
@@ -206,9 +207,9 @@ impl Faults {
         faults().find(on_holder).or_else(on_servers)
     }
 
-    /// The last moment between these at which a fault on packets may have closed a connection of
-    /// this worker. Unlike other faults it lets new connections through, and may close those
-    /// too.
+    /// The last moment between `from` and `to` at which a packet fault may have closed a connection
+    /// of this worker. Unlike other faults, a packet fault lets new connections through and may
+    /// close those too.
     pub(super) fn may_close(&self, worker: Option<u32>, from: Stamp, to: Stamp) -> Option<Stamp> {
         let ends = self
             .affecting(Scope::Worker(worker?), i64::MIN, i64::MAX)

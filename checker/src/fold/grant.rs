@@ -55,7 +55,7 @@ pub struct Grant {
     pub ok: Stamp,
     /// The granted lease in nanoseconds, or `None` if there is no lease.
     pub ttl: Option<i64>,
-    /// It has a TTL, and its library renews it without reporting that.
+    /// Whether the grant has a TTL, and its library renews it without reporting the renewals.
     pub(crate) self_renewing: bool,
     /// Without a TTL, the bounds come from the server's limit on idle sessions, if it has one.
     pub(super) lease: Option<LeaseBounds>,
@@ -67,9 +67,9 @@ pub struct Grant {
     pub renewed: Option<(Stamp, Stamp)>,
     /// The number of times that its owner has acquired it, minus the releases that were invoked.
     pub depth: u32,
-    /// The first moment at which something other than its lease may have ended it: its worker
-    /// could send a release, or could free it after reporting its loss, or its connection may
-    /// have closed.
+    /// The first moment at which the hold may have ended other than by expiry. That is when its
+    /// worker could first send a release or free a lock that it reported as lost, or when its
+    /// connection may have closed.
     pub until: Option<Stamp>,
     /// Invocation of the release that ended it.
     pub release: Option<Stamp>,
@@ -267,7 +267,8 @@ impl Grant {
         }
     }
 
-    /// What ended its hold before its lease expired, if anything, as a phrase to follow "after it".
+    /// If the hold ended before its lease expired, a phrase for the cause, such as "had asked to
+    /// release it". Messages put it after the words "after it".
     pub fn ended_otherwise(&self) -> Option<&'static str> {
         let until = self.until?;
         if self.latest_expiry().is_some_and(|p| p < until.time) {

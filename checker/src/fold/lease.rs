@@ -105,8 +105,9 @@ impl LeaseBounds {
         self.earliest_expiry.raise(bound)
     }
 
-    /// The response to the acquire was overtaken by a later grant, which was returned at `later`.
-    /// The lease began before that. The holder is not late before its own response, `answered`.
+    /// Counts the latest expiry from `later`, the response to a later grant that arrived before
+    /// this grant's own response. The lease must have begun by then. The expiry is never put before
+    /// the holder's own response, `answered`.
     pub(super) fn began_before(&mut self, later: Stamp, answered: Stamp) {
         self.latest_expiry = Bound::after(later, self.length, Basis::LaterGrant);
         self.latest_expiry.time = self.latest_expiry.time.max(answered.time);
@@ -122,7 +123,7 @@ impl LeaseBounds {
         (self.latest_expiry.basis == Basis::Takeover).then_some(self.latest_expiry.event)
     }
 
-    /// A library that renews by itself believed at `at` that it held the lock.
+    /// Extends the latest expiry, because a self-renewing library still claimed the lock at `at`.
     pub(super) fn still_held(&mut self, at: Stamp) {
         if self.takeover().is_none() {
             let bound = Bound::after(at, self.length, Basis::StillHeld);

@@ -236,13 +236,15 @@ impl Fold {
         self.excuses = Excuses::new(run, excuses);
     }
 
-    /// The faults that may excuse a violation at `at`, which lost a request from `since`.
+    /// The faults that may excuse a violation at `at`, in which the effect of a request from
+    /// `since` was lost.
     pub(crate) fn excuses(&self, harm: Harm, since: Stamp, at: Stamp) -> Vec<Candidate> {
         let history = (&self.faults, &self.leaders);
         self.excuses.candidates(history, harm, since, at)
     }
 
-    /// Which of those candidates is the excuse. Call it after the last event.
+    /// Picks the candidate that the whole history confirms as an excuse. Call it after the last
+    /// event.
     pub(crate) fn confirmed(&self, candidates: &[Candidate]) -> Option<Candidate> {
         excuses::confirmed((&self.faults, &self.leaders), candidates)
     }

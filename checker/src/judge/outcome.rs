@@ -34,8 +34,9 @@ pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
     }
 }
 
-/// An early revocation is a double grant without a rival, so it is allowed wherever that is. A
-/// test case reports it through `usable`, unless the case names this check.
+/// The expectation for `revoked-early` if the run does not name it. An early revocation is allowed
+/// wherever a double grant is, because only the rival is missing. A test case also allows it,
+/// because `usable` reports it there.
 fn unnamed_revocation(run: &RunFile) -> Expected {
     let double_grant = expected(run, checks::DOUBLE_HOLDER_SERVICE);
     if run.is_test_case() || matches!(double_grant, Expected::Any | Expected::Violated) {

@@ -27,7 +27,7 @@ pub(super) struct Scale {
 /// What the checks found on one lock.
 pub(super) struct Replayed {
     pub violation: Option<Evidence>,
-    /// The history went on after a lease that had not been released could have expired.
+    /// Whether some unreleased lease could have expired before the history ended.
     pub expired: bool,
 }
 

@@ -38,7 +38,7 @@ impl<'o> Script<'o> {
         }
     }
 
-    /// Adds an operation as it happened.
+    /// Adds a successful operation, with its recorded invocation and response.
     fn answered(&mut self, op: usize, f: F, owner: usize, fence: Option<u64>) {
         let Timed {
             call, ret, process, ..

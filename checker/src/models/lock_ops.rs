@@ -45,8 +45,8 @@ pub struct LockOp {
     pub answer: Answer,
 }
 
-/// The weight of a renewal whose `fence` is the token that it returned, until
-/// [`use_first_tokens`](super::renewals::use_first_tokens) has seen it.
+/// A value of `weight` that marks a renewal whose `fence` is the token that it returned. The mark
+/// is needed only until [`use_first_tokens`](super::renewals::use_first_tokens) has run.
 pub(crate) const RETURNED_TOKEN: u32 = 1;
 
 /// The parts of a lock operation that a model uses.

@@ -12,7 +12,7 @@ use crate::checks::{self, COVERAGE, DOUBLE_HOLDER, FENCE_MONOTONIC, LINEARIZABLE
 use crate::judge::judge_events;
 use crate::verdict::VerdictFile;
 
-/// The other checks need a store's log or a record of the faults.
+/// The checks that the recorder applies. The others need a store's log or a record of the faults.
 const APPLIED: [&str; 5] = [
     DOUBLE_HOLDER,
     FENCE_MONOTONIC,

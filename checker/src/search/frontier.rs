@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::config::Config;
 use super::used::Used;
 
-/// The most configurations that each one is compared with.
+/// The most configurations that `prune` examines to find one that covers a given configuration.
 const COMPARE: usize = 128;
 
 type Hash = foldhash::fast::RandomState;

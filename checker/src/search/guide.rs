@@ -54,8 +54,8 @@ pub(super) struct Ahead {
     pub class: u32,
 }
 
-/// A read that a state must not rule out, unless the read is already done or one of its resets is
-/// not.
+/// An upcoming read that prunes the states which make it impossible. It does not prune if it has
+/// already taken effect, or if one of its resets still can.
 #[derive(Clone, Debug)]
 pub(super) struct Guide {
     pub class: u32,

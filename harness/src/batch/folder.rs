@@ -61,8 +61,8 @@ pub fn verdict(dir: &Path) -> Result<VerdictFile, String> {
     read(&dir.join("verdict.json"))
 }
 
-/// A clause for each fault of a `schedule.jsonl` that never started. The history has no event of
-/// such a fault, so the verdict can only count it.
+/// Describes each fault of a `schedule.jsonl` that never started, as text to append to a reason.
+/// The history has no event of such a fault, so the verdict can only count it.
 fn never_started(schedule: &str) -> Vec<String> {
     let lines = read_lines(schedule).unwrap_or_default();
     let Some(Line::Plans { plans, .. }) = lines.first() else {

@@ -111,8 +111,9 @@ impl Compared {
 /// The old and the new values of one kind of run.
 type Stratum = (Vec<f64>, Vec<f64>);
 
-/// How many leading parts of [`Planned::kind`] must match to pair runs. A part in which the sides
-/// always differ, such as the worker or the service, is the subject of the comparison.
+/// How many leading parts of [`Planned::kind`] must be equal for an old and a new run to be
+/// compared. If a part always differs between old and new, such as the worker or the service, it is
+/// what the user is comparing, so it need not match.
 fn parts<'a>(
     before: impl Iterator<Item = &'a Planned>,
     now: impl Iterator<Item = &'a Planned>,
@@ -142,8 +143,9 @@ fn strata(cost: Cost, parts: usize, before: &[Row], now: &[Row]) -> Vec<Stratum>
     all.into_values().filter(both).collect()
 }
 
-/// Compares every metric that both sides have measured. Only with `either` does it also test for
-/// improvements and compare the rate of violations, since a gate checks violations run by run.
+/// Compares every metric that the old and the new runs have measured. If `either` is set, it also
+/// tests for improvements and compares the rate of violations. A gate does not set it, because it
+/// checks violations run by run.
 pub fn compare(before: &[Row], now: &[Row], either: bool) -> Vec<Compared> {
     let parts = parts(
         before.iter().map(|r| &r.planned),
@@ -315,7 +317,8 @@ fn ranks(new: usize, old: usize) -> Vec<f64> {
     line.pop().unwrap_or_default()
 }
 
-/// The hypergeometric distribution: how many of `shown` marked runs are among `new` of `all`.
+/// The hypergeometric distribution. Of `all` runs, `shown` are marked and `new` are drawn. Entry k
+/// is the probability that k of the drawn runs are marked.
 fn drawn(shown: usize, all: usize, new: usize) -> Vec<f64> {
     let one = |k: usize| match new.checked_sub(k) {
         Some(others) => choose(shown, k) * choose(all - shown, others) / choose(all, new),

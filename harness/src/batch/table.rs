@@ -68,8 +68,8 @@ pub fn beside(sides: &[Vec<Row>]) -> Table {
     plain(header, lines.into_iter().map(|(.., cells)| cells))
 }
 
-/// A table of [`of`] or [`beside`]. If the terminal is too narrow for it, each row becomes a short
-/// paragraph, so that no name is broken.
+/// Renders a table that [`of`] or [`beside`] has built. If the terminal is too narrow for it, each
+/// row becomes a short paragraph, so that no name is broken.
 pub(crate) fn fitted(table: &Table) -> String {
     let columns = table.column_max_content_widths();
     let needed: usize = columns.iter().map(|width| usize::from(*width) + 3).sum();

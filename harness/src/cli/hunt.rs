@@ -147,7 +147,8 @@ fn is_over(rows: &[Row]) -> bool {
     rows.iter().any(found) || (rows.len() >= IN_VAIN && last.all(|r| !r.is_measured()))
 }
 
-/// Removes a run that passed. The summary prints a command for any other, which needs its scenario.
+/// Deletes the folder and the varied scenario of a run that passed. Other runs are kept, because
+/// the summary prints a repeat command that needs their scenario.
 fn forget(dir: &Path, row: &Row) -> Result<(), String> {
     if row.code() != Some(exit::OK) {
         return Ok(());

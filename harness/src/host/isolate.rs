@@ -118,7 +118,7 @@ pub(super) fn probe(ids: Option<&IdMaps>) -> Result<(), Refusal> {
     }
 }
 
-/// The first call needs `CAP_NET_ADMIN`, and the second `CAP_SYS_ADMIN`.
+/// Tests for `CAP_NET_ADMIN` and then `CAP_SYS_ADMIN`, by making one call that needs each.
 fn use_capabilities() -> Result<(), Refusal> {
     loopback_up().map_err(at(Step::Loopback))?;
     unshare(CloneFlags::CLONE_NEWNET).map_err(at(Step::UnitNamespace))

@@ -23,8 +23,9 @@ static PIPES: Mutex<Vec<(Pid, [OwnedFd; 2])>> = Mutex::new(Vec::new());
 pub(super) struct Lifeline([OwnedFd; 2]);
 
 impl Lifeline {
-    /// Ties the process group of `command` to a new pipe. The child does that itself, so that it
-    /// cannot start a process before it is tied. It must lead its group by then.
+    /// Creates a pipe that kills the process group of `command` when it closes. The child sets this
+    /// up before `exec`, so it cannot start a process earlier. It must already lead its group by
+    /// then.
     pub(super) fn attach(command: &mut Command) -> io::Result<Lifeline> {
         let (reader, writer) = io::pipe()?;
         let ends = [reader.as_raw_fd(), writer.as_raw_fd()];

@@ -75,7 +75,8 @@ pub fn enter_run_namespace() -> &'static Isolation {
     })
 }
 
-/// What [`enter_run_namespace`] would achieve. A namespace cannot be left, so child processes try.
+/// Predicts the result of [`enter_run_namespace`]. A process cannot leave a namespace, so the
+/// attempts are made in child processes.
 pub(crate) fn available() -> Isolation {
     if std::env::var_os(DISABLED_BY).is_some() {
         let reason = format!("{DISABLED_BY} is set");

@@ -22,7 +22,7 @@ pub struct Unit {
     id: UnitId,
     name: String,
     addr: Ipv4Addr,
-    /// Kept open, so that it outlives its processes.
+    /// The network namespace. It is kept open, so that it outlives the processes in it.
     netns: Option<Arc<NetNs>>,
     netns_path: Mutex<Option<PathBuf>>,
     data_dir: Option<PathBuf>,

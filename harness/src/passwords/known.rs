@@ -74,7 +74,8 @@ fn add(variable: Option<&str>, value: &str) {
     }
 }
 
-/// Adds a value, unless it only stands for a secret: a placeholder, a variable or a file.
+/// Registers a value as a secret, unless it is only a placeholder, a variable or the path of a
+/// file.
 fn add_literal(variable: Option<&str>, value: &str) {
     let is_variable = value.strip_prefix('$').is_some_and(|name| {
         name.starts_with(['{', '(']) || name.chars().all(|c| c.is_ascii_uppercase() || c == '_')

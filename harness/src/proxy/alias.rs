@@ -58,8 +58,9 @@ impl Aliases {
         })
     }
 
-    /// Servers on one host share their alias. A port is replaced only if it is taken, as by a
-    /// server that listens on every address of this machine.
+    /// Binds the listener for an external server. Servers on one host share an alias address. The
+    /// listener keeps the server's port unless that is taken, for example by a server that listens
+    /// on every address of this machine.
     fn bind_external(&mut self, hosts: Vec<String>, port: u16) -> Option<TcpListener> {
         let known = |word: &String| self.hosts.iter().find(|(real, _)| real == word);
         let alias = match hosts.iter().find_map(known) {

@@ -12,7 +12,7 @@ use super::decode::{Purpose, Request, is_read};
 /// Exchanges that one proxy keeps. Later ones are forwarded and counted, but not kept.
 const MAX_EXCHANGES: usize = 20_000;
 
-/// A request and what became of it, or a notification from the server.
+/// A request with its response and their times, or a notification from the server.
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {
     pub server: usize,
@@ -42,8 +42,8 @@ pub(crate) struct RequestId {
     /// same request to five servers has made one request.
     pub occurrence: usize,
     pub has_error_reply: bool,
-    /// A second run of the operation did not repeat it, so it is never disturbed. It still counts
-    /// in the numbers of the later requests.
+    /// Whether the request was absent when the operation ran a second time. Such a request is
+    /// never disturbed, but it still counts when later requests are numbered.
     pub is_one_time: bool,
 }
 
@@ -69,14 +69,14 @@ pub(crate) enum StopAt {
 pub(crate) struct Scope {
     /// The operation consists of the handshake of a connection.
     pub is_handshake: bool,
-    /// The signatures of the requests with which the worker asks its library about a grant.
+    /// The signatures of the requests that the library sends when the worker polls `is_held`.
     pub polls: Vec<String>,
-    /// The start of the names of the test's locks, and of those of the current case.
+    /// The prefix of all lock names in the test, and the prefix of those in the current case.
     pub prefixes: Option<(String, String)>,
 }
 
 impl Scope {
-    /// Follows the prefix of a case in the name of a lock that only warms up the connections.
+    /// Follows a case's prefix in the name of the lock that only warms up the connections.
     pub(crate) const WARM_UP: &str = "-warmup";
 
     fn includes(&self, request: &Request) -> bool {
@@ -110,7 +110,7 @@ impl Counter {
 }
 
 struct Trap {
-    /// `None` for whichever request comes next.
+    /// The request at which the traffic stops. `None` means whichever request comes next.
     request: Option<RequestId>,
     stop_at: StopAt,
     counter: Counter,
@@ -128,7 +128,7 @@ pub(crate) struct Capture {
     /// How many connections the proxy has accepted, and how many of them are closed.
     pub accepted: u64,
     pub closed: u64,
-    /// The server of each open connection, by the number of connections before it.
+    /// The server's index for each open connection. Connections are numbered as they are accepted.
     pub open: BTreeMap<u64, usize>,
     /// The most connections that were open at once.
     pub most_open: usize,
@@ -137,7 +137,8 @@ pub(crate) struct Capture {
 }
 
 impl Capture {
-    /// By how much the median of the last second's responses is slower than the fastest early one.
+    /// How much the server has slowed down: its median response time in the last second, minus the
+    /// fastest of its first responses.
     pub(crate) fn server_lag(&self) -> Duration {
         const SAMPLE: usize = 32;
         let took = |e: &Exchange| Some(e.responded?.saturating_duration_since(e.forwarded?));

@@ -30,7 +30,8 @@ const NOTICE: Duration = Duration::from_millis(200);
 pub(super) struct Gate {
     pub hold_requests: bool,
     pub hold_responses: bool,
-    /// `hold_responses` is due once the request at this position of the capture has its body.
+    /// The capture position of a request whose body is incomplete. Once the body has arrived,
+    /// `hold_responses` is set.
     pub awaits_body: Option<usize>,
     /// Servers whose connections are reset, including new ones.
     pub unreachable: Vec<usize>,
@@ -144,7 +145,8 @@ pub(super) async fn forward(shared: Arc<Shared>, route: Route, id: u64, mut clie
     }
 }
 
-/// A TLS session keeps what the socket did not take until it is flushed.
+/// Writes and flushes the bytes. Without the flush, TLS would buffer what the socket did not
+/// accept.
 async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     to.write_all(bytes).await?;
     to.flush().await
@@ -193,7 +195,8 @@ impl Connection<'_> {
             .await;
     }
 
-    /// A held request is forwarded even if its client has gone, as a delayed packet would be.
+    /// Forwards the client's requests to the server. A held request is forwarded even if its client
+    /// has gone, as a delayed packet would be.
     async fn requests(
         &self,
         mut from: impl AsyncRead + Unpin,
@@ -232,7 +235,8 @@ impl Connection<'_> {
         let _ = to.shutdown().await;
     }
 
-    /// What the server gets of `bytes`, from `start` on, and which connections then close.
+    /// Replaces the refused requests in `bytes[start..]`. Returns the bytes for the server, and
+    /// which connections must then close.
     fn substitute(
         &self,
         bytes: &[u8],
@@ -274,7 +278,7 @@ impl Connection<'_> {
         rest
     }
 
-    /// A request, with whatever the server has missed because an earlier one was refused.
+    /// Adds to a request any parts that the server lacks because the proxy refused an earlier one.
     fn complete(&self, request: &[u8]) -> Vec<u8> {
         if !self.has_refused.load(Ordering::Relaxed) {
             return request.into();
@@ -283,7 +287,8 @@ impl Connection<'_> {
         completed.unwrap_or_else(|| request.into())
     }
 
-    /// Reads on while responses are held, so that the capture shows what the server has sent.
+    /// Forwards the server's responses. It keeps reading while they are held, so that the capture
+    /// shows what the server has sent.
     async fn responses(
         &self,
         from: impl AsyncRead + Unpin,
@@ -328,7 +333,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Each read comes with the positions in the capture of the exchanges that it completes.
+    /// Sends the queued responses to the client. Each entry of `unsent` has the bytes of one read,
+    /// and the capture positions of the exchanges that they complete.
     async fn deliver(
         &self,
         mut unsent: mpsc::Receiver<(Vec<u8>, Vec<usize>)>,
@@ -354,8 +360,8 @@ impl Connection<'_> {
         let _ = to.shutdown().await;
     }
 
-    /// Returns the position in the capture and the offset of each request, and how many bytes of a
-    /// pipeline precede a request that must be held.
+    /// Decodes and records the requests in `bytes`. Returns the capture position and byte offset of
+    /// each, and how many bytes precede a pipelined request that must be held.
     fn observe_requests(&self, bytes: &[u8]) -> (Vec<(usize, usize)>, usize) {
         let requests = self.decoder.lock().requests(bytes);
         self.complete_partial();

@@ -93,8 +93,8 @@ fn allow(s: &mut Scenario, excuse: Excuse) {
     }
 }
 
-/// Adapts a scenario to a service that replaces its own (`--system`). Returns a line for the checks
-/// that need not be exercised. The checker decides for each violation whether an excuse applies.
+/// Relaxes a scenario whose service `--system` has replaced. It allows excuses, which the checker
+/// applies to each violation. Returns notes on the checks that the new service need not exercise.
 pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     allow(s, Excuse::Crash);

@@ -38,8 +38,8 @@ impl Promised {
         }
     }
 
-    /// For a worker of the user's own. A scenario that asks it for a mode declares that its lock
-    /// has that mode, unless the worker or the scenario's `[promises]` says otherwise.
+    /// The promises for a user's own worker. If the scenario uses a lock mode, the lock is assumed
+    /// to have that mode, unless the worker or the scenario's `[promises]` denies it.
     pub(crate) fn of_own_worker(scenario: &Scenario, mut service: Facts) -> Self {
         let modes = scenario.modes();
         service.shared |= modes.contains(&Mode::Shared);

@@ -15,11 +15,12 @@ const EVERY: Duration = Duration::from_millis(100);
 
 /// The shortest interval between two queries for the leader.
 const LEADER: Duration = Duration::from_millis(250);
-/// Longer than the timeout of a hook, so that one paused server does not hide the others.
+/// The timeout of a query for the leader. It exceeds that of a hook, so that one paused server does
+/// not hide the responses of the others.
 const LEADER_QUERY: Duration = Duration::from_secs(10);
 
-/// Reports each change of leader. The fastest query so far sets the interval, so that a costly hook
-/// takes a twentieth of the time, but one timeout does not hide the next election.
+/// Polls for the leader, and reports each change. The interval is twenty times the fastest query so
+/// far. A slow hook thus uses little of the time, and one timeout does not delay later queries.
 pub(crate) async fn leader(env: Arc<FaultEnv>, core: CoreHandle) {
     let Some(hint) = env.leader_hint().filter(|_| env.nodes.len() > 1) else {
         return;

@@ -243,7 +243,8 @@ impl LeaderHint for Control {
 
 #[async_trait]
 impl TransferLeader for Control {
-    /// The current leader chooses its successor.
+    /// Transfers the leadership. `_to` is ignored, because the current leader chooses its
+    /// successor.
     async fn transfer(&self, _to: Option<ProcId>) -> Result<(), String> {
         let leader = self.leader_index().await.ok_or("no node leads now")?;
         let node = self.cluster.addrs[leader];

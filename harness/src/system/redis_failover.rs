@@ -296,7 +296,8 @@ impl LeaderHint for Control {
         leads.then_some(ProcId::Node(u32::try_from(index).ok()?))
     }
 
-    /// A deposed primary accepts writes until Sentinel has made it a replica.
+    /// Lists every server that acts as a primary. A deposed one does so until Sentinel has demoted
+    /// it.
     async fn claims(&self) -> LeaderClaims {
         let brief = |server| tokio::time::timeout(Duration::from_millis(200), is_primary(server));
         let roles = join_all(self.servers.iter().copied().map(brief));

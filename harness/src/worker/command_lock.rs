@@ -33,7 +33,8 @@ const LONGEST_POLL: Duration = Duration::from_millis(100);
 /// The time between a refusal and the next run of the command.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// If this process is `{hold}`, waits until the worker hangs up.
+/// Acts as the program `{hold}`, which a lock command runs while it holds the lock. It waits until
+/// the worker closes its socket. Returns `None` if this process was not started as `{hold}`.
 pub(crate) fn hold() -> Option<io::Result<()>> {
     let name = std::env::var(SOCKET)
         .ok()
@@ -157,7 +158,8 @@ impl Lock for CommandLock {
         promises
     }
 
-    /// A command is not told how long to wait. If it refuses, it runs again until the wait is over.
+    /// A command cannot be told how long to wait, so one that refuses runs again until the wait is
+    /// over.
     fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
         let end = Instant::now() + ask.wait;
         loop {

@@ -29,7 +29,8 @@ const STAMPS: usize = 1 << 16;
 /// of the history is bounded by the load. Dropping lines instead could hide a violation.
 const BURST: usize = 100_000;
 const LINES_PER_REQUEST: usize = 16;
-/// Added for each client of the worker, because each may renew its grants between two pings.
+/// The further lines that each request allows for each of the worker's clients, because every
+/// client may report renewals between two pings.
 const LINES_PER_CLIENT: usize = 4;
 /// A long line counts as one extra line for every this many bytes.
 const LINE_BYTES: usize = 256;

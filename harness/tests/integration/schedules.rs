@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::common::*;
 
-/// The faults are timed by a fixed time, a cycle, a weighted mix, an event with a delay, another
-/// event, and a combination on an event.
+/// Has one fault plan for each kind of timing: a fixed time, a cycle, a weighted mix, two events
+/// (one with a delay), and several faults on one event.
 const SCENARIO: &str = r#"
 workers = 5
 clients = 2

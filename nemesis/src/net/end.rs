@@ -212,7 +212,7 @@ impl Near {
         Some(Datagram { peer, number, size })
     }
 
-    /// Serves [`Ask::End`].
+    /// Answers [`Ask::End`]: sends this end's addresses over `wire`, and then relays its datagrams.
     pub(crate) async fn lend(self, wire: &mut Wire) -> Result<(), Reason> {
         wire.send(&self.addrs()).await?;
         loop {

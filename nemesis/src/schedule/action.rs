@@ -16,7 +16,8 @@ pub enum Action {
         id: String,
         why: String,
     },
-    /// Resume an operation that is suspended at a point, by sending `{"go":op}` to this worker.
+    /// Sends `{"go":op}` to this worker, to resume an operation that waits at a named point in its
+    /// code.
     Go {
         worker: u32,
         op: u64,

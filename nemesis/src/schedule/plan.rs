@@ -177,7 +177,8 @@ impl Plan {
             .filter_map(move |(name, params, hit)| Some((build(name, params)?, hit)))
     }
 
-    /// How early a firing's orders are issued, which is the longest preparation time of its faults.
+    /// How long before their planned start the faults are issued: the longest time that one needs
+    /// to prepare.
     pub(super) fn lead(&self) -> Duration {
         self.faults()
             .map(|(f, _)| f.lead())

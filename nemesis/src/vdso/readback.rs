@@ -160,11 +160,11 @@ mod trace {
         unsafe { *libc::__errno_location() }
     }
 
-    /// Waits at most a few seconds for the next stop; its signal, or 0 for the stop that we asked
-    /// for.
+    /// Waits at most a few seconds for the process to stop. Returns the signal that stopped it, or
+    /// 0 if we requested the stop.
     ///
-    /// It sleeps until SIGCHLD. On a busy machine, yielding would cost a time slice for each of
-    /// the hundreds of steps in a reading, and the process would be stopped for many seconds.
+    /// It sleeps until SIGCHLD. On a busy machine, yielding would cost a time slice for each of the
+    /// hundreds of steps in a reading, and the process would be stopped for many seconds.
     pub(super) fn stopped(pid: c_int) -> Result<c_int, c_int> {
         for _ in 0..MAX_WAITS {
             let mut status = 0;
@@ -390,7 +390,8 @@ mod tests {
         );
     }
 
-    /// Forks a child that runs `work`, reads its clocks, and returns the result of `look` on it.
+    /// Forks a child that runs `work`, and reads the child's clocks. Then calls `look` with its
+    /// pid.
     #[cfg(target_arch = "aarch64")]
     fn after_a_reading<T>(work: fn(), look: fn(i32) -> T) -> T {
         let nap = || std::thread::sleep(std::time::Duration::from_millis(500));

@@ -20,7 +20,7 @@ use raftlock_client::{Api, CallError, Outcome, Security};
 /// The exit code if a node did not respond.
 pub const NODE_DOWN: u8 = 69;
 
-/// Whether no node that could serve the request was reached, so that another node may succeed.
+/// Whether the request reached no node that could serve it. Another node may then succeed.
 fn nobody(error: &CallError) -> bool {
     const WORDS: [&str; 7] = [
         "connect",

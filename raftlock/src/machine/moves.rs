@@ -38,7 +38,8 @@ pub enum Step {
     Copy(Part),
     /// In the map group: publishes the move with this number in the next version of the map.
     HandOver(u64),
-    /// In any group: removes guests whose sessions have ended in their home groups.
+    /// In any group: forgets guest sessions, which belong to another group, once they have ended
+    /// there.
     Dismiss(Vec<SessionId>),
 }
 

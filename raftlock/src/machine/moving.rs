@@ -61,8 +61,8 @@ impl Machine {
         self.moves.guests.iter().map(|(id, left)| (*id, *left))
     }
 
-    /// Returns true if a session of this group that was alive at move `left` has since ended. A
-    /// lagging replica may still return false.
+    /// Whether a session of this group has ended since the move numbered `left`, at which it was
+    /// alive. A lagging replica may still return false.
     pub fn has_ended(&self, id: SessionId, left: u64) -> bool {
         // If a grant returns to its home group after its session has ended, the session becomes a
         // guest there too.

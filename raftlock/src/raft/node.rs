@@ -53,7 +53,7 @@ pub enum NodeError {
     Members {
         /// The replica numbers in the configuration.
         configured: BTreeSet<u64>,
-        /// The replica numbers in the log.
+        /// The replicas that formed the cluster, as its log records them.
         formed: BTreeSet<u64>,
     },
 }

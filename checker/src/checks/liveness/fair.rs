@@ -24,8 +24,8 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(Fair::new(run))),
 };
 
-/// A waiter that is silent for half a lease after a release has lost its wake-up. This is the lower
-/// bound of that limit.
+/// The shortest silence after a release that counts as a lost wake-up, in nanoseconds. The limit is
+/// half a lease if that is longer.
 const SLEEP: i64 = 500_000_000;
 
 struct Waiter {
@@ -45,7 +45,7 @@ struct Fair {
     promised: bool,
     findings: Findings,
     waiting: HashMap<u64, Waiter>,
-    /// The last release of each lock that found it held, if nothing has been granted since.
+    /// The last successful release of each lock that has not been granted again since.
     freed: HashMap<KeyId, (Stamp, Stamp)>,
     /// Grants to a waiter with others behind it.
     exercised: u64,

@@ -22,7 +22,7 @@ type Start = Option<(Stamp, &'static str)>;
 
 pub(super) struct FaultFree {
     pub servers: Start,
-    /// Only the workers that a fault has affected.
+    /// The start of the period for each worker that a fault has affected.
     workers: HashMap<u32, Option<Stamp>>,
     servers_faulted: bool,
     load_ended: bool,
@@ -38,7 +38,8 @@ impl FaultFree {
         }
     }
 
-    /// The period of a lock that these workers use. Faults on other workers do not affect it.
+    /// The start of the fault-free period for a lock that these workers use. Faults on other
+    /// workers do not count.
     pub(super) fn start(&self, workers: &[u32]) -> Start {
         let mut affected = workers.iter().filter_map(|w| self.workers.get(w));
         affected.try_fold(self.servers?, |latest, healed| {
@@ -95,7 +96,8 @@ impl FaultFree {
     }
 }
 
-/// Whether a fault may keep a lock from being freed. Killing a worker must not.
+/// Whether a fault may still keep a lock from being freed. A killed worker does not count, because
+/// its lock must be freed.
 fn is_active(f: &Fault) -> bool {
     f.end.is_none() && (f.nodes || (!f.is(FaultKind::ends) && !f.workers.is_empty()))
 }

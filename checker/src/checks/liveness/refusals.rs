@@ -17,7 +17,8 @@ use crate::fold::{Mode, Op, Stamp, Who};
 
 /// A free lock may be refused for this long, before `allowance` scales it.
 const GRACE: i64 = 250_000_000;
-/// Shorter streaks count if they exceed `BRIEF` and the lock has had `REPEATS` of them.
+/// A streak within the allowance is still a violation if it lasts longer than `BRIEF`, and the lock
+/// has had `REPEATS` such streaks.
 const BRIEF: i64 = 200_000_000;
 const REPEATS: u32 = 3;
 /// A response that is no later than this shows no sign of a slow service or machine.
@@ -94,7 +95,8 @@ impl Refusals {
         self.open.push(op.invoke.index);
     }
 
-    /// Takes the response to an acquire, and the lock's vacancy just before it.
+    /// Handles the response to an acquire. `vacancy` is the lock's vacancy just before the
+    /// response.
     pub(super) fn returned(&mut self, cx: &Cx<'_>, op: &Op, vacancy: Option<Vacancy>) {
         let now = cx.seen.now;
         self.open.retain(|index| *index != op.invoke.index);
@@ -191,8 +193,9 @@ impl Refusals {
 }
 
 impl Streak {
-    /// One immediate refusal shows that the lock was never freed. Any other may be a timeout or a
-    /// split vote, and shows nothing about the time before it.
+    /// Starts a streak. If its first refusal was immediate and had no rival, the streak counts from
+    /// when the lock should have been free. Any other refusal may be a timeout or a split vote, so
+    /// the streak counts from its request.
     fn new(first: Refused) -> Streak {
         let free_from = first
             .vacancy

@@ -13,7 +13,8 @@ use super::fault_free::{ANY_WORKER, FaultFree};
 use crate::checks::Cx;
 use crate::fold::{Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Scope, Stamp, What};
 
-/// How long a lock may stay unavailable if it was due after `time`. Both are in nanoseconds.
+/// How long a lock may stay unavailable, if it should be free after `time` and its lock-delay. The
+/// times are in nanoseconds.
 pub(super) fn allowance(run: &RunFile, time: i64) -> i64 {
     let delayed = time.saturating_add(millis(run.system.lock_delay_ms));
     (delayed as f64 * run.allow.freed_factor.max(1.0)) as i64
@@ -52,7 +53,8 @@ struct Lock {
     blocked_since: Option<i64>,
     /// Until when an acquire that a network fault blocked may still reach the service.
     retransmitted_by: Option<i64>,
-    /// When its last exclusive grant was requested. Nothing older can still block it.
+    /// When its last exclusive grant was requested. That grant proves that no older request blocks
+    /// it.
     last_exclusive: Stamp,
     /// Whether a request for it has failed during a fault, and may have left something behind.
     has_failed_in_fault: bool,
@@ -218,7 +220,7 @@ impl Vacancies {
         (from_orphan || from_dying) && self.fault_free.servers.is_some()
     }
 
-    /// Takes every event except for new grants.
+    /// Handles any event except a new grant.
     pub(super) fn event(&mut self, cx: &Cx<'_>) {
         let now = cx.seen.now;
         self.fault_free.event(cx);

@@ -36,7 +36,7 @@ pub(crate) const CLIENT: &str = "double-holder.client";
 pub(crate) const LIMIT: &str = "double-holder.limit";
 pub(crate) const CLASSES: &[&str] = &[SERVICE, CLIENT, LIMIT];
 
-/// If more pairs than this have been reported, those of forgotten grants are dropped.
+/// The number of reported pairs of grants above which the pairs with a forgotten grant are dropped.
 const TOLD: usize = 1 << 14;
 
 struct DoubleHolder {
@@ -45,7 +45,8 @@ struct DoubleHolder {
     client: Findings,
     limit: Findings,
     store_order: Option<StoreOrder>,
-    /// A self-renewing holder is reported once while a fault excuses it, and once afterwards.
+    /// The pairs of grants that have been reported. The flag lets a self-renewing holder be
+    /// reported once while a fault excuses it, and once afterwards.
     told: HashSet<(GrantId, GrantId, bool)>,
     handovers: u64,
     takeovers: u64,

@@ -99,8 +99,9 @@ fn excuses(fold: &Fold, a: &Grant, b: &Grant) -> Vec<Candidate> {
     fold.excuses(Harm::Forgotten, since, b.ok)
 }
 
-/// The grant to compare `b` with. If a crash may have reset the tokens since `top`, they must still
-/// rise after it, so the latest earlier grant that `b` contradicts is the better evidence.
+/// Chooses the grant to compare `b` with, which is normally `top`. If a crash may have reset the
+/// tokens since `top`, it is the latest grant whose token `b` fails to exceed, because tokens must
+/// rise again after a reset.
 fn least_excusable<'g>(fold: &'g Fold, top: &'g Grant, b: &Grant) -> &'g Grant {
     if excuses(fold, top, b).is_empty() {
         return top;

@@ -197,8 +197,8 @@ fn conclude(answer: Answer, workers: &HashMap<u64, String>) -> CheckResult {
     }
 }
 
-/// Adds the excuse of the engine's counterexample, if it has one. The engine stops at its first, so
-/// it is left to the other checks to find a later violation without an excuse.
+/// Records the fault that excuses the counterexample, if there is one. The engine stops at its
+/// first counterexample, so only the other checks can find a later violation that has no excuse.
 fn with_excuse(mut result: CheckResult, fold: &Fold) -> CheckResult {
     let stamp = |index: &u64| Stamp {
         index: *index,

@@ -29,9 +29,9 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(LostUpdate::new(run, false))),
 };
 
-/// The size of one generation of consumed `prev` values. Two generations are kept. A forgotten
-/// conflict is still found through its tip at the end. Fewer are enough during a run, because two
-/// updates from one value are usually close together.
+/// How many `prev` values are remembered in each of two generations. A conflict with a forgotten
+/// value is still found at the end, because the final value does not derive from the lost update.
+/// Fewer are enough during a run, because two updates from one value are usually close together.
 const CONSUMED: usize = 1 << 19;
 const CONSUMED_LIVE: usize = 1 << 16;
 
@@ -67,7 +67,8 @@ impl Update {
     }
 }
 
-/// A write that has not been acknowledged: `prev`, and whether a later write shows that it applied.
+/// A write that has not been acknowledged. It has the value that it was based on, and whether a
+/// later write proves that it took effect.
 struct Afloat {
     prev: u64,
     covered: bool,

@@ -247,8 +247,8 @@ impl Check for StaleFence {
 }
 
 impl StaleFence {
-    /// The clearest violation. It pairs the first operation that a lower token followed with the
-    /// last such follower, which is usually the write of an update rather than its read.
+    /// The clearest violation. It takes the high token of the first violation, and the last stale
+    /// operation after it. That is usually the write of an update rather than its read.
     fn plainest(&self) -> Option<&Pair> {
         let first = self.pairs.first()?;
         self.pairs.iter().rfind(|p| p.high.seq == first.high.seq)

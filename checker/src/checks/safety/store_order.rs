@@ -26,7 +26,8 @@ const LOOK: u32 = 4096;
 /// The maximum number of suspect writes that are remembered.
 const SUSPECTS: usize = 4096;
 
-/// A write of `a` that reached the store after the grant of `b`, which followed the lease of `a`.
+/// A write under grant `a` that reached the store after the lease of `a` had expired and `b` had
+/// been granted the lock.
 pub(crate) struct LateWrite {
     pub a: Grant,
     pub b: Arc<Grant>,

@@ -16,7 +16,8 @@ use super::oracle::{Object, Op, after, fences, legal, operations};
 pub enum Stands {
     /// The object's initial state.
     Alone,
-    /// The states that the counterexample lists, and every other state that was possible there.
+    /// It is illegal from the states that it lists, and from every other state possible at its
+    /// start.
     AfterStates,
 }
 

@@ -13,8 +13,8 @@ pub trait Asking {
     fn gives_back(self, p: u64, owner: &str, fence: u64) -> Self;
     /// Requests the lock at this time without waiting, and fails 10 ms later.
     fn tries(self, p: u64, ms: i64, error: &str) -> Self;
-    /// Grants the lock without a lease, to an attempt that is stamped `back` events before the
-    /// last.
+    /// Grants the lock without a lease. The response dates the successful attempt to `back` events
+    /// before the last one.
     fn got_by_try(self, p: u64, fence: u64, back: usize) -> Self;
     /// An acquire of another lock and a read of `L0`, which stay open.
     fn bystanders(self) -> Self;

@@ -256,7 +256,8 @@ fn explained(e: &Explanation, is_lock_log: bool) {
     }
 }
 
-/// One line, whatever the history's names contain. On a terminal it is wrapped between words.
+/// Prints `text` as one line, even if a name from the history contains a newline. On a terminal it
+/// is wrapped between words.
 fn line(text: &str) {
     if !std::io::stdout().is_terminal() {
         return println!("{}", printable(text));

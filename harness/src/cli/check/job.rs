@@ -80,9 +80,9 @@ impl Job<'_> {
         })
     }
 
-    /// Streams the file through the check, or reads it whole if it is not in order. Returns `None`
-    /// if it turns out to need importing. Sets `may_matter` if an import might read something that
-    /// the check did not.
+    /// Checks the file as a stream, or reads it whole if it is not in order. Returns `None` if the
+    /// file needs the log importer. Sets `may_matter` if the check ignored data that the importer
+    /// might use.
     fn streamed(
         &self,
         origin: &Origin,

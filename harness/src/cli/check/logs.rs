@@ -16,11 +16,12 @@ use fencepost_history::import::{Evidence, Imported, Place};
 
 use super::answer::key_words;
 
-/// The end of summer time repeats this many nanoseconds.
+/// One hour in nanoseconds, which local time repeats when summer time ends.
 const HOUR: u64 = 3_600_000_000_000;
 const READERS: &str = "two readers held the lock together: to allow that, use --model shared";
 
-/// `check` runs the model on the events that have certain sources.
+/// Checks imported logs, and allows for missing lines unless `is_complete`. The function `check`
+/// runs the model on the events that come from the given sources.
 pub(super) fn check(
     logs: &Imported,
     kind: ModelKind,
@@ -50,7 +51,8 @@ pub(super) fn check(
     Ok(reviewed(logs, kind, is_complete, report))
 }
 
-/// Describes each overlap, unless something other than a missing line may explain the first.
+/// Rewords a violation in terms of the overlapping holds. It is withdrawn instead if the first
+/// overlap may be harmless, for example because a clock stepped back.
 fn reviewed(logs: &Imported, kind: ModelKind, is_complete: bool, mut report: Report) -> Report {
     let Outcome::Violated(why) = &mut report.outcome else {
         return report;
@@ -96,7 +98,7 @@ fn withdrawn(mut report: Report, reason: &str) -> Report {
     report
 }
 
-/// Withdraws a pass, because one owner's holds overlap.
+/// Turns a pass into an unknown outcome, because two holds of one owner overlap.
 fn double_hold(mut report: Report, place: &Place) -> Report {
     let reason = format!(
         "the grant at {place} is to an owner that already held the lock and that releases it twice, so two threads may have held it together: log the thread and name it in --fields process=NAME+NAME, or use --model reentrant"
@@ -114,8 +116,9 @@ fn events_of<'a>(logs: &'a Imported, key: Option<&str>) -> impl Iterator<Item = 
     all.filter(move |event| event.key == key)
 }
 
-/// Two grants whose holds overlap. The later is one of those `cited`, if any are. If the violation
-/// is `by_lease`, it is enough that the earlier grant is cited too.
+/// Finds two grants whose holds overlap. If the violation cites events, the later grant must be
+/// among them. Normally a line must show the earlier holder after the later grant. If the violation
+/// is `by_lease`, it is enough that it cites the earlier grant.
 fn overlap<'a>(
     logs: &'a Imported,
     kind: ModelKind,
@@ -167,7 +170,7 @@ fn described(logs: &Imported, earlier: &Evidence<'_>, later: &Evidence<'_>) -> S
     )
 }
 
-/// Names a line whose absence is all that a violation rests on.
+/// Describes the missing log line, for a violation that is only due to that missing line.
 fn missing_line(logs: &Imported, why: &Explanation) -> String {
     let gaps = events_of(logs, why.key.as_deref())
         .filter(|event| matches!(event.source, MissingRelease | Unmatched));
@@ -203,8 +206,9 @@ fn step_back(logs: &Imported, why: &Explanation) -> Option<String> {
     ))
 }
 
-/// An ignored line may have ended the earlier hold. If its owner is seen after the later grant, it
-/// takes a second one, which granted the lock again.
+/// Returns a reason to doubt an overlap, if an ignored line may be the earlier holder's release. If
+/// that holder appears after the later grant, two ignored lines are needed: its release and its
+/// next grant.
 fn ignored_line(logs: &Imported, earlier: &Evidence<'_>, later: &Evidence<'_>) -> Option<String> {
     let seen = earlier.last_seen.filter(|seen| seen.time > later.at.time);
     let (start, end) = (earlier.at.place, seen.unwrap_or(later.at).place);

@@ -67,7 +67,8 @@ impl Wording {
         Some(Wording { name, map, regexes })
     }
 
-    /// The messages of `map` are looked for first, because regular expressions are slow.
+    /// Whether this mapping recognises the line. The messages of `map` are looked for first,
+    /// because regular expressions are slow.
     fn has(&self, line: &str) -> bool {
         let mut messages = self.map.iter().filter_map(|pair| pair.rsplit_once('='));
         messages.any(|(message, _)| line.contains(message))
@@ -112,7 +113,7 @@ impl Mapping {
         found
     }
 
-    /// The mapping of a file or a built-in one, with this one's options in place of its own.
+    /// Loads a mapping file or a built-in mapping, and overrides its options with those of `self`.
     pub(super) fn over_file(&self, path: &Path, may_be_file: bool) -> Result<Mapping, String> {
         let text = match BUILT_IN.iter().find(|(name, _)| path == Path::new(name)) {
             Some((_, text)) if !(may_be_file && path.is_file()) => text.to_string(),

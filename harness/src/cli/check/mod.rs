@@ -174,7 +174,7 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
     ExitCode::from(verdict.exit_code)
 }
 
-/// `ours` is true for the history of a run folder.
+/// Checks history files. `ours` is true for the history of a run folder.
 fn files(paths: &[PathBuf], args: &Args, ours: bool) -> ExitCode {
     check_files(paths, args, ours).unwrap_or_else(|usage| fail(exit::USAGE, usage))
 }
@@ -232,7 +232,7 @@ fn check_files(paths: &[PathBuf], args: &Args, ours: bool) -> Result<ExitCode, S
 }
 
 impl Args {
-    /// How the files are read, as far as that does not depend on the model.
+    /// The settings for reading the files, except those that depend on the model.
     fn settings(&self, mapping: &Mapping, deadline: Option<Instant>) -> Result<Settings, String> {
         let mut settings = mapping.settings()?;
         settings.reading.longest = (self.memory / 32).clamp(1 << 20, 64 << 20) as usize;

@@ -12,7 +12,7 @@ use fencepost_history::{History, ReadError, Reader, Reading, read_file};
 /// The files of a history, which can be read again.
 pub(super) struct Origin {
     pub name: String,
-    /// There is at least one.
+    /// The files. There is at least one.
     pub inputs: Vec<Input>,
     reading: Reading,
 }
@@ -124,7 +124,8 @@ fn is_store(path: &Path) -> bool {
     name.to_string_lossy().starts_with(STORE)
 }
 
-/// `first`, unless it has no events. A test that crashed may have saved them only in its log.
+/// Returns `first`, or `second` if `first` has no events. A Jepsen test that crashed may have saved
+/// its events only in its log.
 fn with_events(first: PathBuf, second: PathBuf) -> PathBuf {
     let why = match Reader::open(&first).map(|mut events| events.next()) {
         Ok(None) => "has no events".to_owned(),

@@ -58,8 +58,8 @@ pub(crate) fn annotate(results: &Results) {
     }
 }
 
-/// An annotation for each new finding of the test in `dir` that was sent from a file of the
-/// project.
+/// Builds an annotation for each new finding of the test in `dir`, at the source line that sent the
+/// request. A finding without such a line in the user's project gets none.
 fn at_lines(dir: &Path) -> Vec<String> {
     let Ok(test) = suite::Results::read(dir) else {
         return Vec::new();

@@ -9,8 +9,9 @@ use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Results};
 use crate::cli::show::wrapped;
 use crate::suite::known::KnownFindings;
 
-/// Whether `other` has a finding with the symptom of `case` in most of its cases, and `case` did
-/// not pass there. This stands in for the triggers, which test folders of older releases lack.
+/// Whether most cases of `other` failed with the symptom of `case`, and `case` did not pass there.
+/// Test folders of older releases record no triggers, so their findings are matched in this way
+/// instead.
 fn is_pervasive_in(other: &Results, case: &CaseResult) -> bool {
     let passed: Vec<&CaseResult> = other.with_status(CaseStatus::Passed).collect();
     let symptom = case.failure.as_ref().map(Failure::symptom_name);

@@ -21,7 +21,8 @@ use crate::{refusal, system};
 
 /// The scenario that measures latency and throughput.
 const LOAD: &str = "healthy";
-/// A holder's event lasts about a lease, so the candidates are comparable only with the same one.
+/// The default lease for events that hit a holder. Such an event lasts about one lease, so
+/// candidates are comparable only if they use the same lease.
 const HOLDER_LEASE: &str = "3s";
 /// The parameter that sets the size of a cluster.
 const NODES: &str = "nodes";
@@ -140,8 +141,8 @@ impl Candidate {
         Ok(runs)
     }
 
-    /// Opens its system. The server test may choose a larger cluster than the default. That size is
-    /// added to `params`, so that all runs have the same servers.
+    /// Opens the candidate's system. If the server test needs a larger cluster than the default,
+    /// that size is added to `params`, so that all runs have the same servers.
     fn open(&self, params: &mut Vec<String>) -> Result<Box<dyn system::System>, String> {
         let which = Which::find(&self.system, Path::new("")).map_err(|e| e.to_string())?;
         let given = parameters(params)?;

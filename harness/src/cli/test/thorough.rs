@@ -42,7 +42,7 @@ const SCENARIOS: [&str; 4] = [
     "wall-clock-jumps",
 ];
 
-/// What the scenarios take from the command line besides [`Options`].
+/// The command-line settings that the scenarios need in addition to [`Options`].
 pub(super) struct Request<'a> {
     pub system: &'a str,
     pub on: Option<&'a str>,
@@ -100,7 +100,8 @@ async fn first_stage() -> Result<(PathBuf, Results), ExitCode> {
     })
 }
 
-/// The child's half of [`first_stage`]. The path is sent as bytes, because it may not be UTF-8.
+/// Prints the results in the child process, for [`first_stage`] to read. The path is sent as bytes,
+/// because it may not be UTF-8.
 pub(super) fn print_first_stage((dir, results): (PathBuf, Results)) -> ExitCode {
     raw(serde_json::json!([dir.as_os_str().as_bytes(), results]));
     ExitCode::SUCCESS
@@ -168,7 +169,8 @@ fn plan(
     }
 }
 
-/// The reasons that `fencepost run` cannot find by itself.
+/// Why a scenario does not apply to this system. It covers only the reasons that `fencepost run`
+/// would not report.
 fn why_not_applicable(s: &Scenario, system: Option<&dyn System>) -> Option<String> {
     let Some(system) = system else {
         return Some("the lock has no server".into());

@@ -29,7 +29,7 @@ pub(super) struct Wanted<'a> {
     pub idle: &'a Path,
     /// Whether the `fencepost` binary is mounted in the container.
     pub ourselves: bool,
-    /// The container whose network and mounts it shares.
+    /// An existing container whose network and mounts the new container shares.
     pub beside: Option<&'a str>,
 }
 

@@ -390,7 +390,7 @@ fn find(nodes: &HashMap<usize, Node>, index: usize) -> Result<&Node, HostError> 
     nodes.get(&index).ok_or(HostError::NoSuchUnit { id })
 }
 
-/// Makes the user that the program runs as the owner of its data.
+/// Changes the owner of a node's data directory to the user that its program runs as.
 fn own(dir: &Path, spec: &NodeSpec) -> Result<(), HostError> {
     match spec.run_as {
         RunAs::Same => Ok(()),

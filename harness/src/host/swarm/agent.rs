@@ -242,7 +242,7 @@ impl Env for Here {
             .collect()
     }
 
-    /// Unused, because each share of a fault carries the TTL.
+    /// This is never used, because the controller sends the TTL with each fault.
     fn ttl(&self) -> Duration {
         Duration::ZERO
     }

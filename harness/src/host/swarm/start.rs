@@ -17,7 +17,7 @@ use super::tls::{self, Tls};
 use crate::host::machine::Machine;
 use crate::host::{FileSpec, HostError, docker};
 
-/// An engine may have to pull the image first.
+/// The time limit for an agent to start. It is long because its engine may have to pull the image.
 const START_WITHIN: Duration = Duration::from_secs(300);
 
 /// Starts all agents, and returns them in order from `engine:0`.

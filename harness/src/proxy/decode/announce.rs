@@ -27,7 +27,8 @@ pub(super) struct Rewriter {
 }
 
 impl Rewriter {
-    /// What the client gets for a read. `protocol` is `None` if responses cannot be rewritten.
+    /// Takes one read from the server, and returns the bytes to send to the client. `protocol` is
+    /// `None` if responses cannot be rewritten.
     pub(super) fn forward(
         &mut self,
         bytes: &[u8],
@@ -109,8 +110,8 @@ pub(super) fn redis(mut rest: &[u8], announces: Announces, hosts: &Hosts) -> Vec
     [&rewritten, rest].concat()
 }
 
-/// Rewrites the members in responses to `hello`. The member that responds becomes the listener,
-/// whatever it calls itself.
+/// Rewrites the members' addresses in a response to `hello`. The responding member's own address is
+/// replaced by that of the proxy's listener, whatever name it uses.
 pub(super) fn mongodb(message: &[u8], to: &Redirect) -> Option<Vec<u8>> {
     let (head, document) = match little_endian(message.get(12..16)?) {
         OP_MSG => message.split_at_checked(21)?,

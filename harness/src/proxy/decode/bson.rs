@@ -12,11 +12,12 @@ pub(super) const OP_MSG: usize = 2013;
 
 const MAX_DEPTH: usize = 8;
 
-/// Bookkeeping of drivers and servers, which would fill the line.
+/// Bookkeeping fields of drivers and servers. They are omitted because they would fill the trace
+/// line.
 const OMITTED: &str = "$db lsid txnNumber $clusterTime $readPreference operationTime electionId opTime \
     ordered multi apiVersion maxTimeMS ns";
 
-/// The name and the text of each field, as far as the document was kept and is understood.
+/// The name and the text of each field, up to the first one that is truncated or cannot be decoded.
 pub(super) fn fields(document: &[u8]) -> Vec<(String, String)> {
     fields_at(document, 0)
 }
@@ -79,7 +80,8 @@ pub(super) fn encode_string(text: &[u8]) -> Vec<u8> {
     [&(text.len() as u32 + 1).to_le_bytes(), text, &[0]].concat()
 }
 
-/// The bytes after a length that includes itself, as in a document or a message.
+/// Prefixes the bytes with their length. As in a document or a message, the length counts its own
+/// four bytes.
 pub(super) fn sized(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32 + 4).to_le_bytes(), bytes].concat()
 }

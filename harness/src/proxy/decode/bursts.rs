@@ -11,7 +11,7 @@ pub(super) struct Bursts {
 }
 
 impl Bursts {
-    /// Takes over a connection whose last request had this id.
+    /// Creates a decoder that takes over from another one, whose last request had this id.
     pub(super) fn after(last_id: u64) -> Self {
         Bursts {
             requests: last_id,

@@ -13,18 +13,19 @@ pub(crate) enum ErrorReply {
     Redis {
         writes: bool,
     },
-    /// `MULTI`, at most 64 commands, and `EXEC`. `refused` has a bit for each command.
+    /// A transaction: `MULTI`, at most 64 commands, and `EXEC`. `refused` has a bit for each
+    /// command.
     RedisTransaction {
         commands: usize,
         refused: u64,
         writes: bool,
     },
     Postgres,
-    /// Whether a query begins with its attributes.
+    /// A MySQL request. `has_attributes` is whether queries begin with their attributes.
     MySql {
         has_attributes: bool,
     },
-    /// The label tells the driver what it may retry.
+    /// A MongoDB command. The error's `label` tells the driver what it may retry.
     MongoDb {
         request: u32,
         label: Option<&'static str>,
@@ -45,7 +46,7 @@ pub(crate) struct Substitute {
     pub to_client: Vec<u8>,
     /// The connection is closed after the reply.
     pub closes: bool,
-    /// So are the connections on which the client monitors this server.
+    /// The connections on which the client monitors this server are closed too.
     pub ends_monitors: bool,
 }
 
@@ -76,8 +77,9 @@ impl ErrorReply {
         (!is_served).then_some(Self::Redis { writes })
     }
 
-    /// The reply to a transaction, from those to its commands. A replica refuses only the writes.
-    /// If there are none, the server is loading its data.
+    /// Builds the error reply to a transaction from the replies to its commands. If it has writes,
+    /// only those are refused, as by a replica. Otherwise the reply imitates a server that is
+    /// loading its data.
     pub(super) fn redis_transaction(queued: &[Option<Self>]) -> Option<Self> {
         let writes = queued.contains(&Some(Self::Redis { writes: true }));
         let mut refused = 0;
@@ -93,7 +95,8 @@ impl ErrorReply {
         })
     }
 
-    /// `lasting` is true if every request fails for a while, and not only this one.
+    /// Builds what the proxy sends instead of the request. `lasting` is true if every request fails
+    /// for a while, and not only this one.
     pub(crate) fn substitute(self, lasting: bool) -> Substitute {
         let (to_server, to_client) = match self {
             Self::Redis { writes } => (redis_error(writes), vec![]),
@@ -164,7 +167,8 @@ fn redis(kind: &str, text: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// This error ends only the statement, and not its transaction.
+/// A query that raises a lock wait timeout. This error ends only the statement, and not its
+/// transaction.
 fn mysql(has_attributes: bool) -> Vec<u8> {
     let sql = "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'Lock wait timeout exceeded; try restarting transaction'";
     let query: &[u8] = if has_attributes { &[3, 0, 1] } else { &[3] };
@@ -194,8 +198,9 @@ fn mongodb(request: u32, label: Option<&str>) -> Vec<u8> {
     bson::sized(&[header, vec![0], bson::sized(&fields)].concat())
 }
 
-/// A frame that cancels the stream for the server, and the frames that end it for the client. The
-/// client has deducted the `withheld` bytes from the connection's window, so it gets them back.
+/// Returns a frame that cancels the stream for the server, and the frames that end it for the
+/// client. The client has deducted the `withheld` bytes from its flow-control window, so a window
+/// update returns them.
 fn grpc(stream: u32, has_headers: bool, withheld: u32) -> (Vec<u8>, Vec<u8>) {
     const HEADERS_AT_END: [u8; 2] = [1, 0x05];
     const RST_STREAM: [u8; 2] = [3, 0];

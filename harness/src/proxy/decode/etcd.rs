@@ -44,7 +44,7 @@ pub(super) fn response(method: &str, message: &[u8]) -> String {
     describe(message, names.map_or("", |(.., response)| response))
 }
 
-/// Such as `if create(k)=0 then put k lease=7 else range k`.
+/// Describes a transaction, such as `if create(k)=0 then put k lease=7 else range k`.
 fn transaction(message: &[u8]) -> String {
     let comparison = |compare: &[u8]| {
         let word = |words: &[&'static str], field| {

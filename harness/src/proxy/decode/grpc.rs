@@ -105,7 +105,8 @@ impl Stream {
         }
     }
 
-    /// The status answers the remaining requests. If there are none, an error is a notification.
+    /// Ends the stream, and reports `status` as the response to each unanswered request. If there
+    /// are none, an error status is reported as a notification.
     fn close(self, status: &str, output: &mut Output) {
         if self.unanswered.is_empty() && !status.starts_with("OK") {
             output.response(None, &format!("{} {status}", self.method));

@@ -46,7 +46,7 @@ struct Parser {
 }
 
 impl Parser {
-    /// After [`Event::Head`], the caller sets `next`.
+    /// Reads the next event. After [`Event::Head`], the caller must set the field `next`.
     fn next(&mut self, input: &mut Input) -> Result<Event, Stop> {
         loop {
             match self.next {
@@ -133,7 +133,7 @@ struct RequestHead {
 
 #[derive(Default)]
 struct Pending {
-    /// `None` once the response has been reported.
+    /// The request's id, or `None` once its response has been reported.
     id: Option<u64>,
     is_head: bool,
     secret: bool,
@@ -229,7 +229,8 @@ impl Http {
         Ok(())
     }
 
-    /// The first event of a streamed body is the response, and later ones are notifications.
+    /// Reports the body read so far. In a streamed body, the first event is the response and later
+    /// ones are notifications.
     fn report_response(&mut self, output: &mut Output) {
         let body = self.responses.take_body(self.answering.secret);
         match self.answering.id.take() {
@@ -276,7 +277,7 @@ fn describe_request(request: &httparse::Request) -> RequestHead {
     }
 }
 
-/// Those of the named headers that are present, each with the start of its entity tag.
+/// Formats each of the named headers that is present, with the start of its entity tag.
 fn describe_tags(headers: &[httparse::Header], names: &[&str]) -> String {
     let describe = |name: &&str| {
         let tag = header(headers, name)?.trim_matches('"');

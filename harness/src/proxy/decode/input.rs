@@ -7,7 +7,7 @@ pub(super) const KEPT: usize = 16 << 10;
 /// Why a protocol cannot continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
-    /// The read is used up.
+    /// The bytes of this read are used up, and more are needed.
     Incomplete,
     /// The stream is encrypted or does not follow the protocol.
     Undecodable,
@@ -61,7 +61,8 @@ impl<'a> Input<'a> {
         Ok(line)
     }
 
-    /// `end` is where the piece ends, if it ends in this read.
+    /// Consumes the current piece up to `end`. `None` means that the piece continues in a later
+    /// read.
     fn consume(&mut self, end: Option<usize>) -> Result<Vec<u8>, Stop> {
         let (taken, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         self.rest = rest;
@@ -96,7 +97,7 @@ impl<'a> Fields<'a> {
         self.take(length).map(little_endian)
     }
 
-    /// As much as was kept of the next `length` bytes.
+    /// Takes the next `length` bytes, or fewer if the message was truncated.
     pub(super) fn take_kept(&mut self, length: usize) -> &'a [u8] {
         self.take(length.min(self.0.len())).unwrap_or_default()
     }
@@ -109,7 +110,7 @@ impl<'a> Fields<'a> {
         self.take(4).map(|bytes| big_endian(bytes) as i32)
     }
 
-    /// As much as was kept of a string that follows its length. A negative length means null.
+    /// Reads a length-prefixed string, which may be truncated. A negative length means null.
     pub(super) fn nullable(&mut self) -> Option<Option<&'a [u8]>> {
         let length = usize::try_from(self.i32()?).ok();
         Some(length.and_then(|length| self.take(length.min(self.0.len()))))
@@ -120,7 +121,7 @@ impl<'a> Fields<'a> {
         self.nullable().map(Option::unwrap_or_default)
     }
 
-    /// As much as was kept of a string that ends with a zero byte.
+    /// Reads a zero-terminated string, which may be truncated.
     pub(super) fn c_string(&mut self) -> &'a [u8] {
         let end = memchr::memchr(0, self.0).unwrap_or(self.0.len());
         let string = &self.0[..end];

@@ -63,8 +63,8 @@ pub(crate) trait Decoder: Send {
     /// The responses that these bytes complete.
     fn responses(&mut self, bytes: &[u8]) -> Vec<Response>;
 
-    /// What the client gets for the bytes that were last passed to [`Decoder::responses`]. If the
-    /// protocol announces addresses, an incomplete response is held back.
+    /// The bytes to send to the client in place of those last passed to [`Decoder::responses`]. If
+    /// the protocol announces addresses, an incomplete response is held back.
     fn for_client(&mut self, bytes: &[u8], _to: &Redirect) -> Vec<u8> {
         bytes.into()
     }
@@ -74,7 +74,7 @@ pub(crate) trait Decoder: Send {
         Vec::new()
     }
 
-    /// The protocol's own abilities, if it is known.
+    /// The protocol-specific operations, or `None` if the protocol is unknown.
     fn dialogue(&self) -> Option<&dyn Dialogue> {
         None
     }
@@ -90,7 +90,7 @@ pub(crate) struct Redirect<'a> {
     pub hosts: &'a Hosts,
 }
 
-/// What the strings of a response are, if only its request or its channel shows that.
+/// Which addresses a response announces, if only its request or its channel shows that.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Announces {
     #[default]
@@ -101,7 +101,7 @@ pub(crate) enum Announces {
     NewPrimary,
 }
 
-/// What the proxy needs of some protocols, to change their traffic as a real server would.
+/// Protocol-specific operations with which the proxy changes traffic as a real server would.
 pub(crate) trait Dialogue {
     /// Whether responses can tell the client where to connect. Each call of such a protocol's
     /// `server` method must consume one whole response.
@@ -119,8 +119,8 @@ pub(crate) trait Dialogue {
         false
     }
 
-    /// A request with the parts that it omits because an earlier request had them. The server
-    /// lacks those parts if the earlier request was refused.
+    /// Adds the parts that a request omits because an earlier request had them. The server lacks
+    /// those parts if the proxy refused the earlier request.
     fn self_contained(&self, _request: &[u8]) -> Option<Vec<u8>> {
         None
     }

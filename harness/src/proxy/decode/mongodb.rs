@@ -22,7 +22,8 @@ struct Message {
     id: usize,
     response_to: usize,
     flags: usize,
-    /// Empty for the legacy messages, which are only used for the first `hello`.
+    /// The name and text of each field. Legacy messages, which only carry the first `hello`, have
+    /// none.
     fields: Vec<(String, String)>,
     body: Vec<u8>,
 }
@@ -65,7 +66,8 @@ impl Parser {
     }
 }
 
-/// The body, and its fields followed by each sequence of documents as one field.
+/// Returns a message's body and its fields. Each sequence of documents is appended as one more
+/// field.
 fn fields(mut sections: Fields<'_>) -> (&[u8], Vec<(String, String)>) {
     let (mut body, mut sequences) = (&[][..], Vec::new());
     while let Some((kind, section)) = sections.take(1).zip(bson::document(&mut sections)) {
@@ -99,7 +101,8 @@ fn error_label(command: &str, body: &[u8]) -> Option<&'static str> {
 pub(super) struct MongoDb {
     requests: Parser,
     responses: Parser,
-    /// By the id of the message: the id of the request, and whether its contents are hidden.
+    /// The unanswered requests by MongoDB's message id: our id, and whether the contents are
+    /// hidden.
     pending: HashMap<usize, (u64, bool)>,
     is_monitor: bool,
 }

@@ -20,7 +20,7 @@ const QUERY: u8 = 3;
 const PING: u8 = 14;
 const PREPARE: u8 = 22;
 const EXECUTE: u8 = 23;
-/// QUIT, STMT_SEND_LONG_DATA and STMT_CLOSE.
+/// The commands that get no response: QUIT, STMT_SEND_LONG_DATA and STMT_CLOSE.
 const UNANSWERED: [u8; 3] = [1, 24, 25];
 
 /// The flag in the status of a server whose session has an open transaction.
@@ -327,7 +327,8 @@ impl Rows {
     }
 }
 
-/// MySQL quotes strings in more ways than [`Statement`] knows, so all of a secret one is hidden.
+/// Parses a statement. If it contains a secret, all of it is hidden, because MySQL quotes strings
+/// in more ways than [`Statement`] knows.
 fn statement(sql: &[u8]) -> Statement {
     let mut statement = Statement::new(sql);
     if statement.secret {

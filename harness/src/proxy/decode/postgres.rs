@@ -30,7 +30,8 @@ struct Parser {
 }
 
 impl Parser {
-    /// Returns the type and the body of a message. `types` lists the valid types, if it has one.
+    /// Returns the type and the body of a message. `types` lists the valid types, and is empty for
+    /// a message without a type byte.
     fn next(&mut self, input: &mut Input, types: &[u8]) -> Result<(u8, Vec<u8>), Stop> {
         let (kind, length) = match self.header {
             Some(header) => header,
@@ -75,9 +76,10 @@ impl Batch {
 
 #[derive(Default)]
 struct Pending {
-    /// `None` once the response has been reported.
+    /// The request's id, or `None` once its response has been reported.
     id: Option<u64>,
-    /// After a Flush, the messages that are still unanswered. Otherwise ReadyForQuery ends it.
+    /// If the request ends with Flush, the number of its messages that are still unanswered.
+    /// Otherwise this is `None`, and ReadyForQuery ends the response.
     unanswered: Option<usize>,
     secret: bool,
     first_row: Option<String>,
@@ -93,7 +95,8 @@ pub(super) struct Postgres {
     started: bool,
     /// The request for encryption that the server answers with a single byte.
     negotiation: Option<u64>,
-    /// Each with the types of its parameters, as the client or the server declared them.
+    /// The prepared statements, each with the parameter types that the client or the server
+    /// declared.
     statements: HashMap<String, (Statement, Vec<i32>)>,
     batch: Batch,
     pending: VecDeque<Pending>,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::text;
 
-/// From 1970 to 2000, from which PostgreSQL counts.
+/// The microseconds from 1970 to 2000, which is PostgreSQL's epoch.
 const EPOCH_MICROS: i64 = 946_684_800_000_000;
 
 /// Returns `None` if the type with this OID is not known, or the value does not fit it.
@@ -30,7 +30,7 @@ pub(super) fn describe(bytes: &[u8], oid: i32) -> Option<String> {
     })
 }
 
-/// Microseconds, days and months.
+/// Formats an `interval`, which is encoded as microseconds, days and months.
 fn interval(bytes: &[u8]) -> Option<String> {
     let (micros, rest) = bytes.split_first_chunk()?;
     let (days, months) = rest.split_first_chunk()?;
@@ -42,7 +42,8 @@ fn interval(bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// The number of digits, the weight of the first, the sign, the scale, and digits in base 10,000.
+/// Formats a `numeric`. It is encoded as the number of digits, the weight of the first digit, the
+/// sign, the scale, and the digits in base 10,000.
 fn numeric(bytes: &[u8]) -> Option<String> {
     let words = bytes.as_chunks().0.iter();
     let words: Vec<i16> = words.map(|word| i16::from_be_bytes(*word)).collect();

@@ -85,7 +85,7 @@ impl Parser {
         }
     }
 
-    /// Returns the value if this line is all of it.
+    /// Parses the first line of a value. Returns the value if that line contains all of it.
     fn header(&mut self, line: &[u8]) -> Result<Option<(u8, Vec<u8>)>, Stop> {
         let (&kind, rest) = line.split_first().ok_or(Stop::Undecodable)?;
         if b"+-:,(#_".contains(&kind) {
@@ -139,7 +139,7 @@ fn inline(start: u64, line: &[u8]) -> Result<Message, Stop> {
 
 /// A command that awaits its reply.
 struct Pending {
-    /// `None` for the commands of a transaction before `EXEC`.
+    /// The request's id, or `None` for the commands of a transaction before `EXEC`.
     id: Option<u64>,
     /// Whether the reply can contain credentials.
     secret: bool,
@@ -163,7 +163,7 @@ pub(super) struct Resp {
     replies: Parser,
     pending: VecDeque<Pending>,
     transaction: Option<Transaction>,
-    /// In RESP2, a subscriber's messages are ordinary arrays.
+    /// Whether the client has subscribed. In RESP2, published messages look like ordinary arrays.
     subscribed: bool,
 }
 

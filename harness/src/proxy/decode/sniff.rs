@@ -29,7 +29,8 @@ pub(super) fn sniff(bytes: &[u8]) -> Sniffed {
     }
 }
 
-/// A MySQL server speaks first, and an HTTP/2 server may.
+/// Detects the protocol from the server's first bytes. A MySQL server always speaks first, and an
+/// HTTP/2 server may do so.
 pub(super) fn sniff_server(bytes: &[u8]) -> Option<Box<dyn Protocol>> {
     match bytes {
         [0, 0, _, 4, 0, 0, 0, 0, 0, ..] => Some(Box::<grpc::Grpc>::default()),
@@ -38,7 +39,7 @@ pub(super) fn sniff_server(bytes: &[u8]) -> Option<Box<dyn Protocol>> {
     }
 }
 
-/// PostgreSQL and ZooKeeper both start with a length and a protocol version.
+/// Detects PostgreSQL and ZooKeeper, which both start with a length and a protocol version.
 fn sniff_binary(bytes: &[u8]) -> Sniffed {
     match bytes {
         [0, 0, _, _, 0, 3, 0, _, ..] | [0, 0, 0, _, 0x04, 0xd2, 0x16, 0x2e..=0x30, ..] => {

@@ -3,7 +3,8 @@
 use super::text;
 
 const SQL_WIDTH: usize = 140;
-/// A condition decides who gets a lock, so the text before it is shortened first, down to this.
+/// The least width to which the text before a statement's condition is shortened. That text gives
+/// way first, because the condition decides who gets a lock.
 const HEAD_WIDTH: usize = 64;
 const CONDITION_WIDTH: usize = 240;
 

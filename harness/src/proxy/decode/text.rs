@@ -103,7 +103,7 @@ pub(super) fn argument(bytes: &[u8]) -> String {
     shorten(&redacted(bytes), ARGUMENT_WIDTH)
 }
 
-/// A time since 1970, unless its year has more than four digits.
+/// Formats a time since 1970 as RFC 3339. Returns `None` if its year has more than four digits.
 pub(super) fn timestamp(time: Duration) -> Option<String> {
     let (time, mut text) = (UNIX_EPOCH.checked_add(time)?, String::new());
     write!(text, "{}", humantime::format_rfc3339_millis(time)).ok()?;

@@ -30,7 +30,7 @@ enum Next {
 #[derive(Default)]
 struct Parser {
     next: Next,
-    /// The position of the last frame. The server cannot act on a message without it.
+    /// The position of the message's last frame, without which the server cannot act on it.
     start: u64,
     message: Vec<u8>,
 }

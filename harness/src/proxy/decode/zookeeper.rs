@@ -8,7 +8,7 @@ use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::text;
 
 const WATCH_EVENT_XID: i32 = -1;
-/// Far above the server's default limit of 1 MB.
+/// The largest frame that is decoded. It is far above the server's default limit of 1 MB.
 const MAX_FRAME: usize = 1 << 28;
 
 #[derive(Default)]
@@ -115,7 +115,7 @@ impl Protocol for ZooKeeper {
     }
 }
 
-/// Variants that differ only in what they return share a name.
+/// The name of an operation code. Operations that differ only in what they return share a name.
 fn operation_name(code: i32) -> Option<&'static str> {
     Some(match code {
         1 | 15 => "create",
@@ -171,7 +171,8 @@ fn error_name(code: i32) -> String {
     name.into()
 }
 
-/// Appends to `line` as far as the fields were kept. ACLs are never shown, as they hold digests.
+/// Describes a request in `line`, up to the point at which it was truncated. ACLs are never shown,
+/// because they contain password digests.
 fn describe_request(operation: &str, fields: &mut Fields, line: &mut String) -> Option<()> {
     let mut add = |word: &str| text::append(line, " ", word);
     add(operation);
@@ -223,7 +224,7 @@ fn multi_header(fields: &mut Fields) -> Option<(i32, i32)> {
     (done == [0]).then_some((code, error))
 }
 
-/// `None` if there is nothing to show but success.
+/// Describes the result of an operation, or returns `None` if it has no data to show.
 fn describe_result(operation: &str, mut fields: Fields) -> Option<String> {
     match operation {
         "create" | "createContainer" | "createTTL" => fields
@@ -264,7 +265,7 @@ fn describe_event(mut fields: Fields) -> Option<String> {
     Some(format!("{name} {}", describe_path(path)))
 }
 
-/// Long node names lose their start, because the sequence number is at their end.
+/// Formats a path. Long node names are cut at the start, because they end with the sequence number.
 fn describe_path(path: &[u8]) -> String {
     const LONGEST: usize = 24;
     const TAIL: usize = 16;

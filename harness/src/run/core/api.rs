@@ -45,7 +45,8 @@ pub(crate) struct Settings {
     /// The time within which the service must grant a lock again after all faults are healed.
     pub recovery: i64,
     pub story: Option<StoryClients>,
-    /// Whether each worker has a keeper and a prober.
+    /// Whether each worker has one client that holds a lock throughout, and one that probes the
+    /// others.
     pub held: bool,
     /// The folder with the workers' logs, for use in messages.
     pub log_dir: std::path::PathBuf,

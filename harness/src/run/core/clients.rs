@@ -132,7 +132,7 @@ impl Clients {
         self.idle.retain(|s| slots[*s].worker != worker);
     }
 
-    /// A client is stuck in a call, and gets no more work unless its worker is restarted.
+    /// Parks a client that is stuck in a call. It gets no more work unless its worker is restarted.
     pub(crate) fn park_one(&mut self, slot: usize) {
         self.slots[slot].step = Step::Parked;
         self.slots[slot].drop_all();

@@ -335,7 +335,8 @@ impl Standing for Router {
         !self.schedule.begun() && served == 0 && failed >= ENOUGH
     }
 
-    /// `busy` counts as being served only while some client holds a lock.
+    /// Whether acquires still go unserved. A `busy` response counts only while some client holds a
+    /// lock.
     fn unserved(&self) -> bool {
         let holder = self.load.holders.holder(None);
         let held = holder.is_some_and(|w| self.workers.is_there(w as usize));

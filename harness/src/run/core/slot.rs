@@ -47,7 +47,7 @@ pub(crate) enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Job {
     Update,
-    /// An update, unless there is a value already.
+    /// Updates the value, unless the store already has one.
     Once,
     Add,
     /// Reads and works, but does not write, because the lock is shared.
@@ -244,8 +244,9 @@ impl Slot {
         }
     }
 
-    /// A leader reads, works and writes until its own library ends its term. A refusal by the store
-    /// does not stop it, because that would hide how long a stale leader goes on.
+    /// The next step of an elected leader, which reads, works and writes until its library ends its
+    /// term. A refusal by the store does not stop it, because that would hide how long a stale
+    /// leader continues.
     fn lead(&mut self, answer: &Answer, fresh: i64) -> Next {
         match (self.step, answer) {
             _ if self.term == Some(Term::Over) => self.release(),

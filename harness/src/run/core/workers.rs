@@ -220,8 +220,8 @@ impl Workers {
         }
     }
 
-    /// Waits, from `now` on and for `limit` at most, until a worker has written something. Returns
-    /// those that have, and notes that the output of the others was empty.
+    /// Waits for at most `limit` until a worker has output, and returns the workers that have some.
+    /// For the others, it records that their output was empty at `now`.
     pub(crate) fn wait(&mut self, wakes: &mut Wakes, now: Stamp, limit: Duration) -> Vec<usize> {
         let readable = wakes.wait(&self.sessions, limit);
         for (worker, session) in self.sessions.iter_mut().enumerate() {

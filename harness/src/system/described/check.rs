@@ -8,7 +8,7 @@ use super::definition::Definition;
 use super::fill::{self, CERTIFICATES, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
 
-/// A batch allows each run only ten minutes more than its scenario plans.
+/// The maximum of `ready.recovery`. A batch allows each run only ten minutes more than it plans.
 const MAX_RECOVERY_S: u64 = 60;
 
 /// Parses and validates a system file.

@@ -168,7 +168,7 @@ pub struct Hooks {
     /// Runs once beside the first node, when all nodes are ready for the first time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setup: Option<Command>,
-    /// Must then succeed beside every node, also after a restart.
+    /// Must succeed on every node after `setup`, and again after a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serves: Option<Command>,
     pub leader: Option<Command>,

@@ -90,7 +90,7 @@ pub(super) struct Actions<'s> {
     /// The messages of operations that lack the word "lock", each with the object that it names
     /// and its first line.
     pub objects: BTreeMap<Arc<str>, (Arc<str>, Place)>,
-    /// An option says that all events are about one lock.
+    /// Whether an option declares that all events are about one lock.
     has_one_lock: bool,
 }
 
@@ -130,8 +130,8 @@ impl<'s> Actions<'s> {
         *known.or_insert_with(|| phrase::parse(text))
     }
 
-    /// Remembers the message of an operation on `object` if it does not say "lock", and returns
-    /// whether it is such a message.
+    /// If a row's message describes an operation on `object` without the word "lock", remembers the
+    /// message and returns true.
     pub(super) fn note_object(
         &mut self,
         fields: &Fields<'_>,
@@ -350,8 +350,9 @@ impl<'s> Actions<'s> {
         words.join(" ").into()
     }
 
-    /// The result that the message gives for an operation that another field names. If no field
-    /// gives a result, a message such as "failed: held by another host" is enough.
+    /// Infers an operation's result from the row's message, if another field names the operation.
+    /// If no field gives a result (`is_open`), a message such as "failed: held by another host" is
+    /// enough.
     fn tense_of_message(
         &mut self,
         fields: &Fields<'_>,
@@ -367,8 +368,8 @@ impl<'s> Actions<'s> {
         tense.inspect(|_| message.mark_used())
     }
 
-    /// The type from the fields `type` and `status`, and the operation if they name one too, as in
-    /// `status=released`. `has_tense` is true if a message already tells both.
+    /// Reads the event type from the fields `type` and `status`. Also returns the operation if they
+    /// name one, as in `status=released`. `has_tense` is true if the message already gives both.
     fn progress(
         &mut self,
         fields: &Fields<'_>,
@@ -418,8 +419,8 @@ impl<'s> Actions<'s> {
 /// An operation, and its progress if the word for it tells that.
 type Verb = (&'static str, Option<EventType>);
 
-/// The fields whose values a message may repeat. A word next to "lock" only names the lock if no
-/// real field does.
+/// The fields with names that a message may repeat, such as the lock, owner or host. The word after
+/// "lock" in a message counts as the lock's name only if no other field gives one.
 fn names<'f, 'r>(fields: &'f Fields<'r>) -> impl Iterator<Item = &'f Field<'r>> {
     use Role::{Client, Host, Key, Owner, Process, Thread};
     let keys = fields.candidates(Key).count();

@@ -55,7 +55,8 @@ impl Call {
         }
     }
 
-    /// A lock is certainly held from the response to an acquire until the request to release it.
+    /// The entry at which this call certainly begins or ends a hold. That is the response of an
+    /// acquire, and the request of any other operation.
     pub(super) fn decisive_entry(&self, entries: &[Entry]) -> usize {
         match &*entries[self.first].action.f {
             "acquire" => self.last.unwrap_or(self.first),
@@ -284,8 +285,8 @@ fn program(entry: &Entry) -> Option<Program> {
 struct Grants {
     by_process: HashMap<Arc<str>, Arc<str>>,
     by_token: HashMap<Arc<str>, Arc<str>>,
-    /// The owners that have asked for the lock, each with the entry of its last acquire if that
-    /// returned 0, and with the number of its grants that it has not released.
+    /// The owners that have requested the lock. Each has the entry of its last acquire, if that
+    /// returned 0, and its number of unreleased grants.
     owners: HashMap<Arc<str>, (Option<usize>, u64)>,
     /// For each program with threads, the owner of its latest grant.
     by_program: HashMap<Program, Arc<str>>,

@@ -88,7 +88,8 @@ impl Suspects {
         }
     }
 
-    /// An unexplained field that all grants have, with several values.
+    /// A field that may identify the process: it has no role, has several values, and is in all
+    /// grants.
     pub(super) fn possible_process(&self) -> Option<&str> {
         let fits = |s: &&Suspect| {
             s.column.meaning.role == Role::Unknown && s.values.len() > 1 && s.grants == self.grants
@@ -265,7 +266,8 @@ impl Search<'_> {
         }
     }
 
-    /// In a log without releases, a holder's `held=false` may be its release, and not a refusal.
+    /// Adds a reading in which `held=false` is the holder's release rather than a refusal. It
+    /// applies only to a log without releases.
     fn states(&mut self, suspects: &Suspects) {
         let is_result = |s: &&Suspect| s.column.used.get() == Some(Role::Held);
         let may_be_state = self.calls.refused_holders > 0 && !self.calls.has_release;
@@ -288,7 +290,8 @@ impl Search<'_> {
         }
     }
 
-    /// A key that no two clients share may be the ID of a request or of a grant.
+    /// Adds readings with another key, for a key that no two clients share. Such a key may be the
+    /// ID of a request or of a grant.
     fn other_keys(&mut self, key: &Suspect, suspects: &Suspects) {
         let why = could(&key.column, "be something other than the lock's name");
         let is_better = |other: &&Suspect| {

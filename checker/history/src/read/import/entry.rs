@@ -56,7 +56,8 @@ pub(super) struct LockFields {
     pub zero: bool,
     /// `held` comes from the value, which may only repeat the value of the invocation.
     pub held_by_value: bool,
-    /// The key is the value, which in a completion may be the result instead.
+    /// Whether the key was taken from the value. In a completion, that value may really be the
+    /// result.
     pub key_by_value: bool,
     /// The row is a line of a log, where "released" does not say that the lock was still held.
     pub is_log_line: bool,
@@ -64,7 +65,7 @@ pub(super) struct LockFields {
     pub has_type: bool,
     /// The last part of the process's name is a thread.
     pub has_thread: bool,
-    /// An earlier line of its file and its process has a later time.
+    /// Whether its time is before that of an earlier line in the same file and process.
     pub steps_back: bool,
     /// The key is a word of a message that does not say "lock", such as "acquired connection".
     pub may_be_no_lock: bool,

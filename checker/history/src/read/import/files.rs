@@ -38,8 +38,8 @@ pub(super) struct Files {
     pub ignored: Vec<Place>,
     /// The messages that were not understood, each with its first line.
     unknown: Vec<(Arc<str>, Place)>,
-    /// The words of the unknown messages that do not say "lock", each with its first message. The
-    /// empty word stands for a lock without a name.
+    /// Maps each word of the unknown messages that lack the word "lock" to the first such message.
+    /// The empty word stands for a lock without a name.
     prose: HashMap<Box<str>, (Arc<str>, Place)>,
     /// The start of the first file that has no event.
     eventless: Option<Place>,
@@ -154,8 +154,8 @@ impl Files {
         }
     }
 
-    /// Reviews the messages that lack the word "lock", now that the lock names are known. A message
-    /// counts as unknown if it names a lock, or is an operation on something else, such as
+    /// Decides which messages without the word "lock" must be reported as unknown, once all lock
+    /// names are known. They are those that name a lock, and operations on other things, such as
     /// "acquired connection".
     fn review_prose(&mut self, parser: &Parser<'_>) {
         fn name(entry: &Entry) -> &str {

@@ -14,8 +14,8 @@ use super::evidence::Source;
 use super::settings::{Place, Settings};
 use crate::EventType;
 
-/// The checker counts a lease from its request, so a lease that was computed from an expiry time
-/// must include the wait for the response.
+/// Lengthens each lease that was computed from an expiry time by the wait for its response, because
+/// the checker counts a lease from its request.
 pub(super) fn count_leases_from_requests(calls: &Calls, entries: &mut [Entry]) {
     for call in &calls.all {
         let Some(last) = call.last.filter(|last| entries[*last].lock.ttl_by_expiry) else {

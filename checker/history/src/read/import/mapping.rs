@@ -391,7 +391,7 @@ pub(super) struct Fields<'r> {
 }
 
 impl<'r> Fields<'r> {
-    /// Every field that may have a role. They do not count as used.
+    /// Every field that may have this role. Listing a field here does not mark it as used.
     pub(super) fn candidates(&self, role: Role) -> impl Iterator<Item = &Field<'r>> + Clone {
         self.all.iter().filter(move |field| field.role == role)
     }

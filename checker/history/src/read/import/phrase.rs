@@ -19,8 +19,8 @@ use crate::Value;
 enum Word {
     /// A lock operation, and what the word says about its progress.
     Verb(&'static str, Option<EventType>),
-    /// A word such as "removed", which is only such a verb if the text has no other and says
-    /// "lock".
+    /// A common word such as "removed". It names a lock operation only if the text contains "lock"
+    /// and no other verb.
     Common(&'static str, Option<EventType>),
     Type(EventType),
     Noun,

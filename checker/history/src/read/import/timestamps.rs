@@ -49,9 +49,9 @@ pub(super) struct Timestamps<'s> {
     calendar: Calendar,
     /// The orders in which dates were read.
     used_orders: u8,
-    /// What some timestamp left out.
+    /// The part of the date that some timestamp omitted, if any did.
     pub missing: Option<Missing>,
-    /// A timestamp was completed before any complete one was known.
+    /// Whether a missing year or date was filled in before any full timestamp had been read.
     guessed: bool,
     first_complete: Option<NaiveDateTime>,
     /// The zones whose offset is not known. An empty name stands for times without a zone.

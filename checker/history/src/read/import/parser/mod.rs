@@ -203,7 +203,8 @@ impl<'s> Parser<'s> {
         }
     }
 
-    /// The release of a row that is a whole hold. Its status may say that there was none.
+    /// Builds the release for a row that describes a whole hold. Returns `None` if the row's status
+    /// shows that there was no release.
     fn end_of_hold(
         &mut self,
         fields: &Fields<'_>,
@@ -290,7 +291,8 @@ fn is_hold(fields: &Fields<'_>) -> bool {
         .any(|start| start.rank() == Rank::Chosen || !names_operation)
 }
 
-/// Whether the status of a hold says that the lock was not granted. "failed" may be about the job.
+/// Whether the status of a hold means that the lock was not granted. "failed" alone does not count,
+/// because it may refer to the job.
 fn has_refusal(status: &str) -> bool {
     let status = status.to_lowercase();
     phrase::has_verb(&status) || ["busy", "denied", "refused", "rejected"].contains(&&*status)

@@ -51,8 +51,8 @@ impl LogLines {
     }
 }
 
-/// Whether the first line has lost its start. It has if its date is shorter than that of the next
-/// record.
+/// Whether the start of the first line is cut off, which shows as a shorter date than the next
+/// record's.
 fn begins_torn(head: &[u8], layout: &mut Layout) -> bool {
     let text = without_colours(decoded(head));
     let first = text.lines().next().unwrap_or_default();

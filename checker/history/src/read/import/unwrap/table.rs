@@ -73,7 +73,8 @@ pub(super) struct Table {
     reading: Reading,
     header: Vec<Arc<str>>,
     interner: Interner,
-    /// The number of records so far, which stands for the line if lines end in a carriage return.
+    /// The number of records so far. It is used as the line number if lines end in a carriage
+    /// return.
     records: u64,
 }
 
