@@ -22,7 +22,8 @@ pub(crate) const ENTRY: Entry = Entry {
     live: None,
 };
 
-/// The baseline's handoff can understate a polling interval by half of this.
+/// Extra time allowed for a handoff, because the measured one can understate a polling interval by
+/// half of this.
 const HANDOFF_SLACK: i64 = 500_000_000;
 /// A lock may stay taken for this long after its release has returned.
 const RELEASE_SLACK: i64 = 350_000_000;
@@ -227,7 +228,8 @@ impl Usable {
         }
     }
 
-    /// A client that polls may skip its last interval, so only half of the wait is required.
+    /// Reports a wait that was refused too early. Only half of the wait is required, because a
+    /// client that polls may skip its last interval.
     fn gave_up_early(&mut self, cx: &Cx<'_>, op: &Op) {
         let (now, wait) = (cx.seen.now, op.wait());
         let took = now.time - op.invoke.time;
@@ -241,7 +243,8 @@ impl Usable {
         }
     }
 
-    /// A lone acquire of a lock that nobody holds was granted or refused.
+    /// Checks how long an acquire took to be granted or refused, if nobody else held or requested
+    /// the lock.
     fn kept_waiting(&mut self, cx: &Cx<'_>, baseline: Baseline, op: &Op, kind: EventType) {
         let (now, lock) = (cx.seen.now, self.locks.entry(op.key).or_default());
         let Some((holder, release)) = lock.released else {
@@ -329,7 +332,8 @@ impl Usable {
         self.report(cx, symptom, finding.tell(cx.seen.now, "the call returns"));
     }
 
-    /// A lone acquire of a lock that nobody holds was refused, or ended in an error.
+    /// Handles an acquire that was refused or ended in an error, although nobody else held or
+    /// requested the lock.
     fn failed(&mut self, cx: &Cx<'_>, baseline: Baseline, op: &Op) {
         let counts = |f: &Fault| !(baseline.uses_quorum && *f.fault == *names::MAJORITY);
         let (calm, caller) = (calm_since(cx.fold, counts), cx.fold.caller(op.process));

@@ -29,11 +29,13 @@ use crate::proxy::{RequestId, StopAt};
 pub(in crate::suite) enum Action {
     /// A client acquires a lock that should be free. The evidence is its grant.
     Acquire(Actor, Target),
-    /// The same, but it begins with tries that do not wait, whose refusals expose a leak.
+    /// Like `Acquire`, but the client first tries without waiting, so that a refusal exposes a
+    /// leak.
     Obtain(Actor),
     /// A client obtains and releases every other lock that A's process has held.
     ObtainOthers(Actor),
-    /// A holds the lock with most of its lease left. If it does not yet, all clients release first.
+    /// Ensures that A holds the lock with most of its lease left. If it does not, all clients
+    /// release the lock and A acquires it again.
     Regain,
     /// A client tries for a lock. The evidence is its response, or that it waits.
     Try(Actor, Target),
@@ -86,7 +88,7 @@ pub(in crate::suite) enum Action {
     TakeOver(Actor),
     /// A reports that it has lost the lock, or is seen to claim it half a lease later.
     Notice,
-    /// If A's process claims a lock, it keeps it for more than a lease, and rivals then probe it.
+    /// If A's process holds a lock, A keeps it for more than a lease. Rivals then probe the lock.
     Keep,
     /// Time passes.
     Sleep(Duration),
@@ -94,7 +96,8 @@ pub(in crate::suite) enum Action {
     Outlast,
     /// The lease of the holder that was killed runs out.
     Expire,
-    /// A lease passes since the last fault, after which that fault excuses no loss.
+    /// Waits until a lease has passed since the last fault, so that the fault excuses no later
+    /// loss.
     Recover,
 
     /// A begins the operation under test.
@@ -117,7 +120,7 @@ pub(in crate::suite) enum Action {
     FailCalls,
     /// If B holds the lock, it releases it. Otherwise C tries for it.
     ReleaseOrTry,
-    /// The proxy lets a part of the held traffic pass.
+    /// The proxy lets the given part of A's held traffic pass.
     Admit(Passage),
     /// The proxy delivers what it held.
     Deliver,
@@ -170,7 +173,7 @@ impl Action {
         last(Action::Kill(Actor::A)) > last(Action::Respawn)
     }
 
-    /// What it takes for a failure after this action to happen, beyond ordinary use.
+    /// The trigger that a failure after this action is attributed to. `None` means ordinary use.
     pub(in crate::suite) fn trigger(&self) -> Option<Trigger> {
         use Action::*;
         Some(match self {
@@ -197,7 +200,7 @@ pub(in crate::suite) enum Name {
 pub(in crate::suite) struct Terms {
     /// Without it, A's process uses the mode of the case, and the rivals one that conflicts.
     pub mode: Option<Mode>,
-    /// The lease is several times as long as usual.
+    /// Whether to request a lease that is `LONG_LEASE` times as long as usual.
     pub is_long: bool,
 }
 

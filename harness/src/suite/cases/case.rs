@@ -25,19 +25,20 @@ pub(in crate::suite) struct Injection {
     pub disturbance: &'static dyn Disturbance,
 }
 
-/// A list or some sequences, and then at most one operation whose requests are disturbed.
+/// One test case. It runs a list of moves or some sequences, and then at most one operation whose
+/// requests are disturbed.
 #[derive(Clone)]
 pub(in crate::suite) struct Case {
     /// The mode in which A acquires the lock.
     pub mode: Mode,
-    /// A list that has no other name than its moves.
+    /// The moves of a generated case, which also form its name.
     pub(super) list: Option<List>,
     pub(super) sequences: Vec<&'static Sequence>,
     pub(super) operation: Option<Operation>,
     /// Without any, the operation runs undisturbed, and its requests are recorded. A second one
     /// disturbs a request with which the client reacts to the first.
     pub injections: Vec<Injection>,
-    /// Why it is listed without being run, whatever the lock offers.
+    /// If set, the case is listed but never run, for this reason.
     pub omission: Option<&'static str>,
 }
 
@@ -78,13 +79,13 @@ impl Case {
         }
     }
 
-    /// The moves with which it begins, whether or not they have a name.
+    /// The moves that the case begins with, from its list or from its first sequence.
     fn moves(&self) -> Option<List> {
         let named = || self.sequences.first()?.list();
         self.list.clone().or_else(named)
     }
 
-    /// The number of its moves, if it is a list without a name and nothing else.
+    /// The number of moves, if the case consists only of a generated list.
     pub(in crate::suite) fn list_length(&self) -> Option<usize> {
         let list = self.list.as_ref().filter(|_| self.operation.is_none());
         list.map(|list| list.0.len())
@@ -158,7 +159,7 @@ impl Case {
         actions
     }
 
-    /// Its mode, unless that is the default or follows from its sequence.
+    /// The case's mode, or `None` if that is the default or is implied by its list or sequence.
     fn other_mode(&self) -> Option<Mode> {
         let of_sequence = self.sequences.first().map(|sequence| sequence.mode);
         let implied = self.list.as_ref().map(List::mode).or(of_sequence);
@@ -237,7 +238,7 @@ impl Case {
         self.sequences.iter().find_map(|s| (s.waiver)(lock))
     }
 
-    /// The operation whose recorded requests it disturbs, or that it records itself.
+    /// The mode and the operation whose requests this case disturbs or records.
     pub(in crate::suite) fn operation(&self) -> Option<(Mode, Operation)> {
         Some((self.mode, self.operation?))
     }
@@ -271,9 +272,9 @@ impl Case {
             || self.sequences.iter().any(|sequence| sequence.is_thorough)
     }
 
-    /// Orders cases from the simplest to understand. A case that names a request comes before a
-    /// sequence, because it points at a line of the client. A wrong quorum also fails such cases
-    /// whenever servers time out, so the quorum cases come before them.
+    /// A sort key that puts the easiest cases to understand first. A case that disturbs a request
+    /// precedes a sequence, because it points to a line of the client. Quorum cases precede both,
+    /// because a wrong quorum also fails the others whenever a server times out.
     pub(in crate::suite) fn rank(&self) -> impl Ord + use<> {
         let is_about_quorum = |s: &&Sequence| s.needs.contains(&Need::ThreeServers);
         let names = disturbances::ALL.iter().map(|d| d.about().name);

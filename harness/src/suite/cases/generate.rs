@@ -69,7 +69,7 @@ fn all_moves() -> Vec<Move> {
     moves
 }
 
-/// Whether `next` can meet something that `list` has left.
+/// Whether the state that `list` leaves can affect the move `next`.
 fn can_matter(list: &List, model: &Model, next: &Move) -> bool {
     let is_refusal = |step: &Move| matches!(step.verb, Verb::Try | Verb::Timeout);
     let Some(last) = list.0.last() else {
@@ -111,7 +111,7 @@ fn can_matter(list: &List, model: &Model, next: &Move) -> bool {
     !(is_mirror || is_unrelated || is_futile || skips_queue)
 }
 
-/// Whether `next` can meet what the outage or restart `last` has done to A's process.
+/// Whether the move `next` can reveal what the outage or restart `last` has done to A's process.
 fn shows_interruption(list: &List, last: &Move, next: &Move) -> bool {
     let is_plain = next.name == Name::Lock && !next.is_long;
     // A second caller shares the state of the process, unless that is new or has held nothing.
@@ -140,8 +140,9 @@ fn is_distinct(list: &List) -> bool {
     !(is_mirror || is_probe || is_unfinished || has_idle_lease)
 }
 
-/// A long lease matters only beside a short one on the same lock, whose expiry can replace its own.
-/// A waiter may also apply its own lease to the holder.
+/// Whether the list combines a long lease with a short one on the same lock. Only then does a long
+/// lease matter: the short expiry can replace it, or a waiter may apply its own lease to the
+/// holder.
 fn has_unequal_leases(list: &List) -> bool {
     let [first, second, rest @ ..] = &list.0[..] else {
         return false;

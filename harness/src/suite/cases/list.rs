@@ -157,7 +157,7 @@ pub(in crate::suite) struct InvalidMove {
 }
 
 impl List {
-    /// Whether a name of a case is meant as a list. No other name has a dot.
+    /// Whether a case's name spells a list of moves. Only such names contain a dot.
     pub(in crate::suite) fn is_spelt_by(name: &str) -> bool {
         name.contains('.')
     }

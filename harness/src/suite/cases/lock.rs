@@ -23,8 +23,8 @@ const DEFAULT_TTL: Duration = Duration::from_secs(1);
 /// How long an operation may take on a busy machine, beyond any lease or timeout.
 pub(in crate::suite) const SLACK: Duration = Duration::from_secs(1);
 
-/// The lease of `.long` is this many usual ones. Even a client that renews after a twelfth of it
-/// stays silent for longer than a usual one.
+/// The length of a `.long` lease, in usual leases. Even a client that renews after a twelfth of it
+/// then sends nothing for longer than a usual lease.
 pub(in crate::suite) const LONG_LEASE: u32 = 20;
 
 /// The permits of a semaphore. C2 holds one of them throughout a case.
@@ -54,7 +54,7 @@ pub(in crate::suite) enum Need {
     Waiting,
 }
 
-/// What is measured beside the first cases.
+/// Properties of the lock that are measured while the first cases run.
 #[derive(Debug, Default)]
 pub(in crate::suite) struct Measured {
     pub baseline: SetOnce<Baseline>,
@@ -68,8 +68,8 @@ pub(in crate::suite) struct Lock {
     pub fence_declared: bool,
     /// The lease that acquires request, if the lock has one.
     pub ttl: Option<Duration>,
-    /// The lease that it grants. The waits that a case requests are multiples of this, so a lock
-    /// without a lease has one too.
+    /// The lease that the service grants. Waits are multiples of it, so it is set even for a lock
+    /// without a lease.
     pub lease: Duration,
     /// The lock is a command, so each hold has a process of its own.
     pub is_command: bool,
@@ -77,8 +77,8 @@ pub(in crate::suite) struct Lock {
     pub has_fixed_lease: bool,
     /// The worker takes the lease from each request, and not from `init`.
     pub takes_any_lease: bool,
-    /// Its requests to the server prove that. A worker may report the lease that it was asked for,
-    /// although it uses the one from `init`.
+    /// Whether the worker's requests to the server contain the requested lease. That is the only
+    /// proof, because a worker may report the requested lease while it uses the one from `init`.
     pub shows_lease: bool,
     /// The worker has promised that its acquire does not wait.
     pub cannot_wait: bool,
@@ -89,7 +89,8 @@ pub(in crate::suite) struct Lock {
     pub refusal: Option<Duration>,
     /// The client reports a held lock as an error.
     pub refuses_with_error: bool,
-    /// The wait of a try. It is zero, unless the client then does not even get a free lock.
+    /// How long a try may wait. It is zero, unless the client cannot get even a free lock without
+    /// waiting.
     pub least_wait: Duration,
     /// The requests of an acquire show the name of the lock.
     pub shows_name: bool,
@@ -102,7 +103,8 @@ pub(in crate::suite) struct Lock {
     /// How many clients a worker can carry.
     pub clients: u32,
     pub stops_before_write: bool,
-    /// The facts without the modes of the service that a user's worker has not promised itself.
+    /// Like `facts`, but for a user's worker it has only the modes that the worker promises
+    /// itself.
     pub promised: Facts,
     pub synchronised_clocks: bool,
     pub owns_servers: bool,
@@ -132,7 +134,7 @@ impl Lock {
         }
     }
 
-    /// With what the worker declares.
+    /// Returns a copy that includes what the worker declared in its response to `init`.
     pub(in crate::suite) fn declared(&self, hello: &Hello, ttl: Option<Duration>) -> Lock {
         let facts = merged(&self.facts, &[&hello.promises]);
         Lock {

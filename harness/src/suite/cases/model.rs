@@ -25,7 +25,7 @@ pub(super) struct Model {
     is_dead: bool,
     /// Why no move can follow, if none can.
     is_over: Option<&'static str>,
-    /// A lease has run out while another hold went on.
+    /// Whether some lease has expired while another hold continued.
     has_aged: bool,
     /// Whether the lock is a semaphore, once a move has used it.
     is_semaphore: Option<bool>,
@@ -252,7 +252,7 @@ impl Model {
         Ok([vec![begin], meanwhile, vec![end, Notice]].concat())
     }
 
-    /// The actions that let the remaining holders show what the list has done to them.
+    /// The actions after the list that reveal its effect on the remaining holders.
     fn aftermath(&self, lock: &Lock) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.holds.iter().any(|hold| hold.is_long) {

@@ -7,7 +7,8 @@ use super::actor::Actor::{A, B, C, D};
 use super::operation::Operation;
 
 impl Operation {
-    /// The actions that bring the lock into the state that it starts from, and then start it.
+    /// The actions that put the lock into the operation's initial state, and then start the
+    /// operation.
     pub(super) fn opening(self) -> Vec<Action> {
         let mut actions = match self {
             Operation::Acquire => Vec::new(),
@@ -39,7 +40,7 @@ impl Operation {
         actions
     }
 
-    /// The actions without which it would not go on to its next request, or to its end.
+    /// The action that the operation needs in order to send its next request or to finish, if any.
     pub(super) fn progress(self) -> Option<Action> {
         match self {
             Operation::Wait => Some(Action::HandOff),

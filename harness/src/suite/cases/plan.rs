@@ -71,7 +71,7 @@ pub(in crate::suite) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Ca
     cases
 }
 
-/// The generated lists, apart from those that have a released name.
+/// The generated cases, except the lists that already exist as named sequences.
 pub(in crate::suite) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
     let named: Vec<List> = sequences::all().filter_map(Sequence::list).collect();
     let mut lists = generate::lists(lock, LENGTH + usize::from(is_thorough));
@@ -165,8 +165,8 @@ pub(in crate::suite) fn disturbed(
     cases
 }
 
-/// The cases whose number only a later round of a polling loop gives. Earlier releases numbered
-/// those rounds, so `--case` still takes their names.
+/// The cases that disturb requests in later rounds of a polling loop. Earlier releases numbered
+/// those requests, so `--case` still accepts their names.
 pub(in crate::suite) fn later_polls(
     (mode, operation): (Mode, Operation),
     requests: &[RequestId],
@@ -178,8 +178,8 @@ pub(in crate::suite) fn later_polls(
         .collect()
 }
 
-/// The cases that put each step and each of the shorter lists before `case`, if that disturbs a
-/// renewal or a release.
+/// Variants of `case` that first run a step sequence or a short list. There are none unless `case`
+/// disturbs a renewal or a release.
 pub(in crate::suite) fn after_steps(case: &Case, lock: &Lock) -> Vec<Case> {
     if !matches!(case.operation(), Some((Mode::Exclusive, op)) if !op.acquires()) {
         return Vec::new();

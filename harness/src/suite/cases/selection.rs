@@ -91,7 +91,8 @@ impl Selection {
         matches!(&self.0[..], [word] if !is_pattern(word))
     }
 
-    /// Whether it has an exact name, which may be that of a thorough case.
+    /// Whether any word is an exact name rather than a pattern. Only a name can select a thorough
+    /// case.
     pub(in crate::suite) fn has_name(&self) -> bool {
         !self.0.iter().all(|word| is_pattern(word))
     }

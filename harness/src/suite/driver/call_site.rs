@@ -34,7 +34,7 @@ const OTHER_WORDS: [&str; 3] = ["select", "block", "clock"];
 /// The function of etcd's client that writes renewals to a stream. It does not await the response.
 const STREAM_SENDER: &str = "sendKeepAliveLoop";
 
-/// How long the request is held for the sake of the stack at most, in leases.
+/// The longest time for which a request is held while A reports its stack, in leases.
 const PATIENCE: f64 = 0.2;
 
 fn is_driver(frame: &Frame) -> bool {

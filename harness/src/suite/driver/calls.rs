@@ -21,7 +21,7 @@ use crate::suite::cases::{Actor, LONG_LEASE, PERMITS, SLACK, Terms};
 #[derive(Clone, Debug)]
 pub(in crate::suite) enum Outcome {
     Returned(Answer),
-    /// It is still open. The text is the evidence that it has had its chance.
+    /// The call is still open. The text is the evidence that it had time to finish.
     Waiting(&'static str),
 }
 
@@ -39,7 +39,7 @@ impl Outcome {
     }
 }
 
-/// A predicate whose subject is the client.
+/// Formats a phrase that completes a sentence which begins with the client's name.
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -84,7 +84,8 @@ impl Driver {
         Ok(call)
     }
 
-    /// Unless the terms name a mode, only A's process reads, so that its rivals are writers.
+    /// Starts an acquire. In a shared case, the rivals request the exclusive mode unless `terms`
+    /// names one.
     pub(in crate::suite) fn start_acquire(
         &mut self,
         actor: Actor,
@@ -128,8 +129,8 @@ impl Driver {
         self.start(actor, |_| op(hold))
     }
 
-    /// After this time a call counts as hung. It covers the call's wait, its retries after
-    /// timeouts, and the lease of whatever was last in its way.
+    /// The time after which a call counts as hung. It allows for the call's wait, its retries after
+    /// timeouts, and the lease of the last holder that blocked it.
     pub(super) fn deadline(&self, call: Call) -> Instant {
         let (record, lock) = (&self.state[call], &self.lock);
         let free_to_end = (record.invoked + record.wait).max(self.state.changed_at);

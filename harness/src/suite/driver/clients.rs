@@ -125,8 +125,9 @@ impl Driver {
         }
     }
 
-    /// Whether `actor` was refused for much of a lease from `since` on, although the lock had
-    /// been released after the last fault. A leak ends with the lease, so a longer one decides.
+    /// Whether the lock may have leaked: it was released after the last fault, but `actor` was
+    /// still refused for much of a lease after `since`. A leak ends with the lease, so only an
+    /// attempt with a longer lease can confirm it.
     fn may_have_leaked(&self, actor: Actor, since: Instant) -> bool {
         let last_call = |actor: Actor| self.state.last_call(actor).map(|call| &self.state[call]);
         let is_dead = self.state.has_exited[A.worker()];
@@ -206,7 +207,8 @@ impl Driver {
             .await
     }
 
-    /// An error may come from a connection that an earlier fault has broken, so it is tried again.
+    /// Tries for the lock. After an error it tries once more, because an earlier fault may have
+    /// broken the connection.
     pub(super) async fn try_lock(
         &mut self,
         actor: Actor,
@@ -252,7 +254,8 @@ impl Driver {
         Ok(Proved(ProofKind::Waiting, texts.join("; ")))
     }
 
-    /// The case does not apply if a caller has entered the hold of another caller in its process.
+    /// Ends the case as not applicable if a caller has re-entered the hold of another caller in its
+    /// process.
     fn require_own_hold(&self, actor: Actor, key: &str) -> Result<(), Stop> {
         let is_neighbour = |g: &Grant| g.actor != actor && g.actor.worker() == actor.worker();
         if self.lock.facts.reentrant && self.state.holders(key).any(is_neighbour) {
@@ -359,7 +362,8 @@ impl Driver {
         }
     }
 
-    /// Each call is for a lock of its own. A call that waits for the servers to return is the last.
+    /// Has A make calls that cannot reach a server, each for a different lock. If a call waits for
+    /// the servers to return, no further call is made.
     pub(super) async fn fail_calls(&mut self) -> Result<Proved, Stop> {
         let (end, mut returned) = (now() + self.lock.leases(2.0), 0);
         while returned < FAILED_CALLS && now() < end {

@@ -64,7 +64,8 @@ pub(in crate::suite) struct Cluster {
     worker: Vec<String>,
     dir: PathBuf,
     start_timeout: Duration,
-    /// A starting worker keeps a core busy, and would delay the running cases.
+    /// Limits how many workers start at once, because each keeps a core busy and delays running
+    /// cases.
     starting: Arc<Semaphore>,
     /// The lock is a command that does not renew its lease.
     is_unrenewed: Arc<AtomicBool>,
@@ -144,7 +145,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// A wrong command line of the worker is an error of usage, not of the harness.
+    /// Validates the worker's command line, so that a wrong one is a usage error and not a harness
+    /// failure.
     fn checked(self) -> Result<Cluster, RunError> {
         programs::launched(&self.worker, &mut self.system.clone(), &self.dir)?;
         Ok(self)

@@ -19,7 +19,7 @@ use super::state::State;
 use crate::proxy::{Proxy, RequestId, StopAt};
 use crate::suite::cases::{Actor, Lock, Name, Operation, Trap};
 
-/// Follows the name of a case's lock in the names of its other locks.
+/// The other locks of a case are named after its main lock, followed by this suffix.
 pub(super) const OTHER: &str = "-other";
 
 /// How often a wait looks at conditions that no report announces, such as a period of silence.
@@ -40,7 +40,8 @@ pub(in crate::suite) enum Stop {
     /// The evidence did not come.
     #[error("{0}")]
     Missing(String),
-    /// A busy machine or a short lease may explain what was seen, and this round rules that out.
+    /// A busy machine or a short lease may explain what was seen. An attempt in the given round
+    /// rules that out.
     #[error("{1}")]
     Doubt(Round, String),
     /// The client took another path. If it does so again, the case does not apply to it.
@@ -113,7 +114,8 @@ pub(in crate::suite) struct Driver {
     /// The mode in which A acquires it.
     pub mode: Mode,
     pub round: Round,
-    /// The first round that can settle the doubts of this attempt.
+    /// The first round in which a busy machine or a short lease cannot explain what this attempt
+    /// saw.
     pub settling_round: Round,
     /// The lock cannot be tested without this case, so it applies whatever path the client takes.
     pub is_essential: bool,
@@ -149,7 +151,8 @@ pub(in crate::suite) struct Driver {
     pub(super) next_trap: Option<Trap>,
     /// The calls that were told to wait.
     pub(super) waiters: Vec<Call>,
-    /// A rival had to wait for the lock during the last fault, so the lease before it has ended.
+    /// Whether a rival had to wait for the lock during the last fault, which shows that the
+    /// previous lease has ended.
     pub(super) has_outlasted: bool,
     sender: UnboundedSender<Envelope>,
     reports: UnboundedReceiver<Envelope>,
@@ -299,8 +302,9 @@ impl Driver {
         format!("{}{OTHER}{number}", self.prefix).into()
     }
 
-    /// Stops an attempt before the round `settled_in`. From that round on, what was seen is the
-    /// client's own behaviour, and the action goes on.
+    /// Stops this attempt if it is in an earlier round than `settled_in`, so that the case is
+    /// retried. From that round on, what was seen counts as the client's own behaviour, and the
+    /// action continues.
     pub(super) fn doubt(&self, settled_in: Round, why: impl Into<String>) -> Result<(), Stop> {
         if self.round < settled_in {
             return Err(Stop::Doubt(settled_in, why.into()));

@@ -53,7 +53,7 @@ impl Descendants {
         self.0.len()
     }
 
-    /// Children come first, so that no parent can react to their end or find them stopped.
+    /// Signals the processes, children first, so that no parent can react to their exit or stop.
     pub(super) fn signal(&self, signal: Signal) {
         for pid in self.0.iter().rev() {
             let _ = kill(Pid::from_raw(*pid), signal);

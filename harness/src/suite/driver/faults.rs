@@ -104,7 +104,8 @@ impl Driver {
         self.faults.len()
     }
 
-    /// A client that backs off may need this long to reconnect.
+    /// The length of the longest fault so far. A client that backs off may need as long to
+    /// reconnect.
     pub(super) fn longest_fault(&self) -> Duration {
         let lengths = self.faults.iter().filter_map(|f| Some(f.ended? - f.began));
         lengths.max().unwrap_or_default()

@@ -62,8 +62,8 @@ impl Driver {
         }))
     }
 
-    /// A worker polls only a lock that it holds. If a release sends the same request as a poll, the
-    /// two cannot be told apart.
+    /// Decides which requests belong to the operation. Polls of `is_held` are excluded if A holds
+    /// the lock, unless the release sends the same request, because the two cannot be told apart.
     pub(super) fn scope(&self, operation: Operation) -> Scope {
         let is_in_release = |poll: &String| self.lock.release.iter().any(|r| r.signature == *poll);
         let mut polls = self.lock.polls.clone();
@@ -81,7 +81,8 @@ impl Driver {
         }
     }
 
-    /// A call that finds its connection reset may fail without opening a new one.
+    /// Repeats A's call until it no longer fails. A call on a reset connection may fail without
+    /// opening a new one.
     pub(super) async fn reconnect(&mut self) -> Result<Proved, Stop> {
         let (key, end) = (self.name.clone(), now() + self.lock.timeout());
         while let Some(call) = self.running()?.call {
@@ -223,8 +224,9 @@ impl Driver {
         Ok(())
     }
 
-    /// What a disturbed acquire has left on the server shows only if A goes on to hold and release
-    /// the lock. A slow client can use up its lease while it recovers, and then needs a longer one.
+    /// Requires that A has some of its lease left after a disturbed acquire. Otherwise A cannot
+    /// hold and release the lock, which is what reveals the state on the server. A slow client may
+    /// need a longer lease for that.
     fn require_usable_grant(&self) -> Result<(), Stop> {
         let running = self.running()?;
         let is_brief = running.operation == Operation::Acquire && !running.was_prolonged;
@@ -282,7 +284,8 @@ impl Driver {
         }
     }
 
-    /// Nothing reports the end of a renewal that a library makes by itself.
+    /// Waits for a library's own renewal. Nothing reports its end, so this waits until A's requests
+    /// stop.
     async fn await_own_renewal(&mut self) -> Result<(), Stop> {
         if self.faults.is_empty() {
             let has_begun = |d: &Driver| !d.holds(A) || !d.requests_so_far().is_empty();

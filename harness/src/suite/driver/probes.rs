@@ -41,7 +41,8 @@ impl Driver {
         Ok(evidence)
     }
 
-    /// If the lock is free, the first rival takes it, and the next one probes that rival's hold.
+    /// Probes one lock. If it is free, the first rival takes it, and the next one probes that
+    /// rival's hold.
     async fn probe_one(&mut self, key: &Arc<str>) -> Result<Proved, Stop> {
         let grants = self.state.grants.iter().filter(|g| g.hold.key == *key);
         let expected = grants.filter(|grant| self.must_hold(grant));
@@ -78,8 +79,8 @@ impl Driver {
         }
     }
 
-    /// Whether a probe proves nothing unless this grant is held throughout. A fault excuses a
-    /// holder, unless it has just been granted a lease that needs no renewal.
+    /// Whether this grant must be held throughout for a probe to count. A holder under a fault is
+    /// exempt, unless it has just been granted a lease that needs no renewal.
     fn must_hold(&self, grant: &Grant) -> bool {
         let is_kept_permit = !grant.actor.is_under_test() && !self.rivals().contains(&grant.actor);
         let is_fresh = grant.is_held() && grant.left(now()) >= self.lock.lease / 2;
@@ -203,7 +204,8 @@ impl Driver {
         }
     }
 
-    /// One attempt is aimed at the end of A's lease, where a lease that is too short shows.
+    /// The time of a rival's next attempt. One comes just before A's lease ends, to expose a lease
+    /// that is too short.
     fn next_attempt(&self, last: Instant) -> Instant {
         let regular = last + self.lock.lease / 8;
         let margin = self.lock.latency + self.lock.latency / 2 + Duration::from_millis(50);
@@ -263,7 +265,8 @@ impl Driver {
         Ok(Proved(ProofKind::Time, text))
     }
 
-    /// When a takeover is given up. While A's request is held, that is before A's call times out.
+    /// The time at which a takeover is given up. If A's request is held, that is before A's call
+    /// times out.
     fn long_after_expiry(&self) -> Instant {
         let since = self.faults.last().map_or_else(now, |fault| fault.began);
         let expiry = self.lock.expiry();
@@ -295,7 +298,8 @@ impl Driver {
         Ok(waited(since))
     }
 
-    /// A dead client cannot be a second holder, so a rival only needs to see its locks once.
+    /// Waits until the leases of a killed client have expired. A dead client cannot be a second
+    /// holder, so a rival needs to try each of its locks only once.
     pub(super) async fn expire(&mut self) -> Result<Proved, Stop> {
         let is_kill = |fault: &&super::core::Fault| fault.report.kind == Some(FaultKind::Kill);
         let killed = self
@@ -353,7 +357,8 @@ impl Driver {
         }
     }
 
-    /// The checks excuse the loss of a lock that was requested within a lease of a fault.
+    /// Waits for a lease after the last fault, because the checks excuse the loss of a lock that
+    /// was requested sooner.
     pub(super) async fn recover(&mut self) -> Result<Proved, Stop> {
         let healed = self.faults.iter().filter_map(|fault| fault.ended).max();
         let Some(healed) = healed.filter(|_| self.lock.renews) else {
@@ -377,7 +382,8 @@ impl Driver {
         Ok(Proved(ProofKind::Response, text.into()))
     }
 
-    /// A lock that has expired is still free at the end, so the rivals try only then.
+    /// Lets A keep its lock for more than a lease, and then probes it. One probe at the end is
+    /// enough, because a lock that expired in between is still free.
     pub(super) async fn keep(&mut self) -> Result<Proved, Stop> {
         let claims = |driver: &Driver| {
             let mut grants = driver.state.grants.iter();
@@ -413,7 +419,8 @@ impl Driver {
         Ok(Proved(ProofKind::Response, "A reported a renewal".into()))
     }
 
-    /// A client that blocks until the lock is free would use up the takeover, so it does not try.
+    /// Whether rivals should try a dead holder's lock before its takeover. A client that blocks
+    /// until the lock is free must not, because its try would be the takeover.
     fn may_need_inspection(&self) -> bool {
         let facts = &self.lock.facts;
         facts.lease && !facts.ends_with_connection && self.lock.refusal.is_some()

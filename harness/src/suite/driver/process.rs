@@ -24,7 +24,7 @@ pub(in crate::suite) struct Call(pub(super) usize);
 
 /// Something that a worker has written, or its end.
 pub(in crate::suite) enum Report {
-    /// `after` is no later than the attempt that was granted.
+    /// The response to a call. `after` is a lower bound on when the successful attempt was sent.
     Answer {
         call: Call,
         answer: Answer,
@@ -99,7 +99,7 @@ pub(in crate::suite) trait Process: Send + Sync {
 
     fn stacks(&self) -> Option<Vec<Stack>>;
 
-    /// Its processes, as a fault sees them.
+    /// Describes the worker's processes as the target of a fault.
     fn proc(&self, number: usize) -> Proc;
 
     /// Stops it with all its descendants, and returns their number.

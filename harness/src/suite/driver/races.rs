@@ -26,10 +26,11 @@ const CONTENTIONS: u32 = 20;
 /// A race has at least this many rounds, however slow the client is.
 const FEWEST_ROUNDS: u32 = 5;
 
-/// After this many rounds with one outcome, an [`Aim`] has tried its whole range.
+/// The number of rounds in which an [`Aim`] covers its whole range. If all had the same outcome,
+/// the race stops.
 const AIMING_ROUNDS: u32 = 14;
 
-/// The most requests of one call that the proxy aligns with those of a rival.
+/// How many requests of one call the proxy pairs with those of a rival, at most.
 const ALIGNED_REQUESTS: usize = 8;
 
 /// How long the proxy holds a request for a rival's, beyond the client's latency.
@@ -140,9 +141,9 @@ impl Driver {
         Ok(Proved(ProofKind::Rounds, text))
     }
 
-    /// Repeats a wait that ends just as the lock is handed over. A timeout is fixed, so the release
-    /// is aimed at it. A cancellation is aimed at the grant, which for a polling client is its next
-    /// attempt.
+    /// Repeats a wait that ends just as the lock is handed over. A timeout cannot be moved, so the
+    /// release is timed to meet it. A cancellation is timed to meet the grant, which for a polling
+    /// client comes at its next attempt.
     async fn race_at_handoff(&mut self, cancels: bool, score: &mut Score) -> Result<(), Stop> {
         let (key, lease) = (self.name.clone(), self.lock.lease);
         let mut aim = Aim::new(WAIT, lease / 3);
@@ -282,8 +283,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Only repetition can hit the moment between a waiter's check of a stale lock and its removal
-    /// of that lock.
+    /// Has the rivals race for each lock of a killed holder. Many rounds are needed to hit the
+    /// moment between a waiter's check of a stale lock and its removal of that lock.
     async fn race_for_stale_locks(&mut self, score: &mut Score) -> Result<(), Stop> {
         let mut rivals = self.rivals().to_vec();
         for key in self.other_keys() {

@@ -14,8 +14,8 @@ const STALLS_PER_LEASE: u32 = 20;
 const LEAST_STEP: Duration = Duration::from_millis(250);
 
 impl Driver {
-    /// The longest time for which a worker ignored its pings or a server a request of this case, if
-    /// that was much of a lease.
+    /// The longest delay in a worker's response to a ping, or in a server's response to this case.
+    /// Returns `None` unless it is long enough to count as a stall.
     pub(super) fn stall(&self) -> Option<Duration> {
         let mut longest = self.state.longest_silence;
         for (actor, process) in [A, B, C].map(|actor| (actor, self.process(actor))) {

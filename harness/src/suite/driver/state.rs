@@ -164,7 +164,8 @@ impl State {
         }
     }
 
-    /// Reports of different workers can arrive out of order, and then get the later time.
+    /// Appends an event. Reports of different workers can arrive out of order, so its time is
+    /// raised to that of the previous event if necessary.
     pub(super) fn record(&mut self, mut event: Event, at: Instant) {
         let last = self.events.last().map_or(0, |last| last.time);
         (event.index, event.time) = (self.events.len() as u64, self.time(at).max(last));
@@ -432,8 +433,8 @@ impl State {
         }
     }
 
-    /// An idle worker's empty claims are left out of the history. No check reads them, and under a
-    /// long lease they would be most of it.
+    /// Records a worker's claims. An idle worker's empty claims are left out of the history,
+    /// because no check reads them and under a long lease they would be most of it.
     fn claims(&mut self, worker: usize, claims: &[Claim], pinged: Instant, at: Instant) {
         self.read_up_to[worker] = Some(pinged);
         if let Some(heard) = self.heard_at[worker].replace(at) {

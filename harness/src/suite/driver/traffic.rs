@@ -23,7 +23,8 @@ impl Driver {
             .ok_or_else(|| Stop::Missing("no request is held".into()))
     }
 
-    /// By when the proxy, or a server that need not wait, has done its part.
+    /// The deadline for the proxy to act, or for a server to respond if it need not wait for a
+    /// lock.
     fn soon(&self) -> Instant {
         now() + self.lock.timeout() + SLACK
     }
@@ -97,7 +98,8 @@ impl Driver {
         }
     }
 
-    /// A request that waits for the lock gets its response only once B has released it.
+    /// Waits for the server's response to a request. If the request waits for B's lock, B releases
+    /// it first.
     async fn await_response(&mut self, exchange: usize) -> Result<String, Stop> {
         let has_responded = |driver: &Driver| driver.exchange(exchange).responded.is_some();
         if self.holds(B) {
@@ -151,7 +153,8 @@ impl Driver {
         Ok(Proved(ProofKind::State, text.into()))
     }
 
-    /// A has given a request up if its call has returned, or if it goes on to use the connection.
+    /// Waits until A gives up on the held request, which shows when its call returns or it reuses
+    /// the connection.
     pub(super) async fn await_timeout(&mut self, time: Duration) -> Result<Proved, Stop> {
         let held = self.held()?;
         let connection = self.exchange(held.exchange).connection;
@@ -181,7 +184,7 @@ impl Driver {
         self.heal(fault, undo);
     }
 
-    /// After a reset, only new requests show that A waits again.
+    /// Ignores A's requests so far. After a reset, only new requests show that A is waiting again.
     fn forget_requests(&mut self) {
         if let Some(call) = self.state.open_call(A) {
             let mark = self.proxy().capture().exchanges.len();

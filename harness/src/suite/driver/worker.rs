@@ -154,7 +154,8 @@ impl Worker {
         self.is_running() && self.proxy.capture().is_half_empty()
     }
 
-    /// By how much its last answered ping is older than it would be on an idle machine.
+    /// How far the worker is behind: the age of its last answered ping, minus the interval between
+    /// pings.
     pub(in crate::suite) fn lag(&self) -> Duration {
         let answered = self.state.lock().session.responsive_at.unsigned_abs();
         self.epoch
@@ -173,7 +174,7 @@ impl Worker {
         session.send();
     }
 
-    /// Each case derives its own index from the time.
+    /// A stamp with only a time. Each case derives its own event index from that time.
     fn stamp(&self, at: Instant) -> Stamp {
         let time = at.saturating_duration_since(self.epoch).as_nanos() as i64;
         Stamp { index: 0, time }

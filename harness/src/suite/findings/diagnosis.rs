@@ -33,13 +33,15 @@ pub(super) struct Diagnosis {
     pub was_silent: bool,
     /// An acquire was refused during that grant's hold.
     pub follows_refusal: bool,
-    /// It came after the shorter of two joint leases had ended, but within the longer one.
+    /// Two holds of the lock had unequal leases, and the failure came after only the shorter one
+    /// had ended.
     pub was_cut_short: bool,
     /// The lock did become free, but a waiter got it late.
     pub ends_in_late_grant: bool,
     /// All grants that it involves went to callers in one process.
     pub is_within_process: bool,
-    /// A killed holder's lock passed on when its lease ended, but it had reported a later end.
+    /// A killed holder's lock was granted again when its lease ended, but the holder had reported
+    /// a later expiry.
     pub counts_from_response: bool,
     /// A was killed while a request was still to come.
     pub was_cut_off: bool,
@@ -164,7 +166,7 @@ fn is_leak(check: &str, verdict: &VerdictFile) -> bool {
     check.starts_with(checks::FREED_IN_TIME) && leaks.is_some_and(|leaks| !leaks.as_expected())
 }
 
-/// The call that hangs is often a rival's.
+/// The operation that hangs. It is read from the history, because it is often a rival's.
 fn hung_call(dir: &Path, result: &CheckResult) -> Option<Operation> {
     let index = *result.evidence.first()?;
     let mut records = Reader::open(&dir.join("history.jsonl")).ok()?.flatten();

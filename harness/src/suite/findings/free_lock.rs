@@ -17,8 +17,9 @@ pub(super) fn evidence(dir: &Path, time: i64) -> Option<&'static str> {
     is_free_for_others(dir, time).then_some("another client then got the lock at its first attempt")
 }
 
-/// Whether the first refusal from `time` on, or that of the next call, came without a request,
-/// although the trace has other requests of that process.
+/// Whether a client refused the lock without asking the server, although the trace has other
+/// requests of its process. It examines the first refusal from `time` on, and that of the next
+/// call.
 fn refuses_itself(trace: &[TraceLine], time: i64) -> bool {
     let refusals = || trace.iter().filter(|line| line.kind == LineKind::Refusal);
     let first = refusals().find(|line| line.time >= time);
@@ -33,8 +34,8 @@ fn refuses_itself(trace: &[TraceLine], time: i64) -> bool {
     })
 }
 
-/// Whether the refusals that go on after `time` end with a grant to a client that has not tried
-/// since, just after the last of them. The lock was then free, and the refused client is the cause.
+/// Whether another client got the lock at its first try, just after the last of the refusals that
+/// follow `time`. The lock was then free, so the refused client is the cause.
 fn is_free_for_others(dir: &Path, time: i64) -> bool {
     const JUST_AFTER: i64 = 50_000_000;
     let Ok(records) = Reader::open(&dir.join("history.jsonl")) else {

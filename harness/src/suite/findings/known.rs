@@ -104,7 +104,8 @@ impl Entry {
         self.system.as_ref().is_none_or(|own| own == system)
     }
 
-    /// Whether it covers this case, given that the case has its key.
+    /// Whether the entry's `cases` and `triggers` cover this case. The caller has already compared
+    /// their keys.
     fn lists(&self, case: &CaseResult) -> bool {
         let stable = case.stable_id();
         let is_named = |word: &String| matches(word, &stable) || matches(word, &case.id);
@@ -211,7 +212,8 @@ impl KnownFindings {
         results.unknown_systems = self.unknown_systems(system);
     }
 
-    /// These are no error, because one file may serve the tests of several system files.
+    /// The systems in the entries that are neither built in nor under test. They are not an error,
+    /// because one file may serve the tests of several system files.
     fn unknown_systems(&self, tested: &str) -> Vec<String> {
         let named = self.entries.iter().filter_map(|entry| entry.system.clone());
         let mut others: BTreeSet<String> = named.collect();

@@ -115,8 +115,8 @@ impl Past {
         }
     }
 
-    /// Whether one of these grants took the lock from a live holder whose lease had run out, or was
-    /// such a holder's.
+    /// Whether the lock passed from a live holder with an expired lease to another client, with one
+    /// of these grants on either side.
     pub(super) fn has_expiry(&self, grants: &[GrantRecord]) -> bool {
         let granted = || {
             self.calls
@@ -224,7 +224,8 @@ impl Past {
         self.healed.is_some_and(|end| end < grant.acquire.time)
     }
 
-    /// A disturbed request cannot take away a lock that was requested after its fault had ended.
+    /// Whether a fault may be the cause of the failure. It cannot cause the loss of a lock that was
+    /// requested after the fault had ended.
     pub(super) fn may_blame_fault(
         &self,
         symptom: Option<Symptom>,

@@ -64,7 +64,8 @@ pub(in crate::suite) fn library(frames: &[Frame]) -> Option<String> {
     Some(format!("{name} {version}"))
 }
 
-/// Java knows the path of a file only from its package on.
+/// Finds a frame's source file in the project. A Java file is searched for, because Java reports
+/// only the path from its package on.
 fn locate(project: &Path, file: &str) -> Option<PathBuf> {
     let path = project.join(file);
     if path.is_file() {

@@ -20,7 +20,8 @@ use crate::suite::driver::{Driver, Round, Stop, WallClock};
 use crate::suite::findings::verdict;
 
 impl Round {
-    /// What earlier cases have left running in a process could get into a recording.
+    /// Which processes a case needs in this round. A recording needs fresh ones, because it could
+    /// include the leftover requests of earlier cases.
     fn demand(self, case: &Case) -> Demand {
         match self {
             Round::First if case.records().is_none() => Demand::Any,
@@ -257,7 +258,8 @@ fn prepare(driver: &mut Driver, case: &Case, round: Round) {
     driver.record(events::phase(Phase::Load));
 }
 
-/// If the warm-up fails in a reused process, its trigger is what the `earlier` cases have done.
+/// Warms up A's clients. If that fails in a reused process, the failure gets the trigger of the
+/// `earlier` cases.
 async fn warm_up(driver: &mut Driver, case: &Case, earlier: &[Case]) -> Result<(), Stop> {
     let mut result = driver.warm_up(Actor::A).await;
     if result.is_ok() && case.has_second_caller() {
@@ -292,7 +294,8 @@ async fn play(
     played
 }
 
-/// Whether the operation has run to its end. That of a release may be an error.
+/// Whether the operation ran to its end, so that its requests are recorded. A release may end in an
+/// error.
 fn has_recorded(played: &Result<(), Stop>) -> bool {
     matches!(played, Ok(()) | Err(Stop::Doubt(..)))
 }
@@ -351,7 +354,8 @@ pub(super) async fn replay(
 }
 
 impl Attempt {
-    /// The round that follows if it was not reached, unless the team has accepted that.
+    /// The round in which to retry the case. It is retried after a step of the wall clock, or if it
+    /// was not reached and the known findings do not accept that.
     pub(super) fn retry(&self) -> Option<Round> {
         let is_open = self.result.status == CaseStatus::NotReached && self.result.known.is_none();
         let is_due = self.has_clock_step || (is_open && !self.was_silent);

@@ -10,8 +10,8 @@ use crate::suite::cases::Actor::{A, B};
 use crate::suite::cases::{Action, Name, SLACK, Target};
 use crate::suite::driver::{Driver, Stop, now};
 
-/// Random polling can make one handoff very fast, and a busy machine can make one very slow, so
-/// the median counts.
+/// How many handoffs are measured. Their median counts, because random polling can make one very
+/// fast and a busy machine can make one very slow.
 const HANDOFFS: usize = 3;
 
 /// The longest lock-delay that Consul accepts.

@@ -13,7 +13,8 @@ use crate::suite::driver::{Process as _, Worker, cores};
 
 /// Cases that run at once even on an overloaded machine.
 pub(super) const FEWEST: usize = 4;
-/// Beyond this many cases, one starts per `RAMP`, so that the lag can show their load.
+/// How many cases may start at once. Further ones start one per `RAMP`, so that their load shows in
+/// the lag.
 const AT_ONCE: usize = 12;
 const RAMP: Duration = Duration::from_millis(80);
 /// No case starts while the rivals or the servers respond later than this, or with a long lease
@@ -74,7 +75,8 @@ impl Capacity {
         running < FEWEST || saved_starts > (running * running) as f64
     }
 
-    /// `starting` of the `running` cases are not connected yet, which keeps a core busy.
+    /// Whether another case may start. `starting` is how many of the `running` cases are not
+    /// connected yet, each of which keeps a core busy.
     pub(super) fn has_room(&self, running: usize, starting: usize, lag: Option<Duration>) -> bool {
         // A case may need a second process, and new rivals.
         let needed = RESERVE + self.worker_bytes * (2 * starting as u64 + 4);

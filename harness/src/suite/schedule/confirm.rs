@@ -32,8 +32,8 @@ pub(super) enum Alone {
     NotRepeated,
 }
 
-/// Runs the case of `first` again. Returns the attempt that replaces it, unless it stands.
-/// `is_established` means that its finding counts already. No other case may be running.
+/// Runs the case of `first` again, while no other case may be running. Returns the new attempt if
+/// it replaces `first`. `is_established` means that the finding is already confirmed.
 pub(super) async fn repeat_alone(
     cx: &Arc<Context>,
     case: &Case,
@@ -82,7 +82,8 @@ pub(super) async fn repeat_alone(
     None
 }
 
-/// Why `again` may replace the `first` attempt, whose result has not recurred.
+/// The reason to discard the `first` attempt in favour of `again`, in which its result did not
+/// recur.
 fn excuse(first: &Attempt, again: &CaseResult) -> Option<String> {
     let result = &first.result;
     if is_proof(result) {
@@ -127,7 +128,8 @@ pub(super) fn is_safety_violation(result: &CaseResult) -> bool {
     result.failure.as_ref().is_some_and(|f| is_safety(&f.check))
 }
 
-/// Whether the case met its failure on the way. A case about the faulty method explains it better.
+/// Whether the case failed in another method than the one that it tests. A case about that method
+/// explains the failure better.
 pub(super) fn is_incidental(result: &CaseResult) -> bool {
     (result.failure.as_ref()).is_some_and(|failure| failure.method != result.method)
 }

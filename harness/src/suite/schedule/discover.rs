@@ -25,7 +25,7 @@ const ATTEMPTS: u32 = 3;
 /// How often a free lock is acquired and released to measure that.
 const CYCLES: usize = 2;
 
-/// A try that has not returned after this long, or after a lease, blocks.
+/// A client counts as blocking if its try has not returned after this long, or after a lease.
 const BLOCKS_AFTER: Duration = Duration::from_secs(2);
 
 /// The first process of the test, and what it has shown.
@@ -186,7 +186,8 @@ impl Setting<'_> {
         Ok(probe)
     }
 
-    /// A command is taken to renew its lease, unless it sends nothing for most of that lease.
+    /// Whether the lock is a command that does not renew its lease, which shows when it sends
+    /// nothing for most of that lease.
     async fn is_unrenewed_command(&self, driver: &mut Driver) -> bool {
         let (lock, is_command) = (&driver.lock, launch::is_command_lock(&self.options.worker));
         if !is_command || !lock.facts.self_renewing || !lock.facts.lease || lock.endpoints == 0 {
@@ -282,7 +283,8 @@ struct Times {
 }
 
 impl Times {
-    /// A hold must outlast a rival's first acquire, and several further operations.
+    /// The shortest usable lease. It must outlast a rival's first acquire and several further
+    /// operations.
     fn needed_lease(&self, lock: &Lock) -> Duration {
         let refusals = if lock.can_hold() { 3 } else { 5 };
         let needs = [

@@ -16,10 +16,10 @@ use tokio::sync::Notify;
 use crate::suite::cases::Case;
 use crate::suite::driver::Worker;
 
-/// A process of A.
+/// A worker process for A, the client under test. It may serve several cases in turn.
 pub(super) struct Victim {
     pub worker: Arc<Worker>,
-    /// What its proxy notifies.
+    /// Its proxy notifies this of each request and response.
     pub activity: Arc<Notify>,
     /// The log that it goes on writing, and how much of that earlier cases have written.
     pub log: PathBuf,

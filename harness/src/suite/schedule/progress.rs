@@ -40,7 +40,7 @@ impl Progress {
         }
     }
 
-    /// `has_run` of the `done` cases took time. The others did not apply.
+    /// Shows the progress. Of the `done` cases, `has_run` were run and the others did not apply.
     pub(super) fn update(&mut self, done: usize, has_run: usize, left: usize) {
         let estimate = time_left(self.started.elapsed(), has_run, left);
         self.bar.set_length((done + left) as u64);

@@ -104,7 +104,8 @@ impl Schedule {
         schedule
     }
 
-    /// `--case` can name a thorough case.
+    /// Whether thorough cases are generated. They also are if `--case` has an exact name, which may
+    /// be one of them.
     fn is_thorough(&self) -> bool {
         self.cx.options.thorough || self.cx.options.cases.has_name()
     }
@@ -317,8 +318,8 @@ impl Schedule {
         }
     }
 
-    /// An overload can fail most cases, and running each alone would take very long. They first run
-    /// again at half the concurrency.
+    /// Queues the unconfirmed failures again at half the concurrency. An overload can fail most
+    /// cases, and running each of them alone would take very long.
     fn requeue_doubtful(&mut self) {
         if self.finished.iter().filter(|f| f.is_doubtful()).count() < 2 || !self.capacity.halve() {
             return;

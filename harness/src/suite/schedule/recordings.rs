@@ -11,7 +11,7 @@ use crate::suite::options::Options;
 
 const DUPLICATE: &str = "another case leaves the same state";
 
-/// An operation that failed or was not reached has no requests.
+/// An operation and its recorded requests. There are none if it failed or was not reached.
 pub(super) type Recording = ((Mode, Operation), Vec<RequestId>);
 
 #[derive(Default)]

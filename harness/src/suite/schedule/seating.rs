@@ -61,7 +61,8 @@ impl Cast {
     }
 }
 
-/// What an attempt demands of its processes. Only with `Any` can A's have served another case.
+/// Which processes an attempt needs. Only `Any` lets A reuse a process that has served another
+/// case.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Demand {
     Any,

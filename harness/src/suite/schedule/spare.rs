@@ -22,8 +22,9 @@ pub(super) struct SpareServers {
 }
 
 impl SpareServers {
-    /// A user's system file may name fixed paths, so only built-in systems are started twice. A
-    /// few selected cases would take no longer than a second start.
+    /// Decides whether a second set of servers may be started. Only built-in systems qualify,
+    /// because a user's system file may name fixed paths. With `--case`, a second start would save
+    /// no time.
     pub(super) fn new(options: &Options, are_affordable: bool) -> SpareServers {
         let pays = are_affordable && options.host == HostKind::Local && options.cases.0.is_empty();
         let is_built_in = |which: &Which| matches!(which, Which::Named(_));

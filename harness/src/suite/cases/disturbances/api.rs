@@ -40,7 +40,7 @@ pub(in crate::suite) struct About {
     pub needs_error_reply: bool,
     /// Its first action begins a fault of its own, so the hold is not recorded as one.
     pub has_own_fault: bool,
-    /// In this operation, B holds the lock with a longer lease than A's.
+    /// The operation, if any, in which B must hold the lock with a longer lease than A's.
     pub long_lease_in: Option<Operation>,
     /// `--thorough` disturbs the requests with which a client reacts to it.
     pub starts_pair: bool,
@@ -55,9 +55,9 @@ pub(in crate::suite) struct Position {
     pub operation: Operation,
     pub is_first: bool,
     pub is_last: bool,
-    /// No simpler operation begins with the same requests up to this one. This is false in
-    /// `reclaim` and `connect`. It is false in a re-entry too, because nobody knows how often to
-    /// release a lock after one that ends in an error.
+    /// Whether no simpler operation begins with the same requests, up to and including this one.
+    /// It is always false in `reclaim` and `connect`. It is also false in a re-entry, because
+    /// the number of releases that are due after a failed re-entry is unknown.
     pub is_new: bool,
     /// An earlier request of this operation can get an error reply.
     pub follows_refusable: bool,

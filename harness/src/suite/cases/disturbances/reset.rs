@@ -25,7 +25,7 @@ impl Disturbance for Reset {
         }
     }
 
-    /// Neither A nor a rival can tell whether the server has got a read.
+    /// Dropping the response to a read equals dropping the request, because a read changes nothing.
     fn is_duplicate(&self, at: &Position) -> bool {
         self.0 == StopAt::Response && at.is_read
     }

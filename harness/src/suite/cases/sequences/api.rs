@@ -19,7 +19,8 @@ pub(in crate::suite) struct Sequence {
     /// A sentence without its full stop.
     pub description: &'static str,
     pub actions: fn(&Lock) -> Vec<Action>,
-    /// Instead of actions, the generated list for which this is a released name.
+    /// If set, the sequence has no actions of its own, and is a released name for this generated
+    /// list.
     pub list: Option<&'static str>,
     pub needs: &'static [Need],
     /// The method of the lock that it is about.

@@ -90,7 +90,7 @@ impl ServerList {
         actions
     }
 
-    /// What is wrong with `step` after the steps of this list, as a predicate.
+    /// Why `step` cannot follow this list, as a phrase such as "must follow a fault".
     fn objection(&self, step: ServerStep) -> Option<&'static str> {
         let since_heal = self.0.iter().rev().take_while(|s| **s != ServerStep::Heal);
         let active: Vec<(ServerFault, Role)> = since_heal

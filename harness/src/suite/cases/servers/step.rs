@@ -198,7 +198,7 @@ impl fmt::Display for ServerStep {
     }
 }
 
-/// The error is a predicate whose subject is the step.
+/// The error is a phrase that completes a sentence which begins with the step's name.
 impl FromStr for ServerStep {
     type Err = String;
 

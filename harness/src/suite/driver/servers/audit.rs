@@ -51,7 +51,8 @@ impl Stage {
         AT_ONCE.min(self.cast.clients as usize)
     }
 
-    /// The newest come first, because every grant brings a lost counter closer to its old value.
+    /// Acquires each released lock again. The newest comes first, because every grant brings a
+    /// token counter that was reset closer to its old value.
     async fn audit_released(&self) -> Result<usize, Stop> {
         let keys = std::mem::take(&mut self.locks.lock().released);
         let tries = keys
@@ -102,7 +103,8 @@ impl Stage {
         ))
     }
 
-    /// This outlasts what the check `freed-in-time` allows.
+    /// How long to wait for a lock to become free. It is longer than the check `freed-in-time`
+    /// allows.
     fn expiry_limit(&self) -> Duration {
         self.lock.expiry() * FREED_FACTOR + self.lock.lease + 2 * SLACK
     }
@@ -242,8 +244,9 @@ impl Stage {
         Ok(())
     }
 
-    /// The load has stopped by now, because each error of it would extend the time that the checks
-    /// allow for an expiry.
+    /// Checks that the waiters are served and that dead holders' locks expire. It first stops the
+    /// load, because each error of the load would extend the time that the checks allow for an
+    /// expiry.
     pub(super) async fn audit_expiry(&self) -> Result<Proved, Stop> {
         self.settled.cancel();
         let (dead, awaited) = {

@@ -19,7 +19,8 @@ use crate::suite::driver::process::now;
 /// The longest delay that a layered disk offers.
 const STALL: Duration = Duration::from_secs(5);
 
-/// This keeps each write uncommitted for a while, but is too short to cause an election.
+/// The delay of a `lag` fault. It keeps each write uncommitted for a while, but is too short to
+/// cause an election.
 const LAG: Duration = Duration::from_millis(150);
 
 /// The evidence of a step, and for how long the service granted no lock because of it.
@@ -190,7 +191,7 @@ impl Stage {
         Ok(nodes)
     }
 
-    /// A fault shows nothing unless it meets a held lock.
+    /// Counts the held locks, and fails if there are none, because a fault would then show nothing.
     async fn count_holds(&self) -> Result<usize, Stop> {
         let count = |driver: &mut Driver| {
             let grants = driver.state.grants.iter();

@@ -200,8 +200,8 @@ impl Stage {
         }
     }
 
-    /// Releases the locks that the last call took for that, and takes new ones. Clients that a
-    /// fault blocks are left to finish by themselves.
+    /// Releases the locks that the previous call left to be released, and takes new ones. It does
+    /// not wait for clients that a fault blocks.
     pub(super) async fn add_locks(self: &Arc<Self>) -> Proved {
         if self.faults.lock().is_unavailable {
             return already("the service granted no locks at that time");

@@ -156,7 +156,8 @@ impl Stage {
         Ok(grants.into_iter().flatten().min().unwrap_or_else(now))
     }
 
-    /// The system's checks ask every server, so they cannot pass while one is down.
+    /// Waits until the system's readiness checks pass. They are skipped during a fault, because
+    /// they ask every server.
     async fn await_readiness(&self, limit: Duration) -> Result<(), String> {
         let is_whole = self.faults.lock().active.is_empty();
         let Some(system) = self.cluster.service.as_ref().filter(|_| is_whole) else {

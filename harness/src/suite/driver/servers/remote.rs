@@ -17,7 +17,7 @@ use crate::suite::driver::calls::Outcome;
 use crate::suite::driver::core::Driver;
 use crate::suite::driver::process::{Call, now};
 
-/// Returns whether it is done.
+/// Work that a task sends to the driver. It returns true once it is done.
 type Job = Box<dyn FnMut(&mut Driver) -> bool + Send>;
 
 /// The driver's end of a [`Remote`].
@@ -181,7 +181,8 @@ impl Remote {
         }
     }
 
-    /// Whether a renewal on request cannot collide with one that the worker starts by itself.
+    /// Whether the worker's next automatic renewal is so far off that a requested one cannot
+    /// overlap it.
     pub(super) async fn is_far_from_renewal(&self, held: &Held) -> bool {
         let Held { actor, key } = held.clone();
         self.with(move |driver| {

@@ -143,7 +143,7 @@ impl ServerCase {
         }
     }
 
-    /// `remaining` begins with `action`.
+    /// Performs one action. `remaining` has this action and all later ones.
     async fn perform(
         &mut self,
         action: ServerAction,
@@ -268,7 +268,8 @@ impl Stage {
         Ok(Effect(proved, None))
     }
 
-    /// Tracks the writes that are not synced exactly while the next crash is a power cut.
+    /// Makes the disks track unsynced writes if the next crash is a power cut, and stops that
+    /// otherwise.
     async fn track_writes_for(self: &Arc<Self>, remaining: &[ServerAction]) -> Result<(), Stop> {
         use ServerFault::{Kill, PowerCut, Restart};
         let next_crash = remaining.iter().find_map(|action| match action {

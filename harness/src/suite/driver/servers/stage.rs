@@ -94,7 +94,7 @@ impl Faults {
 }
 
 impl Stage {
-    /// Whether every healthy server should serve the worker that is pinned to it.
+    /// Whether every healthy server should serve a worker that can reach only that server.
     pub(super) fn serves_anywhere(&self) -> bool {
         *self.routing.lock() == Routing::AnyServer
     }

@@ -23,7 +23,8 @@ pub(super) struct Context {
     pub site: Site,
     pub survey: Survey,
     pub dir: PathBuf,
-    /// Starting a cluster keeps the processors busy, and would delay the running cases.
+    /// Limits how many clusters start at once, because a start keeps the processors busy and
+    /// delays running cases.
     pub starting: Semaphore,
     /// How many cases run at once.
     pub jobs: usize,
