@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn a_failure_that_a_clock_step_excuses_stays_in_the_note() {
         let note = clock_step_note("the clock stepped", &failed("double-holder.client"));
-        assert!(note.contains("Two clients held"), "{note}");
+        assert!(note.contains("went on holding a lock"), "{note}");
     }
 
     #[test]
