@@ -181,6 +181,11 @@ impl Past {
         calls.any(|call| call.is(F::Acquire, EventType::Fail) && call.ended() > since)
     }
 
+    fn has_error_beside(&self, grant: &GrantRecord) -> bool {
+        let mut calls = self.beside(grant);
+        calls.any(|call| call.is(F::Acquire, EventType::Info))
+    }
+
     pub(super) fn call_ending_at(&self, time: i64) -> Option<&Call> {
         self.calls.iter().rfind(|call| call.ended() == time)
     }
@@ -243,7 +248,7 @@ impl Past {
         let has_expired = |call: &Call| call.invoked + millis(call.ttl_ms.unwrap_or(0)) < end;
         let is_cut_short = |pair: &[&Call]| {
             let (first, second) = (pair[0], pair[1]);
-            let between = first.invoked..second.invoked;
+            let between = first.invoked..second.ended();
             let is_release = |call: &Call| call.f == F::Release && between.contains(&call.invoked);
             let is_joined = first.key == second.key && !self.calls.iter().any(is_release);
             is_joined && first.ttl_ms != second.ttl_ms && has_expired(first) != has_expired(second)
@@ -282,10 +287,70 @@ impl Past {
             }
             _ if symptom == Symptom::Lost && has_moved_on => Operation::Renew,
             _ if self.has_refusal_beside(grant, since) => Operation::Acquire,
+            // An acquire that ended in an error may have taken the lock just after the release.
+            _ if symptom == Symptom::Leak && self.has_error_beside(grant) => Operation::Acquire,
             _ if symptom == Symptom::Lost && last_of_holder.is_none_or(|c| c.ended() != end) => {
                 Operation::Renew
             }
             _ => Operation::Release,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn call(actor: Actor, f: F, time: std::ops::Range<i64>, kind: EventType) -> Call {
+        Call {
+            actor,
+            f,
+            key: Some("lock".into()),
+            invoked: time.start,
+            result: Some((time.end, kind)),
+            ttl_ms: None,
+            is_busy: false,
+        }
+    }
+
+    fn past_of(calls: Vec<Call>) -> Past {
+        let empty = Past::read(Path::new("no-such-folder"), 0);
+        Past { calls, ..empty }
+    }
+
+    #[test]
+    fn a_waiter_that_follows_a_release_has_not_cut_the_holders_lease_short() {
+        let grant = |actor, time, ttl_ms| Call {
+            ttl_ms: Some(ttl_ms),
+            ..call(actor, F::Acquire, time, EventType::Ok)
+        };
+        let mut past = past_of(vec![
+            grant(Actor::A, 0..1, 6000),
+            grant(Actor::A2, 2..5, 1000),
+        ]);
+        assert!(past.was_cut_short(millis(2000)));
+        past.calls
+            .push(call(Actor::A, F::Release, 3..4, EventType::Ok));
+        assert!(!past.was_cut_short(millis(2000)));
+    }
+
+    #[test]
+    fn a_leak_is_blamed_on_a_waiter_whose_acquire_ended_in_an_error() {
+        let grant = serde_json::from_value(json!({
+            "id": 0, "lock": "lock", "who": {"process": 2, "worker": 1, "client": 0},
+            "acquire": {"index": 0, "time": 0}, "granted": {"index": 1, "time": 1},
+        }))
+        .unwrap();
+        let mut past = past_of(vec![
+            call(Actor::B, F::Acquire, 0..1, EventType::Ok),
+            call(Actor::A, F::Acquire, 2..4, EventType::Info),
+            call(Actor::B, F::Release, 3..5, EventType::Ok),
+            call(Actor::B, F::Acquire, 6..7, EventType::Fail),
+        ]);
+        assert_eq!(past.suspect(Symptom::Leak, &grant, 7), Operation::Acquire);
+        past.calls.remove(1);
+        assert_eq!(past.suspect(Symptom::Leak, &grant, 7), Operation::Release);
     }
 }
