@@ -25,6 +25,11 @@ const LAGS_PER_LEASE: u32 = 100;
 const CASE_LEASES: f64 = 4.0;
 /// Memory that is left to the servers and to other programs.
 const RESERVE: u64 = 256 << 20;
+/// The memory that the workers may use by default, for each core and each second of the lease.
+/// Cases with a longer lease sleep for longer, so more of them are needed to keep a core busy.
+const WORKER_MEMORY: u64 = 600 << 20;
+/// The workers that run besides A's: two shared rivals, and about two that a case has to itself.
+const OTHER_WORKERS: usize = 4;
 
 pub(super) struct Capacity {
     jobs: usize,
@@ -51,6 +56,15 @@ impl Capacity {
             last_start: Instant::now(),
             peak: 0,
         }
+    }
+
+    /// Lowers the concurrency so that large workers, such as JVMs, stay within `WORKER_MEMORY`.
+    pub(super) fn limit_memory(&mut self) {
+        let budget = WORKER_MEMORY * self.cores as u64 * self.lease.as_secs().max(1);
+        let workers = (budget / self.worker_bytes.max(1)) as usize;
+        self.jobs = self
+            .jobs
+            .min(workers.saturating_sub(OTHER_WORKERS).max(FEWEST));
     }
 
     /// Records the start of a case, after which `running` are under way.
@@ -141,17 +155,31 @@ mod tests {
         assert!(!usage(lease / 10, 1 << 50).is_affordable(lease));
     }
 
-    #[test]
-    fn lag_stops_new_cases_but_never_the_first_few() {
-        let mut capacity = Capacity {
-            jobs: 10,
+    fn capacity(jobs: usize, worker_bytes: u64) -> Capacity {
+        Capacity {
+            jobs,
             cores: 2,
-            worker_bytes: 0,
+            worker_bytes,
             lease: Duration::from_secs(1),
             starts_per_case: 2.0,
             last_start: Instant::now(),
-            peak: 10,
+            peak: jobs,
+        }
+    }
+
+    #[test]
+    fn large_workers_run_fewer_cases_at_once() {
+        let jobs = |megabytes: u64| {
+            let mut capacity = capacity(48, megabytes << 20);
+            capacity.limit_memory();
+            capacity.jobs
         };
+        assert_eq!([jobs(20), jobs(120), jobs(2000)], [48, 6, FEWEST]);
+    }
+
+    #[test]
+    fn lag_stops_new_cases_but_never_the_first_few() {
+        let mut capacity = capacity(10, 0);
         assert!(capacity.is_worth_starting(9, 25) && !capacity.is_worth_starting(10, 25));
         let (idle, busy) = (Some(Duration::ZERO), Some(LAG));
         assert!(capacity.has_room(FEWEST - 1, 0, busy) && !capacity.has_room(FEWEST, 0, busy));

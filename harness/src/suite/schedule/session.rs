@@ -61,7 +61,10 @@ pub(in crate::suite) async fn test(
     results.library = stated.or_else(|| source::library(&probe.driver.sent_from));
     results.worker = Some(probe.hello.name.to_string());
     let may_be_delayed = lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
-    let capacity = Capacity::new(jobs(&options, &lock, system), &probe.worker, lock.lease);
+    let mut capacity = Capacity::new(jobs(&options, &lock, system), &probe.worker, lock.lease);
+    if options.jobs.is_none() {
+        capacity.limit_memory();
+    }
     let own_lists = options.cases.lists(&lock).map_err(RunError::Wrong)?;
     let (recorded, recordings) = tokio::sync::mpsc::unbounded_channel();
     let spare = SpareServers::new(&options, servers.is_affordable(lock.lease));
