@@ -19,7 +19,7 @@ pub(super) struct Diagnosis {
     pub failure: Failure,
     /// The checker's suspect, if it has one.
     pub role: Option<Role>,
-    /// The last fault before the failure, without the prefix of a proxy's faults.
+    /// The fault that is likeliest to be the cause, without the prefix of a proxy's faults.
     pub fault: Option<String>,
     /// That fault began while A was inside an acquire.
     pub hit_acquire: bool,
@@ -95,7 +95,7 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
     refine(&mut failure, dir, verdict, result, &past);
     // The cases of earlier releases have no evidence, and so no trigger.
     failure.trigger = failure.trigger.filter(|_| case.evidence.is_some());
-    let fault = past.faults.last();
+    let fault = past.likeliest_fault(grant);
     let mut of_a = past.calls.iter().filter(|call| call.actor == Actor::A);
     Some(Diagnosis {
         counts_from_response: failure.holder_was_killed

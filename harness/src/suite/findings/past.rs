@@ -229,6 +229,17 @@ impl Past {
         self.healed.is_some_and(|end| end < grant.acquire.time)
     }
 
+    /// The last fault. If that ended before `grant` was requested, a skewed clock is likelier,
+    /// because it stays skewed.
+    pub(super) fn likeliest_fault(&self, grant: Option<&GrantRecord>) -> Option<&(String, i64)> {
+        let is_later = grant.is_some_and(|grant| self.is_later_hold(grant));
+        let skew = self
+            .faults
+            .iter()
+            .find(|(name, _)| name == names::WALL_CLOCK);
+        skew.filter(|_| is_later).or(self.faults.last())
+    }
+
     /// Whether a fault may be the cause of the failure. It cannot cause the loss of a lock that was
     /// requested after the fault had ended.
     pub(super) fn may_blame_fault(
@@ -315,6 +326,14 @@ mod tests {
         }
     }
 
+    fn grant_to_b(time: i64) -> GrantRecord {
+        let grant = json!({
+            "id": 0, "lock": "lock", "who": {"process": 2, "worker": 1, "client": 0},
+            "acquire": {"index": 0, "time": time}, "granted": {"index": 1, "time": time + 1},
+        });
+        serde_json::from_value(grant).unwrap()
+    }
+
     fn past_of(calls: Vec<Call>) -> Past {
         let empty = Past::read(Path::new("no-such-folder"), 0);
         Past { calls, ..empty }
@@ -337,12 +356,17 @@ mod tests {
     }
 
     #[test]
+    fn a_hold_after_an_outage_is_blamed_on_the_clock_that_is_still_skewed() {
+        let mut past = past_of(Vec::new());
+        past.faults = vec![(names::WALL_CLOCK.into(), 1), ("outage".into(), 2)];
+        past.healed = Some(5);
+        let fault = |time| &past.likeliest_fault(Some(&grant_to_b(time))).unwrap().0;
+        assert_eq!([fault(0), fault(6)], ["outage", names::WALL_CLOCK]);
+    }
+
+    #[test]
     fn a_leak_is_blamed_on_a_waiter_whose_acquire_ended_in_an_error() {
-        let grant = serde_json::from_value(json!({
-            "id": 0, "lock": "lock", "who": {"process": 2, "worker": 1, "client": 0},
-            "acquire": {"index": 0, "time": 0}, "granted": {"index": 1, "time": 1},
-        }))
-        .unwrap();
+        let grant = grant_to_b(0);
         let mut past = past_of(vec![
             call(Actor::B, F::Acquire, 0..1, EventType::Ok),
             call(Actor::A, F::Acquire, 2..4, EventType::Info),
