@@ -67,6 +67,11 @@ impl Capacity {
             .min(workers.saturating_sub(OTHER_WORKERS).max(FEWEST));
     }
 
+    /// Whether A has more `processes` than cases may run at once.
+    pub(super) fn has_surplus(&self, processes: usize) -> bool {
+        processes > self.jobs
+    }
+
     /// Records the start of a case, after which `running` are under way.
     pub(super) fn started(&mut self, running: usize) {
         self.last_start = Instant::now();

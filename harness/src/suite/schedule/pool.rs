@@ -55,6 +55,10 @@ impl Pool {
         self.0.lock().push(victim);
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.lock().len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.lock().is_empty()
     }

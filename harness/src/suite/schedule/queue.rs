@@ -201,7 +201,11 @@ impl Schedule {
             !round.is_alone(case, &self.cx) && (case.is_basic() || !is_held_up)
         };
         let entries = self.waiting.entries();
-        let at = entries.iter().position(may_start)?;
+        // An idle process only takes memory, so a case that uses one up goes first.
+        let has_surplus = (self.capacity).has_surplus(self.running.len() + self.cx.victims.len());
+        let uses_surplus = |entry: &Entry| has_surplus && entry.ends_process && may_start(entry);
+        let first = entries.iter().position(uses_surplus);
+        let at = first.or_else(|| entries.iter().position(may_start))?;
         let retries = FEWEST.max(entries.len() / FEWEST);
         let needs_quiet = entries[at].round != Round::First && !self.cx.lock.mostly_sleeps();
         (!needs_quiet || self.running.len() < retries).then_some(at)

@@ -8,7 +8,7 @@ use crate::suite::driver::Round;
 pub(super) struct Entry {
     pub case: Case,
     pub round: Round,
-    ends_process: bool,
+    pub ends_process: bool,
     priority: u8,
 }
 
