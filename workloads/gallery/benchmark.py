@@ -19,6 +19,7 @@ from runner import GALLERY, REPOSITORY
 from runner.builds import Build, build
 from runner.catalog import read_libraries
 from runner.environments import InstallError, call, prepare_worker
+from runner.memory import with_peak_memory
 
 # isort: split
 from markdown_text import table
@@ -42,6 +43,8 @@ class Bench:
     out: Path
     peak_bytes: int = 0
     """The most memory that the controller of a test has used."""
+    peak_total_bytes: int = 0
+    """The most memory that all processes of a test have used together."""
 
     def run(self, arguments: Sequence[str], folder: Path, expected: Sequence[int]) -> TimedRun:
         timed = timed_run([str(self.build.program), *arguments], folder / "output")
@@ -54,7 +57,9 @@ class Bench:
 
     def test(self, system: str, arguments: Sequence[str], expected: Sequence[int] = (PASSED,)) -> float:
         folder = self.new_folder(system)
-        timed = self.run(["test", "--system", system, "--out", str(folder / "test"), *arguments], folder, expected)
+        command = ["test", "--system", system, "--out", str(folder / "test"), *arguments]
+        timed, total_bytes = with_peak_memory(lambda: self.run(command, folder, expected))
+        self.peak_total_bytes = max(self.peak_total_bytes, total_bytes)
         self.peak_bytes = max(self.peak_bytes, timed.peak_bytes)
         return timed.seconds
 
@@ -149,7 +154,8 @@ def main() -> int:
     rows = [take_turns(name, benches, args.rounds) for name in args.only]
     has_failed = any("none" in each for each in rows)
     rows.append(row("`cargo install`, in CPU seconds", old.build.cpu_seconds, new.build.cpu_seconds))
-    rows.append(row("peak memory of a test, in MB", old.peak_bytes / 1e6 or None, new.peak_bytes / 1e6 or None))
+    rows.append(row("the controller's peak memory, in MB", *(bench.peak_bytes / 1e6 or None for bench in benches)))
+    rows.append(row("the same for all processes, in MB", *(bench.peak_total_bytes / 1e6 or None for bench in benches)))
     print(table(["Workload", old.build.name, new.build.name, "Ratio"], rows))
     return int(has_failed)
 

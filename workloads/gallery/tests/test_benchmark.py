@@ -1,6 +1,7 @@
 """Tests the benchmark with scripts in place of Fencepost."""
 
 import io
+import sys
 import tempfile
 import unittest
 from contextlib import redirect_stderr
@@ -31,3 +32,10 @@ class Turns(unittest.TestCase):
         benches = [self.bench("old", "exit 0"), self.bench("new", "exit 1")]
         self.assertEqual(benchmark.take_turns("redis", benches, 1)[2:], ["none", "none"])
         self.assertIn("exited with 1", self.errors.getvalue())
+
+    def test_the_total_memory_includes_every_descendant(self):
+        worker = f"""{sys.executable} -c 'import time; block = b"x" * 50_000_000; time.sleep(1.5)'"""
+        bench = self.bench("new", f"({worker}; true) & {worker}; wait")
+        bench.test("redis", [])
+        self.assertGreater(bench.peak_total_bytes, 100_000_000)
+        self.assertLess(bench.peak_bytes, 50_000_000)
