@@ -4,6 +4,7 @@
 //	apt-get install golang-etcd-server-dev=3.4.23-4
 //	GO111MODULE=off GOPATH=/usr/share/gocode go run etcd_late_done.go 2379    # a local etcd's port
 //
+// For a current client, change `etcd/clientv3` in the imports to `etcd/client/v3`, and run it in a module.
 // The exit code is 1 if the bug shows.
 package main
 

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fencepost"
 	"fmt"
+	"strings"
 	"time"
 
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -45,7 +46,7 @@ func main() {
 			lead := func(ctx context.Context) { fencepost.CampaignOf(ctx).Lead(ctx, &fencepost.Held{TTL: ttl}) }
 			if electors[name] == nil {
 				lock := &lease{resourcelock.LeaseLock{Client: coordination.NewForConfigOrDie(config)}}
-				lock.LeaseMeta, lock.LockConfig.Identity = meta.ObjectMeta{Namespace: "default", Name: ask.Key}, rand.Text()
+				lock.LeaseMeta, lock.LockConfig.Identity = meta.ObjectMeta{Namespace: "default", Name: strings.ToLower(ask.Key)}, rand.Text()
 				electors[name], err = election.NewLeaderElector(election.LeaderElectionConfig{
 					Lock: lock, LeaseDuration: ttl, RenewDeadline: ttl * 10 / 15, RetryPeriod: ttl * 2 / 15, ReleaseOnCancel: true,
 					Callbacks: election.LeaderCallbacks{OnStartedLeading: lead, OnStoppedLeading: func() {}},

@@ -18,6 +18,22 @@ func (lock) IsHeld(held *fencepost.Held) (bool, error) {
 	return held.Handle.(*concurrency.Session).Ctx().Err() == nil, nil
 }
 
+// A short wait can end before its first response, so only TryLock tells that the lock is held.
+func take(mutex *concurrency.Mutex, wait, timeout time.Duration) error {
+	if wait > 0 {
+		if err := within(wait, mutex.Lock); !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+	}
+	return within(timeout, mutex.TryLock)
+}
+
+func within(limit time.Duration, call func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	return call(ctx)
+}
+
 func main() {
 	fencepost.Run("etcd concurrency.Mutex", func(setup fencepost.Setup) (fencepost.Lock, error) {
 		client, err := clientv3.New(clientv3.Config{Endpoints: setup.Endpoints, DialTimeout: setup.Timeout})
@@ -28,24 +44,16 @@ func main() {
 				return err
 			}
 			mutex := concurrency.NewMutex(session, "/locks/"+ask.Key)
-			take, limit := mutex.TryLock, setup.Timeout
-			if ask.Wait > 0 {
-				take, limit = mutex.Lock, ask.Wait
-			}
-			waiting, cancel := context.WithTimeout(context.Background(), limit)
-			defer cancel()
-			if err := take(waiting); err != nil {
+			if err := take(mutex, ask.Wait, setup.Timeout); err != nil {
 				// A request that timed out can still take the lock, unless its lease has been revoked.
-				if session.Close() == nil && (errors.Is(err, concurrency.ErrLocked) || ask.Wait > 0 && waiting.Err() != nil) {
+				if session.Close() == nil && errors.Is(err, concurrency.ErrLocked) {
 					return nil
 				}
 				return err
 			}
 			defer session.Close()
 			work(&fencepost.Held{Fence: uint64(mutex.Header().Revision), TTL: time.Duration(seconds) * time.Second, Handle: session})
-			releasing, cancel := context.WithTimeout(context.Background(), setup.Timeout)
-			defer cancel()
-			return mutex.Unlock(releasing)
+			return within(setup.Timeout, mutex.Unlock)
 		}
 		return lock{fencepost.CallbackLock{Promise: map[string]any{"self_renewing": true}, WithLock: withLock}}, err
 	})

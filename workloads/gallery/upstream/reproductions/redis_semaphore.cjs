@@ -1,4 +1,4 @@
-// Three findings in redis-semaphore 5.8.0. The argument is the port of a scratch Redis on loopback.
+// Five findings in redis-semaphore 5.8.0. The argument is the port of a scratch Redis on loopback.
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Redis } = require("ioredis");
 const { Mutex, Semaphore } = require("redis-semaphore");
@@ -10,6 +10,26 @@ async function shortLeaseEvictsLongOne() {
   await sleep(1500);
   const rival = new Semaphore(connect(), "permit", 1, { lockTimeout: 1000, acquireAttemptsLimit: 1, refreshInterval: 0 });
   console.log(`a rival takes the only permit: ${await rival.tryAcquire()}`);
+}
+
+async function clockAheadEvicts() {
+  await new Semaphore(connect(), "skewed", 1).acquire();
+  const now = Date.now;
+  Date.now = () => now() + 60_000;
+  const rival = new Semaphore(connect(), "skewed", 1, { acquireAttemptsLimit: 1, refreshInterval: 0 });
+  console.log(`a rival whose clock is ahead takes the only permit: ${await rival.tryAcquire()}`);
+  Date.now = now;
+}
+
+async function slowGrant() {
+  const redis = connect();
+  await redis.ping();
+  redis.stream.pause(); // The response waits in the socket.
+  const late = new Mutex(redis, "slow", { lockTimeout: 1000, refreshInterval: 0 }).tryAcquire();
+  await sleep(1500);
+  const isRivalGranted = await new Mutex(connect(), "slow", { acquireAttemptsLimit: 1, refreshInterval: 0 }).tryAcquire();
+  redis.stream.resume();
+  console.log(`a rival holds the lock: ${isRivalGranted}; the slow acquire then returns ${await late}`);
 }
 
 async function stalledConnection() {
@@ -30,4 +50,4 @@ async function failedRefresh() {
   await sleep(1200);
 }
 
-shortLeaseEvictsLongOne().then(stalledConnection).then(failedRefresh).finally(() => process.exit());
+shortLeaseEvictsLongOne().then(clockAheadEvicts).then(slowGrant).then(stalledConnection).then(failedRefresh).then(() => process.exit());

@@ -1,10 +1,12 @@
-// Reproduces two findings in client-go 0.37.4, on a lock in memory with a Lease's compare-and-swap.
-// The leader's requests hang from some moment on. The durations are a fifth of 15 s, 10 s and 2 s.
+// Reproduces the findings in client-go 0.37.4, on a lock in memory with a Lease's compare-and-swap.
+// The leader's requests hang from some moment on. With -slow, the response to its first write is late instead.
+// The durations are a fifth of 15 s, 10 s and 2 s.
 package main
 
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"sync"
 	"time"
@@ -28,6 +30,7 @@ type lock struct {
 	name       string
 	seen       int
 	from, till time.Duration // its requests hang in this period
+	delay      time.Duration // of the response to its next write
 }
 
 func (l *lock) reach(ctx context.Context) error {
@@ -55,6 +58,8 @@ func (l *lock) Update(ctx context.Context, next record) error {
 	if err := l.reach(ctx); err != nil {
 		return err
 	}
+	defer time.Sleep(l.delay)
+	l.delay = 0
 	server.Lock()
 	defer server.Unlock()
 	if l.seen != version {
@@ -84,7 +89,13 @@ func campaign(l *lock) {
 }
 
 func main() {
-	go campaign(&lock{name: "A", from: 100 * time.Millisecond, till: 4200 * time.Millisecond})
+	isSlow := flag.Bool("slow", false, "delay the response to A's first write past the lease")
+	flag.Parse()
+	if *isSlow {
+		go campaign(&lock{name: "A", delay: 4200 * time.Millisecond})
+	} else {
+		go campaign(&lock{name: "A", from: 100 * time.Millisecond, till: 4200 * time.Millisecond})
+	}
 	time.Sleep(50 * time.Millisecond)
 	go campaign(&lock{name: "B"})
 	time.Sleep(5 * time.Second)
