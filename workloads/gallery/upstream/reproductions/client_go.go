@@ -1,6 +1,6 @@
 // Reproduces the findings in client-go 0.37.4, on a lock in memory with a Lease's compare-and-swap.
 // The leader's requests hang from some moment on. With -slow, the response to its first write is late instead.
-// The durations are a fifth of 15 s, 10 s and 2 s.
+// With -pause, its process is paused past the lease. The durations are a fifth of 15 s, 10 s and 2 s.
 package main
 
 import (
@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os/exec"
 	"sync"
 	"time"
 
@@ -88,9 +89,29 @@ func campaign(l *lock) {
 	})
 }
 
+// The pause stops this whole process, so B's takeover is written directly.
+func pauseLeader() {
+	go campaign(&lock{name: "A"})
+	time.Sleep(time.Second)
+	server.Lock()
+	if err := exec.Command("sh", "-c", "kill -STOP $PPID; sleep 4; kill -CONT $PPID").Run(); err != nil {
+		panic(err)
+	}
+	stored.HolderIdentity = "B"
+	version++
+	server.Unlock()
+	say("A resumes, and B has the Lease")
+	time.Sleep(3 * time.Second)
+}
+
 func main() {
 	isSlow := flag.Bool("slow", false, "delay the response to A's first write past the lease")
+	isPaused := flag.Bool("pause", false, "pause A's process past the lease")
 	flag.Parse()
+	if *isPaused {
+		pauseLeader()
+		return
+	}
 	if *isSlow {
 		go campaign(&lock{name: "A", delay: 4200 * time.Millisecond})
 	} else {
