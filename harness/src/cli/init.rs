@@ -283,5 +283,8 @@ fn print_next_steps(toolchain: &Toolchain, system: &str) {
     if !is_skeleton {
         println!("Then call your own lock from {worker}.");
     }
+    if let Some(build) = &toolchain.build {
+        println!("Only the gate builds the worker. Before a `Repeat:` command, run: {build}");
+    }
     println!("Before you push, set FENCEPOST_TARBALL at the top of the workflow.");
 }

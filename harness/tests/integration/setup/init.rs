@@ -159,6 +159,24 @@ fn the_language_is_that_of_the_project() {
         assert!(source.contains("TODO") && read("gate.toml").contains(in_gate));
         assert!(names != "go.mod" || source.contains("\"example.com/app/lock-test/fencepost\""));
         assert!(names.split(' ').all(|name| read(name) == text));
+        let has_build = read("gate.toml").contains("\nbuild = ");
+        assert_eq!(stdout(&out).contains("`Repeat:`"), has_build);
+        assert_eq!(stdout(&out).contains("--lang"), names == "README.md");
+    }
+}
+
+#[test]
+fn a_go_worker_names_the_file_of_its_kit() {
+    for (file, kit) in [
+        ("go.mod", "fencepost/fencepost.go"),
+        ("README.md", "kit/fencepost.go"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(file), "module example.com/app\n").unwrap();
+        fencepost(dir.path(), "init --lang go --system redis");
+        let folder = dir.path().join("lock-test");
+        let worker = fs::read_to_string(folder.join("worker.go")).unwrap();
+        assert!(worker.contains(kit) && folder.join(kit).exists(), "{kit}");
     }
 }
 
