@@ -20,7 +20,9 @@ impl Driver {
     /// Has a client of A's process use another lock once, so that its connections and sessions
     /// exist before the case, even if an earlier case has reset them.
     pub(in crate::suite) async fn warm_up(&mut self, actor: Actor) -> Result<(), Stop> {
-        let key: Arc<str> = format!("{}{}-{actor}", self.prefix, Scope::WARM_UP).into();
+        // Kubernetes allows no capitals in a name.
+        let suffix = actor.to_string().to_lowercase();
+        let key: Arc<str> = format!("{}{}-{suffix}", self.prefix, Scope::WARM_UP).into();
         let step = self.plan([format!("{actor} acquires and releases another lock")]);
         let wait = self.lock.leases(2.0);
         self.trace_from = 0;
