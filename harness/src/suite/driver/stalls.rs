@@ -1,10 +1,14 @@
 //! Records what the machine did to a case: stalls of its workers and servers, connections that were
-//! left broken, and steps of the wall clock. Only such a record can excuse a failure that does not
-//! recur.
+//! left broken or refused, and steps of the wall clock. Only such a record can excuse a failure
+//! that does not recur.
 
 use std::time::{Duration, Instant, SystemTime};
 
+use fencepost_history::F;
+use fencepost_workloads::protocol::Answer;
+
 use super::core::Driver;
+use super::state::CallRecord;
 use crate::suite::cases::Actor::{A, B, C};
 
 /// A delay of more than a lease divided by this counts as a stall.
@@ -12,6 +16,17 @@ const STALLS_PER_LEASE: u32 = 20;
 
 /// The two clocks may differ by this much, because they are not read at the same moment.
 const LEAST_STEP: Duration = Duration::from_millis(250);
+
+/// Whether an error says that a server has reached its limit of connections.
+pub(super) fn names_connection_limit(error: &str) -> bool {
+    let phrases = [
+        "too many clients",
+        "many connections",
+        "connection slots",
+        "number of clients",
+    ];
+    phrases.iter().any(|phrase| error.contains(phrase))
+}
 
 impl Driver {
     /// The longest delay in a worker's response to a ping, or in a server's response to this case.
@@ -26,12 +41,42 @@ impl Driver {
                 let is_of_case = self.state.time(exchange.seen) > 0
                     && (actor == A || names_lock || !self.lock.shows_name);
                 let times = exchange.forwarded.zip(exchange.responded);
-                if let Some((sent, responded)) = times.filter(|_| is_of_case) {
+                if let Some((sent, responded)) = times.filter(|_| is_of_case)
+                    && !self.waits_for_holder(actor.worker(), sent)
+                {
                     longest = longest.max(responded.saturating_duration_since(sent));
                 }
             }
         }
         (longest > self.lock.lease / STALLS_PER_LEASE).then_some(longest)
+    }
+
+    /// Whether a client of `worker` was waiting for a held lock at `time`. Many servers respond to
+    /// such a client only when its wait ends.
+    fn waits_for_holder(&self, worker: usize, time: Instant) -> bool {
+        self.state.calls.iter().any(|call| {
+            let is_open = call.invoked <= time && call.result.as_ref().is_none_or(|r| time <= r.0);
+            let is_wait = call.actor.worker() == worker && !call.wait.is_zero();
+            is_wait && is_open && self.meets_holder(call)
+        })
+    }
+
+    /// Whether another client had acquired the lock, and had not released it when `wait` began.
+    fn meets_holder(&self, wait: &CallRecord) -> bool {
+        let mut earlier = self.state.calls.iter().filter(|call| {
+            let has_ended = call.result.as_ref().is_some_and(|r| r.0 <= wait.invoked);
+            call.key == wait.key && call.actor != wait.actor && has_ended
+        });
+        let is_grant = |call: &CallRecord| matches!(call.result, Some((_, Answer::Granted(_))));
+        let last = earlier.rfind(|call| is_grant(call) || call.f == F::Release);
+        last.is_some_and(is_grant)
+    }
+
+    /// Whether a call has failed because the server had no connection left. The other cases'
+    /// clients count towards that limit.
+    pub(in crate::suite) fn has_met_connection_limit(&self) -> bool {
+        let mut errors = self.state.events.iter().filter_map(|e| e.error.as_deref());
+        errors.any(names_connection_limit)
     }
 
     /// Whether renewals have failed while A had not yet replaced all of its connections. A pool

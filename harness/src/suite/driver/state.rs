@@ -81,7 +81,7 @@ pub(in crate::suite) struct State {
     origin: Instant,
     /// By how much the service may end a lease early.
     pub(super) granularity: Duration,
-    calls: Vec<CallRecord>,
+    pub(super) calls: Vec<CallRecord>,
     /// The last call of each actor.
     last_calls: Vec<Option<Call>>,
     /// The process number of each actor, which changes after an unknown outcome.

@@ -15,7 +15,7 @@ use super::process::{Report, now};
 use crate::proxy::{Proxy, RequestId, StopAt};
 use crate::suite::cases::Action::{self, *};
 use crate::suite::cases::Actor::{A, B, C};
-use crate::suite::cases::{Lock, Name, Operation, Target, Trap, ending, plan};
+use crate::suite::cases::{Lock, Name, Operation, Target, Terms, Trap, ending, plan};
 use crate::system::Facts;
 
 const LOCK: Target = Target::LOCK;
@@ -167,6 +167,32 @@ fn only_a_slow_server_or_worker_is_recorded_as_a_stall() {
             assert_eq!(driver.stall().is_some(), is_stall);
         });
     }
+}
+
+#[test]
+fn a_late_response_to_a_waiter_is_no_stall() {
+    let quirks = only(A, |a| a.server_delay = millis(300));
+    with_driver(quirks, async |mut driver| {
+        let wait = Wait(vec![A], LOCK, millis(600));
+        driver
+            .run(&[Sleep(millis(1)), Acquire(B, LOCK), wait])
+            .await
+            .unwrap();
+        driver.run(&[Sleep(millis(400))]).await.unwrap();
+        assert!(driver.proxy().capture().exchanges[0].responded.is_some());
+        assert_eq!(driver.stall(), None);
+    });
+}
+
+#[test]
+fn a_refused_connection_is_recorded_as_the_servers_limit() {
+    with_driver(Default::default(), async |mut driver| {
+        let call = driver.start_acquire(A, &"lock".into(), Terms::USUAL, millis(0));
+        assert!(!driver.has_met_connection_limit());
+        let error = Answer::Info("FATAL: sorry, too many clients already".into());
+        driver.state.complete(call.unwrap(), error, None, now());
+        assert!(driver.has_met_connection_limit());
+    });
 }
 
 #[test]
@@ -387,7 +413,10 @@ fn a_waiter_counts_only_once_its_request_has_been_seen() {
     with_driver(only(A, |a| a.thinking = millis(600)), async |mut driver| {
         let began = now();
         let wait = Wait(vec![A], LOCK, millis(3000));
-        driver.run(&[Acquire(B, LOCK), wait]).await.unwrap();
+        driver
+            .run(&[Sleep(millis(1)), Acquire(B, LOCK), wait])
+            .await
+            .unwrap();
         assert!(now() - began > millis(600));
         assert_eq!(last_proof(&driver).0, ProofKind::Waiting);
     });

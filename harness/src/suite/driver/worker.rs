@@ -21,6 +21,7 @@ use tokio::task::spawn_blocking;
 
 use super::descendants::Descendants;
 use super::process::{Call, Process, Report, Subscriber};
+use super::stalls::names_connection_limit;
 use crate::host::log::last_words;
 use crate::proxy::Proxy;
 use crate::record::{events, trim_log};
@@ -131,13 +132,7 @@ impl Worker {
     pub(in crate::suite) fn explain(&self, what: &str) -> String {
         let last = last_words(&self.log).map(|words| format!("; {words}"));
         let text = format!("the worker {what}{}", last.unwrap_or_default());
-        let limits = [
-            "too many clients",
-            "many connections",
-            "connection slots",
-            "number of clients",
-        ];
-        if limits.iter().any(|limit| text.contains(limit)) {
+        if names_connection_limit(&text) {
             return format!(
                 "{text}. A test runs many clients, so share one pool with `setup.once`"
             );

@@ -64,8 +64,8 @@ pub(super) struct Attempt {
     pub was_silent: bool,
     /// The cases that A's process had served before.
     pub earlier_cases: Vec<Case>,
-    /// A clause that says how the machine was slow during the attempt, if that was recorded.
-    pub slowness: Option<String>,
+    /// A clause that says how the machine or a server was overloaded, if that was recorded.
+    pub overload: Option<String>,
     /// A lost its lock after renewals that may have met connections which a reset had closed.
     pub has_stale_connections: bool,
     /// The round that follows if it was not reached, or if the wall clock has stepped.
@@ -85,7 +85,7 @@ impl Attempt {
             failed_early: false,
             was_silent: false,
             earlier_cases: Vec::new(),
-            slowness: None,
+            overload: None,
             has_stale_connections: false,
             next_round: None,
             has_clock_step: false,
@@ -159,7 +159,7 @@ async fn run_on(
     let (requests, was_silent) = (std::mem::take(&mut driver.requests), driver.was_silent);
     let waiver = case.waiver(&driver.lock);
     let next_round = round.next().map(|next| next.max(driver.settling_round));
-    let (stall, is_stale) = (driver.evidence.stall_ms, driver.has_stale_connections());
+    let (overload, is_stale) = (overload(&driver), driver.has_stale_connections());
     if !driver.sent_from.is_empty() {
         result.source.get_or_insert_default().frames = driver.sent_from.clone();
     }
@@ -187,10 +187,18 @@ async fn run_on(
         failed_early: is_violated,
         was_silent,
         earlier_cases,
-        slowness: stall.map(|ms| format!("a worker or a server stalled for {ms} ms")),
+        overload,
         next_round,
         has_clock_step: clock_step.is_some(),
     }
+}
+
+fn overload(driver: &Driver) -> Option<String> {
+    if driver.has_met_connection_limit() {
+        return Some("a server had reached its limit of connections".into());
+    }
+    let ms = driver.evidence.stall_ms?;
+    Some(format!("a worker or a server stalled for {ms} ms"))
 }
 
 async fn conclude(cx: &Context, result: &mut CaseResult, saved: Result<(), String>) {

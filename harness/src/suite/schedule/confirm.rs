@@ -2,7 +2,7 @@
 //!
 //! A safety violation, such as two holders, counts at once. Any other failure runs again while no
 //! other case does: first in fresh processes, and then after the cases that A's process had served.
-//! If it recurs in neither, it still counts, unless a stall was recorded that can explain it.
+//! If it recurs in neither, it still counts, unless a recorded overload can explain it.
 
 use std::sync::Arc;
 
@@ -64,9 +64,9 @@ pub(super) async fn repeat_alone(
         format!("A case fails only in a process that has served other cases: {earlier}.")
     } else if let Some(excuse) = excuse(first, &again.result) {
         let (what, folder) = (outcome(&first.result), first.result.folder.as_deref());
-        let place = folder.map(|f| format!(", so read {f}")).unwrap_or_default();
+        let place = folder.map(|f| format!(" in {f}")).unwrap_or_default();
         again.result.notes.push(format!(
-            "An attempt ended in another way, but {excuse}{place}. It showed this: {what}"
+            "An earlier attempt{place} does not count, because {excuse}. It showed this: {what}"
         ));
         return Some(again);
     } else {
@@ -95,7 +95,7 @@ fn excuse(first: &Attempt, again: &CaseResult) -> Option<String> {
     } else if first.has_stale_connections {
         Some("A's renewals failed before it had replaced the connections that were reset".into())
     } else {
-        first.slowness.clone()
+        first.overload.clone()
     }
 }
 
