@@ -24,6 +24,8 @@ mod descendants;
 mod fake;
 mod faults;
 mod operation;
+#[cfg(test)]
+mod overload_tests;
 mod probes;
 mod process;
 mod races;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fencepost_history::body::Phase;
 use fencepost_history::{Mode, names};
-use fencepost_reports::suite::{Gap, GapKind, Proof, ProofKind, Step};
+use fencepost_reports::suite::{Gap, GapKind, Proof, ProofKind, Step, Trigger};
 use fencepost_workloads::protocol::Answer;
 
 use super::core::{Driver, Proved, Round, Stop, already};
@@ -90,7 +90,8 @@ impl Driver {
     async fn step(&mut self, step: usize, action: &Action) -> Result<(), Stop> {
         self.absorb();
         self.evidence.steps[step].began = Some(self.state.time(now()));
-        self.evidence.steps[step].trigger = action.trigger();
+        let expiry = (self.holds_release_past_lease()).then_some(Trigger::ExpiredLease);
+        self.evidence.steps[step].trigger = action.trigger().max(expiry);
         let result = Box::pin(self.perform(action)).await;
         self.conclude(step, result)
     }

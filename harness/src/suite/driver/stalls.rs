@@ -12,7 +12,7 @@ use super::state::CallRecord;
 use crate::suite::cases::Actor::{A, B, C};
 
 /// A delay of more than a lease divided by this counts as a stall.
-const STALLS_PER_LEASE: u32 = 20;
+pub(super) const STALLS_PER_LEASE: u32 = 20;
 
 /// The two clocks may differ by this much, because they are not read at the same moment.
 const LEAST_STEP: Duration = Duration::from_millis(250);

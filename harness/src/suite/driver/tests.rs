@@ -15,17 +15,17 @@ use super::process::{Report, now};
 use crate::proxy::{Proxy, RequestId, StopAt};
 use crate::suite::cases::Action::{self, *};
 use crate::suite::cases::Actor::{A, B, C};
-use crate::suite::cases::{Lock, Name, Operation, Target, Terms, Trap, ending, plan};
+use crate::suite::cases::{Lock, Name, Operation, Target, Trap, ending, plan};
 use crate::system::Facts;
 
 const LOCK: Target = Target::LOCK;
 
-fn millis(ms: u64) -> Duration {
+pub(super) fn millis(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
 /// Runs a test on a paused clock. `quirks` are those of A, B and C, and the lease is 1 s.
-fn with_driver(quirks: [Quirks; 3], test: impl AsyncFnOnce(Driver)) {
+pub(super) fn with_driver(quirks: [Quirks; 3], test: impl AsyncFnOnce(Driver)) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
@@ -42,14 +42,17 @@ fn with_driver(quirks: [Quirks; 3], test: impl AsyncFnOnce(Driver)) {
     });
 }
 
-fn only(actor: crate::suite::cases::Actor, change: impl FnOnce(&mut Quirks)) -> [Quirks; 3] {
+pub(super) fn only(
+    actor: crate::suite::cases::Actor,
+    change: impl FnOnce(&mut Quirks),
+) -> [Quirks; 3] {
     let mut quirks = [Quirks::default(); 3];
     change(&mut quirks[actor.worker()]);
     quirks
 }
 
 /// The actions of a request case of the fake lock, up to the first probe of its ending.
-fn case(driver: &Driver, id: &str) -> Vec<Action> {
+pub(super) fn case(driver: &Driver, id: &str) -> Vec<Action> {
     let operation = Operation::of(id.split('/').next().unwrap()).unwrap();
     let commands: &[&str] = match operation {
         Operation::Release => &["GET", "DEL"],
@@ -152,46 +155,6 @@ fn a_holder_that_neither_claims_nor_loses_its_lock_proves_no_probe() {
         let result = driver.run(&[Acquire(A, LOCK), Keep]).await;
         let why = "no evidence came that A claims the lock, or reports its loss";
         assert_eq!(result, Err(Stop::Missing(why.into())));
-    });
-}
-
-#[test]
-fn only_a_slow_server_or_worker_is_recorded_as_a_stall() {
-    for (delay, is_stall) in [(0, false), (300, true)] {
-        let quirks = only(A, |a| a.server_delay = millis(delay));
-        with_driver(quirks, async |mut driver| {
-            driver
-                .run(&[Sleep(millis(1)), Acquire(A, LOCK)])
-                .await
-                .unwrap();
-            assert_eq!(driver.stall().is_some(), is_stall);
-        });
-    }
-}
-
-#[test]
-fn a_late_response_to_a_waiter_is_no_stall() {
-    let quirks = only(A, |a| a.server_delay = millis(300));
-    with_driver(quirks, async |mut driver| {
-        let wait = Wait(vec![A], LOCK, millis(600));
-        driver
-            .run(&[Sleep(millis(1)), Acquire(B, LOCK), wait])
-            .await
-            .unwrap();
-        driver.run(&[Sleep(millis(400))]).await.unwrap();
-        assert!(driver.proxy().capture().exchanges[0].responded.is_some());
-        assert_eq!(driver.stall(), None);
-    });
-}
-
-#[test]
-fn a_refused_connection_is_recorded_as_the_servers_limit() {
-    with_driver(Default::default(), async |mut driver| {
-        let call = driver.start_acquire(A, &"lock".into(), Terms::USUAL, millis(0));
-        assert!(!driver.has_met_connection_limit());
-        let error = Answer::Info("FATAL: sorry, too many clients already".into());
-        driver.state.complete(call.unwrap(), error, None, now());
-        assert!(driver.has_met_connection_limit());
     });
 }
 

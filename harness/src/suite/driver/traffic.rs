@@ -9,6 +9,7 @@ use fencepost_reports::suite::ProofKind;
 
 use super::core::{Driver, Held, Proved, Round, Stop};
 use super::process::now;
+use super::stalls::STALLS_PER_LEASE;
 use crate::proxy::{Exchange, Refused, StopAt};
 use crate::suite::cases::Actor::{A, B};
 use crate::suite::cases::{Operation, Passage, Reach, SLACK, Trap};
@@ -279,12 +280,32 @@ impl Driver {
             .await
     }
 
+    /// Requires that the proxy has not held a library's own renewal for long. A late error would
+    /// excuse a library that never tries again.
+    fn require_time_to_retry(&self) -> Result<(), Stop> {
+        let is_renewal = self.running()?.operation == Operation::Renew;
+        let is_late = now() - self.held()?.since > self.lock.lease / STALLS_PER_LEASE;
+        if is_renewal && self.lock.facts.self_renewing && is_late {
+            let why = "the error reply left A too little time to renew again";
+            return self.doubt(Round::LongerLease, why);
+        }
+        Ok(())
+    }
+
+    /// Whether the proxy has held up A's release for about as long as its lease.
+    pub(super) fn holds_release_past_lease(&self) -> bool {
+        let is_release = (self.running.as_ref()).is_some_and(|r| r.operation == Operation::Release);
+        let is_long = |held: Held| now() - held.since > self.lock.leases(0.9);
+        self.lock.facts.lease && is_release && self.held.is_some_and(is_long)
+    }
+
     pub(super) async fn refuse(&mut self, is_lasting: bool) -> Result<Proved, Stop> {
         let exchange = self.held()?.exchange;
         if is_lasting {
             self.held = None;
             self.proxy().refuse(Refused::All);
         } else {
+            self.require_time_to_retry()?;
             self.end_proxy_fault(|driver| driver.proxy().refuse(Refused::One(exchange)));
         }
         let forwarded = |driver: &Driver| driver.exchange(exchange).forwarded;

@@ -26,6 +26,7 @@ impl Disturbance for SlowServers {
         vec![
             Admit(Passage::Slowly(total / lock.endpoints as u32)),
             Endure(total + SLACK, None),
+            NeedsHolder(A, "A does not accept responses that take most of a lease"),
             Admit(Passage::Responses),
             TakeOver(B),
             Notice,
