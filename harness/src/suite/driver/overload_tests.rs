@@ -75,7 +75,7 @@ fn slow_servers_prove_nothing_unless_the_client_accepts_their_responses() {
 }
 
 #[test]
-fn a_late_error_reply_to_a_librarys_own_renewal_needs_a_longer_lease() {
+fn a_late_error_reply_to_a_librarys_own_renewal_needs_another_attempt() {
     for (delay, is_doubted) in [(10, false), (100, true)] {
         with_driver(Default::default(), async |mut driver| {
             let actions = until_held(&driver, "acquire/1/error-reply");
@@ -85,7 +85,7 @@ fn a_late_error_reply_to_a_librarys_own_renewal_needs_a_longer_lease() {
             driver.lock.facts.self_renewing = true;
             let refuse = [Sleep(millis(delay)), Refuse { is_lasting: false }];
             let result = driver.run(&refuse).await;
-            let is_doubt = matches!(result, Err(Stop::Doubt(Round::LongerLease, _)));
+            let is_doubt = matches!(result, Err(Stop::Doubt(Round::Quiet, _)));
             assert_eq!(is_doubt, is_doubted, "{result:?}");
         });
     }

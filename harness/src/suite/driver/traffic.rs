@@ -287,7 +287,7 @@ impl Driver {
         let is_late = now() - self.held()?.since > self.lock.lease / STALLS_PER_LEASE;
         if is_renewal && self.lock.facts.self_renewing && is_late {
             let why = "the error reply left A too little time to renew again";
-            return self.doubt(Round::LongerLease, why);
+            return self.doubt(Round::Quiet, why);
         }
         Ok(())
     }
