@@ -116,3 +116,14 @@ pub(in crate::suite) trait Process: Send + Sync {
     /// If one of them is still there.
     async fn kill(&self) -> Result<usize, String>;
 }
+
+/// Whether an error says that a server has reached its limit of connections.
+pub(super) fn names_connection_limit(error: &str) -> bool {
+    let phrases = [
+        "too many clients",
+        "many connections",
+        "connection slots",
+        "number of clients",
+    ];
+    phrases.iter().any(|phrase| error.contains(phrase))
+}

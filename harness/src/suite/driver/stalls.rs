@@ -8,6 +8,7 @@ use fencepost_history::F;
 use fencepost_workloads::protocol::Answer;
 
 use super::core::Driver;
+use super::process::names_connection_limit;
 use super::state::CallRecord;
 use crate::suite::cases::Actor::{A, B, C};
 
@@ -16,17 +17,6 @@ pub(super) const STALLS_PER_LEASE: u32 = 20;
 
 /// The two clocks may differ by this much, because they are not read at the same moment.
 const LEAST_STEP: Duration = Duration::from_millis(250);
-
-/// Whether an error says that a server has reached its limit of connections.
-pub(super) fn names_connection_limit(error: &str) -> bool {
-    let phrases = [
-        "too many clients",
-        "many connections",
-        "connection slots",
-        "number of clients",
-    ];
-    phrases.iter().any(|phrase| error.contains(phrase))
-}
 
 impl Driver {
     /// The longest delay in a worker's response to a ping, or in a server's response to this case.

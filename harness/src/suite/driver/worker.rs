@@ -20,8 +20,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::descendants::Descendants;
-use super::process::{Call, Process, Report, Subscriber};
-use super::stalls::names_connection_limit;
+use super::process::{Call, Process, Report, Subscriber, names_connection_limit};
 use crate::host::log::last_words;
 use crate::proxy::Proxy;
 use crate::record::{events, trim_log};
