@@ -121,6 +121,18 @@ pub(in crate::suite) fn check_history(
     Ok(())
 }
 
+/// The note for a `step` of the wall clock. The attempt will be replaced, so the note keeps its
+/// failure.
+pub(in crate::suite) fn clock_step_note(step: &str, attempt: &CaseResult) -> String {
+    match &attempt.failure {
+        Some(failure) => {
+            let headline = failure.headline();
+            format!("During an attempt, {step}. That can explain what it showed: {headline}")
+        }
+        None => format!("During an attempt, {step}."),
+    }
+}
+
 /// Whether a worker or the harness failed during the case.
 fn has_failed(dir: &Path) -> bool {
     run_file(dir).is_some_and(|run| run.failure.is_some())

@@ -9,7 +9,6 @@ use fencepost_history::body::Phase;
 use fencepost_history::{Baseline, Mode};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Repeats};
 
-use super::confirm::clock_step_note;
 use super::context::Context;
 use super::folder::Folder;
 use super::seating::{self, Demand};
@@ -17,7 +16,7 @@ use crate::proxy::RequestId;
 use crate::record::events;
 use crate::suite::cases::{Action, Actor, Case, Need, Operation, ending};
 use crate::suite::driver::{Driver, Round, Stop, WallClock};
-use crate::suite::findings::verdict;
+use crate::suite::findings::verdict::{self, clock_step_note};
 
 impl Round {
     /// Which processes a case needs in this round. A recording needs fresh ones, because it could

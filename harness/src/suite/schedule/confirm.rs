@@ -103,18 +103,6 @@ fn outcome(result: &CaseResult) -> &str {
     (result.failure.as_ref()).map_or(&result.reason, |failure| failure.headline())
 }
 
-/// The note for a `step` of the wall clock. The attempt will be replaced, so the note keeps its
-/// failure.
-pub(super) fn clock_step_note(step: &str, attempt: &CaseResult) -> String {
-    match &attempt.failure {
-        Some(failure) => {
-            let headline = failure.headline();
-            format!("During an attempt, {step}. That can explain what it showed: {headline}")
-        }
-        None => format!("During an attempt, {step}."),
-    }
-}
-
 fn is_crash(result: &CaseResult) -> bool {
     (result.failure.as_ref()).is_some_and(|failure| failure.check == CLIENT_CRASH)
 }
@@ -189,6 +177,7 @@ mod tests {
 
     use super::Alone::*;
     use super::*;
+    use crate::suite::findings::verdict::clock_step_note;
 
     fn failed(check: &str) -> CaseResult {
         let mut result = CaseResult::new("long-hold", String::new(), "renew");

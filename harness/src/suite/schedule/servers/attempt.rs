@@ -13,8 +13,7 @@ use super::deployment::{Deployment, Site};
 use super::survey::Survey;
 use crate::suite::cases::{ServerFault, ServerList};
 use crate::suite::driver::{Driver, ServerCase, WallClock};
-use crate::suite::findings::verdict;
-use crate::suite::schedule::confirm::clock_step_note;
+use crate::suite::findings::verdict::{self, clock_step_note};
 use crate::suite::schedule::folder::Folder;
 use crate::testbed::RunError;
 
