@@ -4,6 +4,12 @@
 //!
 //! A refusal proves nothing if the client may have ended the grant itself: by a release, by a
 //! renewal with a shorter TTL, or by losing the connection with which the lock ends.
+//!
+//! A server case blames the service, so it also allows for a client that compares versions. If a
+//! renewal times out but takes effect, that client's next request has an old version and is
+//! refused. Such a refusal counts unless a rival then finds the lock still taken.
+
+use std::sync::Arc;
 
 use fencepost_history::body::Body;
 use fencepost_history::stamp::{millis, nanos};
@@ -12,7 +18,7 @@ use hashbrown::HashSet;
 
 use crate::checks::finding::{Findings, holds_if, plural, seconds, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{End, F, Fold, Grant, GrantId, Harm, Op, Stamp, What};
+use crate::fold::{Candidate, End, F, Fold, Grant, GrantId, Harm, Op, Stamp, What};
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -34,6 +40,20 @@ struct RevokedEarly {
     is_closing: bool,
     /// Renewals and releases that found the lock held.
     confirmed: u64,
+    /// The locks of a server case whose last renewal has an unknown outcome.
+    unsettled: HashSet<Arc<str>>,
+    /// The refusals that followed such a renewal, until a rival's acquire decides them.
+    undecided: Vec<Undecided>,
+    /// How many of those were followed by a rival's refusal.
+    outdated: u64,
+}
+
+/// A refusal that may be due to the client's old version of the lock.
+struct Undecided {
+    lock: Arc<str>,
+    refused: Stamp,
+    finding: Finding,
+    excuses: Vec<Candidate>,
 }
 
 /// Whether a library may have sent this release twice, so that its first attempt freed the lock.
@@ -129,13 +149,56 @@ impl RevokedEarly {
         .caused_by(operation)
         .at(now, faults);
         let excuses = cx.fold.excuses(Harm::EndedEarly, g.last_confirmed(), now);
-        self.findings.add_excusable(finding, excuses);
+        if self.unsettled.contains(&g.name) {
+            self.undecided.push(Undecided {
+                lock: g.name.clone(),
+                refused: now,
+                finding,
+                excuses,
+            });
+        } else {
+            self.findings.add_excusable(finding, excuses);
+        }
+    }
+
+    /// Keeps `unsettled` up to date.
+    fn note_renewal(&mut self, cx: &Cx<'_>) {
+        let is_unknown = match (&cx.seen.what, &cx.seen.said) {
+            (What::Done(op, EventType::Info), _) => op.f == F::Renew,
+            (_, Body::OwnRenewal { ok, .. }) => ok.is_none(),
+            _ => false,
+        };
+        let Some(lock) = &cx.event.key else { return };
+        if is_unknown && cx.run.is_server_case() {
+            self.unsettled.insert(lock.clone());
+        } else if cx.seen.renewed.is_some() || cx.seen.granted.is_some() {
+            self.unsettled.remove(lock);
+        }
+    }
+
+    /// Decides the earlier refusals of a lock by the outcome of this `acquire`.
+    fn decide(&mut self, cx: &Cx<'_>, acquire: &Op, kind: EventType) {
+        let is_granted = kind == EventType::Ok;
+        let is_decided = |earlier: &mut Undecided| {
+            let is_still_taken =
+                cx.event.says(Refusal::Busy) && acquire.invoke.index > earlier.refused.index;
+            earlier.lock == acquire.name && (is_granted || is_still_taken)
+        };
+        for earlier in self.undecided.extract_if(.., is_decided) {
+            if is_granted {
+                self.findings
+                    .add_excusable(earlier.finding, earlier.excuses);
+            } else {
+                self.outdated += 1;
+            }
+        }
     }
 }
 
 impl Check for RevokedEarly {
     fn event(&mut self, cx: &Cx<'_>) {
         let (fold, now) = (cx.fold, cx.seen.now);
+        self.note_renewal(cx);
         if let Some((id, sent, _)) = cx.seen.renewed
             && let Some(g) = fold.grant(id)
         {
@@ -144,6 +207,7 @@ impl Check for RevokedEarly {
             self.renews(cx, g, sent, reported);
         }
         match (&cx.seen.what, &cx.seen.said) {
+            (What::Done(op, kind), _) if op.f == F::Acquire => self.decide(cx, op, *kind),
             (What::Done(op, kind), _) => {
                 if let Some(g) = op.grant.and_then(|id| fold.grant(id)) {
                     self.completed(cx, op, *kind, g);
@@ -171,11 +235,20 @@ impl Check for RevokedEarly {
         Some((ENTRY.name, &self.findings))
     }
 
-    fn finish(self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
-        let why = format!(
+    fn finish(mut self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
+        for left in self.undecided {
+            self.findings.add_excusable(left.finding, left.excuses);
+        }
+        let mut why = format!(
             "{} that a lock was held, and no lease ended early",
             plural(self.confirmed, "confirmation")
         );
+        if self.outdated > 0 {
+            why += &format!(
+                "; {} came after a renewal with an unknown outcome, while the lock stayed taken",
+                plural(self.outdated, "refusal")
+            );
+        }
         let none = "no renewal or release reported that its lock was held";
         let otherwise = holds_if(self.confirmed, why, none);
         let findings = self.findings.settle(fold);

@@ -87,6 +87,27 @@ fn a_release_that_may_race_with_a_renewal_does_not_blame_the_service() {
 }
 
 #[test]
+fn a_refusal_after_a_renewal_timed_out_does_not_count_if_the_lock_stays_taken() {
+    let run = r#"{"system":{"lease":true},"lease":{"ttl_ms":1000},"command":["fencepost","test","--servers"]}"#;
+    let refused_after = |outcome| {
+        let s = with(run).grant(0, "a", 1);
+        let s = s.t(300).renewed(0, "a", 1, outcome, 200);
+        s.t(500).lost_for(0, "a", 1, 400, "not-held")
+    };
+    let found = |s: Script| s.found("revoked-early");
+    assert_eq!(found(refused_after("null").tries(1, 600, "busy")), 0);
+    assert_eq!(found(refused_after("true").tries(1, 600, "busy")), 1);
+    assert_eq!(found(refused_after("null").tries(1, 600, "no leader")), 1);
+    let regranted = refused_after("null").t(550).grant(2, "b", 2);
+    assert_eq!(found(regranted.tries(1, 600, "busy")), 1);
+    // The rival may have been answered before the lock was revoked.
+    let s = with(run).grant(0, "a", 1).t(300);
+    let s = s.renewed(0, "a", 1, "null", 200).acq(1).t(500);
+    let s = s.lost_for(0, "a", 1, 400, "not-held");
+    assert_eq!(found(s.fail(1, "busy")), 1);
+}
+
+#[test]
 fn a_server_that_is_overdue_has_its_own_symptom() {
     let exit = r#"{"node":"node:1","reason":"overdue: granted no lock","log":["stuck"]}"#;
     let results = with(r#"{"nodes":3}"#).named("n1", "exit", exit).judge();
