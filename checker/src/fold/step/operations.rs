@@ -260,8 +260,16 @@ impl Fold {
                     && g.caller.is_none_or(|c| c == self.caller(op.process))
                     && g.release.is_none()
                     && g.lost.is_none()
+                    && ((fence.is_some() && fence == last) || !self.was_held_since(g, op.invoke))
             })
             .map(|g| g.id)
+    }
+
+    /// Whether another client took the lock over from `g` before `asked`, and has let it go. The
+    /// same owner may then get a new grant, although it has not noticed that it lost the old one.
+    fn was_held_since(&self, g: &Grant, asked: Stamp) -> bool {
+        let ended = self.grants_of(g.key).filter(|other| other.end.is_some());
+        g.successor(asked, ended).is_some()
     }
 
     fn retire_lapsed(&mut self, key: KeyId, seen: &mut Seen) {

@@ -3,7 +3,9 @@
 //! that share an owner name or a fencing token.
 
 use fencepost_checker::verdict::Verdict;
+use fencepost_history::EventType;
 
+use super::asking::Asking;
 use super::script::{Script, script, with};
 
 const REENTRANT: &str = r#"{"system":{"name":"test","lease":true,"fence":true,"reentrant":true,"granularity_ms":1},"lease":{"ttl_ms":1000}}"#;
@@ -200,4 +202,23 @@ fn a_grant_that_was_never_made_is_known_as_such_after_many_that_were() {
     let turn = |s: Script, n| s.grant(0, "a", n).rel(0, "a", n).held(0, true);
     let s = (1..10).fold(script(), turn);
     s.wr(1, "z", 99, "v", "null").ok(1).violates("unheld-write");
+}
+
+#[test]
+fn an_owner_that_acquires_again_after_a_takeover_has_a_new_grant() {
+    let run = r#"{"system":{"lease":true,"reentrant":true},"lease":{"ttl_ms":1000}}"#;
+    let take = |s: Script, p: u64| {
+        let owner = format!(r#"{{"owner":"o{p}"}}"#);
+        s.acq(p).done(p, EventType::Ok, owner.as_str(), None)
+    };
+    let release = |s: Script, p: u64, held: bool| {
+        let grant = format!(r#"{{"worker":{p},"owner":"o{p}"}}"#);
+        s.invoke(p, "release", grant.as_str()).held(p, held)
+    };
+    let unlocks = |outer_is_held: bool| {
+        let s = release(take(take(with(run), 0).t(1500), 1), 1, true);
+        let s = release(take(s.t(1600), 0), 0, true);
+        release(s, 0, outer_is_held).found("owner-only")
+    };
+    assert_eq!([unlocks(false), unlocks(true)], [0, 1]);
 }
