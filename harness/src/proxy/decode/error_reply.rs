@@ -51,6 +51,7 @@ pub(crate) struct Substitute {
 }
 
 const READONLY: &str = "READONLY You can't write against a read only replica.";
+const MISCONF: &str = "MISCONF Errors writing to the AOF file: No space left on device";
 const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 const EXECABORT: &str = "EXECABORT Transaction discarded because of previous errors.";
 const SERIALIZATION_FAILURE: &str = "DO $$ BEGIN RAISE SQLSTATE '40001' \
@@ -99,12 +100,15 @@ impl ErrorReply {
     /// for a while, and not only this one.
     pub(crate) fn substitute(self, lasting: bool) -> Substitute {
         let (to_server, to_client) = match self {
-            Self::Redis { writes } => (redis_error(writes), vec![]),
+            Self::Redis { writes } => (redis_error(writes, lasting), vec![]),
             Self::RedisTransaction {
                 commands,
                 refused,
                 writes,
-            } => (redis_transaction(commands, refused, writes), vec![]),
+            } => {
+                let error = redis_error(writes, lasting);
+                (redis_transaction(commands, refused, &error), vec![])
+            }
             Self::Postgres => {
                 let length = (SERIALIZATION_FAILURE.len() as u32 + 4).to_be_bytes();
                 (
@@ -140,16 +144,23 @@ impl ErrorReply {
     }
 }
 
-fn redis_error(writes: bool) -> Vec<u8> {
-    redis("err", if writes { READONLY } else { LOADING })
+/// Many drivers retry `READONLY` by themselves, so a single one would never reach the lock's code.
+/// A server that cannot write to its disk refuses the same commands, with `MISCONF`.
+fn redis_error(writes: bool, lasting: bool) -> Vec<u8> {
+    let text = match (writes, lasting) {
+        (true, true) => READONLY,
+        (true, false) => MISCONF,
+        (false, _) => LOADING,
+    };
+    redis("err", text)
 }
 
-fn redis_transaction(commands: usize, refused: u64, writes: bool) -> Vec<u8> {
+fn redis_transaction(commands: usize, refused: u64, error: &[u8]) -> Vec<u8> {
     // UNWATCH responds as MULTI does, and ends a watch as a discarded transaction does.
     let mut requests = b"*1\r\n$7\r\nUNWATCH\r\n".to_vec();
     for bit in 0..commands {
         if refused >> bit & 1 == 1 {
-            requests.extend(redis_error(writes));
+            requests.extend(error);
         } else {
             requests.extend(redis("ok", "QUEUED"));
         }

@@ -230,10 +230,16 @@ fn only_what_a_replica_refuses_gets_readonly() {
         }
         let requests = super::super::new().requests(bytes.as_bytes());
         let reply = requests.last().unwrap().error_reply;
-        let scripts = reply.map(|reply| reply.substitute(false).to_server);
-        let scripts = String::from_utf8(scripts.unwrap_or_default()).unwrap();
-        let texts = scripts.split("=\"").skip(1);
-        let codes: Vec<_> = texts.filter_map(|t| t.split([' ', '"']).next()).collect();
-        assert_eq!(codes.join(" "), wanted, "{commands}");
+        for (lasting, of_write) in [(true, "READONLY"), (false, "MISCONF")] {
+            let scripts = reply.map(|reply| reply.substitute(lasting).to_server);
+            let scripts = String::from_utf8(scripts.unwrap_or_default()).unwrap();
+            let texts = scripts.split("=\"").skip(1);
+            let codes: Vec<_> = texts.filter_map(|t| t.split([' ', '"']).next()).collect();
+            assert_eq!(
+                codes.join(" "),
+                wanted.replace("READONLY", of_write),
+                "{commands}"
+            );
+        }
     }
 }
