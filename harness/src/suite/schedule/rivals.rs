@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -21,6 +22,8 @@ pub(super) struct Seats {
     workers: [Arc<Worker>; 2],
     first_client: u32,
     clients: u32,
+    /// How often the rivals had been retired when these processes started.
+    generation: u32,
 }
 
 impl Seats {
@@ -42,6 +45,7 @@ pub(super) struct Rivals {
     last: Mutex<Option<Seats>>,
     /// The seats that passed cases have left.
     vacant: parking_lot::Mutex<Vec<Seats>>,
+    generation: AtomicU32,
 }
 
 impl Rivals {
@@ -50,6 +54,7 @@ impl Rivals {
             logs,
             last: Mutex::default(),
             vacant: Default::default(),
+            generation: AtomicU32::new(0),
         }
     }
 
@@ -65,11 +70,15 @@ impl Rivals {
     /// Gives the next case new processes.
     pub(super) async fn retire(&self) {
         *self.last.lock().await = None;
+        self.generation.fetch_add(1, Ordering::Relaxed);
         self.vacant.lock().clear();
     }
 
+    /// Offers the seats to a later case. Retired processes end with their last case instead.
     pub(super) fn vacate(&self, seats: Seats) {
-        self.vacant.lock().push(seats);
+        if seats.generation == self.generation.load(Ordering::Relaxed) {
+            self.vacant.lock().push(seats);
+        }
     }
 
     fn vacant_seats(&self) -> Option<Seats> {
@@ -107,6 +116,7 @@ impl Rivals {
             workers: [b, c],
             first_client: 0,
             clients,
+            generation: self.generation.load(Ordering::Relaxed),
         };
         Ok(last.insert(seats).clone())
     }
