@@ -38,7 +38,8 @@ pub(super) struct Diagnosis {
     pub was_cut_short: bool,
     /// The lock did become free, but a waiter got it late.
     pub ends_in_late_grant: bool,
-    /// All grants that it involves went to callers in one process.
+    /// Both grants that it involves went to callers in one process, and the second without a long
+    /// wait.
     pub is_within_process: bool,
     /// A killed holder's lock was granted again when its lease ended, but the holder had reported
     /// a later expiry.
@@ -111,7 +112,7 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
         was_cut_short,
         ends_in_late_grant: check.starts_with(checks::FREED_IN_TIME)
             && (past.call_ending_at(time)).is_some_and(|c| c.is(F::Acquire, EventType::Ok)),
-        is_within_process: is_within_process(&details.grants),
+        is_within_process: is_within_process(&details.grants) && !past.was_kept_waiting(time),
         fault: fault.map(|(name, _)| name.clone()),
         has_error: of_a
             .clone()

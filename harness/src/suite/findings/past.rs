@@ -190,6 +190,12 @@ impl Past {
         self.calls.iter().rfind(|call| call.ended() == time)
     }
 
+    /// Whether the acquire that was granted at `end` had waited for more than half of its lease.
+    pub(super) fn was_kept_waiting(&self, end: i64) -> bool {
+        let lease = |call: &Call| call.ttl_ms.map_or(i64::MAX, millis);
+        (self.call_ending_at(end)).is_some_and(|call| end - call.invoked > lease(call) / 2)
+    }
+
     /// Whether the call that ended at `end` was waiting when an earlier acquire gave up.
     pub(super) fn has_outlived_waiter(&self, end: i64) -> bool {
         let Some(last) = self.call_ending_at(end) else {
@@ -355,6 +361,16 @@ mod tests {
         past.calls
             .push(call(Actor::A, F::Release, 3..4, EventType::Ok));
         assert!(!past.was_cut_short(millis(2000)));
+    }
+
+    #[test]
+    fn a_grant_after_most_of_a_lease_was_kept_waiting() {
+        let waited = |ms| {
+            let mut grant = call(Actor::A2, F::Acquire, 0..millis(ms), EventType::Ok);
+            grant.ttl_ms = Some(1000);
+            past_of(vec![grant]).was_kept_waiting(millis(ms))
+        };
+        assert!(waited(900) && !waited(20));
     }
 
     #[test]
