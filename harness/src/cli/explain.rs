@@ -131,17 +131,14 @@ fn describe_system(name: &str) -> Option<String> {
 /// for it, each with the checks that detect it.
 fn describe_symptom(name: &str) -> Option<String> {
     let failure_of = |check: &str| Failure::new(check, "", String::new(), 0);
-    // This check is not one of the checker's, so only its symptom describes it.
-    let crash = failure_of(CLIENT_CRASH);
-    let name = if name == CLIENT_CRASH {
-        crash.symptom_name()
-    } else {
-        name
-    };
+    // These checks are not the checker's, so only their symptoms describe them.
+    let own_checks = [CLIENT_CRASH, STALE_RESPONSE];
+    let own = own_checks.contains(&name).then(|| failure_of(name));
+    let name = own.as_ref().map_or(name, Failure::symptom_name);
     if !Failure::SYMPTOMS.contains(&name) {
         return None;
     }
-    let checks = result_names().chain([CLIENT_CRASH, STALE_RESPONSE]);
+    let checks = result_names().chain(own_checks);
     let mut failures: Vec<Failure> = checks.map(failure_of).collect();
     for symptom in Symptom::ALL {
         let mut failure = failure_of(USABLE);

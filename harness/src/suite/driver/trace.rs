@@ -291,7 +291,7 @@ pub(super) fn result(event: &Event, body: &Body) -> (LineKind, String) {
         _ => format!(
             "gets an error from {}(): {}",
             event.f,
-            error.replace('\n', " ")
+            error.split_whitespace().collect::<Vec<_>>().join(" ")
         ),
     };
     (LineKind::Result, text)

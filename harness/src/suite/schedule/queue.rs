@@ -203,9 +203,9 @@ impl Schedule {
         let entries = self.waiting.entries();
         // An idle process only takes memory, so a case that uses one up goes first.
         let has_surplus = (self.capacity).has_surplus(self.running.len() + self.cx.victims.len());
-        let uses_surplus = |entry: &Entry| has_surplus && entry.ends_process && may_start(entry);
-        let first = entries.iter().position(uses_surplus);
-        let at = first.or_else(|| entries.iter().position(may_start))?;
+        let uses_process = |entry: &Entry| entry.ends_process && may_start(entry);
+        let first = has_surplus.then(|| entries.iter().position(uses_process));
+        let at = (first.flatten()).or_else(|| entries.iter().position(may_start))?;
         let retries = FEWEST.max(entries.len() / FEWEST);
         let needs_quiet = entries[at].round != Round::First && !self.cx.lock.mostly_sleeps();
         (!needs_quiet || self.running.len() < retries).then_some(at)
