@@ -8,7 +8,7 @@ use fencepost_checker::checks;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_reports::suite::{
-    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapKind, SERVICE, read_trace,
+    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapKind, SERVICE, Trigger, read_trace,
 };
 
 use super::diagnosis::{diagnose, run_file};
@@ -63,6 +63,26 @@ pub(in crate::suite) fn judge_case(
         }
     }
     Ok(())
+}
+
+/// Takes the recorded stall of a failed case, if it has one, for the fault that triggered it. This
+/// is for a violation that did not recur alone. `test` is the folder of the test.
+pub(in crate::suite) fn count_stall_as_fault(test: &Path, result: &mut CaseResult) {
+    let is_ordinary = |failure: &&mut Failure| failure.trigger == Some(Trigger::OrdinaryUse);
+    if let Some(dir) = result.dir(test)
+        && let Some(failure) = result.failure.as_mut().filter(is_ordinary)
+        && let Ok(mut evidence) = Evidence::read(&dir)
+        && let Some(ms) = evidence.stall_ms
+    {
+        evidence.stall_is_fault = true;
+        match evidence.write(&dir) {
+            Ok(()) => failure.trigger = Some(evidence.trigger_at(failure.time)),
+            Err(e) => return tracing::warn!("{}: {e}", dir.display()),
+        }
+        result.notes.push(format!(
+            "A worker or a server stalled for {ms} ms, which counts as the fault in this case."
+        ));
+    }
 }
 
 /// A failure of the client that the checker cannot see.
@@ -127,7 +147,7 @@ pub(in crate::suite) fn clock_step_note(step: &str, attempt: &CaseResult) -> Str
     match &attempt.failure {
         Some(failure) => {
             let headline = failure.headline();
-            format!("During an attempt, {step}. That can explain what it showed: {headline}")
+            format!("During an attempt, {step}, so this failure does not count: {headline}")
         }
         None => format!("During an attempt, {step}."),
     }
@@ -162,4 +182,32 @@ fn notes(verdict: &VerdictFile, waiver: Option<Waiver>) -> Vec<String> {
         return Vec::new();
     };
     vec![note.into()]
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn a_stall_becomes_the_trigger_in_the_result_and_in_the_folder() {
+        for (stall_ms, trigger) in [(None, Trigger::OrdinaryUse), (Some(300), Trigger::Fault)] {
+            let test = tempfile::tempdir().unwrap();
+            let dir = test.path().join("case");
+            std::fs::create_dir(&dir).unwrap();
+            let mut evidence = Evidence::default();
+            evidence.stall_ms = stall_ms;
+            evidence.write(&dir).unwrap();
+            let mut failure = Failure::new(checks::DOUBLE_HOLDER, "renew", String::new(), 0);
+            failure.trigger = Some(Trigger::OrdinaryUse);
+            let mut result = CaseResult::new("long-hold", String::new(), "renew");
+            (result.folder, result.failure) = (Some("case".into()), Some(failure));
+
+            count_stall_as_fault(test.path(), &mut result);
+
+            assert_eq!(result.failure.unwrap().trigger, Some(trigger));
+            assert_eq!(Evidence::read(&dir).unwrap().trigger_at(0), trigger);
+        }
+    }
 }

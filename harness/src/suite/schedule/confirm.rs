@@ -11,8 +11,8 @@ use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus};
 
 use super::attempt::{self, Attempt};
 use super::context::Context;
-use crate::suite::cases::Case;
-use crate::suite::findings::verdict::is_safety;
+use crate::suite::cases::{Case, plan};
+use crate::suite::findings::verdict::{self, is_safety};
 
 /// How many cases of one safety finding are tried in search of one that fails alone.
 const CANDIDATES: usize = 3;
@@ -53,12 +53,11 @@ pub(super) async fn repeat_alone(
     if is_alike(&first.result, &again.result) {
         return Some(again);
     }
+    let is_new = known.is_none() && !is_established;
     let may_need_earlier =
-        known.is_none() && !first.earlier_cases.is_empty() && !first.has_stale_connections;
+        is_new && !first.earlier_cases.is_empty() && !first.has_stale_connections;
     let recurs = |replayed: &CaseResult| is_alike(&first.result, replayed);
-    let note = if is_established {
-        NEEDS_OTHERS.into()
-    } else if may_need_earlier && attempt::replay(cx, case, first, recurs).await {
+    let note = if may_need_earlier && attempt::replay(cx, case, first, recurs).await {
         let earlier: Vec<String> = first.earlier_cases.iter().map(Case::id).collect();
         let earlier = earlier.join(", ");
         format!("A case fails only in a process that has served other cases: {earlier}.")
@@ -70,6 +69,10 @@ pub(super) async fn repeat_alone(
         ));
         return Some(again);
     } else {
+        // A race needs no stall to be rare.
+        if is_safety_violation(&first.result) && !plan::is_race(&first.result.id) {
+            verdict::count_stall_as_fault(&cx.dir, &mut first.result);
+        }
         NEEDS_OTHERS.into()
     };
     let result = &mut first.result;
@@ -156,12 +159,16 @@ pub(super) fn discount(result: &mut CaseResult, confirmed: &[CaseResult]) {
 
 /// The cases that must run alone. `results` begin with those that explain a bug best. The first
 /// case of a finding that is confirmed stands for the rest, and its command repeats the finding.
+/// It does not stand for a case with a more serious trigger, which the finding would then claim.
 pub(super) fn due(results: &[(&CaseResult, Alone)]) -> Vec<usize> {
+    let trigger = |result: &CaseResult| result.failure.as_ref()?.trigger;
     let is_due = |at: &usize| {
         let (result, alone) = results[*at];
         let alike = |wanted: Alone| {
             let earlier = results[..*at].iter().filter(|(_, alone)| *alone == wanted);
-            earlier.filter(|(known, _)| is_alike(known, result)).count()
+            let stands_for =
+                |known: &CaseResult| is_alike(known, result) && trigger(known) <= trigger(result);
+            earlier.filter(|(known, _)| stands_for(known)).count()
         };
         alone == Alone::NotTried
             && is_bad(result)
@@ -173,7 +180,7 @@ pub(super) fn due(results: &[(&CaseResult, Alone)]) -> Vec<usize> {
 
 #[cfg(test)]
 mod tests {
-    use fencepost_reports::suite::Failure;
+    use fencepost_reports::suite::{Failure, Trigger};
 
     use super::Alone::*;
     use super::*;
@@ -203,6 +210,20 @@ mod tests {
     fn a_failure_that_a_clock_step_excuses_stays_in_the_note() {
         let note = clock_step_note("the clock stepped", &failed("double-holder.client"));
         assert!(note.contains("went on holding a lock"), "{note}");
+    }
+
+    #[test]
+    fn the_most_serious_trigger_of_a_finding_is_confirmed_too() {
+        let [ordinary, fault] = [Trigger::OrdinaryUse, Trigger::Fault].map(|trigger| {
+            let mut result = failed("double-holder.service");
+            result
+                .failure
+                .iter_mut()
+                .for_each(|f| f.trigger = Some(trigger));
+            result
+        });
+        assert_eq!(due(&[(&fault, Confirmed), (&ordinary, NotTried)]), [1]);
+        assert!(due(&[(&ordinary, Confirmed), (&fault, NotTried)]).is_empty());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use fencepost_checker::checks;
 use fencepost_checker::judge::judge_events;
 use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
-use fencepost_reports::suite::{EVIDENCE_FILE, TRACE_FILE, TraceLine};
+use fencepost_reports::suite::{TRACE_FILE, TraceLine};
 
 use super::context::Context;
 use crate::record;
@@ -176,8 +176,7 @@ impl<'a> Folder<'a> {
             lines.push(b'\n');
         }
         std::fs::write(dir.join(TRACE_FILE), lines)?;
-        let evidence = serde_json::to_vec_pretty(&driver.evidence)?;
-        std::fs::write(dir.join(EVIDENCE_FILE), evidence)?;
+        driver.evidence.write(dir)?;
         if self.scenario.load.workload != Workload::Lock {
             let log = std::fs::read_to_string(&self.cluster.store_log)?;
             let lines = log.split_inclusive('\n');

@@ -114,6 +114,9 @@ pub struct Evidence {
     /// The longest stall of a worker or a server, if it exceeded 5% of the lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_ms: Option<u64>,
+    /// The case's violation did not recur when it ran alone, so that stall counts as its trigger.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stall_is_fault: bool,
     /// When and how the process under test ended by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash: Option<Proof>,
@@ -163,6 +166,14 @@ impl Evidence {
         super::json::read(&dir.join(EVIDENCE_FILE))
     }
 
+    /// Saves the evidence in a case's folder.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn write(&self, dir: &Path) -> std::io::Result<()> {
+        std::fs::write(dir.join(EVIDENCE_FILE), serde_json::to_vec_pretty(self)?)
+    }
+
     /// Why the case has not passed. There is no gap only if every action has its proof.
     pub fn first_gap(&self) -> Option<Gap> {
         let reason = match self.steps.iter().find(|step| step.proof.is_none()) {
@@ -182,7 +193,8 @@ impl Evidence {
             .iter()
             .filter(has_begun)
             .filter_map(|step| step.trigger);
-        triggers.max().unwrap_or(Trigger::OrdinaryUse)
+        let of_stall = self.stall_is_fault.then_some(Trigger::Fault);
+        (triggers.chain(of_stall).max()).unwrap_or(Trigger::OrdinaryUse)
     }
 
     /// The action of the ending that was under way at this time, unless it is the first probe.

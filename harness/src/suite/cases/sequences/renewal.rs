@@ -72,6 +72,7 @@ pub(super) const ALL: &[Sequence] = &[
         name: "release-during-renewal",
         description: "A releases its lock while a renewal is under way",
         needs: &[Need::Renewal, Need::Server],
+        method: Operation::Release,
         is_step: true,
         actions: |lock| {
             let mut actions = hold_renewal(lock, Some("hold"));
@@ -88,6 +89,7 @@ pub(super) const ALL: &[Sequence] = &[
         name: "release-after-failed-renewal",
         description: "A releases its lock just after a renewal has failed",
         needs: &[Need::Renewal, Need::Server],
+        method: Operation::Renew,
         is_step: true,
         actions: |lock| {
             let mut actions = hold_renewal(lock, None);
