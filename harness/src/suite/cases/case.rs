@@ -305,7 +305,7 @@ impl Case {
 
     /// Cases with a lower number start first. The recordings reveal further cases. A case that
     /// ends its process comes late, because it is brief and other cases can use the process first.
-    pub(in crate::suite) fn priority(&self, lock: &Lock) -> u8 {
+    pub(in crate::suite) fn priority(&self, ends_process: bool) -> u8 {
         use Operation::{Acquire, Connect, Reclaim, Release, Renew};
         let is_fruitful = self.sequences.iter().any(|sequence| sequence.is_fruitful)
             || (self.injections.iter()).any(|i| i.disturbance.about().is_fruitful);
@@ -325,7 +325,7 @@ impl Case {
             }
             // These take the longest, and their cases can start only after their recordings.
             (Some(Reclaim | Connect), _) => 3,
-            _ if self.ends_process(lock) => 10,
+            _ if ends_process => 10,
             _ if self.list_length() == Some(LENGTH) => 9,
             _ if !is_exclusive => 8,
             (None, _) if is_fruitful => 3,

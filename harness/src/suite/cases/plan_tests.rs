@@ -46,7 +46,7 @@ fn the_request_that_acts_on_a_check_is_disturbed_before_the_check() {
     let release = requests(&["WATCH", "GET", "DEL", "UNWATCH"]);
     let mut cases = disturbed((Mode::Exclusive, Operation::Release), &release, &[]).distinct;
     cases.retain(|case| case.id().ends_with("/delay-past-lease"));
-    cases.sort_by_key(|case| case.priority(&Lock::default()));
+    cases.sort_by_key(|case| case.priority(case.ends_process(&Lock::default())));
     assert_eq!(cases[0].id(), "release/3/delay-past-lease");
 }
 

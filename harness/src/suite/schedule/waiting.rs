@@ -24,9 +24,10 @@ pub(super) struct Waiting(Vec<Entry>);
 
 impl Waiting {
     pub(super) fn push(&mut self, case: Case, round: Round, lock: &Lock) {
+        let ends_process = case.ends_process(lock);
         let entry = Entry {
-            ends_process: case.ends_process(lock),
-            priority: case.priority(lock),
+            ends_process,
+            priority: case.priority(ends_process),
             case,
             round,
         };
