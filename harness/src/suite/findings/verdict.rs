@@ -8,7 +8,7 @@ use fencepost_checker::checks;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_reports::suite::{
-    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapKind, SERVICE, Trigger, read_trace,
+    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapKind, SERVICE, read_trace,
 };
 
 use super::diagnosis::{diagnose, run_file};
@@ -56,7 +56,7 @@ pub(in crate::suite) fn judge_case(
         result.source = source;
     }
     if let Some(failure) = result.failure.as_mut().filter(|f| f.fault.is_none()) {
-        failure.trigger = failure.trigger.max(Some(evidence.trigger_at(failure.time)));
+        add_trigger(failure, &evidence);
         let action = evidence.ending_at(failure.time);
         if let Some(action) = action.filter(|_| failure.method != result.method) {
             failure.explanation += &format!("; this came in the case's ending, at \"{action}\"");
@@ -65,22 +65,26 @@ pub(in crate::suite) fn judge_case(
     Ok(())
 }
 
+fn add_trigger(failure: &mut Failure, evidence: &Evidence) {
+    failure.trigger = failure.trigger.max(Some(evidence.trigger_at(failure.time)));
+    failure.follows_stall = evidence.stall_is_fault;
+}
+
 /// Takes the recorded stall of a failed case, if it has one, for the fault that triggered it. This
 /// is for a violation that did not recur alone. `test` is the folder of the test.
 pub(in crate::suite) fn count_stall_as_fault(test: &Path, result: &mut CaseResult) {
-    let is_ordinary = |failure: &&mut Failure| failure.trigger == Some(Trigger::OrdinaryUse);
     if let Some(dir) = result.dir(test)
-        && let Some(failure) = result.failure.as_mut().filter(is_ordinary)
+        && let Some(failure) = &mut result.failure
         && let Ok(mut evidence) = Evidence::read(&dir)
         && let Some(ms) = evidence.stall_ms
     {
         evidence.stall_is_fault = true;
         match evidence.write(&dir) {
-            Ok(()) => failure.trigger = Some(evidence.trigger_at(failure.time)),
+            Ok(()) => add_trigger(failure, &evidence),
             Err(e) => return tracing::warn!("{}: {e}", dir.display()),
         }
         result.notes.push(format!(
-            "A worker or a server stalled for {ms} ms, which counts as the fault in this case."
+            "A worker or a server stalled for {ms} ms, which counts as a fault in this case."
         ));
     }
 }
@@ -188,6 +192,8 @@ fn notes(verdict: &VerdictFile, waiver: Option<Waiver>) -> Vec<String> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use fencepost_reports::suite::Trigger;
+
     use super::*;
 
     #[test]
@@ -206,7 +212,9 @@ mod tests {
 
             count_stall_as_fault(test.path(), &mut result);
 
-            assert_eq!(result.failure.unwrap().trigger, Some(trigger));
+            let failure = result.failure.unwrap();
+            assert_eq!(failure.trigger, Some(trigger));
+            assert_eq!(failure.follows_stall, stall_ms.is_some());
             assert_eq!(Evidence::read(&dir).unwrap().trigger_at(0), trigger);
         }
     }

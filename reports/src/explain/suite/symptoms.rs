@@ -113,13 +113,14 @@ impl Failure {
 
 impl CaseResult {
     /// Whether `other` belongs to the finding of this case: it has the same key, or it contains
-    /// this case and fails alike.
+    /// this case and fails alike. A stall can hit any method, so after one only the symptom counts.
     pub fn explains(&self, other: &CaseResult) -> bool {
         let Some((own_key, other_key)) = self.key().zip(other.key()) else {
             return false;
         };
         let is_basic = |case: &CaseResult| BASIC_CASES.contains(&&*case.id);
-        let is_contained = is_basic(self) || self.id == TAKEOVER;
+        let follows_stall = other.failure.as_ref().is_some_and(|f| f.follows_stall);
+        let is_contained = is_basic(self) || self.id == TAKEOVER || follows_stall;
         let is_repeated =
             own_key.symptom == other_key.symptom || (is_basic(self) && is_basic(other));
         (own_key == other_key || (is_contained && is_repeated)) && self.known == other.known
@@ -192,6 +193,21 @@ fn of_check(check: &str) -> Option<Named> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_violation_after_a_stall_joins_a_finding_with_its_symptom() {
+        let case = |check: &str, method: &str, follows_stall: bool| {
+            let mut failure = Failure::new(check, method, String::new(), 0);
+            failure.follows_stall = follows_stall;
+            let mut case = CaseResult::new("case", String::new(), method);
+            case.failure = Some(failure);
+            case
+        };
+        let finding = case(checks::DOUBLE_HOLDER_SERVICE, "renew", false);
+        assert!(finding.explains(&case(checks::DOUBLE_HOLDER_SERVICE, "acquire", true)));
+        assert!(!finding.explains(&case(checks::DOUBLE_HOLDER_SERVICE, "acquire", false)));
+        assert!(!finding.explains(&case(checks::FENCE_MONOTONIC, "acquire", true)));
+    }
 
     #[test]
     fn both_kinds_of_second_holder_are_one_finding_only_after_a_release() {

@@ -66,6 +66,9 @@ pub struct Failure {
     /// The lock was held as a semaphore, which may have several holders.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_semaphore: bool,
+    /// A stall of the machine triggered it, so its case does not tell which method is at fault.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_stall: bool,
     /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
@@ -211,6 +214,7 @@ impl Failure {
             since: None,
             holder_was_killed: false,
             is_semaphore: false,
+            follows_stall: false,
             fault: None,
             lock: None,
             unpromised: None,
