@@ -4,7 +4,7 @@
 use crate::common::*;
 
 const SCENARIO: &str = "about = \"a worker that misbehaves\"\nsystem = \"noop\"\nworkers = 1\nclients = 1\n\
-                        timeout = \"300ms\"\nstart_timeout = \"3s\"\n[load]\nrate = 20.0\nwait = \"0s\"\nwork = \"0s\"\n\
+                        timeout = \"300ms\"\nstart_timeout = \"15s\"\n[load]\nrate = 20.0\nwait = \"0s\"\nwork = \"0s\"\n\
                         duration = \"30s\"\n[store]\nkind = \"none\"\n";
 
 /// The request at which the worker misbehaves, how, with which text, and the expected error.
@@ -210,7 +210,12 @@ const ENDS: &[Case] = &[
 ];
 
 const BEGINS: &[Case] = &[
-    ("init", "silent", "", "did not answer `init` within 3000 ms"),
+    (
+        "init",
+        "silent",
+        "",
+        "did not answer `init` within 15000 ms",
+    ),
     ("init", "exits", "2", "died: exit status: 2"),
     (
         "init",

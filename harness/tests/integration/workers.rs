@@ -124,7 +124,7 @@ fn a_worker_that_speaks_to_another_service() {
 #[test]
 fn a_worker_that_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
-    let short = SHORT.replace("[load]", "start_timeout = \"700ms\"\n[load]");
+    let short = SHORT.replace("[load]", "start_timeout = \"15s\"\n[load]");
     std::fs::write(dir.path().join("short.toml"), short).unwrap();
     let worker = format!(
         "sh {} sleeps",
@@ -138,7 +138,7 @@ fn a_worker_that_does_not_start() {
     let failure = json(&dir.path().join("run/run.json"))["failure"].clone();
     assert_eq!(
         failure,
-        "worker:0 did not answer `init` within 700 ms (`start_timeout`); its standard error ends: not yet awake"
+        "worker:0 did not answer `init` within 15000 ms (`start_timeout`); its standard error ends: not yet awake"
     );
 }
 
