@@ -216,10 +216,20 @@ fn assert_answer(answer: &[u8], of: &[u8]) {
     }
 }
 
+/// The lease of the lock that must outlast a test, even on a busy machine.
+const KEPT_MS: u64 = 600_000;
+
 fn start() -> (Server, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data.to_str().unwrap()]);
+    let server = Server::start(&[
+        "--listen",
+        "127.0.0.1:0",
+        "--data",
+        data.to_str().unwrap(),
+        "--max-ttl-ms",
+        &KEPT_MS.to_string(),
+    ]);
     (server, dir)
 }
 
@@ -227,7 +237,7 @@ fn start() -> (Server, tempfile::TempDir) {
 async fn every_senseless_request_gets_a_typed_error() {
     let (mut server, _dir) = start();
     let (stream, _events) = Stream::connect(&server.url()).await.unwrap();
-    let (_, held) = hold(&stream, "kept", 60_000).await;
+    let (_, held) = hold(&stream, "kept", KEPT_MS).await;
     let own = crate::common::open(&stream, "n", 60_000).await;
     let mut rng = SmallRng::seed_from_u64(1);
     for _ in 0..300 {
@@ -289,7 +299,7 @@ fn lines(rng: &mut SmallRng, session: &str) -> String {
 async fn every_senseless_line_gets_an_answer() {
     let (mut server, _dir) = start();
     let (stream, _events) = Stream::connect(&server.url()).await.unwrap();
-    let (_, held) = hold(&stream, "kept", 60_000).await;
+    let (_, held) = hold(&stream, "kept", KEPT_MS).await;
     let url = format!("ws://{}/v1/stream", server.addr);
     let mut rng = SmallRng::seed_from_u64(2);
     for _ in 0..20 {

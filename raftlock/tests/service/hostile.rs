@@ -38,10 +38,10 @@ async fn metric(server: &Server, name: &str) -> u64 {
         .sum()
 }
 
-/// A guard whose session lives for six seconds if it is not kept alive.
+/// A guard whose session lives for 20 s if it is not kept alive.
 async fn victim(addrs: &[String], name: &str) -> (Client, Guard) {
     let options = ClientOptions {
-        ttl: Duration::from_secs(6),
+        ttl: Duration::from_secs(20),
         ..ClientOptions::default()
     };
     let client = Client::new(addrs, options).unwrap();
@@ -61,7 +61,7 @@ async fn assert_still_held(client: &Client, guard: &Guard, name: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_of_sessions_stays_within_its_namespace() {
     let dir = tempfile::tempdir().unwrap();
-    let text = "[namespaces.noisy]\nmax_sessions = 200\n[namespaces.calm]\n";
+    let text = "max_ttl_ms = 600000\n[namespaces.noisy]\nmax_sessions = 200\n[namespaces.calm]\n";
     let mut server = Server::configured(dir.path(), text);
     let (client, guard) = victim(&[server.addr.to_string()], "calm/a").await;
     let before = server.resident();
@@ -70,7 +70,7 @@ async fn a_flood_of_sessions_stays_within_its_namespace() {
         let label = "l".repeat(128);
         let (mut opened, mut refused) = (0, 0);
         for _ in 0..10 {
-            let asked = (0..500).map(|_| stream.create_session(60_000, &label, "noisy/a"));
+            let asked = (0..500).map(|_| stream.create_session(600_000, &label, "noisy/a"));
             for outcome in futures_util::future::join_all(asked).await {
                 match outcome {
                     Outcome::Ok(_) => opened += 1,

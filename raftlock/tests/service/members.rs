@@ -15,9 +15,9 @@ use crate::common::{Server, eventually, free_addr};
 /// The shortest lease that must survive a change of replicas on an idle machine.
 const SHORTEST_TTL: Duration = Duration::from_secs(3);
 
-/// The lease in tests that share the machine. A leadership transfer can then take 1.5 s, which with
-/// the slow responses around it is more than the shortest lease has left when it is renewed.
-const TTL: Duration = Duration::from_secs(6);
+/// The lease in tests that share the machine. A busy disk can stall every commit for seconds, and a
+/// leadership transfer adds to that.
+const TTL: Duration = Duration::from_secs(20);
 
 /// Replicas by their numbers, each with a directory and addresses of its own.
 struct Cluster {

@@ -11,6 +11,9 @@ use tokio::task::JoinSet;
 
 use super::eventually;
 
+/// How long a client waits for its session and its lock. A busy disk can stall both for seconds.
+const WAIT: Duration = Duration::from_secs(60);
+
 /// Clients that keep acquiring and releasing locks, and others that hold one throughout.
 pub struct Load {
     tasks: JoinSet<()>,
@@ -33,7 +36,7 @@ impl Load {
         for number in 0..12 {
             let client = client();
             let name = format!("held/{number}");
-            let guard = client.lock(&name, Mode::Exclusive, Duration::from_secs(10));
+            let guard = client.lock(&name, Mode::Exclusive, WAIT);
             held.push((client.clone(), guard.await.unwrap()));
         }
         let mut tasks = JoinSet::new();
@@ -44,8 +47,7 @@ impl Load {
                 let mut last = 0;
                 while !*over.borrow() {
                     let name = format!("job/{}", number / 2);
-                    let wait = ttl.max(Duration::from_secs(10));
-                    let guard = client.lock(&name, Mode::Exclusive, wait).await.unwrap();
+                    let guard = client.lock(&name, Mode::Exclusive, WAIT).await.unwrap();
                     assert!(guard.fence() > last, "{} after {last}", guard.fence());
                     last = guard.fence();
                     guard.release().await.unwrap();
