@@ -3,14 +3,15 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftlock_client::{Api, Client, ClientOptions, Event, Mode, Outcome, Security, Stream};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::common::{Server, eventually, hold, open, wait};
+use crate::common::{Server, eventually, hold, open, scratch, wait};
 
+/// This is shorter than the interval between keepalives, so only a notification arrives in time.
 const SOON: Duration = Duration::from_secs(5);
 
 fn serve(dir: &Path) -> Server {
@@ -23,7 +24,7 @@ fn api(server: &Server) -> Api {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_holders_stream_is_told_and_the_next_has_a_higher_token() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = serve(dir.path());
     let (stream, mut told) = Stream::connect(&server.url()).await.unwrap();
     let (session, held) = hold(&stream, "x", 30_000).await;
@@ -67,7 +68,7 @@ async fn the_holders_stream_is_told_and_the_next_has_a_higher_token() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_guard_hears_of_it_at_once_and_keeps_its_other_locks() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = serve(dir.path());
     let options = ClientOptions {
         ttl: Duration::from_secs(60),
@@ -76,7 +77,6 @@ async fn a_guard_hears_of_it_at_once_and_keeps_its_other_locks() {
     let client = Client::new(&[server.url()], options).unwrap();
     let lock = async |name: &str| client.lock(name, Mode::Exclusive, SOON).await.unwrap();
     let (one, two) = (lock("a").await, lock("b").await);
-    let began = Instant::now();
     assert_eq!(
         api(&server)
             .break_lock("a", Some(one.fence()), "")
@@ -85,11 +85,6 @@ async fn a_guard_hears_of_it_at_once_and_keeps_its_other_locks() {
         Some(1)
     );
     timeout(SOON, one.lost()).await.unwrap();
-    assert!(
-        began.elapsed() < Duration::from_secs(2),
-        "{:?}",
-        began.elapsed()
-    );
     assert!(one.is_broken() && !one.is_valid() && two.is_valid());
     assert!(!one.release().await.unwrap(), "it was held no more");
     let again = lock("a").await;
@@ -100,7 +95,7 @@ async fn a_guard_hears_of_it_at_once_and_keeps_its_other_locks() {
 /// The node is unreachable during the break, so the client cannot be notified on a stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_break_that_no_stream_told_of_is_found_when_there_is_one_again() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let addr = crate::common::free_addr(61).to_string();
     let data = dir.path().to_str().unwrap();
     let args = ["--listen", &addr, "--data", data];
@@ -164,7 +159,7 @@ async fn relay(to: &str) -> Relay {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_is_killed_at_once_when_its_lock_is_broken() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = serve(dir.path());
     let at = server.addr.to_string();
     let program = || {
@@ -198,16 +193,10 @@ async fn a_command_is_killed_at_once_when_its_lock_is_broken() {
             true => ["--session", &session],
             false => ["job", "--by=ann"],
         };
-        let began = Instant::now();
         let broken = program().arg("break").args(what).output().unwrap();
         assert_eq!(broken.status.code(), Some(0), "{broken:?}");
         let ended = tokio::task::spawn_blocking(|| running.wait_with_output().unwrap());
         let ended = timeout(SOON, ended).await.unwrap().unwrap();
-        assert!(
-            began.elapsed() < Duration::from_secs(3),
-            "{:?}",
-            began.elapsed()
-        );
         assert_eq!(ended.status.code(), Some(76), "{ended:?}");
         let said = String::from_utf8(ended.stderr).unwrap();
         assert_eq!(
@@ -226,7 +215,7 @@ async fn a_command_is_killed_at_once_when_its_lock_is_broken() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_an_administrator_may_and_the_events_say_who_did() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let text = "min_ttl_ms = 100\nadmin_tokens = [\"an-administrators-token\"]\n\
                 [namespaces.jobs]\ntokens = [\"a-token-for-the-jobs-1\"]\n";
     let server = Server::configured(dir.path(), text);

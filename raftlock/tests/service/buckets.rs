@@ -14,7 +14,7 @@ use raftlock::{Config, Handle, ServeError, serve};
 use raftlock_client::{Api, Client, ClientOptions, Mode, Security, Stream};
 use serde_json::{Value, json};
 
-use crate::common::{eventually, free_addr, hold, peers};
+use crate::common::{eventually, free_addr, hold, peers, scratch};
 
 async fn json_of(handle: &Handle, path: &str) -> Value {
     let http = Security::default().http(None).unwrap();
@@ -25,7 +25,7 @@ async fn json_of(handle: &Handle, path: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_map_is_kept_in_a_group_of_its_own() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let peers = peers(42, 3);
     let config = |id: u64| Config {
         id,
@@ -91,7 +91,7 @@ fn name_in(group: u32) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_of_another_group_is_refused_with_the_maps_version() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let config = Config {
         groups: 2,
         ..Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned())
@@ -201,7 +201,7 @@ async fn a_client_with_an_old_map_reads_it_anew() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acquire_that_nobody_awaits_any_more_keeps_no_lock() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned());
     let handle = serve(config).await.unwrap();
     let endpoint = [handle.addr().to_string()];

@@ -10,7 +10,7 @@ use raftlock_client::{Api, Stream};
 use tokio::time::timeout;
 
 use crate::common::replicas::Replicas;
-use crate::common::{Server, eventually, hold, open, wait};
+use crate::common::{Server, eventually, hold, open, scratch, wait};
 
 /// How far the clock is set back. No request may wait for it to catch up.
 const BACK: Duration = Duration::from_secs(60);
@@ -64,7 +64,7 @@ async fn expires(stream: &Stream, lock: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ptrace"]
 async fn a_lone_node_answers_everything() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().to_str().unwrap();
     let mut node = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let (stream, _events) = Stream::connect(&node.url()).await.unwrap();
@@ -119,7 +119,7 @@ async fn replicas_whose_clocks_are_all_set_back_elect_another_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_holder_keeps_its_lock_and_believes_its_lease_no_longer() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().to_str().unwrap();
     let node = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let addr = node.addr.to_string();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security};
 
-use crate::common::{free_addr, peers};
+use crate::common::{free_addr, peers, scratch};
 
 struct Cluster {
     nodes: BTreeMap<u64, Handle>,
@@ -27,7 +27,7 @@ fn config(net: u8, dir: &Path, id: u64, peers: &BTreeMap<u64, String>, groups: u
 
 impl Cluster {
     async fn start(net: u8, count: u64, groups: u32) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = scratch();
         let peers = peers(net, count);
         let configs: BTreeMap<u64, Config> = (1..=count)
             .map(|id| (id, config(net, dir.path(), id, &peers, groups)))

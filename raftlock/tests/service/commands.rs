@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use raftlock_client::{Client, ClientOptions, Mode};
 
-use crate::common::{Server, certificates, eventually, free_addr, peers_argument};
+use crate::common::{Server, certificates, eventually, free_addr, peers_argument, scratch};
 
 /// Runs `raftlock` with these endpoints. Returns whether it succeeded, its stdout and its stderr.
 fn raftlock(endpoints: &str, args: &[&str]) -> (bool, String, String) {
@@ -35,7 +35,7 @@ fn raftlock_code(endpoints: &str, args: &[&str]) -> (i32, String, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn held_locks_are_listed_though_a_node_does_not_answer() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().to_str().unwrap();
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let client = Client::new(&[server.url()], ClientOptions::default()).unwrap();
@@ -73,7 +73,7 @@ async fn held_locks_are_listed_though_a_node_does_not_answer() {
 
 #[test]
 fn a_backup_is_for_its_owner_only_and_so_is_the_data() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (data, out) = (dir.path().join("data"), dir.path().join("backup"));
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data.to_str().unwrap()]);
     std::fs::write(&out, "an older one, which everybody may read").unwrap();
@@ -89,7 +89,7 @@ fn a_backup_is_for_its_owner_only_and_so_is_the_data() {
 
 #[test]
 fn a_file_without_a_key_is_called_so() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (_, cert, _) = certificates(dir.path(), "node", "127.0.0.1");
     let text = format!(
         "listen = \"127.0.0.1:0\"\ndata = {:?}\n[tls]\ncert = {cert:?}\nkey = {cert:?}\n",
@@ -121,7 +121,7 @@ fn replica(dir: &Path, id: u64, peers: &str) -> Server {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_replica_does_not_fill_the_log() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let peers = peers_argument(52, 3);
     let mut nodes: Vec<Server> = (1..=2).map(|id| replica(dir.path(), id, &peers)).collect();
     let client = Client::new(&[nodes[0].url()], ClientOptions::default()).unwrap();
@@ -148,7 +148,7 @@ async fn a_missing_replica_does_not_fill_the_log() {
 
 #[test]
 fn why_there_is_no_lock_is_said_by_the_exit_code() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let text = "[namespaces.jobs]\ntokens = [\"a-token-for-the-jobs-1\"]\n";
     let server = Server::configured(dir.path(), text);
     let at = server.addr.to_string();
@@ -172,7 +172,7 @@ fn why_there_is_no_lock_is_said_by_the_exit_code() {
 
 #[test]
 fn a_lone_node_that_leads_on_says_so() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().to_str().unwrap();
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let at = server.addr.to_string();

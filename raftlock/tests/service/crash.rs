@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use raftlock_client::{AcquireOptions, Api, Outcome, Retry};
 
-use crate::common::{free_addr, peers_argument};
+use crate::common::{eventually, free_addr, peers_argument, scratch};
 
 struct Replicas {
     children: Vec<Option<Child>>,
@@ -20,11 +20,12 @@ struct Replicas {
 }
 
 const NET: u8 = 21;
+const CLIENTS: usize = 6;
 
 impl Replicas {
     fn start(count: usize) -> Self {
         let listen: Vec<String> = (0..count).map(|_| free_addr(NET).to_string()).collect();
-        let data = tempfile::tempdir().unwrap();
+        let data = scratch();
         let mut replicas = Replicas {
             children: Vec::new(),
             listen,
@@ -144,12 +145,23 @@ async fn client(api: Api, name: String, book: Arc<Mutex<Book>>, over: Arc<Atomic
     }
 }
 
+/// Waits until each client has a newer token than it has now.
+async fn every_client_is_granted_again(book: &Mutex<Book>) {
+    let before = book.lock().unwrap().highest.clone();
+    eventually("a grant for every client", async || {
+        let book = book.lock().unwrap();
+        let is_newer = |(name, token): &(&String, &u64)| before.get(*name) < Some(*token);
+        (book.highest.iter().filter(is_newer).count() == CLIENTS).then_some(())
+    })
+    .await;
+}
+
 async fn kill_all_rounds(rounds: u32) {
     let mut replicas = Replicas::start(3);
     let book = Arc::new(Mutex::new(Book::default()));
     let over = Arc::new(AtomicBool::new(false));
     let mut clients = tokio::task::JoinSet::new();
-    for number in 0..6 {
+    for number in 0..CLIENTS {
         let api = Api::new(&replicas.listen, Duration::from_secs(1)).unwrap();
         clients.spawn(client(
             api,
@@ -159,13 +171,14 @@ async fn kill_all_rounds(rounds: u32) {
         ));
     }
     for _ in 0..rounds {
-        tokio::time::sleep(Duration::from_millis(rand::random_range(1500..2500))).await;
+        every_client_is_granted_again(&book).await;
+        tokio::time::sleep(Duration::from_millis(rand::random_range(0..1000))).await;
         replicas.kill_all();
         for at in 0..3 {
             replicas.children[at] = Some(replicas.spawn(at));
         }
     }
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    every_client_is_granted_again(&book).await;
     over.store(true, Ordering::Relaxed);
     while let Some(done) = clients.join_next().await {
         done.unwrap();
@@ -174,7 +187,6 @@ async fn kill_all_rounds(rounds: u32) {
     println!(
         "{rounds} kills of all replicas, {grants} grants acknowledged, none lost, no token went back"
     );
-    assert!(grants > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::{Bytes, Message};
 
-use crate::common::{Server, hold};
+use crate::common::{Server, hold, scratch};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -220,7 +220,7 @@ fn assert_answer(answer: &[u8], of: &[u8]) {
 const KEPT_MS: u64 = 600_000;
 
 fn start() -> (Server, tempfile::TempDir) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().join("data");
     let server = Server::start(&[
         "--listen",

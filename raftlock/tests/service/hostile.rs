@@ -16,7 +16,7 @@ use tokio::net::tcp::OwnedReadHalf;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::common::{Server, certificates, eventually, free_addr, hold, wait};
+use crate::common::{Server, certificates, eventually, free_addr, hold, scratch, wait};
 
 const UPGRADE: &str = "GET /v1/stream HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
                        sec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
@@ -60,7 +60,7 @@ async fn assert_still_held(client: &Client, guard: &Guard, name: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_of_sessions_stays_within_its_namespace() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let text = "max_ttl_ms = 600000\n[namespaces.noisy]\nmax_sessions = 200\n[namespaces.calm]\n";
     let mut server = Server::configured(dir.path(), text);
     let (client, guard) = victim(&[server.addr.to_string()], "calm/a").await;
@@ -122,7 +122,7 @@ async fn never_reads(addr: SocketAddr, text: &str) -> (OwnedReadHalf, JoinHandle
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_never_reads_a_stream_is_dropped_with_a_reason() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let mut server = Server::configured(dir.path(), "slow_reader_ms = 3000\n");
     let (client, guard) = victim(&[server.addr.to_string()], "a").await;
     let before = server.resident();
@@ -163,7 +163,7 @@ async fn who_never_reads_a_stream_is_dropped_with_a_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_leave_files_for_the_log_and_silent_ones_keep_nobody_out() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().join("data");
     let args = ["--listen", "127.0.0.1:0", "--data", data.to_str().unwrap()];
     let mut server = Server::start_limited(128, &args);
@@ -212,7 +212,7 @@ async fn connections_leave_files_for_the_log_and_silent_ones_keep_nobody_out() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_at_any_port_never_takes_the_last_file() {
     for tls in [false, true] {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = scratch();
         let (file, peer) = (dir.path().join("node.toml"), free_addr(34));
         let data = dir.path().join("data").display().to_string();
         let mut text = format!("listen = \"127.0.0.1:0\"\ndata = {data:?}\nid = 1\n");
@@ -249,7 +249,7 @@ struct Replicas {
 
 impl Replicas {
     fn start(net: u8, tls: bool) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = scratch();
         let peers: Vec<SocketAddr> = (0..3).map(|_| free_addr(net)).collect();
         let mut text = "[peers]\n".to_owned();
         for (id, addr) in (1..).zip(&peers) {

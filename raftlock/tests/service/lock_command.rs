@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use raftlock_client::Api;
 
-use crate::common::{Server, eventually};
+use crate::common::{Server, eventually, scratch};
 
 /// `raftlock lock job …` at this server.
 fn lock(server: &Server, args: &[&str]) -> Command {
@@ -81,7 +81,7 @@ fn serve(dir: &Path) -> Server {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_exit_status_is_the_commands_and_the_lock_is_free_at_once() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = serve(dir.path());
     let (code, said, _) = output(&server, &["--", "sh", "-c", "echo $RAFTLOCK_NAME; exit 7"]);
     assert_eq!((code, said.trim()), (Some(7), "job"));
@@ -106,7 +106,7 @@ async fn the_exit_status_is_the_commands_and_the_lock_is_free_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signal_goes_to_the_command_and_the_lock_is_free_afterwards() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = serve(dir.path());
     let file = dir.path().join("pid");
     let script = format!(
@@ -132,7 +132,7 @@ async fn a_signal_goes_to_the_command_and_the_lock_is_free_afterwards() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_does_not_outlive_who_keeps_its_lock() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = serve(dir.path());
     let file = dir.path().join("pid");
     let script = format!("echo $$ > {}; exec sleep 30", file.display());
@@ -145,7 +145,7 @@ async fn the_command_does_not_outlive_who_keeps_its_lock() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_the_lock_goes_everything_that_the_command_started() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = serve(dir.path());
     let path = |name: &str| dir.path().join(name);
     let (child, orphan) = (path("child"), path("orphan"));
@@ -168,7 +168,7 @@ async fn with_the_lock_goes_everything_that_the_command_started() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_signal_that_would_end_it_leaves_the_lock_behind() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = serve(dir.path());
     for (name, number) in [("QUIT", 3), ("USR1", 10), ("USR2", 12)] {
         let file = dir.path().join(name);

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::common::load::Load;
 use crate::common::replicas::get;
-use crate::common::{Server, eventually, free_addr};
+use crate::common::{Server, eventually, free_addr, scratch};
 
 /// The shortest lease that must survive a change of replicas on an idle machine.
 const SHORTEST_TTL: Duration = Duration::from_secs(3);
@@ -33,7 +33,7 @@ impl Cluster {
     fn start(net: u8, founding: usize) -> Self {
         let mut cluster = Cluster {
             net,
-            dir: tempfile::tempdir().unwrap(),
+            dir: scratch(),
             addrs: Vec::new(),
             nodes: Vec::new(),
             founding,

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::common::load::Load;
 use crate::common::replicas::get;
-use crate::common::{Server, eventually, free_addr, peers_argument};
+use crate::common::{Server, eventually, free_addr, peers_argument, scratch};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -47,7 +47,7 @@ impl Cluster {
             nodes: (0..count).map(|_| None).collect(),
             endpoints: (0..count).map(|_| free_addr(net).to_string()).collect(),
             peers: peers_argument(net, count as u64),
-            dir: tempfile::tempdir().unwrap(),
+            dir: scratch(),
         };
         (0..count).for_each(|at| cluster.restart(at, FORMAT));
         cluster.is_at(FORMAT).await;
@@ -251,10 +251,7 @@ async fn this_release_and_the_next_serve_together_under_load() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_and_clients_from_beyond_are_refused_in_words() {
     let cluster = Cluster::start(134, 1).await;
-    let (dir, peer) = (
-        tempfile::tempdir().unwrap(),
-        format!("2={}", free_addr(134)),
-    );
+    let (dir, peer) = (scratch(), format!("2={}", free_addr(134)));
     let join = [
         "serve",
         "--listen=127.0.0.1:0",

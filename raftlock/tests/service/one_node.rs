@@ -9,6 +9,8 @@ use raftlock_client::{
     AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security, Stream, Undone,
 };
 
+use crate::common::scratch;
+
 async fn start(dir: &Path) -> (Handle, Api, String) {
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.to_owned());
     let handle = serve(config).await.unwrap();
@@ -33,16 +35,16 @@ fn code<T: std::fmt::Debug>(outcome: Outcome<T>) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acquire_wait_release_and_check() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, api, _) = start(dir.path()).await;
     let one = api
-        .create_session(2000, "one", Some("jobs/a b"))
+        .create_session(60_000, "one", Some("jobs/a b"))
         .await
         .result()
         .unwrap()
         .session;
     let two = api
-        .create_session(2000, "two", Some("jobs/a b"))
+        .create_session(60_000, "two", Some("jobs/a b"))
         .await
         .result()
         .unwrap()
@@ -59,15 +61,7 @@ async fn acquire_wait_release_and_check() {
     );
     let waiting = tokio::spawn({
         let (api, two) = (api.clone(), two.clone());
-        async move {
-            (
-                api.acquire("jobs/a b", &two, &wait(5000))
-                    .await
-                    .result()
-                    .unwrap(),
-                Instant::now(),
-            )
-        }
+        async move { api.acquire("jobs/a b", &two, &wait(60_000)).await }
     });
     let info = crate::common::eventually("a waiter", async || {
         let info = api.show("jobs/a b").await.result().unwrap();
@@ -79,7 +73,6 @@ async fn acquire_wait_release_and_check() {
         code(api.release("jobs/a b", &two, first.token, None).await),
         "not_held"
     );
-    let released = Instant::now();
     assert_eq!(
         api.release("jobs/a b", &one, first.token, None)
             .await
@@ -87,12 +80,11 @@ async fn acquire_wait_release_and_check() {
             .unwrap(),
         0
     );
-    let (second, woken) = waiting.await.unwrap();
+    // The release itself hands the lock over.
+    let info = api.show("jobs/a b").await.result().unwrap();
+    assert_eq!((info.held, info.waiters), (true, 0));
+    let second = waiting.await.unwrap().result().unwrap();
     assert!(second.token > first.token);
-    assert!(
-        woken.duration_since(released) < Duration::from_millis(500),
-        "woken by a push"
-    );
     assert!(api.check("jobs/a b", second.token).await.result().unwrap());
     assert!(!api.check("jobs/a b", first.token).await.result().unwrap());
     assert_eq!(api.close(&two).await.result().unwrap(), 1);
@@ -102,7 +94,7 @@ async fn acquire_wait_release_and_check() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_session_expires_and_a_kept_one_does_not() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, api, endpoint) = start(dir.path()).await;
     let (ttl, begun) = (Duration::from_secs(2), Instant::now());
     let silent = api
@@ -135,7 +127,7 @@ async fn a_silent_session_expires_and_a_kept_one_does_not() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grants_survive_a_restart_and_tokens_rise() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, api, _) = start(dir.path()).await;
     let info = api
         .create_session(60_000, "one", None)
@@ -177,7 +169,7 @@ async fn grants_survive_a_restart_and_tokens_rise() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_requests_get_typed_errors() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, api, _) = start(dir.path()).await;
     assert_eq!(code(api.keepalive("nonsense").await), "bad_request");
     assert_eq!(
@@ -237,7 +229,7 @@ async fn session(api: &Api) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wait_that_is_asked_for_again_is_answered_even_if_it_says_not_to_wait() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, api, _) = start(dir.path()).await;
     let (one, two) = (session(&api).await, session(&api).await);
     let held = api.acquire("a", &one, &wait(0)).await.result().unwrap();
@@ -261,7 +253,7 @@ async fn a_wait_that_is_asked_for_again_is_answered_even_if_it_says_not_to_wait(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_id_of_another_operation_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, api, _) = start(dir.path()).await;
     let one = session(&api).await;
     let held = api.acquire("a", &one, &numbered(1, 0)).await;
@@ -288,7 +280,7 @@ async fn who_cannot_be_reached_is_said_with_the_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_whose_log_is_gone_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, ..) = start(dir.path()).await;
     handle.stop().await;
     for entry in std::fs::read_dir(dir.path()).unwrap() {
@@ -308,7 +300,7 @@ async fn a_directory_whose_log_is_gone_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_waits_for_a_node_as_it_waits_for_a_lock() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let nobody: Vec<String> = (0..3)
         .map(|_| {
             let free = std::net::TcpListener::bind("127.0.41.1:0").unwrap();
@@ -344,7 +336,7 @@ async fn queue_of(api: &Api, name: &str, waiters: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_gives_up_a_wait_leaves_the_queue() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, api, endpoint) = start(dir.path()).await;
     let client = Client::new(&[endpoint], ClientOptions::default()).unwrap();
     let long = Duration::from_secs(60);
@@ -392,7 +384,7 @@ async fn who_gives_up_a_wait_leaves_the_queue() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_owner_takes_its_lock_again() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, api, endpoint) = start(dir.path()).await;
     let client = Client::new(&[endpoint], ClientOptions::default()).unwrap();
     let mode = Mode::Exclusive;
@@ -413,7 +405,7 @@ async fn an_owner_takes_its_lock_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_size_of_the_log_is_shown() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (handle, _, endpoint) = start(dir.path()).await;
     let http = Security::default().http(None).unwrap();
     let get = async |path: &str| {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftlock_client::{RequestBuilder, Security};
 use serde_json::{Value, json};
 
-use crate::common::{Server, peers};
+use crate::common::{Server, peers, scratch};
 
 const DESCRIPTION: &str = include_str!("../../deploy/openapi.json");
 
@@ -262,7 +262,7 @@ async fn events(node: &mut Node) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_does_what_is_described() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().to_str().unwrap();
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let spec = serde_json::from_str(DESCRIPTION).unwrap();
@@ -306,7 +306,7 @@ async fn a_node_does_what_is_described() {
 /// A lone node becomes one of three.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_as_described() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let peers = peers(94, 3);
     let start = |id: u64| {
         let (data, number) = (dir.path().join(id.to_string()), id.to_string());
@@ -348,7 +348,7 @@ async fn members_are_as_described() {
 /// The node lists the valid fields when it rejects an unknown one, and they must be documented.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_requests_may_say_is_described() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().to_str().unwrap();
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let spec: Value = serde_json::from_str(DESCRIPTION).unwrap();

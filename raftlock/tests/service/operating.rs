@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use raftlock_client::Stream;
 
 use crate::common::replicas::get;
-use crate::common::{Server, hold};
+use crate::common::{Server, hold, scratch};
 
 /// Runs a validator on a text, and asserts that it reports nothing.
 fn content(program: &str, args: &[&str], input: &str) {
@@ -42,7 +42,7 @@ fn metrics(text: &str) -> BTreeSet<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs promtool"]
 async fn rules_and_panels_ask_for_metrics_that_there_are() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let data = dir.path().to_str().unwrap();
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
     let (stream, _events) = Stream::connect(&server.url()).await.unwrap();
@@ -71,7 +71,7 @@ async fn rules_and_panels_ask_for_metrics_that_there_are() {
 async fn the_unit_starts_a_node() {
     let program = env!("CARGO_BIN_EXE_raftlock");
     let unit = include_str!("../../deploy/raftlock.service");
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let file = dir.path().join("raftlock.service");
     let here = unit.replace("/usr/local/bin/raftlock", program);
     std::fs::write(&file, here).unwrap();

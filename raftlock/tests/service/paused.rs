@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use raftlock_client::{Client, ClientOptions, Mode, Security};
 use serde_json::Value;
 
-use crate::common::{Server, eventually, peers_argument};
+use crate::common::{Server, eventually, peers_argument, scratch};
 
 /// The number of the node that leads group 0.
 async fn leader(nodes: &[Server]) -> usize {
@@ -23,7 +23,7 @@ async fn leader(nodes: &[Server]) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_client_follows_its_session_to_the_next_leader() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let peers = peers_argument(53, 3);
     let start = |id: usize| {
         let (data, id) = (dir.path().join(id.to_string()), id.to_string());

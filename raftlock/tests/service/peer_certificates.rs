@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raftlock_client::{Client, ClientOptions, Mode};
 
-use crate::common::{Authority, Server, eventually, peers};
+use crate::common::{Authority, Server, eventually, peers, scratch};
 
 /// The replicas' address.
 const HOST: &str = "127.0.64.1";
@@ -35,7 +35,7 @@ fn node(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_certificate_keeps_its_replica_out_and_is_told() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (ours, theirs) = (
         Authority::new(dir.path(), "ours"),
         Authority::new(dir.path(), "theirs"),

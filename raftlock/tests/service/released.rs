@@ -8,7 +8,7 @@ use std::time::Duration;
 use raftlock::format::FORMAT;
 use raftlock_client::Api;
 
-use crate::common::{Server, eventually, wait};
+use crate::common::{Server, eventually, scratch, wait};
 
 fn raftlock(dir: &Path, release: u32, arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftlock"));
@@ -58,7 +58,7 @@ async fn data_and_backups_of_every_released_format_open() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     for format in 3..=FORMAT {
         for release in [FORMAT, FORMAT + 3] {
-            let dir = tempfile::tempdir().unwrap();
+            let dir = scratch();
             let dir = dir.path();
             let archive = fixtures.join(format!("format-{format}.tar.gz"));
             let unpacked = Command::new("tar")

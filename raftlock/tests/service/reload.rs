@@ -7,7 +7,7 @@ use raftlock::{Config, serve};
 use raftlock_client::{Api, Event, Security, Stream};
 use tokio::time::timeout;
 
-use crate::common::{Server, certificates, eventually, hold, wait};
+use crate::common::{Server, certificates, eventually, hold, scratch, wait};
 
 const OLD: &str = "token-of-last-year-0001";
 const NEW: &str = "token-of-this-year-0002";
@@ -34,7 +34,7 @@ fn install(dir: &Path, made: &(PathBuf, PathBuf, PathBuf)) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_namespaces_and_certificates_are_read_anew_on_a_hangup() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let at = |name: &str| dir.path().join(name);
     let (first, second) = (
         certificates(dir.path(), "first", "127.0.0.1"),
@@ -111,7 +111,7 @@ async fn tokens_namespaces_and_certificates_are_read_anew_on_a_hangup() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stop_answers_what_waits_and_lets_the_directory_go() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned());
     let handle = serve(config).await.unwrap();
     let url = format!("http://{}", handle.addr());
@@ -150,7 +150,7 @@ async fn a_stop_answers_what_waits_and_lets_the_directory_go() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_end_with_the_token_that_was_shown_for_them() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let mut config = Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned());
     config.admin_tokens = vec![OLD.to_owned(), BOTH.to_owned()];
     let handle = serve(config.clone()).await.unwrap();
@@ -173,7 +173,7 @@ async fn events_end_with_the_token_that_was_shown_for_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hangup_does_not_take_all_tokens_away_unless_told_so_by_name() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let config = |tokens: &[&str], trust_network| Config {
         admin_tokens: tokens.iter().map(|token| (*token).to_owned()).collect(),
         trust_network,

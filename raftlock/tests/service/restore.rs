@@ -14,7 +14,7 @@ use raftlock::wal::RealDir;
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{AcquireOptions, Api, Outcome, Security, Stream};
 
-use crate::common::{Server, free_addr, hold, peers};
+use crate::common::{Server, free_addr, hold, peers, scratch};
 
 const NET: u8 = 41;
 
@@ -59,7 +59,7 @@ async fn take(api: &Api, lock: &str) -> (String, u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_rise_above_the_lost_history_and_holders_keep_their_locks() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (nodes, api) = cluster(&dir.path().join("old")).await;
     let (holder, token) = take(&api, "held").await;
     let mut bytes = Vec::new();
@@ -132,7 +132,7 @@ fn run(words: &[&str]) -> String {
 /// The drill of docs/reference/raftlock.md, unchanged except for ports and paths.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drill_shows_what_a_backup_has_and_leaves_the_cluster_alone() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let at = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let start =
         |data: &str| Server::start(&["--listen", "127.0.0.1:0", "--data", data, "--groups", "2"]);

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use crate::common::certificates;
+use crate::common::{certificates, scratch};
 
 const SECRET: &str = "7351902468013579";
 
@@ -31,7 +31,7 @@ fn error_of(dir: &std::path::Path, text: &str) -> String {
 
 #[test]
 fn a_misplaced_token_is_not_printed() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     for (text, message) in [
         (
             "admin_tokens = 'SECRET'",
@@ -78,7 +78,7 @@ fn a_misplaced_token_is_not_printed() {
 
 #[test]
 fn a_private_key_is_not_printed() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (_, cert, _) = certificates(dir.path(), "node", "127.0.0.1");
     let one_line = format!("-----BEGIN PRIVATE KEY----- {SECRET} -----END PRIVATE KEY-----");
     std::fs::write(dir.path().join("key.pem"), &one_line).unwrap();
@@ -96,7 +96,7 @@ fn a_private_key_is_not_printed() {
 
 #[test]
 fn a_huge_file_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     for text in [
         "#".repeat(5 << 20).as_str(),
         "admin_token_files = ['/dev/zero']",

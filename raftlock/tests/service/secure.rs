@@ -10,7 +10,7 @@ use raftlock_client::{
     AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security, Stream,
 };
 
-use crate::common::{certificates, peers, wait};
+use crate::common::{certificates, peers, scratch, wait};
 
 const JOBS: &str = "token-of-the-jobs-team";
 const ORDERS: &str = "token-of-the-orders-team";
@@ -52,7 +52,7 @@ fn code<T: std::fmt::Debug>(outcome: Outcome<T>) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_opens_its_namespace_and_nothing_else() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let handle = serve(lone(dir.path())).await.unwrap();
     let url = format!("http://{}", handle.addr());
     let jobs = api(&handle, JOBS, None);
@@ -131,7 +131,7 @@ async fn a_token_opens_its_namespace_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_namespace_has_its_own_limits() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let mut config = lone(dir.path());
     let limited = Namespace {
         max_ttl_ms: Some(3_000),
@@ -192,7 +192,7 @@ async fn a_namespace_has_its_own_limits() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_speak_tls_and_trust_one_authority_only() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let (ca, cert, key) = certificates(dir.path(), "clients", "127.0.0.1");
     let (stranger, ..) = certificates(dir.path(), "stranger", "127.0.0.1");
     let mut config = lone(dir.path());
@@ -249,7 +249,7 @@ async fn greets_plainly(addr: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_show_each_other_certificates() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let peers = peers(33, 3);
     let (ca, cert, key) = certificates(dir.path(), "peers", HOST);
     let (_, other_cert, other_key) = certificates(dir.path(), "others", HOST);

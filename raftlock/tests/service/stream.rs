@@ -6,10 +6,10 @@ use raftlock::{Config, Handle, serve};
 use raftlock_client::{Api, Event, Outcome, Stream};
 use tokio::time::timeout;
 
-use crate::common::{eventually, hold, open, wait};
+use crate::common::{eventually, hold, open, scratch, wait};
 
 async fn start() -> (Handle, String, tempfile::TempDir) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let config = Config {
         max_waiters: 3,
         ..Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned())

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::common::replicas::get;
-use crate::common::{Server, hold};
+use crate::common::{Server, hold, scratch};
 
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -68,7 +68,7 @@ async fn refused(server: &Server, code: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_says_more_than_it_may_or_something_else_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = server(dir.path());
     let (stream, _events) = Stream::connect(&server.url()).await.unwrap();
     let (session, grant) = hold(&stream, "a", 30_000).await;
@@ -138,7 +138,7 @@ async fn what_says_more_than_it_may_or_something_else_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_library_refuses_by_itself_has_a_body_too() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = server(dir.path());
     let long = format!(
         "GET /v1/locks/{} HTTP/1.1\r\nhost: x\r\n\r\n",
@@ -176,7 +176,7 @@ async fn what_the_library_refuses_by_itself_has_a_body_too() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn half_a_request_is_not_waited_for() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = server(dir.path());
     let whole = request("POST", "/v1/sessions", "{\"ttl_ms\":30000}");
     for part in ["GET /heal", "GET /healthz HTTP/1.1\r\nhost: x\r\n"] {
@@ -218,7 +218,7 @@ async fn half_a_request_is_not_waited_for() {
 /// The timeout must not apply to an idle connection, a request that waits for a lock, or a stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_with_a_whole_request_or_none_is_left_alone() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = server(dir.path());
     let (stream, _events) = Stream::connect(&server.url()).await.unwrap();
     let (_, grant) = hold(&stream, "a", 30_000).await;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::common::{Server, certificates, free_addr};
+use crate::common::{Server, certificates, free_addr, scratch};
 
 fn raftlock(at: &str, ca: Option<&Path>, args: &[&str]) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftlock"));
@@ -29,11 +29,11 @@ fn with_certificate(dir: &Path, host: &str) -> (Server, std::path::PathBuf) {
 
 #[test]
 fn who_is_not_trusted_is_said_at_once_and_what_to_do() {
-    let (dir, plain_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, plain_dir) = (scratch(), scratch());
     let (server, ca) = with_certificate(dir.path(), "127.0.0.1");
     let (wrong, ..) = certificates(dir.path(), "stranger", "127.0.0.1");
     let plain = Server::configured(plain_dir.path(), "");
-    let elsewhere = tempfile::tempdir().unwrap();
+    let elsewhere = scratch();
     let (other, other_ca) = with_certificate(elsewhere.path(), "10.1.2.3");
     let at = server.addr.to_string();
     let trouble = [

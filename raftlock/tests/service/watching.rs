@@ -7,11 +7,13 @@ use raftlock_client::{AcquireOptions, Api, Security};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
+use crate::common::scratch;
+
 /// A session that is left to expire. It must first outlast a few syncs on a busy disk.
 const SHORT_TTL_MS: u64 = 3_000;
 
 async fn start() -> (Handle, Api, tempfile::TempDir) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned());
     let handle = serve(config).await.unwrap();
     let api = Api::new(&[handle.addr().to_string()], Duration::from_secs(5)).unwrap();

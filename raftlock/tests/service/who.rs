@@ -8,7 +8,7 @@ use std::time::Duration;
 use raftlock_client::{AcquireOptions, Api, CallError, Outcome, Security, Stream};
 use serde_json::{Value, json};
 
-use crate::common::{Server, eventually, wait};
+use crate::common::{Server, eventually, scratch, wait};
 
 const LIMIT: Duration = Duration::from_secs(5);
 const JOBS: &str = "a-token-for-the-jobs-1";
@@ -45,7 +45,7 @@ fn ahead(error: &CallError) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_holder_is_named_in_reads_lists_and_refusals() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = server(dir.path());
     let api = Api::secured(&[server.url()], LIMIT, security(JOBS)).unwrap();
     let open = async |label: &str| {
@@ -137,7 +137,7 @@ async fn the_holder_is_named_in_reads_lists_and_refusals() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_are_counted_by_namespace_and_code() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let server = server(dir.path());
     let api = |token: &str| Api::secured(&[server.url()], LIMIT, security(token)).unwrap();
     let (jobs, strange) = (api(JOBS), api("a-token-of-nobody-01"));

@@ -2,6 +2,7 @@
 
 pub mod load;
 pub mod replicas;
+mod scratch;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
@@ -13,6 +14,7 @@ use std::sync::{Arc, Mutex};
 pub use fencepost_testkit::servers::{eventually, free_addr};
 use raftlock_client::{AcquireOptions, Grant, Stream};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+pub use scratch::scratch;
 
 /// Acquire options that only wait.
 pub fn wait(ms: u64) -> AcquireOptions {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raftlock_client::{Api, RequestBuilder, Security};
 use serde_json::Value;
 
-use super::{Server, eventually, free_addr, peers_argument};
+use super::{Server, eventually, free_addr, peers_argument, scratch};
 
 pub fn get(url: String) -> RequestBuilder {
     let limit = Some(Duration::from_secs(1));
@@ -37,7 +37,7 @@ impl Replicas {
             nodes: Vec::new(),
             listen: (0..count).map(|_| free_addr(net)).collect(),
             peers: peers_argument(net, count as u64),
-            dir: tempfile::tempdir().unwrap(),
+            dir: scratch(),
         };
         replicas.nodes = (0..count).map(|at| Some(replicas.node(at))).collect();
         for at in 0..count {
