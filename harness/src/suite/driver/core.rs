@@ -101,6 +101,8 @@ pub(super) struct Held {
     pub since: Instant,
     /// The case relies on A's call being still open when the traffic goes on.
     pub must_be_brief: bool,
+    /// A's call has been cancelled since.
+    pub is_cancelled: bool,
 }
 
 /// Runs the actions of one case. One task owns it, and workers reach it only through a channel.

@@ -92,6 +92,27 @@ fn a_late_error_reply_to_a_librarys_own_renewal_needs_another_attempt() {
 }
 
 #[test]
+fn a_cancelled_acquire_that_ends_during_a_long_delay_needs_another_attempt() {
+    for (delay, has_ended, is_doubted) in
+        [(300, true, true), (300, false, false), (10, true, false)]
+    {
+        with_driver(Default::default(), async |mut driver| {
+            let mut actions = until_held(&driver, "acquire/1/cancel");
+            actions.extend([Cancel, Sleep(millis(delay))]);
+            driver.run(&actions).await.unwrap();
+            if has_ended {
+                let call = driver.state.open_call(A).unwrap();
+                let error = Answer::Info("timed out".into());
+                driver.state.complete(call, error, None, now());
+            }
+            let result = driver.run(&[Deliver]).await;
+            let is_doubt = matches!(result, Err(Stop::Doubt(Round::Quiet, _)));
+            assert_eq!(is_doubt, is_doubted, "{result:?}");
+        });
+    }
+}
+
+#[test]
 fn a_release_that_is_held_for_a_lease_has_the_trigger_of_an_expiry() {
     for (delay, has_expired) in [(100, false), (950, true)] {
         with_driver(Default::default(), async |mut driver| {

@@ -14,6 +14,9 @@ use crate::proxy::{Exchange, Refused, StopAt};
 use crate::suite::cases::Actor::{A, B};
 use crate::suite::cases::{Operation, Passage, Reach, SLACK, Trap};
 
+/// A delay of less than the lease divided by this is assumed to be within any library's timeout.
+const BRIEF_DELAYS_PER_LEASE: u32 = 10;
+
 impl Driver {
     fn exchange(&self, position: usize) -> Exchange {
         self.proxy().capture().exchanges[position].clone()
@@ -39,6 +42,7 @@ impl Driver {
             stop_at,
             since: now(),
             must_be_brief: true,
+            is_cancelled: false,
         });
         let renewals = self.state.renewals;
         if let Some(running) = &mut self.running {
@@ -209,6 +213,12 @@ impl Driver {
         if is_too_late && self.running()?.operation == Operation::Release {
             self.doubt(Round::Quiet, why)?;
         }
+        // A library's own timeout can be far shorter than the call's. If that has ended the call,
+        // the library never sees a grant after the cancellation.
+        let is_slow = delay > self.lock.lease / BRIEF_DELAYS_PER_LEASE;
+        if held.is_cancelled && is_slow && self.state.open_call(A).is_none() {
+            self.doubt(Round::Quiet, "A's cancelled acquire may have timed out")?;
+        }
         let delay = delay.as_secs_f64();
         if held.stop_at == StopAt::Response {
             let has_passed = |d: &Driver| d.exchange(held.exchange).delivered.is_some();
@@ -346,6 +356,9 @@ impl Driver {
             return Err(Stop::OtherPath(why.into()));
         };
         self.victim().cancel(self.state[call].id);
+        if let Some(held) = &mut self.held {
+            held.is_cancelled = true;
+        }
         self.synchronise(A, now()).await?;
         let text = "A's worker has read the cancellation";
         Ok(Proved(ProofKind::Response, text.into()))
