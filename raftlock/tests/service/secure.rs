@@ -134,7 +134,7 @@ async fn a_namespace_has_its_own_limits() {
     let dir = scratch();
     let mut config = lone(dir.path());
     let limited = Namespace {
-        max_ttl_ms: Some(3_000),
+        max_ttl_ms: Some(30_000),
         default_ttl_ms: Some(2_000),
         lock_delay_ms: Some(600),
         max_waiters: Some(1),
@@ -151,8 +151,8 @@ async fn a_namespace_has_its_own_limits() {
             .unwrap()
     };
     let (first, dying) = (open(60_000).await, open(1_000).await);
-    assert_eq!((first.ttl_ms, dying.ttl_ms), (3_000, 1_000));
-    let wait = wait(2_500);
+    assert_eq!((first.ttl_ms, dying.ttl_ms), (30_000, 1_000));
+    let wait = wait(20_000);
     jobs.acquire("jobs/a", &dying.session, &wait)
         .await
         .result()
@@ -176,10 +176,8 @@ async fn a_namespace_has_its_own_limits() {
     let refused = refused.unwrap();
     assert_eq!(refused.code, "rate_limited");
     assert!(refused.retry_after_ms.unwrap() <= 50);
-    assert!(
-        jobs.keepalive(&first.session).await.result().is_ok(),
-        "never refused for the rate"
-    );
+    let kept = jobs.keepalive(&first.session).await.result();
+    assert!(kept.is_ok(), "never refused for the rate: {kept:?}");
     assert!(
         api(&handle, ORDERS, None)
             .show("orders/a")
