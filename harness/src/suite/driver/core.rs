@@ -101,7 +101,7 @@ pub(super) struct Held {
     pub since: Instant,
     /// The case relies on A's call being still open when the traffic goes on.
     pub must_be_brief: bool,
-    /// A's call has been cancelled since.
+    /// A's call was cancelled while this traffic was held.
     pub is_cancelled: bool,
 }
 

@@ -69,7 +69,7 @@ pub(super) async fn repeat_alone(
         ));
         return Some(again);
     } else {
-        // A race needs no stall to be rare.
+        // A race often fails to recur by chance, so its violation is not attributed to a stall.
         if is_safety_violation(&first.result) && !plan::is_race(&first.result.id) {
             verdict::count_stall_as_fault(&cx.dir, &mut first.result);
         }
