@@ -92,21 +92,21 @@ fn a_late_error_reply_to_a_librarys_own_renewal_needs_another_attempt() {
 }
 
 #[test]
-fn a_cancelled_acquire_that_ends_during_a_long_delay_needs_another_attempt() {
-    for (delay, has_ended, is_doubted) in
-        [(300, true, true), (300, false, false), (10, true, false)]
-    {
+fn a_cancelled_acquire_that_ends_late_in_a_delay_needs_a_longer_lease() {
+    for (ended_after, is_doubted) in [(Some(250), true), (None, false), (Some(10), false)] {
         with_driver(Default::default(), async |mut driver| {
+            driver.round = Round::Quiet;
             let mut actions = until_held(&driver, "acquire/1/cancel");
-            actions.extend([Cancel, Sleep(millis(delay))]);
+            actions.extend([Cancel, Sleep(millis(300))]);
             driver.run(&actions).await.unwrap();
-            if has_ended {
+            if let Some(ms) = ended_after {
                 let call = driver.state.open_call(A).unwrap();
                 let error = Answer::Info("timed out".into());
-                driver.state.complete(call, error, None, now());
+                let ended = driver.held.unwrap().since + millis(ms);
+                driver.state.complete(call, error, None, ended);
             }
             let result = driver.run(&[Deliver]).await;
-            let is_doubt = matches!(result, Err(Stop::Doubt(Round::Quiet, _)));
+            let is_doubt = matches!(result, Err(Stop::Doubt(Round::LongerLease, _)));
             assert_eq!(is_doubt, is_doubted, "{result:?}");
         });
     }

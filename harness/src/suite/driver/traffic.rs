@@ -213,11 +213,13 @@ impl Driver {
         if is_too_late && self.running()?.operation == Operation::Release {
             self.doubt(Round::Quiet, why)?;
         }
-        // A library's own timeout can be far shorter than the call's. If that has ended the call,
-        // the library never sees a grant after the cancellation.
-        let is_slow = delay > self.lock.lease / BRIEF_DELAYS_PER_LEASE;
-        if held.is_cancelled && is_slow && self.state.open_call(A).is_none() {
-            self.doubt(Round::Quiet, "A's cancelled acquire may have timed out")?;
+        // A library's own timeout is often a fraction of the lease. If that timeout has ended the
+        // call, the library never sees a grant after the cancellation.
+        let brief_until = held.since + self.lock.lease / BRIEF_DELAYS_PER_LEASE;
+        let result = (self.state.last_call(A)).and_then(|call| self.state[call].result.as_ref());
+        if held.is_cancelled && result.is_some_and(|(ended, _)| *ended > brief_until) {
+            let why = "A's cancelled acquire may have timed out";
+            self.doubt(Round::LongerLease, why)?;
         }
         let delay = delay.as_secs_f64();
         if held.stop_at == StopAt::Response {
