@@ -111,6 +111,14 @@ pub(in crate::suite) fn corrected(id: &str) -> Option<String> {
     Some(parts.join("/")).filter(|corrected| corrected != id)
 }
 
+/// `id` with `*` in place of its request number, if it has one.
+pub(in crate::suite) fn for_any_request(id: &str) -> Option<String> {
+    let mut parts: Vec<&str> = id.split('/').collect();
+    let number = parts.iter().position(|p| p.parse::<usize>().is_ok())?;
+    parts[number] = "*";
+    Some(parts.join("/"))
+}
+
 /// The request cases of an operation.
 #[derive(Default)]
 pub(in crate::suite) struct Disturbed {

@@ -160,9 +160,12 @@ fn only(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
     let is_explained =
         results.interrupted || results.failure.is_some() || results.cases.iter().any(is_bad);
     if let Some(word) = missing.filter(|_| !is_explained) {
-        let advice = match plan::corrected(word) {
-            Some(near) => format!("did you mean {near}?"),
-            None => "--list-cases prints the names".into(),
+        let advice = match (plan::corrected(word), plan::for_any_request(word)) {
+            (Some(near), _) => format!("did you mean {near}?"),
+            (None, Some(pattern)) => format!(
+                "if a fix has changed its requests, try --case '{pattern}', or see --list-cases"
+            ),
+            (None, None) => "--list-cases prints the names".into(),
         };
         return Err(RunError::Wrong(format!(
             "this lock has no case {word:?}; {advice}"
