@@ -176,8 +176,8 @@ async fn with_service(
     })?;
     if !reached_service && !args.json {
         let hint = format!(
-            "The worker could not acquire a lock on {}, so the other steps were not run. If it is written for another \
-             service, name that service with `--system NAME`.",
+            "The worker could not acquire a lock on {}, so the other steps were not run. If no error above explains \
+             that, the worker may be written for another service. Name that one with `--system NAME`.",
             args.system
         );
         println!();
