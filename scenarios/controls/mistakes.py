@@ -111,9 +111,7 @@ class Unguarded(worker.Client):
 class UnguardedWork(Right):
     """The lock was not had, and the work under it is done all the same."""
 
-    def __init__(self, setup):
-        super().__init__(setup)
-        worker.Client = Unguarded
+    kit_client = Unguarded
 
 
 @mistake("retried-acquire")
@@ -565,4 +563,7 @@ class StrangerToItself(Right):
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--mistake", choices=MISTAKES, default="right")
-    run(MISTAKES[parser.parse_args().mistake])
+    lock = MISTAKES[parser.parse_args().mistake]
+    # The kit creates its clients before their locks, so a lock's constructor cannot replace the class.
+    worker.Client = getattr(lock, "kit_client", worker.Client)
+    run(lock)

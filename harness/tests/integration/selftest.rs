@@ -35,6 +35,17 @@ fn a_mistake_is_flagged_and_its_twin_is_not() {
     assert_eq!(code(&again), 2, "{}", told(&again));
 }
 
+/// This mistake replaces a class of the Python kit, so a change in the kit can disable it.
+#[test]
+#[ignore = "needs python3"]
+fn a_write_without_the_lock_is_flagged() {
+    require(&["python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(dir.path(), "selftest --only unguarded-work --format json");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert_eq!(rows(&out)[0]["state"], "proven");
+}
+
 #[test]
 fn an_unknown_control_is_refused() {
     let dir = tempfile::tempdir().unwrap();
