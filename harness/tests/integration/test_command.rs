@@ -368,7 +368,7 @@ fn a_worker_that_cannot_be_tested_gets_an_error() {
             "--system redis --case release/9/outage",
             "correct",
             2,
-            "has changed its requests, try --case 'release/*/outage'",
+            "has no case \"release/9/outage\"; if a fix has changed its requests, try --case 'release/*/outage'",
         ),
         (
             "--system redis --case relase/1/outage",
