@@ -91,12 +91,34 @@ pub trait System: Send + Sync {
         Ok(None)
     }
 
+    /// The names of the service's own maintenance tasks, such as a compaction.
+    fn maintenance(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Runs one task of [`System::maintenance`] on a node, and waits until it ends.
+    ///
+    /// # Errors
+    /// If the task is unknown, fails or times out.
+    async fn maintain(
+        &self,
+        _host: &Arc<dyn Host>,
+        name: &str,
+        _node: usize,
+    ) -> Result<(), String> {
+        Err(unknown_maintenance(name))
+    }
+
     /// Called once the nodes are running. Forms the cluster if that needs a command, waits until it
     /// serves requests, and reads its version.
     ///
     /// # Errors
     /// [`SystemError::NotReady`] if the service is not ready after `within`.
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError>;
+}
+
+pub(super) fn unknown_maintenance(name: &str) -> String {
+    format!("the system has no maintenance hook `{name}`")
 }
 
 /// How a server is reached and installed.

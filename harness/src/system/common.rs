@@ -135,6 +135,14 @@ impl System for Configured {
         self.inner.worker(dir)
     }
 
+    fn maintenance(&self) -> Vec<String> {
+        self.inner.maintenance()
+    }
+
+    async fn maintain(&self, host: &Arc<dyn Host>, name: &str, node: usize) -> Result<(), String> {
+        self.inner.maintain(host, name, node).await
+    }
+
     /// Stops waiting if a server exits. Also checks that the server reports the requested release.
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let nodes = self.inner.nodes(host.site());

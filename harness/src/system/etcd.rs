@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{LeaderHint, Member, Membership, ServerVersion, TransferLeader};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::api::unknown_maintenance;
 use super::cluster::Cluster;
 use super::{
     Facts, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry, SystemError,
@@ -22,6 +24,7 @@ const PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 const STATUS: &str = "/v3/maintenance/status";
 const ASK: Duration = Duration::from_secs(1);
+const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -112,6 +115,29 @@ impl System for Etcd {
 
     fn port(&self, _node: usize) -> Option<u16> {
         Some(PORT)
+    }
+
+    fn maintenance(&self) -> Vec<String> {
+        vec!["compact".into(), "defragment".into()]
+    }
+
+    async fn maintain(&self, host: &Arc<dyn Host>, name: &str, node: usize) -> Result<(), String> {
+        let node = addr(host.site(), node, PORT);
+        let (path, body) = match name {
+            "compact" => {
+                // etcd refuses to compact a revision twice, so this write makes a new one.
+                let key = BASE64_STANDARD.encode("fencepost-compaction");
+                let written = post(node, "/v3/kv/put", json!({ "key": key })).await?;
+                let revision = &written["header"]["revision"];
+                let body = json!({ "revision": revision, "physical": true });
+                ("/v3/kv/compaction", body)
+            }
+            "defragment" => ("/v3/maintenance/defragment", json!({})),
+            _ => return Err(unknown_maintenance(name)),
+        };
+        let done = tokio::time::timeout(MAINTENANCE_TIMEOUT, http::json(node, path, Some(&body)));
+        let late = |_| format!("`{name}` did not end within {MAINTENANCE_TIMEOUT:?}");
+        done.await.map_err(late)?.map(drop)
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {

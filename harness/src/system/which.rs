@@ -8,7 +8,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::described::{self, check};
+use super::described::{self, SystemFile, check};
 use super::registry::{configured, open};
 use super::{Definition, Params, System, SystemError, saved};
 use crate::refusal::{self, Refusal};
@@ -56,8 +56,8 @@ impl Which {
             path: path.clone(),
             cause,
         })?;
-        let table = match toml::from_str::<Inline<toml::Table>>(&text) {
-            Ok(_) => refusal::read::<Inline<Definition>>(&path, &text)?.system,
+        let SystemFile(table) = match toml::from_str::<Inline<toml::Table>>(&text) {
+            Ok(_) => refusal::read::<Inline<SystemFile>>(&path, &text)?.system,
             Err(_) => refusal::read(&path, &text)?,
         };
         let mut found = Self::Described(Arc::new(table));
@@ -168,7 +168,7 @@ impl<'de> Deserialize<'de> for Which {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Which, A::Error> {
-                let table = Definition::deserialize(MapAccessDeserializer::new(table))?;
+                let SystemFile(table) = SystemFile::deserialize(MapAccessDeserializer::new(table))?;
                 Ok(Which::Described(Arc::new(table)))
             }
         }

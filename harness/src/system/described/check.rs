@@ -4,7 +4,7 @@
 use fencepost_workloads::locks;
 
 use super::command::Place;
-use super::definition::Definition;
+use super::definition::{Definition, SystemFile};
 use super::fill::{self, CERTIFICATES, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
 
@@ -16,7 +16,7 @@ const MAX_RECOVERY_S: u64 = 60;
 /// # Errors
 /// The first problem found, with its location.
 pub(crate) fn read(path: &str, text: &str) -> Result<Definition, Refusal> {
-    let mut made: Definition = refusal::read(path, text)?;
+    let SystemFile(mut made) = refusal::read(path, text)?;
     made.placed(path);
     check(&made, path, text)?;
     Ok(made)
@@ -80,6 +80,19 @@ fn wrong(d: &Definition) -> Wrong {
     unknown_placeholder(d)
         .or_else(|| wrong_readiness(d))
         .or_else(|| wrong_access(d))
+        .or_else(|| wrong_maintenance(d))
+}
+
+/// The name of a maintenance hook must be usable in the name of a case.
+fn wrong_maintenance(d: &Definition) -> Wrong {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let is_wrong = |name: &&String| !(1..=40).contains(&name.len()) || !name.chars().all(is_plain);
+    let name = d.hooks.maintenance.keys().find(is_wrong)?;
+    let rule = "use 1 to 40 lower-case letters, digits and dashes";
+    said(
+        name,
+        format!("a maintenance hook is named {name:?}; {rule}"),
+    )
 }
 
 /// Refuses a readiness check that could only time out.

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use fencepost_nemesis::env::Deed;
 use fencepost_workloads::protocol::Promises;
 use serde::de::value::SeqAccessDeserializer;
-use serde::de::{self, SeqAccess, Unexpected, Visitor};
+use serde::de::{self, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::command::{Command, Place, Ready};
+use super::extended::{Extended, Extension};
 use crate::host::{Containers, Running};
 use crate::system::Params;
 
@@ -68,6 +69,31 @@ pub struct Definition {
     /// The folder that `{here}` stands for. The default is the folder of this file.
     #[serde(skip_serializing)]
     pub here: PathBuf,
+}
+
+/// A [`Definition`] that was read together with the keys for which it has no field.
+pub(crate) struct SystemFile(pub Definition);
+
+#[derive(Default)]
+struct AddedKeys {
+    maintenance: BTreeMap<String, Command>,
+}
+
+impl Extension for AddedKeys {
+    const KEYS: &'static [&'static str] = &["maintenance"];
+
+    fn read<'de, A: MapAccess<'de>>(&mut self, _key: &str, table: &mut A) -> Result<(), A::Error> {
+        self.maintenance = table.next_value()?;
+        Ok(())
+    }
+}
+
+impl<'de> Deserialize<'de> for SystemFile {
+    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        let Extended(mut definition, added) = Extended::<Definition, AddedKeys>::deserialize(d)?;
+        definition.hooks.maintenance = added.maintenance;
+        Ok(SystemFile(definition))
+    }
 }
 
 /// The number of identical nodes, or a table for each node.
@@ -180,6 +206,9 @@ pub struct Hooks {
     pub resume: Option<Command>,
     pub kill: Option<Command>,
     pub start: Option<Command>,
+    /// The file's `[maintenance]` table.
+    #[serde(skip)]
+    pub(super) maintenance: BTreeMap<String, Command>,
 }
 
 impl Hooks {
@@ -199,6 +228,7 @@ impl Hooks {
         ];
         all.into_iter()
             .filter_map(|(what, c)| Some((what, c.as_ref()?)))
+            .chain(self.maintenance.values().map(|c| ("maintenance", c)))
     }
 
     pub fn of(&self, deed: Deed) -> Option<&Command> {
@@ -363,6 +393,9 @@ impl Definition {
         let mut own = serde_json::to_value(self).unwrap_or_default();
         if let Some(members) = own.as_object_mut() {
             members.retain(|key, value| default.get(key) != Some(value));
+        }
+        if !self.hooks.maintenance.is_empty() {
+            own["maintenance"] = serde_json::json!(self.hooks.maintenance);
         }
         own
     }

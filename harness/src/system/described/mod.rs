@@ -4,6 +4,7 @@
 pub(super) mod check;
 mod command;
 mod definition;
+mod extended;
 pub(super) mod fill;
 mod hooks;
 mod promises;
@@ -13,4 +14,5 @@ mod system;
 pub use fencepost_workloads::protocol::Promises;
 
 pub use self::definition::Definition;
+pub(super) use self::definition::SystemFile;
 pub(super) use self::system::open;

@@ -1,6 +1,7 @@
 //! Turns a system file (a lock service defined in TOML) into a [`System`], so that a run can start
 //! and use it like a built-in service.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +16,7 @@ use super::definition::{Definition, Nodes, User};
 use super::fill::Known;
 use super::{hooks, promises, ready};
 use crate::host::{Host, HostKind, NodeSpec, OwnImage, Prepare, RunAs, Running, Site};
+use crate::system::api::unknown_maintenance;
 use crate::system::{
     Endpoint, Facts, Params, ServerInfo, Service, System, SystemConf, SystemError, addr,
     client_params, files, until_ready,
@@ -335,6 +337,24 @@ impl System for Described {
             files::write_workers(&here)?;
         }
         Ok(Some(with_here(&d.worker, &here.display().to_string())))
+    }
+
+    fn maintenance(&self) -> Vec<String> {
+        let inherited = self.known.like.iter().flat_map(|like| like.maintenance());
+        let own = self.known.definition.hooks.maintenance.keys().cloned();
+        Vec::from_iter(BTreeSet::from_iter(inherited.chain(own)))
+    }
+
+    async fn maintain(&self, host: &Arc<dyn Host>, name: &str, node: usize) -> Result<(), String> {
+        let own = self.known.definition.hooks.maintenance.get(name);
+        match (own, &self.known.like) {
+            (Some(hook), _) => {
+                let words = self.known.filler(host.site(), node).all(&hook.run);
+                Runner(host.clone()).run(hook, &words, node).await.map(drop)
+            }
+            (None, Some(like)) => like.maintain(host, name, node).await,
+            (None, None) => Err(unknown_maintenance(name)),
+        }
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {

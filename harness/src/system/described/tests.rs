@@ -337,3 +337,18 @@ fn a_system_states_its_recovery_time() {
     assert_eq!(stated.map(|time| time.as_secs()), Some(12));
     assert!(check::read("box.toml", &file("1h")).is_err());
 }
+
+#[test]
+fn maintenance_hooks_are_added_to_the_inherited_ones() {
+    let file = |hooks: &str| format!("like = 'etcd'\n[maintenance]\n{hooks}");
+    let system = made(&file("compact = ['true']\nback-up.http = '/save'"), "{}").unwrap();
+    assert_eq!(system.maintenance(), ["back-up", "compact", "defragment"]);
+    for (hook, expected) in [
+        ("Back_up = ['true']", "3:1: a maintenance hook is named"),
+        ("save = ['{adr}']", "3:10: unknown placeholder"),
+        ("save = []", "3:8: the command is empty"),
+    ] {
+        let error = check::read("box.toml", &file(hook)).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
