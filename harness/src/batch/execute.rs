@@ -31,7 +31,7 @@ pub(crate) async fn run(
     limit: Duration,
     mut stop: watch::Receiver<bool>,
 ) -> Row {
-    let mut is_overdue = false;
+    let (mut is_overdue, is_new) = (false, !dir.exists());
     let stopped = async {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}
@@ -49,6 +49,10 @@ pub(crate) async fn run(
         };
         row.outcome = Came::Judged(Outcome::HarnessFailure);
         row.reason = format!("{what} within {} s, and was stopped", limit.as_secs());
+    }
+    // A harness failure is retried, which must not hide what the run had already shown.
+    if row.outcome == Came::Judged(Outcome::HarnessFailure) && is_new {
+        return left_behind(planned, dir).unwrap_or(row);
     }
     row
 }

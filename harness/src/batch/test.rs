@@ -162,11 +162,29 @@ fn row_of(planned: &Planned, results: Results) -> Row {
 /// The row of a test that was killed after it had found a violation. Running it again could hide
 /// that finding.
 pub(super) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
-    if let Some(row) = row(planned, dir).filter(Row::is_final) {
+    if let Some(row) = row(planned, dir) {
+        return Some(row).filter(Row::is_final);
+    }
+    let salvaged = crate::suite::salvage(dir);
+    if let Some(results) = salvaged
+        .as_ref()
+        .filter(|r| r.exit_code() == exit::VIOLATED)
+    {
+        let mut row = row_of(planned, results.clone());
+        row.reason += " (the test was killed before it finished)";
+        if let Err(e) = suite::write(dir, results) {
+            row.reason += &format!("; its report: {e}");
+        }
         return Some(row);
     }
-    let folders = |dir: &Path| dir.read_dir().into_iter().flatten().flatten();
-    let cases = folders(dir).flat_map(|group| folders(&group.path()));
+    // The scenarios of `--thorough` and the cases of earlier releases have only their verdicts.
+    let groups = ["server"]
+        .into_iter()
+        .chain(salvaged.is_none().then_some("cases"));
+    let cases = groups
+        .flat_map(|group| dir.join(group).read_dir())
+        .flatten()
+        .flatten();
     let violation = |case: std::fs::DirEntry| {
         let verdict = folder::verdict(&case.path()).ok()?;
         (verdict.outcome == Outcome::Violated).then(|| (case.path(), verdict.reason))

@@ -49,7 +49,7 @@ fn accept(args: &Args) -> Result<(), String> {
         // If the test never reached a method, it has tested nothing about that method.
         let not_reached = not_reached.filter(|case| case.id != case.method).collect();
         for mut cases in results.findings().into_iter().chain([not_reached]) {
-            cases.retain(|case| known.of(&results.lock.name, case, false).is_none());
+            cases.retain(|case| known.of(&results.lock.name, case).is_none());
             if cases.is_empty() {
                 continue;
             }

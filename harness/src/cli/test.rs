@@ -69,7 +69,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',')]
     case: Vec<String>,
     /// Run each case of --case this many times, alone, and report how often it fails
-    #[arg(long, value_name = "N", requires = "case", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", requires = "case", value_parser = clap::value_parser!(u32).range(1..=1000))]
     repeat: Option<u32>,
     /// Print the cases of this lock, and run only those that record its requests
     #[arg(long, conflicts_with_all = ["repeat", "out"])]
@@ -196,6 +196,14 @@ pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
     match suite::check_again(dir).and_then(|results| thorough::with_server_cases(dir, results)) {
         Ok(results) => conclude(dir, &results, json),
         Err(e) => fail(exit::MALFORMED, e),
+    }
+}
+
+/// `fencepost check` on the folder of a test that was killed.
+pub(super) fn conclude_salvaged(dir: &Path, results: &Results, json: bool) -> ExitCode {
+    match outputs::check_files(dir, &outputs::REPORTS) {
+        Ok(()) => conclude(dir, results, json),
+        Err(e) => fail(exit::USAGE, e),
     }
 }
 
@@ -352,7 +360,7 @@ fn progress_bar(hidden: bool) -> ProgressBar {
     if hidden {
         return ProgressBar::hidden();
     }
-    let style = ProgressStyle::with_template("{spinner} [{bar:30}] {pos}/{len} {msg}");
+    let style = ProgressStyle::with_template("{spinner} [{bar:30}] {pos}/{len} {wide_msg}");
     let bar =
         ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
     bar.enable_steady_tick(Duration::from_millis(100));

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`cases`] | What to do: each case is a list of actions. |
 //! | [`driver`] | Does one action, and waits for its evidence. |
-//! | [`findings`] | Derives results from saved folders. |
+//! | [`findings`] | Derives results from saved folders, through the ledger of attempts. |
 //! | [`schedule`] | Decides which case runs when, in which processes, and what is repeated. |
 //!
 //! A case leaves an ordinary run folder, and the ordinary checks examine its history. It passes
@@ -28,6 +28,7 @@ use indicatif::ProgressBar;
 pub(crate) use self::cases::NO_SYSTEM;
 pub(crate) use self::cases::selection::Selection;
 pub(crate) use self::findings::known;
+pub(crate) use self::findings::salvage::salvage;
 use self::findings::verdict;
 pub(crate) use self::options::Options;
 use crate::host::HostOptions;
@@ -108,12 +109,7 @@ async fn test_client(
 pub(crate) fn check_again(dir: &Path) -> Result<Results, String> {
     let mut results = Results::read(dir).map_err(|e| e.to_string())?;
     for case in &mut results.cases {
-        match case.dir(dir) {
-            Some(folder) if case.evidence.is_some() => verdict::judge_case(&folder, case, None)?,
-            // Earlier releases saved no evidence, and a scenario of `--thorough` has none.
-            Some(folder) => verdict::check_history(&folder, case, None)?,
-            None => {}
-        }
+        verdict::check_again(dir, case)?;
     }
     Ok(results)
 }

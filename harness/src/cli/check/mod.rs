@@ -133,6 +133,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if path.join(fencepost_reports::suite::RESULTS_FILE).exists() {
         return super::test::check_again(path, args.json);
     }
+    if let Some(results) = crate::suite::salvage(path) {
+        return super::test::conclude_salvaged(path, &results, args.json);
+    }
     let ours = path.join("history.jsonl");
     if ours.exists() || path.join("run.json").exists() {
         return match &args.model {

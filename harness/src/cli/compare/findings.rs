@@ -32,7 +32,7 @@ fn split<'a>(
 ) -> Vec<(Vec<&'a CaseResult>, Vec<&'a CaseResult>)> {
     let known = KnownFindings::of_test(other);
     let is_shared = |case: &&CaseResult| {
-        known.of(&other.lock.name, case, false).is_some() || is_pervasive_in(other, case)
+        known.of(&other.lock.name, case).is_some() || is_pervasive_in(other, case)
     };
     (results.findings().into_iter())
         .map(|cases| cases.into_iter().partition(is_shared))

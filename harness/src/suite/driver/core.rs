@@ -306,11 +306,15 @@ impl Driver {
 
     /// Stops this attempt if it is in an earlier round than `settled_in`, so that the case is
     /// retried. From that round on, what was seen counts as the client's own behaviour, and the
-    /// action continues.
-    pub(super) fn doubt(&self, settled_in: Round, why: impl Into<String>) -> Result<(), Stop> {
+    /// action continues with a note.
+    pub(super) fn doubt(&mut self, settled_in: Round, why: impl Into<String>) -> Result<(), Stop> {
         if self.round < settled_in {
             return Err(Stop::Doubt(settled_in, why.into()));
         }
+        let why = why.into();
+        self.notes.push(format!(
+            "An action counts although {why}, because that was so in its last attempt."
+        ));
         Ok(())
     }
 

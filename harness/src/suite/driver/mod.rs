@@ -23,6 +23,8 @@ mod descendants;
 #[cfg(test)]
 mod fake;
 mod faults;
+mod journal;
+mod meter;
 mod operation;
 #[cfg(test)]
 mod overload_tests;
@@ -45,7 +47,7 @@ mod writes;
 pub(super) use self::calls::Outcome;
 pub(super) use self::cluster::{Cluster, WorkerSpec, cores};
 pub(super) use self::core::{Driver, Round, Stop};
+pub(super) use self::journal::Journal;
 pub(super) use self::process::{Process, now};
 pub(super) use self::servers::ServerCase;
-pub(super) use self::stalls::WallClock;
 pub(super) use self::worker::Worker;

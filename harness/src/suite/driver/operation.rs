@@ -227,7 +227,7 @@ impl Driver {
     /// Requires that A has some of its lease left after a disturbed acquire. Otherwise A cannot
     /// hold and release the lock, which is what reveals the state on the server. A slow client may
     /// need a longer lease for that.
-    fn require_usable_grant(&self) -> Result<(), Stop> {
+    fn require_usable_grant(&mut self) -> Result<(), Stop> {
         let running = self.running()?;
         let is_brief = running.operation == Operation::Acquire && !running.was_prolonged;
         let grant = self.state.grant(A, &self.name);

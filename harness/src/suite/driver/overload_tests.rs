@@ -31,7 +31,8 @@ fn only_a_slow_server_or_worker_is_recorded_as_a_stall() {
                 .run(&[Sleep(millis(1)), Acquire(A, LOCK)])
                 .await
                 .unwrap();
-            assert_eq!(driver.stall().is_some(), is_stall);
+            driver.record_noise();
+            assert_eq!(driver.evidence.stall_ms.is_some(), is_stall);
         });
     }
 }
@@ -47,7 +48,8 @@ fn a_late_response_to_a_waiter_is_no_stall() {
             .unwrap();
         driver.run(&[Sleep(millis(400))]).await.unwrap();
         assert!(driver.proxy().capture().exchanges[0].responded.is_some());
-        assert_eq!(driver.stall(), None);
+        driver.record_noise();
+        assert_eq!(driver.evidence.stall_ms, None);
     });
 }
 

@@ -92,6 +92,9 @@ impl Driver {
         self.evidence.steps[step].began = Some(self.state.time(now()));
         let expiry = (self.holds_release_past_lease()).then_some(Trigger::ExpiredLease);
         self.evidence.steps[step].trigger = action.trigger().max(expiry);
+        if let Some(journal) = &self.state.journal {
+            journal.begin_step(&self.evidence, step);
+        }
         let result = Box::pin(self.perform(action)).await;
         self.conclude(step, result)
     }
@@ -240,8 +243,17 @@ impl Driver {
                 break;
             }
         }
+        self.end_history();
+    }
+
+    /// Ends a case that is cut short, without waiting for any client.
+    pub(in crate::suite) fn abort(&mut self) {
+        self.end_faults();
+        self.end_history();
+    }
+
+    fn end_history(&mut self) {
         self.record(events::phase(Phase::End));
-        self.evidence.stall_ms = self.stall().map(|stall| stall.as_millis() as u64);
         if let Some((at, how)) = self.state.crashed_at.zip(self.state.failure.clone()) {
             self.evidence.crash = Some(Proof::new(ProofKind::State, self.state.time(at), how));
         }

@@ -1,28 +1,47 @@
-//! Records what the machine did to a case: stalls of its workers and servers, connections that were
-//! left broken or refused, and steps of the wall clock. Only such a record can excuse a failure
-//! that does not recur.
+//! Collects the noise of a case: the delays of its workers and servers, and connections that were
+//! left broken or refused. Only such a record can excuse a failure that does not recur.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::ops::Range;
+use std::time::Instant;
 
 use fencepost_history::F;
 use fencepost_workloads::protocol::Answer;
 
 use super::core::Driver;
-use super::process::names_connection_limit;
+use super::meter::Waits;
+use super::process::{names_connection_limit, now};
 use super::state::CallRecord;
 use crate::suite::cases::Actor::{A, B, C};
 
 /// A delay of more than a lease divided by this counts as a stall.
 pub(super) const STALLS_PER_LEASE: u32 = 20;
 
-/// The two clocks may differ by this much, because they are not read at the same moment.
-const LEAST_STEP: Duration = Duration::from_millis(250);
-
 impl Driver {
-    /// The longest delay in a worker's response to a ping, or in a server's response to this case.
-    /// Returns `None` unless it is long enough to count as a stall.
-    pub(super) fn stall(&self) -> Option<Duration> {
-        let mut longest = self.state.longest_silence;
+    /// Reads how long A's process has waited for a processor.
+    pub(in crate::suite) fn measure_waits(&mut self) {
+        let waits = Waits::of(self.victim().proc(0).pids().unwrap_or_default());
+        let time = self.state.time(now());
+        self.state.meter.add_waits(waits, time);
+    }
+
+    /// Adds the noise of a client case to its evidence.
+    pub(in crate::suite) fn record_noise(&mut self) {
+        for period in self.response_times() {
+            self.state.meter.add_silence(period);
+        }
+        let noise = self.state.meter.noise.clone();
+        let stalls = noise.delays.iter().filter(|d| d.waited == d.end - d.start);
+        let longest_ms = stalls.map(|delay| delay.waited as u64 / 1_000_000).max();
+        let least_ms = (self.lock.lease / STALLS_PER_LEASE).as_millis() as u64;
+        self.evidence.stall_ms = longest_ms.filter(|ms| *ms > least_ms);
+        self.evidence.noise = noise;
+        self.evidence.noise.connection_limit = self.has_met_connection_limit();
+        self.evidence.noise.stale_connections = self.has_stale_connections();
+    }
+
+    /// The periods in which a server owed this case a response.
+    fn response_times(&self) -> Vec<Range<i64>> {
+        let mut periods = Vec::new();
         for (actor, process) in [A, B, C].map(|actor| (actor, self.process(actor))) {
             let Some(process) = process else { continue };
             for exchange in &process.proxy().capture().exchanges {
@@ -34,11 +53,11 @@ impl Driver {
                 if let Some((sent, responded)) = times.filter(|_| is_of_case)
                     && !self.waits_for_holder(actor.worker(), sent)
                 {
-                    longest = longest.max(responded.saturating_duration_since(sent));
+                    periods.push(self.state.time(sent)..self.state.time(responded));
                 }
             }
         }
-        (longest > self.lock.lease / STALLS_PER_LEASE).then_some(longest)
+        periods
     }
 
     /// Whether a client of `worker` was waiting for a held lock at `time`. Many servers respond to
@@ -75,41 +94,5 @@ impl Driver {
         let capture = self.proxy().capture();
         let failed = self.state.renewals - self.state.good_renewals;
         failed > 1 && capture.open.len() < capture.most_open
-    }
-}
-
-/// A reading of the machine's wall clock, together with its monotonic clock.
-pub(in crate::suite) struct WallClock(SystemTime, Instant);
-
-impl WallClock {
-    pub(in crate::suite) fn read() -> WallClock {
-        WallClock(SystemTime::now(), Instant::now())
-    }
-
-    /// A clause that says by how much the wall clock has stepped since, if it has. Many servers
-    /// expire leases by that clock, so a case that it touches proves nothing.
-    pub(in crate::suite) fn step(&self) -> Option<String> {
-        let (size, direction) = match SystemTime::now().duration_since(self.0 + self.1.elapsed()) {
-            Ok(ahead) => (ahead, "forward"),
-            Err(behind) => (behind.duration(), "back"),
-        };
-        let seconds = size.as_secs_f64();
-        (size > LEAST_STEP)
-            .then(|| format!("the machine's wall clock stepped {direction} by {seconds:.1} s"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_step_of_the_wall_clock_is_noticed_in_both_directions() {
-        let WallClock(wall, monotonic) = WallClock::read();
-        let step = Duration::from_secs(45);
-        let since = |wall| WallClock(wall, monotonic).step().unwrap_or_default();
-        assert!(since(wall - step).contains("forward by 4"));
-        assert!(since(wall + step).contains("back by 4"));
-        assert_eq!(since(wall), "");
     }
 }

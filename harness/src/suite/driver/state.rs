@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use fencepost_history::{Event, F, Stamp, names};
 use fencepost_workloads::protocol::{Answer, Claim, Granted, Hold, Op, WorkerEvent};
 
+use super::journal::Journal;
+use super::meter::Meter;
 use super::process::{Call, Envelope, Report, now};
 use super::worker::PING;
 use crate::record::events::{self, worker_name};
@@ -99,8 +101,8 @@ pub(in crate::suite) struct State {
     pub(super) read_up_to: Vec<Option<Instant>>,
     /// When each worker last answered a ping, or was resumed.
     pub(super) heard_at: Vec<Option<Instant>>,
-    /// The longest time by which a worker's response to a ping was overdue.
-    pub(super) longest_silence: Duration,
+    pub(super) meter: Meter,
+    pub journal: Option<Journal>,
     pub(super) has_exited: Vec<bool>,
     /// When A's process ended by itself, if that was the first failure.
     pub(super) crashed_at: Option<Instant>,
@@ -141,7 +143,8 @@ impl State {
             good_renewals: 0,
             read_up_to: vec![None; workers],
             heard_at: vec![None; workers],
-            longest_silence: Duration::ZERO,
+            meter: Meter::new(),
+            journal: None,
             has_exited: vec![false; workers],
             crashed_at: None,
             changed_at: now(),
@@ -169,6 +172,10 @@ impl State {
     pub(super) fn record(&mut self, mut event: Event, at: Instant) {
         let last = self.events.last().map_or(0, |last| last.time);
         (event.index, event.time) = (self.events.len() as u64, self.time(at).max(last));
+        self.meter.compare_clocks(event.time);
+        if let Some(journal) = &mut self.journal {
+            journal.append(&event);
+        }
         self.events.push(event);
     }
 
@@ -438,8 +445,8 @@ impl State {
     fn claims(&mut self, worker: usize, claims: &[Claim], pinged: Instant, at: Instant) {
         self.read_up_to[worker] = Some(pinged);
         if let Some(heard) = self.heard_at[worker].replace(at) {
-            let silence = at.saturating_duration_since(heard + PING);
-            self.longest_silence = self.longest_silence.max(silence);
+            let overdue = self.time(heard + PING)..self.time(at);
+            self.meter.add_silence(overdue);
         }
         for grant in self
             .grants

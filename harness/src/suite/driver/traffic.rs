@@ -294,7 +294,7 @@ impl Driver {
 
     /// Requires that the proxy has not held a library's own renewal for long. A late error would
     /// excuse a library that never tries again.
-    fn require_time_to_retry(&self) -> Result<(), Stop> {
+    fn require_time_to_retry(&mut self) -> Result<(), Stop> {
         let is_renewal = self.running()?.operation == Operation::Renew;
         let is_late = now() - self.held()?.since > self.lock.lease / STALLS_PER_LEASE;
         if is_renewal && self.lock.facts.self_renewing && is_late {

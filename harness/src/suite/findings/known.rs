@@ -142,10 +142,20 @@ impl Entry {
         Key::of(&self.symptom, operation) == failure.key()
     }
 
-    /// Whether it covers a case that it does not list. A race fails by chance, and a file that
-    /// lists cases may be older than the generated ones.
+    /// Whether it covers a failure that it does not list. Timing can supply an accepted trigger by
+    /// chance, and a file that lists cases may be older than the generated ones.
     fn covers_unlisted(&self, case: &CaseResult) -> bool {
-        is_race(&case.id) || (self.triggers.is_empty() && case.list_length.is_some())
+        let Some(failure) = &case.failure else {
+            return false;
+        };
+        // The results of earlier releases record no chance.
+        let chance = failure
+            .chance
+            .or(is_race(&case.id).then_some(Trigger::Fault));
+        match self.triggers.first() {
+            Some(most_serious) => Some(*most_serious) <= chance,
+            None => chance.is_some() || case.list_length.is_some(),
+        }
     }
 
     fn describe(&self) -> String {
@@ -171,15 +181,13 @@ impl KnownFindings {
         }
     }
 
-    /// What the file says about `case`. If `by_chance`, any failure with a known key is taken for
-    /// that finding.
-    pub(crate) fn of(&self, system: &str, case: &CaseResult, by_chance: bool) -> Option<Known> {
+    /// What the file says about `case`.
+    pub(crate) fn of(&self, system: &str, case: &CaseResult) -> Option<Known> {
         let entries = self.entries.iter();
         let mut alike = entries.filter(|entry| entry.is_for(system) && entry.has_key_of(case));
         let listing = alike.clone().find(|entry| entry.lists(case));
-        let is_chance =
-            |entry: &&Entry| case.failure.is_some() && (by_chance || entry.covers_unlisted(case));
-        let entry = listing.or_else(|| alike.find(is_chance))?;
+
+        let entry = listing.or_else(|| alike.find(|entry| entry.covers_unlisted(case)))?;
         let mut known = Known::default();
         (known.reason, known.link) = (entry.reason.clone(), entry.link.clone());
         known.by_chance = listing.is_none() && case.list_length.is_none();
@@ -190,11 +198,12 @@ impl KnownFindings {
     pub(crate) fn apply(&self, results: &mut Results) {
         let system = &results.lock.name;
         for case in results.cases.iter_mut().filter(|case| case.known.is_none()) {
-            case.known = self.of(system, case, false);
+            case.known = self.of(system, case);
         }
         // Only a case that passed, or that failed differently, is evidence against an entry.
         let is_stale = |entry: &&Entry| {
-            let mut listed = results.cases.iter().filter(|case| entry.lists(case));
+            let cases = results.cases.iter().flat_map(CaseResult::with_further);
+            let mut listed = cases.filter(|case| entry.lists(case));
             let has_run =
                 |case: &CaseResult| matches!(case.status, CaseStatus::Passed | CaseStatus::Failed);
             let is_of_this_test = entry.fault.is_some() == results.servers.is_some();
@@ -297,9 +306,10 @@ mod tests {
         let mut results = Results::new(Vec::new(), Facts::leased("redis"));
         for (id, by_chance) in [("stale-release", true), ("release-twice", false)] {
             let mut case = CaseResult::new(id, String::new(), "release");
-            let failure = Failure::new("double-holder.service", "release", String::new(), 0);
+            let mut failure = Failure::new("double-holder.service", "release", String::new(), 0);
+            failure.chance = by_chance.then_some(Trigger::Fault);
             (case.status, case.failure) = (CaseStatus::Failed, Some(failure));
-            case.known = known.of("redis", &case, by_chance);
+            case.known = known.of("redis", &case);
             results.cases.push(case);
         }
         let text = fencepost_reports::suite::text("".as_ref(), &results);
@@ -350,7 +360,7 @@ mod tests {
             .push(failed("stale-release", twice, "release", expired));
         let file = toml::to_string(&KnownFindings::of_test(&results)).unwrap();
         let known = KnownFindings::parse("k.toml", &file).unwrap();
-        let is_known = |case: CaseResult| known.of("redis", &case, false).is_some();
+        let is_known = |case: CaseResult| known.of("redis", &case).is_some();
         assert!(is_known(failed(
             "release/2/delay-past-lease",
             twice,
@@ -379,6 +389,19 @@ mod tests {
     }
 
     #[test]
+    fn a_race_within_the_lease_is_not_taken_for_a_bug_that_needs_an_expiry() {
+        for (accepted, is_known) in [("expired-lease", false), ("fault", true)] {
+            let file = format!("[[finding]]\nsymptom = 'two-holders'\ntriggers = ['{accepted}']");
+            let known = KnownFindings::parse("k.toml", &file).unwrap();
+            let mut case = CaseResult::new("contention", String::new(), "acquire");
+            let mut failure = Failure::new("double-holder.service", "acquire", String::new(), 0);
+            failure.trigger = Some(Trigger::OrdinaryUse);
+            (case.status, case.failure) = (CaseStatus::Failed, Some(failure));
+            assert_eq!(known.of("redis", &case).is_some(), is_known);
+        }
+    }
+
+    #[test]
     fn accepting_a_power_cut_accepts_neither_a_partition_nor_a_bug_of_the_client() {
         let failed = |check: &str, fault: Option<&str>| {
             let mut case = CaseResult::new("power-cut.all", String::new(), "service");
@@ -393,7 +416,7 @@ mod tests {
             ..KnownFindings::default()
         };
         let known = KnownFindings::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
-        let is_known = |check, fault| known.of("redis", &failed(check, fault), false).is_some();
+        let is_known = |check, fault| known.of("redis", &failed(check, fault)).is_some();
         assert!(
             is_known(twice, Some("power-cut"))
                 && is_known("revoked-early", Some("pause+power-cut"))
@@ -414,7 +437,7 @@ mod tests {
             let mut failure = Failure::new(check, "release", String::new(), 0);
             failure.trigger = Some(Trigger::ExpiredLease);
             (case.status, case.failure) = (CaseStatus::Failed, Some(failure));
-            assert_eq!(known.of("redis", &case, false).is_some(), is_known);
+            assert_eq!(known.of("redis", &case).is_some(), is_known);
         }
     }
 
@@ -427,10 +450,10 @@ mod tests {
             ..KnownFindings::default()
         };
         let known = KnownFindings::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
-        assert!(known.of("redis", &case, false).is_some());
+        assert!(known.of("redis", &case).is_some());
         case.status = CaseStatus::Failed;
         case.failure = Some(Failure::new("fair", "acquire", String::new(), 0));
-        assert!(known.of("redis", &case, true).is_none());
+        assert!(known.of("redis", &case).is_none());
     }
 
     #[test]

@@ -3,12 +3,18 @@
 //! as known. Nothing here needs a running worker or server.
 
 mod diagnosis;
+mod excuses;
 mod fixes;
 mod free_lock;
 pub(crate) mod known;
 mod known_file;
+pub(super) mod ledger;
+#[cfg(test)]
+mod ledger_tests;
 mod past;
+pub(super) mod salvage;
 mod server_failure;
 pub(super) mod source;
 mod stale_response;
 pub(super) mod verdict;
+mod violations;

@@ -1,11 +1,9 @@
 //! Describes the failure of a server case from its saved folder: the violation, the lock that it
 //! concerns, and the kinds of fault that came before it.
 
-use std::path::Path;
-
-use fencepost_checker::checks::{self, told};
-use fencepost_checker::verdict::{CheckResult, VerdictFile};
-use fencepost_history::{Reader, RunFile};
+use fencepost_checker::checks;
+use fencepost_checker::verdict::CheckResult;
+use fencepost_history::RunFile;
 use fencepost_reports::suite::{Evidence, Failure, SERVICE};
 
 use crate::suite::cases::{FAILOVER, ServerFault};
@@ -13,11 +11,13 @@ use crate::suite::cases::{FAILOVER, ServerFault};
 /// The kind of fault of a failure that came before any.
 pub(super) const NO_FAULT: &str = "none";
 
-/// The most telling violation in `dir`, if there is one.
-pub(super) fn describe(dir: &Path, verdict: &VerdictFile) -> Option<Failure> {
-    let run = RunFile::parse(&std::fs::read_to_string(dir.join("run.json")).ok()?).ok()?;
-    let named = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
-    let (check, result) = told(named).into_iter().find(|(_, c)| !c.as_expected())?;
+/// The failure for a violated check, which concerns `lock`.
+pub(super) fn describe(
+    run: &RunFile,
+    (check, result): (&str, &CheckResult),
+    lock: Option<&str>,
+    evidence: &Evidence,
+) -> Failure {
     let time = result.details.at.map(|at| at.time);
     let time = time.or(result.story.iter().map(|step| step.time).max());
     let mut failure = Failure::new(
@@ -31,27 +31,17 @@ pub(super) fn describe(dir: &Path, verdict: &VerdictFile) -> Option<Failure> {
         failure.check = checks::DOUBLE_HOLDER_SERVICE.into();
     }
     failure.symptom = result.details.symptom;
-    failure.lock = lock_of(dir, result).filter(|_| check != checks::SERVERS_RUN_ON);
-    let evidence = Evidence::read(dir).unwrap_or_default();
+    failure.lock = lock.map(Into::into);
     let kinds = evidence.faults_at(failure.time);
     failure.fault = Some(if kinds.is_empty() {
         NO_FAULT.into()
     } else {
         kinds.join("+")
     });
-    failure.unpromised = unpromised(&run, &kinds)
+    failure.unpromised = unpromised(run, &kinds)
         .filter(|_| failure.is_loss())
         .map(Into::into);
-    Some(failure)
-}
-
-fn lock_of(dir: &Path, result: &CheckResult) -> Option<String> {
-    if let Some(grant) = result.details.grants.first() {
-        return Some(grant.lock.clone());
-    }
-    let records = Reader::open(&dir.join("history.jsonl")).ok()?.flatten();
-    let mut cited = records.filter(|record| result.evidence.contains(&record.event.index));
-    cited.find_map(|record| Some(record.event.key?.to_string()))
+    failure
 }
 
 /// What the service does not promise, if these faults can lose a write for that reason.

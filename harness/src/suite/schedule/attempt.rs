@@ -1,22 +1,21 @@
-//! Runs a test case once: gets its worker processes, performs its actions, and saves its folder. A
-//! case gets a further attempt if one of its actions could not be shown to have taken place.
+//! Runs a test case once: gets its worker processes, performs its actions, and saves its folder.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use fencepost_checker::verdict::Symptom;
 use fencepost_history::body::Phase;
 use fencepost_history::{Baseline, Mode};
-use fencepost_reports::suite::{CaseResult, CaseStatus, Repeats};
+use fencepost_reports::suite::{CaseResult, CaseStatus};
+use tokio_util::sync::CancellationToken;
 
 use super::context::Context;
-use super::folder::Folder;
+use super::folder::{self, Folder};
 use super::seating::{self, Demand};
 use crate::proxy::RequestId;
 use crate::record::events;
 use crate::suite::cases::{Action, Actor, Case, Need, Operation, ending};
-use crate::suite::driver::{Driver, Round, Stop, WallClock};
-use crate::suite::findings::verdict::{self, clock_step_note};
+use crate::suite::driver::{Driver, Round, Stop};
+use crate::suite::findings::ledger::{Attempt, Setting};
 
 impl Round {
     /// Which processes a case needs in this round. A recording needs fresh ones, because it could
@@ -49,10 +48,9 @@ impl Round {
     }
 }
 
-/// One run of a case.
-pub(super) struct Attempt {
-    pub result: CaseResult,
-    pub round: Round,
+/// What the schedule learns from an attempt, besides its entry in the ledger.
+#[derive(Default)]
+pub(super) struct Observed {
     /// The requests that A made after the last disturbance.
     pub requests: Vec<RequestId>,
     /// Every action before the ending has its evidence.
@@ -63,33 +61,20 @@ pub(super) struct Attempt {
     pub was_silent: bool,
     /// The cases that A's process had served before.
     pub earlier_cases: Vec<Case>,
-    /// A clause that says how the machine or a server was overloaded, if that was recorded.
-    pub overload: Option<String>,
-    /// A lost its lock after renewals that may have met connections which a reset had closed.
+    /// A's renewals failed on pooled connections that a reset had closed.
     pub has_stale_connections: bool,
-    /// The round that follows if it was not reached, or if the wall clock has stepped.
-    next_round: Option<Round>,
-    has_clock_step: bool,
+    /// The round that follows if it was not reached.
+    pub next_round: Option<Round>,
 }
 
-impl Attempt {
-    pub(super) fn without_run(cx: &Context, case: &Case, status: CaseStatus, why: String) -> Self {
-        let mut result = planned(cx, case);
-        (result.status, result.reason) = (status, why);
-        Attempt {
-            result,
-            round: Round::First,
-            requests: Vec::new(),
-            reached: false,
-            failed_early: false,
-            was_silent: false,
-            earlier_cases: Vec::new(),
-            overload: None,
-            has_stale_connections: false,
-            next_round: None,
-            has_clock_step: false,
-        }
-    }
+/// An attempt that is to be made.
+#[derive(Clone)]
+pub(super) struct Job {
+    pub case: Case,
+    pub round: Round,
+    pub setting: Setting,
+    /// Cuts it short.
+    pub stop: CancellationToken,
 }
 
 /// Counts an attempt in [`Context::starting`] until it is dropped.
@@ -108,116 +93,94 @@ impl Drop for Starting {
     }
 }
 
-/// Runs a case from the queue.
-pub(super) async fn run(starting: Starting, case: &Case, round: Round) -> Attempt {
-    let (cx, folder) = (starting.0.clone(), folder_of(&case.id()));
-    if round.has_spare_servers(case, &cx) {
-        let attempt = run_on(starting, case, (round, Demand::SpareServers), folder).await;
+/// Makes an attempt in the processes that its round and its setting demand.
+pub(super) async fn run(starting: Starting, job: &Job) -> (Attempt, Observed) {
+    let (cx, Job { case, round, .. }) = (starting.0.clone(), job);
+    let demand = match job.setting {
+        Setting::Alone => {
+            cx.retire_rivals().await;
+            round.demand(case).max(Demand::Fresh)
+        }
+        Setting::Replay => Demand::Any,
+        Setting::Concurrent if round.has_spare_servers(case, &cx) => Demand::SpareServers,
+        Setting::Concurrent => round.demand(case),
+    };
+    let mut observed = Observed::default();
+    let mut attempt = run_on(starting, job, demand, &mut observed).await;
+    attempt.setting = job.setting;
+    attempt.can_retry = observed.next_round.is_some() && !observed.was_silent;
+    if demand == Demand::SpareServers {
         cx.spare.stop().await;
-        return attempt;
     }
-    let (selection, mut demand) = (&cx.options.cases, round.demand(case));
-    // The case of `--case` must not depend on those that led to it.
-    if selection.is_single() && selection.has(&case.id()) && case.operation() != case.records() {
-        cx.retire_rivals().await;
-        demand = demand.max(Demand::Fresh);
+    // The clients of a failed case may go on retrying in the rivals' processes, and starve others.
+    if !attempt.violations.is_empty() {
+        cx.rivals.retire().await;
     }
-    run_on(starting, case, (round, demand), folder).await
+    (attempt, observed)
 }
 
 /// Runs a case under a lock name of its own.
-async fn run_on(
-    starting: Starting,
-    case: &Case,
-    (round, demand): (Round, Demand),
-    folder: String,
-) -> Attempt {
-    let (cx, clock) = (&*starting.0.clone(), WallClock::read());
-    let (mut result, dir) = (planned(cx, case), cx.dir.join(&folder));
-    result.folder = Some(folder);
-    let (mut driver, mut cast) = match seating::open(cx, case, demand, &dir).await {
-        Ok(opened) => opened,
-        Err(why) => return Attempt::without_run(cx, case, CaseStatus::Error, why),
+async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Observed) -> Attempt {
+    let (cx, case) = (&*starting.0.clone(), &job.case);
+    let mut planned = planned(cx, case);
+    let dir = folder::assign(&cx.dir, &mut planned);
+    let (mut driver, mut cast) = match job
+        .stop
+        .run_until_cancelled(seating::open(cx, case, demand, &dir))
+        .await
+    {
+        Some(Ok(opened)) => opened,
+        Some(Err(why)) => return Attempt::not_started(planned, why),
+        None => {
+            let mut attempt = Attempt::not_started(planned, String::new());
+            attempt.cut_short();
+            return attempt;
+        }
     };
-    prepare(&mut driver, case, round);
-    let actions = case.actions(&driver.lock);
-    let earlier_cases = cast.earlier_cases();
-    let played = match warm_up(&mut driver, case, &earlier_cases).await {
-        Ok(()) => play(&mut driver, case, &actions, starting).await,
-        Err(stop) => Err(stop),
+    observed.earlier_cases = cast.earlier_cases();
+    let folder = Folder::new(&cx.options, &cx.cluster, &driver.lock, planned, &dir);
+    let folder = folder.for_client(case, &driver.lock);
+    prepare(&mut driver, case, job.round);
+    folder.begin(&mut driver);
+    let performing = async {
+        let actions = case.actions(&driver.lock);
+        let played = match warm_up(&mut driver, case, &observed.earlier_cases).await {
+            Ok(()) => play(&mut driver, case, &actions, starting).await,
+            Err(stop) => Err(stop),
+        };
+        observed.reached = played.is_ok();
+        observed.failed_early = end(cx, &mut driver, case, &actions, &played, &folder).await;
+        if !observed.failed_early {
+            cx.lock.measured.baseline.wait().await;
+        }
     };
-    let folder = Folder::new(cx, case, &driver.lock);
-    let is_violated = end(cx, &mut driver, case, &actions, &played, &folder).await;
-    let baseline = if is_violated {
-        cx.lock.measured.baseline.get().copied()
-    } else {
-        Some(*cx.lock.measured.baseline.wait().await)
-    };
-    result.notes = std::mem::take(&mut driver.notes);
-    let clock_step = clock.step();
-    let (requests, was_silent) = (std::mem::take(&mut driver.requests), driver.was_silent);
-    let waiver = case.waiver(&driver.lock);
-    let next_round = round.next().map(|next| next.max(driver.settling_round));
-    let (overload, is_stale) = (overload(&driver), driver.has_stale_connections());
-    if !driver.sent_from.is_empty() {
-        result.source.get_or_insert_default().frames = driver.sent_from.clone();
+    let is_finished = job
+        .stop
+        .run_until_cancelled(Box::pin(performing))
+        .await
+        .is_some();
+    if !is_finished {
+        driver.abort();
     }
-    let saved = tokio::task::block_in_place(|| {
+    observed.requests = std::mem::take(&mut driver.requests);
+    observed.was_silent = driver.was_silent;
+    observed.next_round = job.round.next().map(|next| next.max(driver.settling_round));
+    tokio::task::block_in_place(|| {
+        driver.measure_waits();
+        driver.record_noise();
+        observed.has_stale_connections = driver.evidence.noise.stale_connections;
+        if let Err(e) = cast.save_log(&dir) {
+            driver
+                .notes
+                .push(format!("A's log could not be saved: {e}."));
+        }
         let trace = driver.trace();
-        let saved = cast
-            .save_log(&dir)
-            .and(folder.save(driver, baseline, &trace, &dir));
-        saved.map_err(|e| format!("{}: {e}", dir.display()))?;
-        verdict::judge_case(&dir, &mut result, waiver)?;
-        if result.status == CaseStatus::Passed {
+        let attempt = folder.finish(driver, &trace, is_finished);
+        if attempt.outcome.status == CaseStatus::Passed && attempt.violations.is_empty() {
             cast.hand_on(cx, case);
         }
-        Ok(())
-    });
-    conclude(cx, &mut result, saved).await;
-    note_clock_steps(cx, clock_step.as_deref(), &mut result);
-    let symptom = result.failure.as_ref().and_then(|failure| failure.symptom);
-    Attempt {
-        has_stale_connections: is_stale && symptom == Some(Symptom::Lost),
-        result,
-        round,
-        requests,
-        reached: played.is_ok(),
-        failed_early: is_violated,
-        was_silent,
-        earlier_cases,
-        overload,
-        next_round,
-        has_clock_step: clock_step.is_some(),
-    }
-}
-
-fn overload(driver: &Driver) -> Option<String> {
-    if driver.has_met_connection_limit() {
-        return Some("a server had reached its limit of connections".into());
-    }
-    let ms = driver.evidence.stall_ms?;
-    Some(format!("a worker or a server stalled for {ms} ms"))
-}
-
-async fn conclude(cx: &Context, result: &mut CaseResult, saved: Result<(), String>) {
-    if let Err(why) = saved {
-        (result.status, result.reason) = (CaseStatus::Error, why);
-    }
-    // The clients of a failed case may go on retrying in the rivals' processes, and starve others.
-    if result.status == CaseStatus::Failed {
-        cx.rivals.retire().await;
-    }
-    result.known = cx.known(result, false);
-}
-
-/// Gives `result` a note for the wall clock's `step` in this attempt, and for those in earlier
-/// attempts at its case.
-fn note_clock_steps(cx: &Context, step: Option<&str>, result: &mut CaseResult) {
-    let mut steps = cx.clock_steps.lock();
-    steps.extend(step.map(|step| (result.id.clone(), clock_step_note(step, result))));
-    let own = steps.iter().filter(|(id, _)| *id == result.id);
-    result.notes.extend(own.map(|(_, note)| note.clone()));
+        attempt
+    })
 }
 
 /// Runs the ending, and sends the case's recording as early as possible. Returns whether the case
@@ -263,6 +226,7 @@ fn prepare(driver: &mut Driver, case: &Case, round: Round) {
     // The first event is replaced by the baseline once that has been measured.
     driver.record(Baseline::default().to_event());
     driver.record(events::phase(Phase::Load));
+    driver.measure_waits();
 }
 
 /// Warms up A's clients. If that fails in a reused process, the failure gets the trigger of the
@@ -324,91 +288,8 @@ async fn mark_one_time_requests(driver: &mut Driver, operation: Operation) -> Re
     repeated
 }
 
-/// Runs a case in fresh processes, from this round on until it is reached. No other case may be
-/// running.
-pub(super) async fn run_alone(cx: &Arc<Context>, case: &Case, mut round: Round) -> Attempt {
-    loop {
-        cx.retire_rivals().await;
-        let demand = round.demand(case).max(Demand::Fresh);
-        let folder = folder_of(&case.id());
-        let mut attempt = run_on(Starting::new(cx), case, (round, demand), folder).await;
-        match attempt.retry() {
-            Some(next) => round = next,
-            None => return attempt,
-        }
-        set_aside(cx, &mut attempt.result);
-    }
-}
-
-/// Has one new process serve the cases that led to the `first` attempt at `case`, and then that
-/// case. Returns whether one of them has a result that `is_alike`. No other case may be running.
-pub(super) async fn replay(
-    cx: &Arc<Context>,
-    case: &Case,
-    first: &Attempt,
-    is_alike: impl Fn(&CaseResult) -> bool,
-) -> bool {
-    cx.retire_rivals().await;
-    cx.victims.clear();
-    for (number, next) in (1..).zip(first.earlier_cases.iter().chain([case])) {
-        let folder = format!("{}-replay-{number}", folder_of(&case.id()));
-        let attempt = run_on(Starting::new(cx), next, (Round::First, Demand::Any), folder).await;
-        if is_alike(&attempt.result) {
-            return true;
-        }
-    }
-    false
-}
-
-impl Attempt {
-    /// The round in which to retry the case. It is retried after a step of the wall clock, or if it
-    /// was not reached and the known findings do not accept that.
-    pub(super) fn retry(&self) -> Option<Round> {
-        let is_open = self.result.status == CaseStatus::NotReached && self.result.known.is_none();
-        let is_due = self.has_clock_step || (is_open && !self.was_silent);
-        self.next_round.filter(|_| is_due)
-    }
-}
-
-/// Runs a case as often as `--repeat` demands. Returns its first failure, or else its last attempt.
-pub(super) async fn repeat(cx: &Arc<Context>, case: &Case) -> Attempt {
-    let mut kept = run_alone(cx, case, Round::First).await;
-    let mut repeats = Repeats::default();
-    (repeats.runs, repeats.failed) = (1, kept.result.failure.is_some().into());
-    while repeats.runs < cx.options.repeat.unwrap_or(1) {
-        set_aside(cx, &mut kept.result);
-        let mut next = run_alone(cx, case, Round::First).await;
-        repeats.runs += 1;
-        repeats.failed += u32::from(next.result.failure.is_some());
-        match kept.result.failure {
-            Some(_) => set_aside(cx, &mut next.result),
-            None => kept = next,
-        }
-    }
-    kept.result.repeats = Some(repeats);
-    kept
-}
-
-/// Renames the folder of an attempt, so that the next attempt does not replace it.
-pub(super) fn set_aside(cx: &Context, result: &mut CaseResult) {
-    let own = folder_of(&result.id);
-    let Some(folder) = result.folder.as_mut().filter(|folder| **folder == own) else {
-        return;
-    };
-    let later = (2..).map(|number| format!("{folder}-attempt-{number}"));
-    let mut names = std::iter::once(format!("{folder}-first")).chain(later);
-    if let Some(aside) = names.find(|name| !cx.dir.join(name).exists())
-        && std::fs::rename(cx.dir.join(&folder), cx.dir.join(&aside)).is_ok()
-    {
-        *folder = aside;
-    }
-}
-
-fn folder_of(id: &str) -> String {
-    format!("cases/{}", id.replace('/', "-"))
-}
-
-fn planned(cx: &Context, case: &Case) -> CaseResult {
+/// The result of a case that has not run.
+pub(super) fn planned(cx: &Context, case: &Case) -> CaseResult {
     let id = case.id();
     let mut result = CaseResult::new(&id, case.describe(), case.method());
     result.list_length = case.list_length();

@@ -26,13 +26,13 @@ fn millis(time: Duration) -> u64 {
 ///
 /// # Errors
 /// If the client's lock-delay is longer than promised, so that every crash case would fail.
-pub(super) async fn calibrate(mut driver: Driver, may_be_delayed: bool) -> Result<(), String> {
+pub(super) async fn calibrate(driver: &mut Driver, may_be_delayed: bool) -> Result<(), String> {
     let (lock, mut baseline) = (driver.lock.clone(), Baseline::default());
     baseline.uses_quorum = lock.uses_quorum;
     baseline.refusal_ms = lock.refusal.map(millis);
     driver.name = driver.other_key(4);
     // If the lock does not work, the cases show why.
-    let _ = handoffs(&mut driver, &mut baseline).await;
+    let _ = handoffs(driver, &mut baseline).await;
     driver.name = driver.other_key(5);
     let holds = driver
         .run(&[Action::Acquire(A, Target::LOCK)])
@@ -49,7 +49,7 @@ pub(super) async fn calibrate(mut driver: Driver, may_be_delayed: bool) -> Resul
     };
     let mut lasted = None;
     if holds && lock.facts.lease && !lock.measured.expiry.initialized() {
-        lasted = expiry(&mut driver, allowed + delay).await;
+        lasted = expiry(driver, allowed + delay).await;
     }
     if let Some(lasted) = lasted.filter(|lasted| may_be_delayed && *lasted > allowed) {
         let delay = lasted.saturating_sub(lock.lease).as_secs() + 1;

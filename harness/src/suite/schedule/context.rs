@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use fencepost_reports::suite::{CaseResult, Known};
 use tokio::sync::mpsc::UnboundedSender;
+use tokio_util::sync::CancellationToken;
 
 use super::pool::Pool;
 use super::recordings::Recording;
@@ -30,8 +30,8 @@ pub(super) struct Context {
     pub started: AtomicUsize,
     /// How many of them still wait for their workers.
     pub starting: AtomicUsize,
-    /// The name of each case that a step of the wall clock has touched, with a note about it.
-    pub clock_steps: parking_lot::Mutex<Vec<(String, String)>>,
+    /// Cuts every attempt short.
+    pub stop: CancellationToken,
     /// Receives the requests of each undisturbed operation, before the ending of its case.
     pub recorded: UnboundedSender<Recording>,
 }
@@ -57,7 +57,7 @@ impl Context {
             dir: dir.into(),
             started: AtomicUsize::default(),
             starting: AtomicUsize::default(),
-            clock_steps: Default::default(),
+            stop: CancellationToken::new(),
             recorded,
         }
     }
@@ -66,10 +66,5 @@ impl Context {
     pub(super) async fn retire_rivals(&self) {
         self.rivals.retire().await;
         self.slow_rivals.retire().await;
-    }
-
-    /// The known finding to which the failure of `result` belongs, if there is one.
-    pub(super) fn known(&self, result: &CaseResult, by_chance: bool) -> Option<Known> {
-        (self.options.known).of(&self.lock.facts.name, result, by_chance)
     }
 }

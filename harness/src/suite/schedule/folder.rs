@@ -3,26 +3,25 @@
 //! inherent to leases or cost only time. `fencepost test` reports those violations as notes.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fencepost_checker::checks;
 use fencepost_checker::judge::judge_events;
 use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
-use fencepost_reports::suite::{TRACE_FILE, TraceLine};
+use fencepost_reports::suite::{CaseResult, CaseStatus, TRACE_FILE, TraceLine};
 
-use super::context::Context;
 use crate::record;
 use crate::scenario::Scenario;
-use crate::suite::cases::{
-    Action, Actor, Case, FREED_FACTOR, Lock, NO_SYSTEM, PERMITS, ServerList,
-};
-use crate::suite::driver::{Cluster, Driver};
-use crate::suite::findings::verdict::is_safety;
+use crate::suite::cases::{Action, Actor, Case, FREED_FACTOR, Lock, NO_SYSTEM, PERMITS, Waiver};
+use crate::suite::driver::{Cluster, Driver, Journal};
+use crate::suite::findings::ledger::{Attempt, is_safety};
+use crate::suite::findings::{salvage, verdict};
 use crate::suite::options::Options;
 
-/// Checks whose violations are notes. They are inherent to leases, or cost only time.
+/// Checks whose violations are notes. They are inherent to leases, or cost only time. A lost update
+/// or an accepted stale token still fails a case unless a pause or an expiry explains it.
 const NOT_FAILURES: [&str; 8] = [
     checks::DOUBLE_HOLDER_LIMIT,
     checks::LEASE_OVERRUN,
@@ -65,40 +64,81 @@ fn scenario(options: &Options, name: String, about: String, lock: &Lock) -> Scen
     s
 }
 
+/// The name under which the first uses of the lock are reported, if they show a violation.
+pub(super) const SURVEY: &str = "survey";
+
+/// The most characters of a case's name that its folder has. File systems limit a name's length.
+const LONGEST_NAME: usize = 200;
+
+/// Gives an attempt at the case `planned` a folder in that of the test, and returns its path.
+pub(super) fn assign(test: &Path, planned: &mut CaseResult) -> PathBuf {
+    let name: String = planned
+        .id
+        .replace(['/', ':'], "-")
+        .chars()
+        .take(LONGEST_NAME)
+        .collect();
+    let later = (2..).map(|number| format!("cases/{name}-attempt-{number}"));
+    let mut names = std::iter::once(format!("cases/{name}")).chain(later);
+    let folder = names
+        .find(|name| !test.join(name).exists())
+        .unwrap_or_default();
+    test.join(planned.folder.insert(folder))
+}
+
 /// What is saved of one attempt.
 pub(super) struct Folder<'a> {
     options: &'a Options,
     cluster: &'a Cluster,
     scenario: Scenario,
+    waiver: Option<Waiver>,
+    dir: PathBuf,
+    planned: CaseResult,
 }
 
 impl<'a> Folder<'a> {
-    pub(super) fn new(cx: &'a Context, case: &Case, lock: &Lock) -> Folder<'a> {
-        let mut s = scenario(&cx.options, case.id(), case.describe(), lock);
-        s.mode = case.mode;
-        let waived = case.waiver(lock).into_iter().flat_map(|w| w.checks);
+    /// `dir` is the folder that [`assign`] has given to `planned`.
+    pub(super) fn new(
+        options: &'a Options,
+        cluster: &'a Cluster,
+        lock: &Lock,
+        planned: CaseResult,
+        dir: &Path,
+    ) -> Folder<'a> {
+        let mut scenario = scenario(
+            options,
+            planned.id.clone(),
+            planned.description.clone(),
+            lock,
+        );
+        scenario.load.workload = Workload::Lock;
+        Folder {
+            options,
+            cluster,
+            scenario,
+            waiver: None,
+            dir: dir.into(),
+            planned,
+        }
+    }
+
+    pub(super) fn for_client(mut self, case: &Case, lock: &Lock) -> Folder<'a> {
+        let s = &mut self.scenario;
+        (s.mode, self.waiver) = (case.mode, case.waiver(lock));
+        let waived = self.waiver.iter().flat_map(|w| w.checks);
         s.expect
             .extend(waived.map(|check| ((*check).into(), Expected::Any)));
         if case.mode == Mode::Semaphore {
             s.permits = PERMITS;
         }
-        if !case.actions(lock).contains(&Action::BeginWrite) {
-            s.load.workload = Workload::Lock;
+        if case.actions(lock).contains(&Action::BeginWrite) {
+            s.load.workload = Scenario::default().load.workload;
         }
-        Folder {
-            options: &cx.options,
-            cluster: &cx.cluster,
-            scenario: s,
-        }
+        self
     }
 
-    pub(super) fn of_servers(
-        options: &'a Options,
-        cluster: &'a Cluster,
-        list: &ServerList,
-        lock: &Lock,
-    ) -> Folder<'a> {
-        let mut s = scenario(options, list.to_string(), list.describe(), lock);
+    pub(super) fn for_servers(mut self, lock: &Lock) -> Folder<'a> {
+        let s = &mut self.scenario;
         // Only through its claims does a lock that renews by itself show a lost renewal.
         let is_of_client =
             |check: &&str| *check != checks::DOUBLE_HOLDER_CLIENT || !lock.facts.self_renewing;
@@ -107,13 +147,10 @@ impl<'a> Folder<'a> {
             .extend(of_clients.map(|check| (check.into(), Expected::Any)));
         s.expect
             .insert(checks::REVOKED_EARLY.into(), Expected::NotViolated);
+        s.load.workload = Scenario::default().load.workload;
         s.allow.freed_factor = FREED_FACTOR.into();
         s.allow.recovery = Span::Fixed(lock.expiry() * FREED_FACTOR);
-        Folder {
-            options,
-            cluster,
-            scenario: s,
-        }
+        self
     }
 
     fn run_file(&self, driver: &Driver) -> RunFile {
@@ -121,8 +158,9 @@ impl<'a> Folder<'a> {
             options,
             cluster,
             scenario,
+            ..
         } = self;
-        let command = options.command(std::slice::from_ref(&scenario.name));
+        let command = self.planned.repeat.clone();
         let facts = driver.lock.facts.clone();
         let mut run = record::describe(scenario, facts, &cluster.run_id, 0, command);
         run.foreign_worker = cluster.foreign_worker;
@@ -141,22 +179,56 @@ impl<'a> Folder<'a> {
 
     /// Whether the history so far has a safety violation.
     pub(super) fn is_violated(&self, driver: &Driver) -> bool {
-        let verdict = judge_events(&self.run_file(driver), driver.state.events.clone());
+        let verdict = judge_events(&self.run_file(driver), &driver.state.events);
         (verdict.checks.iter()).any(|(name, check)| is_safety(name) && !check.as_expected())
     }
 
-    /// Writes the files of a case that has ended, and ends the processes that only it has used.
-    pub(super) fn save(
+    /// Saves enough that the folder can be checked if the controller dies from now on.
+    pub(super) fn begin(&self, driver: &mut Driver) {
+        let journal = std::fs::create_dir_all(&self.dir)
+            .and_then(|()| salvage::begin_attempt(&self.dir, &self.planned))
+            .and_then(|()| record::write(&self.dir, &self.run_file(driver), &self.scenario))
+            .and_then(|()| Journal::create(&self.dir, &driver.state.events));
+        // `finish` writes to the same folder, and reports the error.
+        driver.state.journal = journal.ok();
+    }
+
+    /// Saves and checks an attempt, and ends the processes that only it has used.
+    pub(super) fn finish(
         &self,
         mut driver: Driver,
-        baseline: Option<Baseline>,
         trace: &[TraceLine],
-        dir: &Path,
-    ) -> io::Result<()> {
-        let mut run = self.run_file(&driver);
+        is_finished: bool,
+    ) -> Attempt {
+        let mut planned = self.planned.clone();
+        planned.notes.append(&mut driver.notes);
+        if !driver.sent_from.is_empty() {
+            planned.source.get_or_insert_default().frames = driver.sent_from.clone();
+        }
+        let saved = self.save(driver, trace, is_finished);
+        let saved = saved.map_err(|e| format!("{}: {e}", self.dir.display()));
+        let examined =
+            saved.and_then(|()| verdict::examine(&self.dir, planned.clone(), self.waiver));
+        let mut attempt = examined.unwrap_or_else(|why| {
+            (planned.status, planned.reason) = (CaseStatus::Error, why);
+            Attempt::of(planned)
+        });
+        if !is_finished {
+            attempt.cut_short();
+        }
+        attempt
+    }
+
+    fn save(&self, mut driver: Driver, trace: &[TraceLine], is_finished: bool) -> io::Result<()> {
+        let (mut run, dir) = (self.run_file(&driver), &self.dir);
         run.ended = Some(record::now());
         run.failure = driver.state.failure.clone();
-        run.status = (run.failure.as_ref()).map_or(Status::Complete, |_| Status::Failed);
+        run.status = match run.failure {
+            _ if !is_finished => Status::Interrupted,
+            Some(_) => Status::Failed,
+            None => Status::Complete,
+        };
+        let baseline = driver.lock.measured.baseline.get();
         let events = &mut driver.state.events;
         // The placeholder for the baseline.
         if let Some(at) = events.iter().position(|e| Baseline::of(e).is_some()) {
@@ -169,7 +241,9 @@ impl<'a> Folder<'a> {
         for event in &driver.state.events {
             fencepost_history::json::write_event(&mut lines, event);
         }
-        std::fs::write(dir.join("history.jsonl"), lines)?;
+        // The journal stays in place until its replacement is whole.
+        std::fs::write(dir.join(".history.jsonl"), lines)?;
+        std::fs::rename(dir.join(".history.jsonl"), dir.join("history.jsonl"))?;
         let mut lines = Vec::new();
         for line in trace {
             serde_json::to_writer(&mut lines, line)?;
@@ -185,4 +259,34 @@ impl<'a> Folder<'a> {
         }
         record::write(dir, &run, &self.scenario)
     }
+}
+
+/// The result under which the first uses of the lock are reported.
+pub(super) fn planned_survey(options: &Options, method: &str) -> CaseResult {
+    let about = "The test tries the lock out, to learn its features and its timing.";
+    let mut planned = CaseResult::new(SURVEY, about.into(), method);
+    planned.repeat = options.command(&options.cases.0);
+    planned
+}
+
+/// Saves the history of the driver that has tried the lock out, if it has a safety violation.
+pub(super) fn check_probe(
+    options: &Options,
+    cluster: &Cluster,
+    mut driver: Driver,
+    test: &Path,
+) -> Option<Attempt> {
+    let mut planned = planned_survey(options, "acquire");
+    let dir = assign(test, &mut planned);
+    let mut folder = Folder::new(options, cluster, &driver.lock, planned, &dir);
+    // A client case does not check this either.
+    folder
+        .scenario
+        .expect
+        .insert(checks::REVOKED_EARLY.into(), Expected::Any);
+    folder.is_violated(&driver).then(|| {
+        folder.begin(&mut driver);
+        let trace = driver.trace();
+        folder.finish(driver, &trace, false)
+    })
 }

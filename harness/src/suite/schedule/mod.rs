@@ -4,15 +4,14 @@
 //! [`discover`] learns the lock's features. The [`queue`] then runs as many cases at once as the
 //! machine's [`capacity`] allows, while [`calibrate`] measures the lock's normal timing. The queue
 //! grows during the test, because each request that an operation is seen to send gets cases of its
-//! own. Each [`attempt`] at a case is saved as a [`folder`]. A busy machine can cause some
-//! failures, so [`confirm`] chooses which failed cases must run again alone.
+//! own. Each [`attempt`] at a case is saved as a [`folder`]. It is then appended to the
+//! [ledger](super::findings::ledger), which decides whether the case runs again.
 //!
 //! A server case needs a cluster of its own, so [`servers`] schedules those.
 
 mod attempt;
 mod calibrate;
 mod capacity;
-mod confirm;
 mod context;
 mod diagnose;
 mod discover;
@@ -20,6 +19,7 @@ mod folder;
 mod pool;
 mod progress;
 mod queue;
+mod ranking;
 mod recordings;
 mod rivals;
 mod seating;

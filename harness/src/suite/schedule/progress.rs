@@ -23,6 +23,18 @@ fn time_left(elapsed: Duration, has_run: usize, left: usize) -> String {
     }
 }
 
+/// `; running a, b and 3 more`.
+fn names(running: impl ExactSizeIterator<Item = String>) -> String {
+    const NAMED: usize = 2;
+    let count = running.len();
+    let named = Vec::from_iter(running.take(NAMED)).join(", ");
+    match count {
+        0 => String::new(),
+        1..=NAMED => format!("; running {named}"),
+        _ => format!("; running {named} and {} more", count - NAMED),
+    }
+}
+
 pub(super) struct Progress {
     bar: ProgressBar,
     started: Instant,
@@ -41,8 +53,15 @@ impl Progress {
     }
 
     /// Shows the progress. Of the `done` cases, `has_run` were run and the others did not apply.
-    pub(super) fn update(&mut self, done: usize, has_run: usize, left: usize) {
-        let estimate = time_left(self.started.elapsed(), has_run, left);
+    pub(super) fn update(
+        &mut self,
+        done: usize,
+        has_run: usize,
+        running: impl ExactSizeIterator<Item = String>,
+        waiting: usize,
+    ) {
+        let left = running.len() + waiting;
+        let estimate = time_left(self.started.elapsed(), has_run, left) + &names(running);
         self.bar.set_length((done + left) as u64);
         self.bar.set_position(done as u64);
         self.bar.set_message(format!("cases{estimate}"));
@@ -52,9 +71,10 @@ impl Progress {
         }
     }
 
-    /// Prints a failure that counts, unless it belongs to a finding that was printed already.
+    /// Prints a failure that is not known, unless it belongs to a finding that was printed already.
     pub(super) fn confirmed(&mut self, result: &CaseResult) {
         if let Some(failure) = &result.failure
+            && result.known.is_none()
             && !self.has_printed(result)
         {
             let lines = wrap(

@@ -1,63 +1,52 @@
-//! The main loop of `fencepost test`, which runs the cases concurrently and collects their results.
-//! It runs a case again if one of its actions could not be shown to have taken place, or if its
-//! failure must be confirmed while no other case runs.
+//! The main loop of `fencepost test`. It runs the cases concurrently, appends each attempt to the
+//! ledger, and then makes the further attempts that the ledger asks for.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use fencepost_checker::checks;
 use fencepost_history::Mode;
-use fencepost_reports::suite::{CaseResult, CaseStatus};
+use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus};
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::task::{AbortHandle, Id, JoinSet};
+use tokio::task::{Id, JoinSet};
 
-use super::attempt::{self, Attempt, Starting};
+use super::attempt::{self, Job, Observed, Starting};
 use super::capacity::{Capacity, FEWEST};
-use super::confirm::{self, Alone};
 use super::context::Context;
 use super::diagnose;
 use super::progress::Progress;
+use super::ranking::Tried;
 use super::recordings::{Recording, Recordings};
 use super::waiting::{Entry, Waiting};
 use crate::suite::cases::{Case, List, Need, plan};
 use crate::suite::driver::Round;
+use crate::suite::findings::ledger::{Attempt, Ledger, Next, Setting, is_proof};
 
 /// How often the schedule looks whether the machine has room for another case.
 const TICK: Duration = Duration::from_millis(20);
 
-struct Finished {
-    case: Case,
-    attempt: Attempt,
-    alone: Alone,
-}
+/// How many cases of one finding are tried in search of one that fails alone.
+const CANDIDATES: usize = 3;
 
-impl Finished {
-    /// Whether it is bad in a way that a busy machine can cause, and has not run alone yet.
-    fn is_doubtful(&self) -> bool {
-        let result = &self.attempt.result;
-        self.alone == Alone::NotTried
-            && confirm::is_bad(result)
-            && !confirm::is_safety_violation(result)
-    }
-}
+const NEEDS_OTHERS: &str = "A failure did not recur when its case ran alone in fresh processes. It needs the other cases' traffic, or rare timing, so its command repeats the whole test.";
 
 pub(super) struct Schedule {
     cx: Arc<Context>,
     capacity: Capacity,
     progress: Progress,
     waiting: Waiting,
-    /// The cases of `--repeat`, which run last.
-    repeated: Vec<Case>,
-    running: HashMap<Id, (Case, Round, AbortHandle)>,
-    tasks: JoinSet<Attempt>,
-    finished: Vec<Finished>,
+    running: HashMap<Id, Job>,
+    tasks: JoinSet<(Attempt, Observed)>,
+    pub ledger: Ledger,
+    tried: Vec<Tried>,
     recordings: UnboundedReceiver<Recording>,
     pub recorded: Recordings,
     /// The failed cases whose failure any larger case would only repeat.
     broken: Vec<Case>,
-    /// The names of the failed cases that count, but have not been printed yet.
-    unannounced: Vec<String>,
+    /// An undisturbed operation hangs or ends its worker, so every other case would do the same.
+    is_hopeless: bool,
     /// Some cases were left out because they contain a failed one.
     pub has_skipped: bool,
     /// Why the lock cannot be tested, if a case has shown that.
@@ -75,18 +64,19 @@ impl Schedule {
         let mut modes = Mode::ALL.to_vec();
         modes.retain(|mode| cx.lock.lacks(Need::Mode(*mode)).is_none());
         let mut schedule = Schedule {
+            ledger: Ledger::new(&cx.options.known, &cx.lock.facts.name),
             cx,
             capacity,
             progress,
             waiting: Waiting::default(),
-            repeated: Vec::new(),
+
             running: HashMap::new(),
             tasks: JoinSet::new(),
-            finished: Vec::new(),
+            tried: Vec::new(),
             recordings,
             recorded: Recordings::default(),
             broken: Vec::new(),
-            unannounced: Vec::new(),
+            is_hopeless: false,
             has_skipped: false,
             failure: None,
         };
@@ -113,79 +103,145 @@ impl Schedule {
     fn add(&mut self, mut cases: Vec<Case>) {
         let cx = self.cx.clone();
         cases.retain(|case| cx.options.cases.needs(case));
-        cases.retain(|case| !self.broken.iter().any(|smaller| case.contains(smaller)));
+        cases.retain(|case| !self.is_superseded(case));
         for case in cases {
             let lack = case.needs().into_iter().find_map(|n| cx.lock.lacks(n));
+            let mut result = attempt::planned(&cx, &case);
+            // The cases of `--repeat` run alone, after those that reveal others.
+            let is_deferred = cx.options.only_lists || self.repeat(&result.id).is_some();
             match lack.or(case.omission) {
-                None if cx.options.only_lists && case.records().is_none() => {
-                    let listed =
-                        Attempt::without_run(&cx, &case, CaseStatus::NotReached, String::new());
-                    self.finish(case, listed, Alone::NotTried);
-                }
-                None if cx.options.repeat.is_some() && cx.options.cases.has(&case.id()) => {
-                    if case.records().is_some() {
-                        self.waiting.push(case.clone(), Round::First, &cx.lock);
-                    }
-                    self.repeated.push(case);
-                }
-                None => self.waiting.push(case, Round::First, &cx.lock),
                 Some(why) => {
-                    let status = CaseStatus::NotApplicable;
-                    let attempt = Attempt::without_run(&self.cx, &case, status, why.into());
-                    self.finish(case, attempt, Alone::NotTried);
+                    (result.status, result.reason) = (CaseStatus::NotApplicable, why.into())
+                }
+                None if is_deferred && case.records().is_none() => {}
+                None => {
+                    self.waiting.push(case, Round::First, &cx.lock);
+                    continue;
                 }
             }
+            self.tried.push(Tried {
+                case,
+                result,
+                round: Round::First,
+                observed: Observed::default(),
+            });
         }
     }
 
+    /// How often the user wants this case to run.
+    fn repeat(&self, id: &str) -> Option<u32> {
+        let options = &self.cx.options;
+        options.repeat.filter(|_| options.cases.has(id))
+    }
+
     /// Runs until no case is left, or until a finding ends the test early, and returns whether it
-    /// did. If the future is dropped, the results so far remain.
+    /// did.
     pub(super) async fn run(&mut self) -> bool {
+        let cx = self.cx.clone();
         loop {
             self.run_waiting().await;
-            if self.has_failed_fast() {
-                return !self.waiting.is_empty();
+            if self.must_stop() {
+                let is_unfinished = |tried: &Tried| !self.has_finished(tried);
+                return !self.waiting.is_empty() || self.tried.iter().any(is_unfinished);
             }
             // No case runs alone before the measurements have ended.
-            self.cx.lock.measured.expiry.wait().await;
-            if let Some(&at) = self.doubtful().first() {
-                self.repeat_alone(at).await;
+            cx.stop
+                .run_until_cancelled(cx.lock.measured.expiry.wait())
+                .await;
+            self.tried.sort_by_cached_key(Tried::rank);
+            if let Some(jobs) = (0..self.tried.len()).find_map(|at| self.due(at)) {
+                self.run_in_turn(jobs).await;
                 continue;
             }
             // An operation that did not pass has no requests to be the baseline of another.
-            let ran = self
-                .finished
-                .iter()
-                .filter(|f| f.attempt.result.folder.is_some());
-            let mut operations = ran.filter_map(|f| f.case.records());
+            let ran = self.tried.iter().filter(|t| t.result.folder.is_some());
+            let mut operations = ran.filter_map(|tried| tried.case.records());
             if let Some(operation) = operations.find(|op| self.recorded.requests(*op).is_none()) {
                 self.record((operation, Vec::new()));
             } else if !self.waiting.is_empty() {
                 self.start(self.next().unwrap_or(0));
-            } else if let Some(case) = self.repeated.pop() {
-                let attempt = attempt::repeat(&self.cx, &case).await;
-                self.finished
-                    .retain(|f| f.attempt.result.id != attempt.result.id);
-                self.finish(case, attempt, Alone::Confirmed);
             } else {
                 return false;
             }
         }
     }
 
-    fn has_failed_fast(&self) -> bool {
-        let is_fatal =
-            |f: &Finished| f.alone == Alone::Confirmed && confirm::is_fatal(&f.attempt.result);
-        (self.cx.options.fail_fast && self.progress.has_finding())
-            || self.finished.iter().any(is_fatal)
+    fn must_stop(&self) -> bool {
+        self.cx.stop.is_cancelled()
             || self.failure.is_some()
+            || (self.cx.options.fail_fast && self.progress.has_finding())
+            || (self.is_hopeless && !self.awaits_basics())
     }
 
-    /// The cases whose results must be confirmed, in order.
-    fn doubtful(&mut self) -> Vec<usize> {
-        self.sort();
-        let results = self.finished.iter().map(|f| (&f.attempt.result, f.alone));
-        confirm::due(&results.collect::<Vec<_>>())
+    /// Whether a case has a result that no early end of the test has cut short.
+    fn has_finished(&self, tried: &Tried) -> bool {
+        let id = &tried.result.id;
+        self.ledger
+            .of(id)
+            .last()
+            .is_none_or(|last| last.is_finished)
+            && self.ledger.next(id, None) != Some(Next::Retry)
+    }
+
+    /// Whether a case contains a failed one, and would only repeat its failure.
+    fn is_superseded(&self, case: &Case) -> bool {
+        self.broken.iter().any(|smaller| case.contains(smaller))
+    }
+
+    fn job(&self, case: &Case, round: Round, setting: Setting) -> Job {
+        Job {
+            case: case.clone(),
+            round,
+            setting,
+            stop: self.cx.stop.child_token(),
+        }
+    }
+
+    /// The attempts that the ledger wants for a case, beside which no other may run.
+    fn due(&self, at: usize) -> Option<Vec<Job>> {
+        let Tried {
+            case,
+            result,
+            round,
+            observed,
+        } = &self.tried[at];
+        let is_queued = || self.unfinished().any(|(other, _)| other.id() == result.id);
+        let repeat = self
+            .repeat(&result.id)
+            .filter(|_| result.status != CaseStatus::NotApplicable);
+        match self.ledger.next(&result.id, repeat)? {
+            _ if self.is_superseded(case) || is_queued() => None,
+            Next::Reproduce(_) if !self.lacks_command(at) => None,
+            Next::Reproduce(Setting::Replay) => {
+                let cases = observed.earlier_cases.iter().chain([case]);
+                let jobs = cases.map(|case| self.job(case, Round::First, Setting::Replay));
+                // A replay would only grow the pool of connections again.
+                (!observed.earlier_cases.is_empty() && !observed.has_stale_connections)
+                    .then(|| jobs.collect())
+            }
+            _ => Some(vec![self.job(case, *round, Setting::Alone)]),
+        }
+    }
+
+    /// Whether the finding of a case still needs a command that repeats it.
+    fn lacks_command(&self, at: usize) -> bool {
+        let better = self.tried[..at].iter().map(|tried| &tried.result);
+        let alike = better.filter(|other| other.explains(&self.tried[at].result));
+        let settings: Vec<Setting> = alike.filter_map(|r| self.ledger.reproduced_in(r)).collect();
+        // The holds of a command share no process, and no load can disturb a long lease.
+        let is_isolated = self.cx.lock.is_command && self.cx.lock.mostly_sleeps();
+        !is_isolated && !settings.contains(&Setting::Alone) && settings.len() < CANDIDATES
+    }
+
+    async fn run_in_turn(&mut self, jobs: Vec<Job>) {
+        if jobs.len() > 1 {
+            self.cx.retire_rivals().await;
+            self.cx.victims.clear();
+        }
+        for job in jobs {
+            self.spawn(job);
+            while self.await_attempt().await {}
+        }
     }
 
     /// The waiting case that may start beside the running ones, and is the most urgent. A case
@@ -193,7 +249,7 @@ impl Schedule {
     /// them run at once. The retry of a basic case holds up all others, which would only repeat it.
     fn next(&self) -> Option<usize> {
         let mut running = self.running.values();
-        if running.any(|(case, round, _)| round.is_alone(case, &self.cx)) {
+        if running.any(|job| job.round.is_alone(&job.case, &self.cx)) {
             return None;
         }
         let is_held_up = (self.unfinished()).any(|(c, round)| c.is_basic() && round > Round::First);
@@ -213,37 +269,31 @@ impl Schedule {
 
     /// The cases that wait or run, with their rounds.
     fn unfinished(&self) -> impl Iterator<Item = (&Case, Round)> {
-        let running = self.running.values().map(|(case, round, _)| (case, *round));
+        let running = self.running.values().map(|job| (&job.case, job.round));
         let waiting = self.waiting.entries().iter();
         waiting.map(|e| (&e.case, e.round)).chain(running)
     }
 
     fn start(&mut self, at: usize) {
         let Entry { case, round, .. } = self.waiting.remove(at);
-        let (starting, own) = (Starting::new(&self.cx), case.clone());
-        let attempt = async move { attempt::run(starting, &own, round).await };
-        let task = self.tasks.spawn(attempt);
-        self.running.insert(task.id(), (case, round, task));
-        self.capacity.started(self.running.len());
-    }
-
-    /// Whether a failure waits for the running cases to end, so that it can be confirmed alone.
-    fn has_urgent_doubt(&mut self) -> bool {
-        let is_urgent = |f: &Finished| f.is_doubtful() && f.attempt.result.failure.is_some();
-        let is_repeat = |f: &Finished| self.progress.has_printed(&f.attempt.result);
-        !self.awaits_basics() && self.finished.iter().any(|f| is_urgent(f) && !is_repeat(f))
-    }
-
-    /// Whether nothing that the running cases can show would change how the test ends.
-    fn can_stop(&mut self) -> bool {
-        let is_new = |result: &CaseResult| result.failure.is_some() && result.known.is_none();
-        let mut results = self.finished.iter().map(|f| (&f.attempt.result, f.alone));
-        let is_decisive = |(result, alone): (&CaseResult, Alone)| {
-            let is_open = alone != Alone::NotRepeated;
-            confirm::is_fatal(result) || (self.cx.options.fail_fast && is_open && is_new(result))
+        let selection = &self.cx.options.cases;
+        // The case of `--case` must not depend on those that led to it.
+        let is_single = selection.is_single() && selection.has(&case.id());
+        let setting = if is_single {
+            Setting::Alone
+        } else {
+            Setting::Concurrent
         };
-        let is_decided = results.any(is_decisive) || self.doubts_basics();
-        self.failure.is_some() || (is_decided && !self.awaits_basics())
+        self.spawn(self.job(&case, round, setting));
+    }
+
+    fn spawn(&mut self, job: Job) {
+        let (starting, own) = (Starting::new(&self.cx), job.clone());
+        let task = self
+            .tasks
+            .spawn(async move { attempt::run(starting, &own).await });
+        self.running.insert(task.id(), job);
+        self.capacity.started(self.running.len());
     }
 
     /// Returns when no case is running.
@@ -252,34 +302,43 @@ impl Schedule {
             while let Ok(recording) = self.recordings.try_recv() {
                 self.record(recording);
             }
-            self.announce();
-            if self.can_stop() {
-                return self.stop().await;
+            if self.must_stop() {
+                self.running.values().for_each(|job| job.stop.cancel());
             }
             while let Some(at) = self.next()
-                && !self.has_urgent_doubt()
+                && !self.must_stop()
                 && self.has_room()
             {
                 self.start(at);
             }
-            let left = self.running.len() + self.waiting.len();
-            let has_run = self
-                .finished
-                .iter()
-                .filter(|f| f.attempt.result.folder.is_some());
-            self.progress
-                .update(self.finished.len(), has_run.count(), left);
-            match tokio::time::timeout(TICK, self.tasks.join_next_with_id()).await {
-                Ok(Some(Ok((id, attempt)))) => {
-                    if let Some((case, ..)) = self.running.remove(&id) {
-                        self.ended(case, attempt);
-                    }
-                }
-                Ok(Some(Err(e))) if e.is_panic() => std::panic::resume_unwind(e.into_panic()),
-                Ok(None) => return,
-                Ok(Some(Err(_))) | Err(_) => {}
+            if !self.await_attempt().await {
+                return;
             }
         }
+    }
+
+    /// Shows the progress, and waits briefly for an attempt to end. Returns false if none runs.
+    async fn await_attempt(&mut self) -> bool {
+        let has_run = self.tried.iter().filter(|t| t.result.folder.is_some());
+        let running = self.running.values().map(|job| job.case.id());
+        self.progress.update(
+            self.tried.len(),
+            has_run.count(),
+            running,
+            self.waiting.len(),
+        );
+        match tokio::time::timeout(TICK, self.tasks.join_next_with_id()).await {
+            Ok(Some(Ok((id, (attempt, observed))))) => {
+                if let Some(job) = self.running.remove(&id) {
+                    self.ended(job, attempt, observed);
+                    self.announce();
+                }
+            }
+            Ok(Some(Err(e))) => std::panic::resume_unwind(e.into_panic()),
+            Ok(None) => return false,
+            Err(_) => {}
+        }
+        true
     }
 
     fn has_room(&self) -> bool {
@@ -292,89 +351,68 @@ impl Schedule {
         is_worth_starting && self.capacity.has_room(running, starting, lag)
     }
 
-    fn ended(&mut self, case: Case, mut attempt: Attempt) {
-        let result = &attempt.result;
-        // The holds of a command share no process, and no load can disturb a long lease.
-        let is_isolated = self.cx.lock.is_command && self.cx.lock.mostly_sleeps();
-        let was_alone = self.cx.options.cases.is_single()
-            || (is_isolated && self.cx.known(result, true).is_none());
-        if let Some(next) = attempt.retry() {
-            attempt::set_aside(&self.cx, &mut attempt.result);
-            self.waiting.push(case, next, &self.cx.lock);
-        } else if result.known.is_some() || (was_alone && confirm::is_safety_violation(result)) {
-            self.finish(case, attempt, Alone::Confirmed);
-        } else {
-            self.finish(case, attempt, Alone::NotTried);
+    fn ended(&mut self, job: Job, attempt: Attempt, mut observed: Observed) {
+        let (
+            Job {
+                case, mut round, ..
+            },
+            id,
+        ) = (job, attempt.outcome.id.clone());
+        let is_concurrent = attempt.setting == Setting::Concurrent;
+        if is_concurrent && attempt.violations.iter().any(|v| v.excuse.is_some()) {
+            self.capacity.halve();
         }
-    }
-
-    /// Runs a finished case again. No other case may be running.
-    async fn repeat_alone(&mut self, at: usize) {
-        let Finished { case, attempt, .. } = &mut self.finished[at];
-        let is_established = self.progress.has_printed(&attempt.result);
-        let again = confirm::repeat_alone(&self.cx, case, attempt, is_established).await;
-        let alone = (again.as_ref()).map_or(Alone::NotRepeated, |_| Alone::Confirmed);
-        let was_overloaded = again.as_ref().is_some_and(|a| !confirm::is_bad(&a.result));
-        let first = self.finished.remove(at);
-        self.finish(first.case, again.unwrap_or(first.attempt), alone);
-        if was_overloaded {
-            self.requeue_doubtful();
-        }
-    }
-
-    /// Queues the unconfirmed failures again at half the concurrency. An overload can fail most
-    /// cases, and running each of them alone would take very long.
-    fn requeue_doubtful(&mut self) {
-        if self.finished.iter().filter(|f| f.is_doubtful()).count() < 2 || !self.capacity.halve() {
+        let had_violation = self.ledger.of(&id).iter().any(|a| !a.violations.is_empty());
+        self.ledger.append(attempt);
+        let Some(result) = self.ledger.result(&id, self.repeat(&id)) else {
             return;
+        };
+        let next = self.ledger.next(&id, None);
+        if next == Some(Next::Retry) {
+            round = observed.next_round.unwrap_or(round);
+            if is_concurrent && !self.is_superseded(&case) {
+                self.waiting.push(case.clone(), round, &self.cx.lock);
+            }
         }
-        for mut doubtful in self.finished.extract_if(.., |f| f.is_doubtful()) {
-            attempt::set_aside(&self.cx, &mut doubtful.attempt.result);
-            self.waiting
-                .push(doubtful.case, doubtful.attempt.round, &self.cx.lock);
-        }
-    }
-
-    fn finish(&mut self, case: Case, attempt: Attempt, alone: Alone) {
-        let result = &attempt.result;
         // An operation that does nothing at all fails its case, and is a finding instead.
-        if attempt.was_silent && result.id == result.method && result.failure.is_none() {
+        if observed.was_silent && case.is_basic() && result.failure.is_none() && next.is_none() {
             let (lock, options) = (&self.cx.lock, &self.cx.options);
             self.failure = Some(diagnose::bypass(&result.method, lock, options));
         }
-        let counts = alone != Alone::NotTried || confirm::is_safety_violation(result);
-        // A failure with a known symptom may yet turn out to be the known bug.
-        let may_be_known = self.cx.known(result, true).is_some();
-        let is_new = result.failure.is_some()
-            && result.known.is_none()
-            && (alone == Alone::Confirmed || !may_be_known);
-        if counts && is_new {
-            self.unannounced.push(result.id.clone());
+        let check = result.failure.as_ref().map(|failure| &*failure.check);
+        let is_fatal = matches!(check, Some(checks::RETURNS_IN_TIME | CLIENT_CRASH))
+            || (result.status == CaseStatus::Error && next.is_none());
+        self.is_hopeless |= is_fatal && case.is_basic() && self.repeat(&id).is_none();
+        if result.failure.is_some() && result.known.is_none() {
             self.skip_larger_than(&case);
         }
-        if result.status == CaseStatus::Passed && self.is_thorough() {
-            self.add(plan::pairs(&case, &attempt.requests));
+        let earlier = self.tried.extract_if(.., |t| t.result.id == id).next();
+        let had_passed = earlier
+            .as_ref()
+            .is_some_and(|t| t.result.status == CaseStatus::Passed);
+        if result.status == CaseStatus::Passed && !had_passed && self.is_thorough() {
+            self.add(plan::pairs(&case, &observed.requests));
         }
-        self.finished.push(Finished {
+        if let Some(earlier) = earlier.filter(|_| had_violation) {
+            observed = earlier.observed;
+        }
+        self.tried.push(Tried {
             case,
-            attempt,
-            alone,
+            result,
+            round,
+            observed,
         });
     }
 
-    /// Drops the cases that contain a failed one, because they would only repeat its failure.
+    /// Stops the cases that contain a failed one, because they would only repeat its failure.
     fn skip_larger_than(&mut self, failed: &Case) {
-        let count = |s: &Schedule| s.waiting.len() + s.running.len() + s.finished.len();
-        let before = count(self);
+        let is_larger = |case: &Case| case.contains(failed);
+        self.has_skipped |= failed.records().is_some()
+            || self.unfinished().any(|(case, _)| is_larger(case))
+            || self.tried.iter().any(|tried| is_larger(&tried.case));
         self.waiting.remove_larger(failed);
-        for (_, (_, _, task)) in self
-            .running
-            .extract_if(|_, (case, ..)| case.contains(failed))
-        {
-            task.abort();
-        }
-        self.finished.retain(|f| !f.case.contains(failed));
-        self.has_skipped |= count(self) < before || failed.records().is_some();
+        let larger = self.running.values().filter(|job| is_larger(&job.case));
+        larger.for_each(|job| job.stop.cancel());
         self.broken.push(failed.clone());
     }
 
@@ -388,29 +426,21 @@ impl Schedule {
         (self.unfinished()).any(|(case, round)| case.is_basic() && is_awaited(round))
     }
 
-    /// Whether a basic case has failed, and must still be confirmed.
-    fn doubts_basics(&mut self) -> bool {
-        let is_doubtful = |f: &Finished| f.case.is_basic() && f.is_doubtful();
-        if !self.finished.iter().any(is_doubtful) || self.broken.iter().any(Case::is_basic) {
-            return false;
-        }
-        // A case for which another one stands never runs alone, so nothing may wait for it.
-        let due = self.doubtful();
-        due.iter().any(|at| is_doubtful(&self.finished[*at]))
-    }
-
-    /// Prints the findings that count, with the case that explains each best.
+    /// Prints the new findings, with the case that explains each best.
     fn announce(&mut self) {
-        if self.unannounced.is_empty() || self.awaits_basics() || self.doubts_basics() {
+        if self.broken.is_empty() || self.awaits_basics() {
             return;
         }
-        self.sort();
-        for result in self.finished.iter().map(|f| &f.attempt.result) {
-            if self.unannounced.contains(&result.id) {
-                self.progress.confirmed(result);
-            }
+        let mut failed: Vec<&Tried> = self
+            .tried
+            .iter()
+            .filter(|t| t.result.failure.is_some())
+            .collect();
+        failed.retain(|tried| !self.is_superseded(&tried.case));
+        failed.sort_by_cached_key(|tried| tried.rank());
+        for tried in failed {
+            self.progress.confirmed(&tried.result);
         }
-        self.unannounced.clear();
     }
 
     /// Adds the cases that a recording makes possible.
@@ -424,59 +454,41 @@ impl Schedule {
         self.add(cases);
     }
 
-    /// Puts the cases that best explain a bug first, beginning with its worst symptom and its most
-    /// serious trigger.
-    fn sort(&mut self) {
-        self.finished.sort_by_key(|Finished { case, attempt, .. }| {
-            let failure = attempt.result.failure.as_ref();
-            let failed_early = case.is_basic() && attempt.failed_early;
-            (
-                // A race cannot be repeated at will.
-                failure.is_some() && plan::is_race(&attempt.result.id),
-                // Any other failure may only repeat that of a basic case.
-                failure.is_some() && !case.is_basic(),
-                failure.is_some() && !confirm::is_safety_violation(&attempt.result),
-                failure.and_then(|failure| failure.trigger),
-                confirm::is_incidental(&attempt.result),
-                failure.is_some() && !attempt.reached && case.records().is_none(),
-                // The ending of each basic case contains the other two operations.
-                !failed_early,
-                case.records().filter(|_| failed_early).map(|(_, op)| op),
-                case.rank(),
-            )
-        });
-    }
-
-    /// The results. A finding begins with a case that fails alone, if it has one.
-    pub(super) fn into_results(mut self) -> Vec<CaseResult> {
-        self.sort();
-        let with = |alone: Alone| -> Vec<CaseResult> {
-            let finished = self.finished.iter().filter(|f| f.alone == alone);
-            finished.map(|f| f.attempt.result.clone()).collect()
-        };
-        let confirmed = with(Alone::Confirmed);
-        let counting = [with(Alone::NotRepeated), confirmed.clone()].concat();
-        for f in self
-            .finished
-            .iter_mut()
-            .filter(|f| f.alone == Alone::NotTried)
-        {
-            confirm::discount(&mut f.attempt.result, &counting);
+    /// The results. A case that was stopped for another's failure is listed only if it has proved a
+    /// violation. A finding begins with a case that fails alone, if it has one.
+    pub(super) fn results(&mut self) -> Vec<CaseResult> {
+        self.tried.sort_by_cached_key(Tried::rank);
+        let mut results = Vec::new();
+        for tried in &self.tried {
+            let mut result = tried.result.clone();
+            let is_listed =
+                self.has_finished(tried) || result.failure.is_some() || self.cx.stop.is_cancelled();
+            if (!is_listed || self.is_superseded(&tried.case))
+                && !result.with_further().any(is_proof)
+            {
+                continue;
+            }
+            let setting = self.ledger.reproduced_in(&result);
+            if setting > Some(Setting::Alone) {
+                let earlier: Vec<_> = tried.observed.earlier_cases.iter().map(Case::id).collect();
+                result.repeat = self.cx.options.command(&self.cx.options.cases.0);
+                result.notes.push(match setting {
+                    Some(Setting::Replay) => format!(
+                        "A case fails only in a process that has served other cases: {}.",
+                        earlier.join(", ")
+                    ),
+                    _ => NEEDS_OTHERS.into(),
+                });
+            }
+            results.push((setting, result));
         }
-        self.finished.sort_by_key(|f| {
-            f.alone == Alone::NotRepeated && confirmed.iter().any(|c| c.explains(&f.attempt.result))
+        let alone = results
+            .iter()
+            .filter(|(setting, _)| *setting == Some(Setting::Alone));
+        let alone: Vec<CaseResult> = alone.map(|(_, result)| result.clone()).collect();
+        results.sort_by_key(|(setting, result)| {
+            *setting > Some(Setting::Alone) && alone.iter().any(|other| other.explains(result))
         });
-        self.finished
-            .into_iter()
-            .map(|f| f.attempt.result)
-            .collect()
-    }
-
-    /// Ends the cases that are still running, and puts them back in the queue.
-    pub(super) async fn stop(&mut self) {
-        self.tasks.shutdown().await;
-        for (_, (case, round, _)) in self.running.drain() {
-            self.waiting.push(case, round, &self.cx.lock);
-        }
+        results.into_iter().map(|(_, result)| result).collect()
     }
 }

@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, Results};
 use indicatif::ProgressBar;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio_util::sync::CancellationToken;
 
 use super::capacity::{Capacity, Usage};
 use super::context::Context;
@@ -14,11 +16,12 @@ use super::progress::Progress;
 use super::queue::Schedule;
 use super::rivals::Rivals;
 use super::spare::SpareServers;
-use super::{calibrate, confirm, diagnose, discover};
+use super::{calibrate, diagnose, discover, folder};
 use crate::suite::cases::selection::{self, Selection};
 use crate::suite::cases::{Lock, plan};
-use crate::suite::driver::Cluster;
-use crate::suite::findings::source;
+use crate::suite::driver::{Cluster, Driver};
+use crate::suite::findings::ledger::is_proof;
+use crate::suite::findings::{salvage, source};
 use crate::suite::options::Options;
 use crate::system::System;
 use crate::testbed::{RunError, Testbed, signals};
@@ -73,34 +76,82 @@ pub(in crate::suite) async fn test(
     bar.set_message("cases");
     let progress = Progress::new(bar);
     let mut schedule = Schedule::new(cx.clone(), capacity, recordings, progress, own_lists);
-    let calibration = async {
-        let calibrated = calibrate::calibrate(probe.driver, may_be_delayed).await;
-        calibrated.map_err(RunError::Wrong)?;
-        std::future::pending().await
-    };
-    let ended: Result<_, RunError> = tokio::select! {
-        stopped_early = schedule.run() => Ok((stopped_early, false)),
-        failed = calibration => failed,
-        Some(()) = interrupts.recv() => Ok((false, true)),
-    };
-    schedule.stop().await;
+    salvage::begin_test(dir, &results, &cx.options.known)
+        .map_err(RunError::io(dir.display().to_string()))?;
+    let ended = supervise(
+        &cx,
+        &mut schedule,
+        (probe.driver, may_be_delayed),
+        interrupts,
+    )
+    .await;
     cx.spare.stop().await;
     results.failure = exited_server(testbed).await.or(schedule.failure.take());
     results.skipped_larger = schedule.has_skipped;
     results.operations = schedule.recorded.operations();
-    results.cases = schedule.into_results();
+    results.cases = schedule.results();
+    // The survey repeats what the basic cases do, so it is listed only if it shows something new.
+    let is_new = |survey: &CaseResult| !results.cases.iter().any(|case| case.explains(survey));
+    let survey = schedule.ledger.result(folder::SURVEY, None).filter(is_new);
+    results.cases.extend(survey);
     match ended {
-        Ok(how) => (results.stopped_early, results.interrupted) = how,
+        Ok(_) if cx.stop.is_cancelled() => results.interrupted = true,
+        Ok(stopped_early) => results.stopped_early = stopped_early,
         // A safety violation is proof whatever the lock-delay is, so it must not be discarded.
-        Err(RunError::Wrong(why)) if results.cases.iter().any(confirm::is_safety_violation) => {
+        Err(why) if results.cases.iter().any(is_proof) => {
+            results
+                .cases
+                .retain(|case| case.failure.is_none() || is_proof(case));
             results.failure = Some(why);
         }
-        Err(error) => return Err(error),
+        Err(why) => return Err(RunError::Wrong(why)),
     }
     only(&mut results, &cx.options.cases)?;
+    schedule.ledger.guard(&mut results);
     source::attach(&mut results.cases);
     results.seconds = started.elapsed().as_secs_f64();
     Ok(results)
+}
+
+/// Runs the schedule beside the calibration of `probe`, and returns whether it stopped early.
+///
+/// # Errors
+/// If the calibration shows that the lock cannot be tested.
+async fn supervise(
+    cx: &Context,
+    schedule: &mut Schedule,
+    (mut probe, may_be_delayed): (Driver, bool),
+    mut interrupts: UnboundedReceiver<()>,
+) -> Result<bool, String> {
+    let ended = CancellationToken::new();
+    let calibrating = async {
+        let calibration = calibrate::calibrate(&mut probe, may_be_delayed);
+        let calibrated = ended
+            .run_until_cancelled(calibration)
+            .await
+            .unwrap_or(Ok(()));
+        if calibrated.is_err() {
+            cx.stop.cancel();
+        }
+        (
+            calibrated,
+            folder::check_probe(&cx.options, &cx.cluster, probe, &cx.dir),
+        )
+    };
+    let listening = ended.run_until_cancelled(async {
+        if interrupts.recv().await.is_some() {
+            cx.stop.cancel();
+        }
+    });
+    let running = async {
+        let _ends_the_others = ended.drop_guard_ref();
+        schedule.run().await
+    };
+    let (stopped_early, (calibrated, survey), _) = tokio::join!(running, calibrating, listening);
+    if let Some(survey) = survey {
+        schedule.ledger.append(survey);
+    }
+    calibrated.map(|()| stopped_early)
 }
 
 fn jobs(options: &Options, lock: &Lock, system: Option<&Arc<dyn System>>) -> usize {
@@ -144,7 +195,7 @@ async fn exited_server(testbed: &Testbed) -> Option<String> {
     None
 }
 
-/// Keeps the selected cases, and the failed cases that prevented the discovery of others.
+/// Keeps the selected cases, every failed case, and those that prevented the discovery of others.
 fn only(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
     let has_case = |word: &&String| {
         results
@@ -171,8 +222,10 @@ fn only(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
             "this lock has no case {word:?}; {advice}"
         )));
     }
-    results
-        .cases
-        .retain(|case| selection.has(&case.id) || (missing.is_some() && is_bad(case)));
+    let is_telling =
+        |case: &CaseResult| matches!(case.status, CaseStatus::Failed | CaseStatus::Unknown);
+    results.cases.retain(|case| {
+        selection.has(&case.id) || is_telling(case) || (missing.is_some() && is_bad(case))
+    });
     Ok(())
 }

@@ -199,7 +199,8 @@ impl Results {
 
 fn all_findings(results: &Results) -> Vec<Finding<'_>> {
     let mut findings: Vec<Finding<'_>> = Vec::new();
-    for new in results.cases.iter().filter_map(Finding::of) {
+    let further = results.cases.iter().flat_map(|case| &case.further);
+    for new in results.cases.iter().chain(further).filter_map(Finding::of) {
         match findings
             .iter_mut()
             .find(|known| known.case.explains(new.case))

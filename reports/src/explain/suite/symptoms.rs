@@ -185,6 +185,13 @@ fn of_check(check: &str) -> Option<Named> {
         ),
         checks::SERVERS_RUN_ON => ("crash", "A server crashed."),
         checks::REVOKED_EARLY => ("lost", "The service ended a lease before its time."),
+        checks::LOST_UPDATE => (
+            TWO_HOLDERS,
+            "An update that was made under the lock was lost.",
+        ),
+        checks::STALE_FENCE_ACCEPTED => {
+            ("token-order", "The store accepted a stale fencing token.")
+        }
         checks::FAIR => ("unfair", "A waiter lost its turn."),
         _ => return None,
     })

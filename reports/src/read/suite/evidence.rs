@@ -6,6 +6,7 @@ use std::path::Path;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
+use super::noise::Noise;
 use crate::error::ReportError;
 
 pub const EVIDENCE_FILE: &str = "evidence.json";
@@ -114,12 +115,14 @@ pub struct Evidence {
     /// The longest stall of a worker or a server, if it exceeded 5% of the lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_ms: Option<u64>,
-    /// The case's violation did not recur when it ran alone, so that stall counts as its trigger.
+    /// That stall counts as the trigger of the case's violation. Only earlier releases set this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stall_is_fault: bool,
     /// When and how the process under test ended by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash: Option<Proof>,
+    #[serde(default)]
+    pub noise: Noise,
 }
 
 /// How much evidence a case has.

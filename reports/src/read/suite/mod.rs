@@ -4,6 +4,7 @@
 mod evidence;
 pub(crate) mod grants;
 pub(crate) mod json;
+mod noise;
 mod results;
 mod source;
 pub(crate) mod trace;
@@ -11,6 +12,7 @@ pub(crate) mod trace;
 pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapKind, Proof, ProofKind, Step, Tally, Trigger,
 };
+pub use self::noise::{ClockStep, Delay, Noise};
 pub use self::results::{
     CLIENT_CRASH, CaseResult, CaseStatus, Failure, Known, RESULTS_FILE, Recorded, Repeats, Results,
     SERVICE, STALE_RESPONSE, ServerSummary,

@@ -66,9 +66,12 @@ pub struct Failure {
     /// The lock was held as a semaphore, which may have several holders.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_semaphore: bool,
-    /// A stall of the machine triggered it, so its case does not tell which method is at fault.
+    /// A stall of the machine triggered it. Only earlier releases set this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_stall: bool,
+    /// The trigger that timing may have supplied, if the history shows a race or a stall.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chance: Option<Trigger>,
     /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
@@ -124,6 +127,9 @@ pub struct CaseResult {
     /// The number of its actions, if it is a generated list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub list_length: Option<usize>,
+    /// Its other failures. If any failure is not a known finding, then `failure` is not either.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further: Vec<CaseResult>,
 }
 
 /// What a file of known findings says about one of them.
@@ -133,7 +139,7 @@ pub struct CaseResult {
 pub struct Known {
     pub reason: String,
     pub link: String,
-    /// The file does not list the case, which has a known symptom and does not fail every time.
+    /// The file does not list the case, but a race or a stall can have triggered the known bug.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub by_chance: bool,
 }
@@ -215,6 +221,7 @@ impl Failure {
             holder_was_killed: false,
             is_semaphore: false,
             follows_stall: false,
+            chance: None,
             fault: None,
             lock: None,
             unpromised: None,
@@ -268,7 +275,13 @@ impl CaseResult {
             repeats: None,
             evidence: None,
             list_length: None,
+            further: Vec::new(),
         }
+    }
+
+    /// This result, followed by those of the case's other failures.
+    pub fn with_further(&self) -> impl Iterator<Item = &CaseResult> + Clone {
+        std::iter::once(self).chain(&self.further)
     }
 
     /// Its name with `N` for each request number, such as `release/N/delay-past-lease`. This does

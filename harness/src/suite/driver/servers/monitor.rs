@@ -9,11 +9,15 @@ use tokio::time::{sleep, timeout};
 
 use super::stage::Stage;
 use crate::record::events;
+use crate::suite::driver::core::Driver;
+use crate::suite::driver::meter::Waits;
 use crate::suite::driver::process::now;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The pause between two questions about the leader, unless an action is waiting for one.
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause between two readings of the kernel's counters.
+const WAITS_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the service may take to name its leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -35,6 +39,7 @@ impl Stage {
                 sleep(INTERVAL).await;
             }
         });
+        self.spawn(self.clone().measure_waits());
         if !self.servers.has_leader {
             return;
         }
@@ -46,6 +51,19 @@ impl Stage {
                 sleep(LEADER_INTERVAL.max(asked.elapsed())).await;
             }
         });
+    }
+
+    /// Records how long the servers wait for a processor or a disk.
+    async fn measure_waits(self: Arc<Self>) {
+        loop {
+            let waits = Waits::of(self.env.nodes.iter().flat_map(|node| node.pids())).with_disk();
+            let record = |driver: &mut Driver| {
+                let time = driver.state.time(now());
+                driver.state.meter.add_waits(waits, time);
+            };
+            self.remote.with(record).await;
+            sleep(WAITS_INTERVAL).await;
+        }
     }
 
     pub(super) fn measure_logs(&self) {

@@ -123,6 +123,9 @@ impl ServerCase {
                 _ => None,
             }
             .map(Into::into);
+            if let Some(journal) = &self.driver.state.journal {
+                journal.begin_step(&self.driver.evidence, first + nth);
+            }
             let result = self.perform(*action, &actions[nth..]).await;
             let result = result.map(|Effect(proved, outage)| {
                 let step = &mut self.driver.evidence.steps[first + nth];
@@ -234,6 +237,7 @@ impl ServerCase {
             self.driver.state.complete(call, unknown, None, now());
         }
         self.driver.record(events::phase(Phase::End));
+        self.driver.evidence.noise = self.driver.state.meter.noise.clone();
     }
 
     pub(in crate::suite) fn trace(&self) -> Vec<TraceLine> {
@@ -328,6 +332,13 @@ impl Stage {
         let mut longest = None;
         for role in roles {
             let nodes = self.bind(fault, role).await?;
+            let add_step = move |driver: &mut Driver| {
+                let step = driver.plan([ServerStep::Fault(fault, role).describe()]);
+                let step = &mut driver.evidence.steps[step];
+                step.began = Some(driver.state.time(now()));
+                step.fault = Some(fault.kind().into());
+            };
+            self.remote.with(add_step).await;
             let since = self.begin(fault, &nodes).await?.since;
             let served_at = self.await_majority(LONGEST_FAILOVER).await;
             let Some(served_at) = served_at else {

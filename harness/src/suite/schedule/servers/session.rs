@@ -17,7 +17,10 @@ use super::survey::{Survey, survey};
 use crate::suite::cases::ServerList;
 use crate::suite::cases::selection::{is_pattern, matches};
 use crate::suite::cases::servers::plan;
+use crate::suite::findings::ledger::Ledger;
+use crate::suite::findings::salvage;
 use crate::suite::options::Options;
+use crate::suite::schedule::folder::SURVEY;
 use crate::suite::schedule::progress::Progress;
 use crate::suite::schedule::session::empty_results;
 use crate::testbed::{RunError, signals};
@@ -37,7 +40,7 @@ pub(in crate::suite) async fn test(
         bar: bar.clone(),
         stop: SetOnce::new(),
     };
-    let survey = {
+    let mut survey = {
         let mut surveying = pin!(survey(&site, dir));
         loop {
             tokio::select! {
@@ -58,13 +61,21 @@ pub(in crate::suite) async fn test(
         Some(_) => 1,
         None => survey.jobs.min(lists.len()),
     };
+    salvage::begin_test(dir, &results, &site.options.known)
+        .map_err(RunError::io(dir.display().to_string()))?;
+    let mut ledger = Ledger::new(&site.options.known, &survey.lock.facts.name);
+    survey
+        .attempts
+        .drain(..)
+        .for_each(|attempt| ledger.append(attempt));
     let cx = Arc::new(Context {
         site,
         survey,
         dir: dir.into(),
         starting: Semaphore::new(1),
         jobs,
-        stalls_alone: RwLock::new(false),
+        ledger: ledger.into(),
+        machine: RwLock::default(),
     });
     run_all(&cx, &lists, &mut results, interrupts).await;
     // A finding begins with its shortest case.
@@ -72,6 +83,9 @@ pub(in crate::suite) async fn test(
     results
         .cases
         .sort_by_cached_key(|case| (case.id.matches('+').count(), position(case)));
+    let ledger = cx.ledger.lock();
+    results.cases.extend(ledger.result(SURVEY, None));
+    ledger.guard(&mut results);
     results.seconds = started.elapsed().as_secs_f64();
     Ok(results)
 }
@@ -125,22 +139,31 @@ async fn run_all(
         results.cases.push(result);
     }
     let (mut tasks, mut progress) = (JoinSet::new(), Progress::new(&cx.site.bar));
+    let mut running: Vec<String> = Vec::new();
     loop {
         while let Some(list) = waiting.pop_if(|_| tasks.len() < cx.jobs && !stop.initialized()) {
             let cx = cx.clone();
-            tasks.spawn(async move { attempt::run(&cx, &list).await });
+            running.push(list.to_string());
+            tasks.spawn(async move {
+                attempt::run(&cx, &list).await;
+                list.to_string()
+            });
         }
         let has_run = results.cases.iter().filter(|case| case.folder.is_some());
         progress.update(
             results.cases.len(),
             has_run.count(),
-            waiting.len() + tasks.len(),
+            running.iter().cloned(),
+            waiting.len(),
         );
         tokio::select! {
             ended = tasks.join_next() => match ended {
-                Some(Ok(result)) => {
-                    result.iter().filter(|r| r.known.is_none()).for_each(|r| progress.confirmed(r));
-                    results.cases.extend(result);
+                Some(Ok(id)) => {
+                    running.retain(|other| *other != id);
+                    let result = cx.ledger.lock().result(&id, options.repeat);
+                    result.iter().for_each(|result| progress.confirmed(result));
+                    let lists_all = results.interrupted || !stop.initialized();
+                    results.cases.extend(result.filter(|r| lists_all || r.failure.is_some()));
                 }
                 Some(Err(e)) => std::panic::resume_unwind(e.into_panic()),
                 None => break,

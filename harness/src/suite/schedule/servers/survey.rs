@@ -3,17 +3,21 @@
 //! follow from that.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fencepost_nemesis::env::Deed;
+use fencepost_reports::suite::SERVICE;
 
 use super::deployment::{Deployment, Site};
 use crate::host::{NodeSpec, Running, spawn};
 use crate::suite::cases::{Lock, Routing, SLACK, ServerFault, Servers};
-use crate::suite::driver::{ServerCase, cores};
+use crate::suite::driver::{Cluster, ServerCase, cores};
+use crate::suite::findings::ledger::Attempt;
 use crate::suite::options::Options;
 use crate::suite::schedule::capacity::Usage;
 use crate::suite::schedule::discover;
+use crate::suite::schedule::folder::{self, Folder};
 use crate::suite::schedule::rivals::Rivals;
 use crate::system::{SNAPSHOT_WRITES, USUAL_SNAPSHOT_WRITES, Which};
 use crate::testbed::RunError;
@@ -31,6 +35,8 @@ pub(super) struct Survey {
     pub servers: Servers,
     /// How many clusters can run at once.
     pub jobs: usize,
+    /// Its own histories, if they show a violation.
+    pub attempts: Vec<Attempt>,
 }
 
 pub(super) async fn survey(site: &Site, dir: &Path) -> Result<Survey, RunError> {
@@ -61,26 +67,15 @@ async fn examine(
         _ = site.stop.wait() => return Err(RunError::Interrupted),
     };
     let mut lock = probe.driver.lock.clone();
-    drop((probe, rivals));
+    let mut attempts = Vec::from_iter(folder::check_probe(options, cluster, probe.driver, dir));
+    drop((probe.worker, rivals));
     let specs = deployment.system.nodes(env.host.site());
     let mut servers = describe(options, &lock, env, &specs)?;
     servers.impossible = impossible(deployment, env, &specs);
     servers.recovery = RECOVERY + 3 * start_time;
     if servers.routing != Routing::Unpinned && !options.only_lists {
         site.bar.set_message("measuring a failover");
-        let case = ServerCase::start(cluster, (&lock, &servers), &[], dir).await;
-        let mut case = case.map_err(RunError::Setup)?;
-        let measured = tokio::select! {
-            measured = async {
-                lock.has_fixed_lease |= case.ignores_lease().await;
-                case.calibrate().await
-            } => Some(measured),
-            _ = site.stop.wait() => None,
-        };
-        case.close().await;
-        // If the measurement fails, the cases show why.
-        (servers.routing, servers.failover) =
-            measured.ok_or(RunError::Interrupted)?.unwrap_or_default();
+        attempts.extend(measure(site, cluster, &mut lock, &mut servers, dir).await?);
     }
     servers.recovery += 4 * servers.failover.unwrap_or_default();
     servers.recovery = servers
@@ -103,7 +98,41 @@ async fn examine(
         lock,
         servers,
         jobs,
+        attempts,
     })
+}
+
+/// Measures the routing and a failover. Returns that attempt if its history shows a violation.
+async fn measure(
+    site: &Site,
+    cluster: &Arc<Cluster>,
+    lock: &mut Lock,
+    servers: &mut Servers,
+    test: &Path,
+) -> Result<Option<Attempt>, RunError> {
+    let case = ServerCase::start(cluster, (lock, servers), &[], test).await;
+    let mut case = case.map_err(RunError::Setup)?;
+    let measuring = async {
+        lock.has_fixed_lease |= case.ignores_lease().await;
+        // If the measurement fails, the cases show why.
+        (servers.routing, servers.failover) = case.calibrate().await.unwrap_or_default();
+    };
+    tokio::select! {
+        () = measuring => {}
+        _ = site.stop.wait() => {}
+    }
+    case.close().await;
+    let mut planned = folder::planned_survey(&site.options, SERVICE);
+    let dir = folder::assign(test, &mut planned);
+    let folder = Folder::new(&site.options, cluster, lock, planned, &dir).for_servers(lock);
+    folder.begin(&mut case.driver);
+    let trace = case.trace();
+    let attempt = folder.finish(case.driver, &trace, false);
+    if attempt.violations.is_empty() {
+        let _ = std::fs::remove_dir_all(&dir);
+        return Ok(None);
+    }
+    Ok(Some(attempt))
 }
 
 fn describe(

@@ -1,0 +1,171 @@
+//! Lists the distinct violations in the folder of one attempt.
+//!
+//! A verdict has one example for each check, so one violation can hide another. A history that has
+//! failed is therefore checked again up to each new trigger, and without the locks that have failed
+//! already. What else goes wrong with such a lock is taken for a consequence.
+
+use std::path::Path;
+
+use fencepost_checker::checks::{self, told};
+use fencepost_checker::judge::{history_of, judge_events};
+use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile};
+use fencepost_history::{Event, Reader, RunFile};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, Failure, SERVICE};
+
+use super::diagnosis::{diagnose, run_file};
+use super::ledger::{Violation, is_safety};
+use super::{excuses, fixes, server_failure};
+use crate::suite::cases::plan::is_race;
+
+/// How often a history is checked without the locks that have failed.
+const PASSES: usize = 4;
+
+struct Search<'a> {
+    dir: &'a Path,
+    run: RunFile,
+    events: &'a [Event],
+    evidence: &'a Evidence,
+    outcome: &'a CaseResult,
+    failed_locks: Vec<String>,
+    found: Vec<Violation>,
+}
+
+/// The violations in `dir`, with the most telling first.
+pub(super) fn find(
+    dir: &Path,
+    mut verdict: VerdictFile,
+    evidence: &Evidence,
+    outcome: &CaseResult,
+) -> Vec<Violation> {
+    let Some(run) = run_file(dir) else {
+        return Vec::new();
+    };
+    for name in [checks::LOST_UPDATE, checks::STALE_FENCE_ACCEPTED] {
+        if let Some(check) = verdict.checks.get_mut(name)
+            && outcome.evidence.is_some()
+            && !excuses::follows_expiry(check, &run)
+        {
+            check.expected = Expected::NotViolated;
+        }
+    }
+    if most_telling(&verdict).is_none() {
+        return Vec::new();
+    }
+    let records = Reader::open(&history_of(dir)).into_iter().flatten();
+    let events: Vec<Event> = records.map_while(Result::ok).map(|r| r.event).collect();
+    let mut search = Search {
+        dir,
+        run,
+        events: &events,
+        evidence,
+        outcome,
+        failed_locks: Vec::new(),
+        found: Vec::new(),
+    };
+    search.add(verdict);
+    for _ in 0..PASSES {
+        let failed = search.failed_locks.clone();
+        search.add_part(|event| !failed.iter().any(|lock| event.key.as_deref() == Some(lock)));
+        if search.failed_locks == failed {
+            break;
+        }
+    }
+    let condition = |time| (evidence.trigger_at(time), evidence.faults_at(time));
+    let starts = evidence.steps.iter().filter_map(|step| step.began);
+    for end in starts.filter(|time| condition(*time) != condition(time.saturating_sub(1))) {
+        search.failed_locks.clear();
+        search.add_part(|event| event.time < end);
+    }
+    search.found
+}
+
+fn most_telling(verdict: &VerdictFile) -> Option<(&str, &CheckResult)> {
+    let named = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
+    told(named).into_iter().find(|(_, c)| !c.as_expected())
+}
+
+impl Search<'_> {
+    /// Adds the safety violations that a part of the history proves by itself.
+    fn add_part(&mut self, is_kept: impl Fn(&Event) -> bool) {
+        let mut verdict = judge_events(&self.run, self.events.iter().filter(|e| is_kept(e)));
+        verdict
+            .checks
+            .retain(|name, check| is_safety(name) && !check.details.assumes_token_order);
+        self.add(verdict);
+    }
+
+    fn add(&mut self, mut verdict: VerdictFile) {
+        while let Some((name, check)) = most_telling(&verdict) {
+            let lock = self
+                .lock_of(check)
+                .filter(|_| name != checks::SERVERS_RUN_ON);
+            // These two checks only repeat what a more specific one has found.
+            let is_summary = [checks::LINEARIZABLE, checks::DOUBLE_HOLDER].contains(&name);
+            let is_consequence = lock.as_ref().is_some_and(|l| self.failed_locks.contains(l));
+            if self.found.is_empty() || !(is_summary || is_consequence) {
+                self.found.extend(self.describe(&verdict, lock.as_deref()));
+                self.failed_locks.extend(lock);
+            }
+            let name = name.to_owned();
+            verdict
+                .checks
+                .entry(name)
+                .and_modify(|check| check.expected = Expected::Any);
+        }
+    }
+
+    fn lock_of(&self, check: &CheckResult) -> Option<String> {
+        if let Some(grant) = check.details.grants.first() {
+            return Some(grant.lock.clone());
+        }
+        let mut cited = self
+            .events
+            .iter()
+            .filter(|e| check.evidence.contains(&e.index));
+        cited.find_map(|event| event.key.as_deref().map(Into::into))
+    }
+
+    /// Describes the most telling violation of `verdict`, which concerns `lock`.
+    fn describe(&self, verdict: &VerdictFile, lock: Option<&str>) -> Option<Violation> {
+        let ((name, check), evidence) = (most_telling(verdict)?, self.evidence);
+        let mut fix = None;
+        let failure = if self.outcome.method == SERVICE {
+            server_failure::describe(&self.run, (name, check), lock, evidence)
+        } else {
+            let diagnosis = diagnose(self.dir, verdict, self.outcome)?;
+            fix = fixes::choose(&diagnosis);
+            let mut failure = diagnosis.failure;
+            let chance = excuses::chance(&failure, check, evidence, is_race(&self.outcome.id));
+            failure.chance = chance.filter(|_| self.outcome.evidence.is_some());
+            failure
+        };
+        let mut result = failed(self.outcome, failure, evidence);
+        result.fix = fix.map(|fix| fix.name.into());
+        result.advice = fix.map(|fix| fix.text.into());
+        let excuse = excuses::of_violation(&result, check, evidence);
+        Some(Violation { result, excuse })
+    }
+}
+
+/// The result of a case with this failure.
+pub(super) fn failed(
+    outcome: &CaseResult,
+    mut failure: Failure,
+    evidence: &Evidence,
+) -> CaseResult {
+    let mut result = outcome.clone();
+    if failure.fault.is_none() && outcome.evidence.is_some() {
+        failure.trigger = failure.trigger.max(Some(evidence.trigger_at(failure.time)));
+        failure.follows_stall = evidence.stall_is_fault;
+    }
+    if failure.method != result.method {
+        // The disturbed request says nothing about a failure that points to another method.
+        result.source = None;
+        if let Some(action) = evidence.ending_at(failure.time) {
+            failure.explanation += &format!("; this came in the case's ending, at \"{action}\"");
+        }
+    }
+    (result.status, result.reason) = (CaseStatus::Failed, String::new());
+    result.failure = Some(failure);
+    result
+}

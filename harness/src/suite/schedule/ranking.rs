@@ -1,0 +1,43 @@
+//! Orders the client cases that have run, so that each finding begins with the case that explains
+//! it best.
+
+use fencepost_reports::suite::CaseResult;
+
+use super::attempt::Observed;
+use crate::suite::cases::{Case, plan};
+use crate::suite::driver::Round;
+use crate::suite::findings::ledger::is_safety;
+
+/// A case that has an attempt.
+pub(super) struct Tried {
+    pub case: Case,
+    /// What the ledger derives for it at present.
+    pub result: CaseResult,
+    /// The round of its next attempt.
+    pub round: Round,
+    /// What its first failed attempt observed, or else its last attempt.
+    pub observed: Observed,
+}
+
+impl Tried {
+    /// A sort key that puts the worst symptom and the most serious trigger first.
+    pub(super) fn rank(&self) -> impl Ord + use<> {
+        let (case, failure) = (&self.case, self.result.failure.as_ref());
+        let failed_early = case.is_basic() && self.observed.failed_early;
+        (
+            // A race cannot be repeated at will.
+            failure.is_some() && plan::is_race(&self.result.id),
+            // Any other failure may only repeat that of a basic case.
+            failure.is_some() && !case.is_basic(),
+            failure.is_some_and(|failure| !is_safety(&failure.check)),
+            failure.and_then(|failure| failure.trigger),
+            // A case about the method that has failed explains the failure better.
+            failure.is_some_and(|failure| failure.method != self.result.method),
+            failure.is_some() && !self.observed.reached && case.records().is_none(),
+            // The ending of each basic case contains the other two operations.
+            !failed_early,
+            case.records().filter(|_| failed_early).map(|(_, op)| op),
+            case.rank(),
+        )
+    }
+}
