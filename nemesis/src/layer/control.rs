@@ -7,6 +7,10 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::breakpoint::{Recording, Request};
 use super::rule::{Answer, Command};
 
 /// The name of the control file in the disk's root directory. It is not listed, and only root may
@@ -17,7 +21,7 @@ pub(crate) const CONTROL: &str = ".fencepost-disk";
 /// layered disk does not count operations on it.
 pub(crate) const PROBE: &str = ".fencepost-probe";
 
-/// The maximum size of a response, in bytes.
+/// How many bytes of a response are read at once.
 const ANSWER: usize = 4096;
 
 /// The open control file. It stays usable after the node's process, through whose root it was
@@ -41,9 +45,26 @@ impl Control {
     /// # Errors
     /// If the process that serves the disk has exited.
     pub fn ask(&self, command: &Command) -> io::Result<Answer> {
-        self.0.write_all_at(&serde_json::to_vec(command)?, 0)?;
-        let mut answer = vec![0; ANSWER];
-        let size = self.0.read_at(&mut answer, 0)?;
-        Ok(serde_json::from_slice(&answer[..size])?)
+        self.exchange(command)
+    }
+
+    /// Sets, polls or ends a breakpoint.
+    ///
+    /// # Errors
+    /// If the process that serves the disk has exited.
+    pub fn breakpoint(&self, request: &Request) -> io::Result<Recording> {
+        self.exchange(request)
+    }
+
+    fn exchange<T: DeserializeOwned>(&self, request: &impl Serialize) -> io::Result<T> {
+        self.0.write_all_at(&serde_json::to_vec(request)?, 0)?;
+        let (mut response, mut part) = (Vec::new(), [0; ANSWER]);
+        loop {
+            let size = self.0.read_at(&mut part, response.len() as u64)?;
+            response.extend(&part[..size]);
+            if size < ANSWER {
+                return Ok(serde_json::from_slice(&response)?);
+            }
+        }
     }
 }

@@ -6,18 +6,19 @@ use std::ffi::OsStr;
 use std::fs::{self, File, FileTimes, Permissions};
 use std::io;
 use std::os::unix::fs::{DirEntryExt, OpenOptionsExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fuser::{FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, Request, TimeOrNow};
 use parking_lot::Mutex;
 
+use super::breakpoint::{Freezer, Mutation, Operation};
 use super::control::PROBE;
 use super::handles::{Entry, Handle, Handles};
 use super::inodes::{Inodes, kind};
 use super::rule::{Answer, Command, Lost, Met, Op};
 use super::rules::{Fate, Rules};
-use super::unkept::Unkept;
+use super::undo_log::UndoLog;
 
 /// Zero, so that the kernel caches only pages that were read, and asks for names and sizes each
 /// time.
@@ -31,8 +32,9 @@ pub(crate) struct Disk {
     pub inodes: Inodes,
     pub handles: Handles,
     rules: Rules,
-    pub unkept: Unkept,
+    pub undo_log: UndoLog,
     lost: Mutex<Lost>,
+    freezer: Freezer,
 }
 
 impl Disk {
@@ -45,14 +47,44 @@ impl Disk {
             inodes: Inodes::new(below)?,
             handles: Handles::default(),
             rules: Rules::default(),
-            unkept: Unkept::default(),
+            undo_log: UndoLog::default(),
             lost: Mutex::default(),
+            freezer: Freezer::default(),
         })
+    }
+
+    /// Waits until the inode `ino`, or the entry `name` in it, may be changed.
+    ///
+    /// # Errors
+    /// If the disk was frozen, and its server has been killed since.
+    pub(crate) fn admit(
+        &self,
+        kind: Mutation,
+        ino: INodeNo,
+        name: Option<&OsStr>,
+    ) -> io::Result<()> {
+        self.freezer.admit(|| {
+            let mut path = self.inodes.relative_path(ino).unwrap_or_default();
+            path.extend(name);
+            let path = path.to_string_lossy();
+            Operation::new(kind, if path.is_empty() { "." } else { &path })
+        })
+    }
+
+    /// Removes the entry `name` with `remove`.
+    pub(crate) fn remove(
+        &self,
+        parent: INodeNo,
+        name: &OsStr,
+        remove: fn(PathBuf) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.admit(Mutation::Remove, parent, Some(name))?;
+        remove(self.inodes.place(parent)?.below(name))
     }
 
     /// Performs or fails an operation as the rules say, and calls `answer` after any injected
     /// delay.
-    pub(crate) fn bent<T: Send + 'static>(
+    pub(crate) fn perform<T: Send + 'static>(
         &self,
         op: Op,
         handle: FileHandle,
@@ -62,7 +94,7 @@ impl Disk {
         let tried = || {
             let open = self.handles.get(handle)?;
             let (file, probe) = open.file()?;
-            let fate = self.rules.meet(op, probe);
+            let fate = self.rules.decide(op, probe);
             let done = match fate.fails {
                 true => Err(io::Error::from_raw_os_error(libc::EIO)),
                 false => work(file, fate),
@@ -75,13 +107,14 @@ impl Disk {
 
     /// Handles a write to the control file by running the command in it.
     pub(crate) fn command(&self, handle: FileHandle, text: &[u8]) -> io::Result<()> {
-        let command = serde_json::from_slice(text)?;
         let open = self.handles.get(handle)?;
         let Handle::Control(answer) = &*open else {
             return Err(io::Error::from_raw_os_error(libc::EBADF));
         };
-        let said = serde_json::to_vec(&self.carry_out(command)?)?;
-        *answer.lock() = said;
+        *answer.lock() = match serde_json::from_slice(text) {
+            Ok(request) => serde_json::to_vec(&self.freezer.handle(request))?,
+            Err(_) => serde_json::to_vec(&self.carry_out(serde_json::from_slice(text)?)?)?,
+        };
         Ok(())
     }
 
@@ -99,16 +132,16 @@ impl Disk {
     fn carry_out(&self, command: Command) -> io::Result<Answer> {
         let met = match command {
             Command::Put { id, rule } => self.rules.put(id, rule),
-            Command::Ask { id } => self.rules.met(&id),
+            Command::Ask { id } => self.rules.matched(&id),
             Command::Take { id } => {
                 let met = self.rules.take(&id);
                 if !self.rules.forget() {
-                    self.unkept.keep();
+                    self.undo_log.keep();
                 }
                 met
             }
             Command::Cut { file } => {
-                let lost = self.unkept.lose(file)?;
+                let lost = self.undo_log.lose(file)?;
                 if file.is_none() {
                     let mut all = self.lost.lock();
                     all.files += lost.files;
@@ -125,7 +158,7 @@ impl Disk {
     /// a file by anything other than a write.
     pub(crate) fn changes(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
         match self.rules.forget() {
-            true => self.unkept.before(file, from, to),
+            true => self.undo_log.before(file, from, to),
             false => Ok(()),
         }
     }
@@ -138,6 +171,7 @@ impl Disk {
         name: &OsStr,
         make: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<FileAttr> {
+        self.admit(Mutation::Create, parent, Some(name))?;
         make(&self.inodes.place(parent)?.below(name))?;
         self.made(req, parent, name)
     }
@@ -155,6 +189,7 @@ impl Disk {
         mode: u32,
         flags: i32,
     ) -> io::Result<(FileAttr, FileHandle, FopenFlags)> {
+        self.admit(Mutation::Create, parent, Some(name))?;
         let path = self.inodes.place(parent)?.below(name);
         let mut options = File::options();
         options.read(true).write(true).mode(mode & 0o7777);
@@ -181,6 +216,7 @@ impl Disk {
             fs::set_permissions(&path, Permissions::from_mode(mode & 0o7777))?;
         }
         if let Some(size) = change.size {
+            self.admit(Mutation::Write, ino, None)?;
             let file = File::options().read(true).write(true).open(&path)?;
             self.changes(&file, size, u64::MAX)?;
             file.set_len(size)?;

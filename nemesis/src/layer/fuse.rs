@@ -17,6 +17,7 @@ use fuser::{
 use nix::sys::stat::{Mode, SFlag, mknod};
 use parking_lot::Mutex;
 
+use super::breakpoint::Mutation;
 use super::control::CONTROL;
 use super::disk::{BORN, CONTROL_INO, Change, Disk, TTL, control};
 use super::handles::Handle;
@@ -137,6 +138,7 @@ impl Filesystem for Disk {
 
     fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let linked = || {
+            self.admit(Mutation::Create, parent, Some(name))?;
             let (file, new) = (self.inodes.place(ino)?, self.inodes.place(parent)?);
             let (here, follow) = (nix::fcntl::AT_FDCWD, nix::fcntl::AtFlags::AT_SYMLINK_FOLLOW);
             nix::unistd::linkat(here, &file.path(), here, &new.below(name), follow)?;
@@ -146,13 +148,11 @@ impl Filesystem for Disk {
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let place = self.inodes.place(parent);
-        ended(place.and_then(|p| fs::remove_file(p.below(name))), reply);
+        ended(self.remove(parent, name, fs::remove_file), reply);
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let place = self.inodes.place(parent);
-        ended(place.and_then(|p| fs::remove_dir(p.below(name))), reply);
+        ended(self.remove(parent, name, fs::remove_dir), reply);
     }
 
     fn rename(
@@ -170,6 +170,7 @@ impl Filesystem for Disk {
             return reply.error(Errno::EINVAL);
         }
         let rename = || {
+            self.admit(Mutation::Rename, parent, Some(name))?;
             let (from, to) = (self.inodes.place(parent)?, self.inodes.place(newparent)?);
             fs::rename(from.below(name), to.below(newname))
         };
@@ -233,7 +234,7 @@ impl Filesystem for Disk {
             data.truncate(size);
             Ok(data)
         };
-        self.bent(Op::Read, handle, work, move |done| match done {
+        self.perform(Op::Read, handle, work, move |done| match done {
             Ok(data) => reply.data(&data),
             Err(e) => reply.error(e.into()),
         });
@@ -246,7 +247,7 @@ impl Filesystem for Disk {
         handle: FileHandle,
         offset: u64,
         data: &[u8],
-        _: WriteFlags,
+        flags: WriteFlags,
         _: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyWrite,
@@ -259,13 +260,17 @@ impl Filesystem for Disk {
             };
         }
         let work = |file: &File, fate: Fate| {
+            // The kernel writes mapped pages back even if their process has been killed.
+            if !flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
+                self.admit(Mutation::Write, ino, None)?;
+            }
             if fate.forgets.is_some() {
-                self.unkept
+                self.undo_log
                     .before(file, offset, offset + data.len() as u64)?;
             }
             file.write_all_at(data, offset)
         };
-        self.bent(Op::Write, handle, work, move |done| match done {
+        self.perform(Op::Write, handle, work, move |done| match done {
             Ok(()) => reply.written(size),
             Err(e) => reply.error(e.into()),
         });
@@ -274,15 +279,16 @@ impl Filesystem for Disk {
     fn fsync(
         &self,
         _: &Request,
-        _: INodeNo,
+        ino: INodeNo,
         handle: FileHandle,
         datasync: bool,
         reply: ReplyEmpty,
     ) {
         let work = |file: &File, fate: Fate| {
+            self.admit(Mutation::Sync, ino, None)?;
             match fate.forgets {
                 Some(Forgets::All) => return Ok(()),
-                Some(Forgets::ButWhatWasSynced) => self.unkept.synced(file)?,
+                Some(Forgets::ButWhatWasSynced) => self.undo_log.synced(file)?,
                 None => {}
             }
             match datasync {
@@ -290,7 +296,7 @@ impl Filesystem for Disk {
                 false => file.sync_all(),
             }
         };
-        self.bent(Op::Fsync, handle, work, move |done| ended(done, reply));
+        self.perform(Op::Fsync, handle, work, move |done| ended(done, reply));
     }
 
     fn fallocate(

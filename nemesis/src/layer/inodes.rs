@@ -77,6 +77,13 @@ impl Inodes {
         known.ok_or_else(|| io::Error::from_raw_os_error(libc::ESTALE))
     }
 
+    /// The present path of a file, below the disk's root.
+    pub(crate) fn relative_path(&self, ino: INodeNo) -> Option<PathBuf> {
+        let root = fs::read_link(self.root.path()).ok()?;
+        let path = fs::read_link(self.place(ino).ok()?.path()).ok()?;
+        Some(path.strip_prefix(root).ok()?.into())
+    }
+
     /// Looks up a name in a directory for the kernel, and increments the inode's lookup count.
     pub(crate) fn enter(&self, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
         let place = Place::of(&self.place(parent)?.below(name))?;

@@ -42,7 +42,7 @@ impl Live {
         }
     }
 
-    fn bend(&mut self, op: Op, probe: bool, fate: &mut Fate) {
+    fn apply(&mut self, op: Op, probe: bool, fate: &mut Fate) {
         match self.rule.effect {
             // Probes prove the fault, so their delay must not depend on chance.
             Effect::Slow(latency) if probe => fate.wait += latency.median(),
@@ -70,7 +70,7 @@ impl Rules {
     }
 
     /// Counts the operations that a rule has matched so far. All counts are zero for an unknown id.
-    pub(crate) fn met(&self, id: &str) -> Met {
+    pub(crate) fn matched(&self, id: &str) -> Met {
         self.0
             .lock()
             .get(id)
@@ -91,11 +91,11 @@ impl Rules {
         self.0.lock().values().any(forgets)
     }
 
-    pub(crate) fn meet(&self, op: Op, probe: bool) -> Fate {
+    pub(crate) fn decide(&self, op: Op, probe: bool) -> Fate {
         let mut fate = Fate::default();
         for live in self.0.lock().values_mut() {
             if live.rule.on.contains(&op) {
-                live.bend(op, probe, &mut fate);
+                live.apply(op, probe, &mut fate);
             }
         }
         fate
@@ -126,12 +126,18 @@ mod tests {
         };
         rules.put("a".into(), rule(&[Op::Read, Op::Fsync], ms(5.0)));
         rules.put("b".into(), rule(&[Op::Fsync], ms(7.0)));
-        assert_eq!(rules.meet(Op::Fsync, false).wait, Duration::from_millis(12));
-        assert_eq!(rules.meet(Op::Read, false).wait, Duration::from_millis(5));
-        assert_eq!(rules.meet(Op::Write, false), Fate::default());
-        assert_eq!((rules.met("a").sum(), rules.met("b").sum()), (2, 1));
+        assert_eq!(
+            rules.decide(Op::Fsync, false).wait,
+            Duration::from_millis(12)
+        );
+        assert_eq!(rules.decide(Op::Read, false).wait, Duration::from_millis(5));
+        assert_eq!(rules.decide(Op::Write, false), Fate::default());
+        assert_eq!((rules.matched("a").sum(), rules.matched("b").sum()), (2, 1));
         assert_eq!(rules.take("a").read, 1);
-        assert_eq!(rules.meet(Op::Fsync, false).wait, Duration::from_millis(7));
+        assert_eq!(
+            rules.decide(Op::Fsync, false).wait,
+            Duration::from_millis(7)
+        );
     }
 
     #[test]
@@ -143,20 +149,20 @@ mod tests {
         };
         rules.put("a".into(), rule(&[Op::Fsync], Effect::Slow(latency)));
         let median = Duration::from_millis(2);
-        assert!((0..20).all(|_| rules.meet(Op::Fsync, true).wait == median));
-        assert_ne!(rules.meet(Op::Fsync, false).wait, median);
+        assert!((0..20).all(|_| rules.decide(Op::Fsync, true).wait == median));
+        assert_ne!(rules.decide(Op::Fsync, false).wait, median);
     }
 
     #[test]
     fn once_is_the_first_that_is_no_probe() {
         let rules = Rules::default();
         rules.put("a".into(), rule(&[Op::Write], Effect::Fail { once: true }));
-        assert!(!rules.meet(Op::Write, true).fails);
-        assert!(rules.meet(Op::Write, false).fails);
-        assert!(!rules.meet(Op::Write, false).fails);
+        assert!(!rules.decide(Op::Write, true).fails);
+        assert!(rules.decide(Op::Write, false).fails);
+        assert!(!rules.decide(Op::Write, false).fails);
         assert_eq!(rules.take("a").write, 1);
         rules.put("a".into(), rule(&[Op::Write], Effect::Fail { once: false }));
-        assert!(rules.meet(Op::Write, true).fails && rules.meet(Op::Write, false).fails);
+        assert!(rules.decide(Op::Write, true).fails && rules.decide(Op::Write, false).fails);
         assert_eq!(rules.take("a").write, 1, "probes are not counted");
     }
 }

@@ -15,8 +15,8 @@ use nix::sys::stat::{Mode, umask};
 
 use super::disk::Disk;
 
-/// The number of FUSE threads. A delayed operation does not occupy one.
-const THREADS: usize = 2;
+/// The number of FUSE threads. A delayed operation does not occupy one, but a frozen one does.
+const THREADS: usize = 2 + super::breakpoint::MOST_HELD;
 
 /// Mounts a disk backed by the directory `below` at `at`, and serves it until it is unmounted. If
 /// `inside` is given, `at` is a path in that mount namespace.

@@ -6,6 +6,7 @@ use std::io::{Read, Seek, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::time::{Duration, UNIX_EPOCH};
 
+use super::breakpoint::{Breakpoint, Mutation, Operation, Request};
 use super::control::{CONTROL, Control};
 use super::rule::{Command, Effect, Latency, Met, Op, Rule};
 use crate::testing::disk::Node;
@@ -127,4 +128,45 @@ fn every_way_to_sync_is_seen() {
     }
     let taken = control.ask(&Command::Take { id: "f".into() }).unwrap().met;
     assert_eq!((taken.write, met(&control)), (3, Met::default()));
+}
+
+#[test]
+#[ignore = "needs root and FUSE"]
+fn a_breakpoint_freezes_the_disk_before_its_operation_takes_effect() {
+    for (end, is_written) in [(Request::Resume, true), (Request::Discard, false)] {
+        let node = Node::layered();
+        let control = Control::open(&node.data).unwrap();
+        let write = Operation::new(Mutation::Write, "log-7.wal");
+        let second_write = Breakpoint::new(write.clone(), 1);
+        control
+            .breakpoint(&Request::Arm(Some(second_write)))
+            .unwrap();
+        fs::write(node.data.join("log-01.wal"), "first").unwrap();
+        let path = node.data.join("log-0a.wal");
+        let server = std::thread::spawn(move || fs::write(path, "second"));
+        while control
+            .breakpoint(&Request::Poll)
+            .unwrap()
+            .frozen_at
+            .is_none()
+        {
+            assert!(!server.is_finished());
+        }
+        let stored = || fs::read(node.below.join("log-0a.wal")).unwrap();
+        assert!(stored().is_empty());
+
+        let recording = control.breakpoint(&end).unwrap();
+        assert_eq!(server.join().unwrap().is_ok(), is_written);
+        assert_eq!(stored() == b"second", is_written);
+        let before: Vec<_> = recording
+            .operations
+            .iter()
+            .map(Operation::to_string)
+            .collect();
+        assert_eq!(
+            before,
+            ["create log-*.wal", "write log-*.wal", "create log-*.wal"]
+        );
+        assert_eq!(recording.frozen_at, Some(write));
+    }
 }

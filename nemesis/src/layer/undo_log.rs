@@ -17,16 +17,16 @@ use super::rule::Lost;
 const PAGE: u64 = 4096;
 
 /// The last durable contents of one file.
-struct Kept {
+struct Durable {
     file: File,
     size: u64,
     /// The old contents of the pages that have changed since, by page number.
     pages: BTreeMap<u64, Vec<u8>>,
 }
 
-impl Kept {
+impl Durable {
     fn of(file: &File) -> io::Result<Self> {
-        Ok(Kept {
+        Ok(Durable {
             size: file.metadata()?.len(),
             file: file.try_clone()?,
             pages: BTreeMap::new(),
@@ -72,9 +72,9 @@ fn read_page(file: &File, number: u64, size: u64) -> io::Result<Vec<u8>> {
 
 /// The undo log of one disk, by inode number.
 #[derive(Default)]
-pub(crate) struct Unkept(Mutex<HashMap<u64, Kept>>);
+pub(crate) struct UndoLog(Mutex<HashMap<u64, Durable>>);
 
-impl Unkept {
+impl UndoLog {
     /// Saves the range `from..to` of a file. Call this before the range is overwritten or
     /// truncated.
     ///
@@ -82,11 +82,11 @@ impl Unkept {
     /// If the file cannot be read.
     pub(crate) fn before(&self, file: &File, from: u64, to: u64) -> io::Result<()> {
         let mut all = self.0.lock();
-        let kept = match all.entry(file.metadata()?.ino()) {
+        let durable = match all.entry(file.metadata()?.ino()) {
             hash_map::Entry::Occupied(known) => known.into_mut(),
-            hash_map::Entry::Vacant(new) => new.insert(Kept::of(file)?),
+            hash_map::Entry::Vacant(new) => new.insert(Durable::of(file)?),
         };
-        kept.save(from, to)
+        durable.save(from, to)
     }
 
     /// Marks the file's current contents as durable.
@@ -110,13 +110,13 @@ impl Unkept {
     /// If a file cannot be restored.
     pub(crate) fn lose(&self, only: Option<u64>) -> io::Result<Lost> {
         let mut all = self.0.lock();
-        let gone: Vec<Kept> = match only {
+        let gone: Vec<Durable> = match only {
             Some(ino) => all.remove(&ino).into_iter().collect(),
-            None => all.drain().map(|(_, kept)| kept).collect(),
+            None => all.drain().map(|(_, durable)| durable).collect(),
         };
         let mut lost = Lost::default();
-        for kept in gone {
-            let bytes = kept.restore()?;
+        for durable in gone {
+            let bytes = durable.restore()?;
             lost.files += u64::from(bytes > 0);
             lost.bytes += bytes;
         }
@@ -137,13 +137,13 @@ mod tests {
         tempfile::NamedTempFile::new().unwrap().into_parts()
     }
 
-    fn write(unkept: &Unkept, file: &File, at: u64, data: &[u8]) {
-        unkept.before(file, at, at + data.len() as u64).unwrap();
+    fn write(undo_log: &UndoLog, file: &File, at: u64, data: &[u8]) {
+        undo_log.before(file, at, at + data.len() as u64).unwrap();
         file.write_all_at(data, at).unwrap();
     }
 
-    fn cut(unkept: &Unkept, file: &File, size: u64) {
-        unkept.before(file, size, u64::MAX).unwrap();
+    fn cut(undo_log: &UndoLog, file: &File, size: u64) {
+        undo_log.before(file, size, u64::MAX).unwrap();
         file.set_len(size).unwrap();
     }
 
@@ -155,28 +155,28 @@ mod tests {
 
     #[test]
     fn what_was_not_synced_is_gone_and_counted() {
-        let (unkept, (log, _path)) = (Unkept::default(), file());
+        let (undo_log, (log, _path)) = (UndoLog::default(), file());
         log.write_all_at(b"durable", 0).unwrap();
-        write(&unkept, &log, 7, b" first");
-        unkept.synced(&log).unwrap();
-        write(&unkept, &log, 0, b"D");
-        write(&unkept, &log, 13, b" second");
-        let lost = unkept.lose(None).unwrap();
+        write(&undo_log, &log, 7, b" first");
+        undo_log.synced(&log).unwrap();
+        write(&undo_log, &log, 0, b"D");
+        write(&undo_log, &log, 13, b" second");
+        let lost = undo_log.lose(None).unwrap();
         assert_eq!(all(&log), b"durable first");
         assert_eq!(lost, Lost { files: 1, bytes: 8 });
-        assert_eq!(unkept.lose(None).unwrap(), Lost::default());
-        write(&unkept, &log, 0, b"D");
-        unkept.keep();
-        assert_eq!(unkept.lose(None).unwrap(), Lost::default());
+        assert_eq!(undo_log.lose(None).unwrap(), Lost::default());
+        write(&undo_log, &log, 0, b"D");
+        undo_log.keep();
+        assert_eq!(undo_log.lose(None).unwrap(), Lost::default());
         assert_eq!(all(&log), b"Durable first");
     }
 
     #[test]
     fn a_file_that_was_removed_is_no_loss() {
-        let (unkept, (log, path)) = (Unkept::default(), file());
-        write(&unkept, &log, 0, b"spare");
+        let (undo_log, (log, path)) = (UndoLog::default(), file());
+        write(&undo_log, &log, 0, b"spare");
         path.close().unwrap();
-        assert_eq!(unkept.lose(None).unwrap(), Lost::default());
+        assert_eq!(undo_log.lose(None).unwrap(), Lost::default());
         assert!(all(&log).is_empty());
     }
 
@@ -185,19 +185,19 @@ mod tests {
     fn whatever_was_written_and_cut_comes_back() {
         let rng = &mut Order::default().rng();
         for _ in 0..200 {
-            let (unkept, (log, _path)) = (Unkept::default(), file());
+            let (undo_log, (log, _path)) = (UndoLog::default(), file());
             let mut data = vec![0; rng.random_range(0..20_000)];
             rng.fill_bytes(&mut data);
             log.write_all_at(&data, 0).unwrap();
             for _ in 0..rng.random_range(1..12) {
                 let at = rng.random_range(0..25_000);
                 match rng.random_range(0..3) {
-                    0 => cut(&unkept, &log, at),
-                    _ => write(&unkept, &log, at, &vec![7; rng.random_range(1..9_000)]),
+                    0 => cut(&undo_log, &log, at),
+                    _ => write(&undo_log, &log, at, &vec![7; rng.random_range(1..9_000)]),
                 }
             }
             let differs = all(&log) != data;
-            let lost = unkept.lose(None).unwrap();
+            let lost = undo_log.lose(None).unwrap();
             assert!(all(&log) == data);
             assert_eq!(lost.bytes > 0, differs);
         }

@@ -1,0 +1,180 @@
+//! Records the operations that change a disk, and freezes the disk before a chosen one takes
+//! effect. The server's other threads keep running, so a fault that follows meets a server whose
+//! memory is ahead of its files.
+
+use std::time::Duration;
+use std::{fmt, io};
+
+use fencepost_history::words;
+use parking_lot::{Condvar, Mutex};
+use serde::{Deserialize, Serialize};
+
+/// The most operations that a frozen disk holds. Each occupies a FUSE thread, so any further ones
+/// overtake them, as concurrent operations may on a real disk.
+pub(super) const MOST_HELD: usize = 12;
+/// The most operations in a recording.
+const MOST_RECORDED: usize = 4000;
+/// A disk thaws by itself after this time, so that no server waits for a controller that is gone.
+const LONGEST_FREEZE: Duration = Duration::from_secs(8);
+
+words! {
+    /// A kind of operation that changes a disk.
+    #[non_exhaustive]
+    Mutation { Write = "write", Sync = "sync", Create = "create", Rename = "rename", Remove = "remove" }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Operation {
+    pub kind: Mutation,
+    /// The file's path on the disk, with `*` for each word that contains a digit. All segments of
+    /// a log therefore have the same name.
+    pub file: String,
+}
+
+impl Operation {
+    pub fn new(kind: Mutation, path: &str) -> Operation {
+        let is_separator = |c: char| !c.is_alphanumeric();
+        let mut file = String::new();
+        for part in path.split_inclusive(is_separator) {
+            let (word, separator) = part.split_at(part.trim_end_matches(is_separator).len());
+            file += if word.contains(char::is_numeric) {
+                "*"
+            } else {
+                word
+            };
+            file += separator;
+        }
+        Operation { kind, file }
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, self.file)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Breakpoint {
+    pub operation: Operation,
+    /// How often that operation takes effect before the disk freezes.
+    pub skip: usize,
+}
+
+impl Breakpoint {
+    pub fn new(operation: Operation, skip: usize) -> Breakpoint {
+        Breakpoint { operation, skip }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Request {
+    /// Starts a new recording, which ends at the breakpoint if there is one.
+    Arm(Option<Breakpoint>),
+    /// Asks only whether the disk is frozen.
+    Poll,
+    /// Ends the recording and returns it. The held operations take effect.
+    Resume,
+    /// The same, but the held operations fail. This is for a server that has been killed.
+    Discard,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Recording {
+    /// The operations that took effect, in order.
+    pub operations: Vec<Operation>,
+    /// The operation before which the disk is frozen.
+    pub frozen_at: Option<Operation>,
+}
+
+#[derive(Default)]
+struct State {
+    recording: Option<Recording>,
+    breakpoint: Option<Breakpoint>,
+    held: usize,
+    discards: bool,
+}
+
+impl State {
+    fn frozen_at(&self) -> Option<&Operation> {
+        self.recording.as_ref()?.frozen_at.as_ref()
+    }
+
+    fn record(&mut self, operation: impl FnOnce() -> Operation) {
+        let Some(recording) = self.recording.as_mut().filter(|r| r.frozen_at.is_none()) else {
+            return;
+        };
+        let operation = operation();
+        if let Some(point) = self
+            .breakpoint
+            .as_mut()
+            .filter(|p| p.operation == operation)
+        {
+            if point.skip == 0 {
+                recording.frozen_at = Some(operation);
+                return;
+            }
+            point.skip -= 1;
+        }
+        if recording.operations.len() < MOST_RECORDED {
+            recording.operations.push(operation);
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Freezer {
+    state: Mutex<State>,
+    thawed: Condvar,
+}
+
+impl Freezer {
+    pub(super) fn handle(&self, request: Request) -> Recording {
+        let mut state = self.state.lock();
+        let mut response = Recording::default();
+        match request {
+            Request::Poll => response.frozen_at = state.frozen_at().cloned(),
+            Request::Arm(breakpoint) => {
+                (state.recording, state.breakpoint) = (Some(Recording::default()), breakpoint);
+            }
+            Request::Resume | Request::Discard => {
+                if let Some(recording) = state.recording.take() {
+                    (response, state.discards) = (recording, matches!(request, Request::Discard));
+                }
+            }
+        }
+        self.thawed.notify_all();
+        response
+    }
+
+    /// Returns when an operation may take effect.
+    ///
+    /// # Errors
+    /// If it was held, and then discarded.
+    pub(super) fn admit(&self, operation: impl FnOnce() -> Operation) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.record(operation);
+        if state.frozen_at().is_none() || state.held == MOST_HELD {
+            return Ok(());
+        }
+        state.held += 1;
+        let is_frozen = |state: &mut State| state.frozen_at().is_some();
+        if self
+            .thawed
+            .wait_while_for(&mut state, is_frozen, LONGEST_FREEZE)
+            .timed_out()
+        {
+            (state.recording, state.discards) = (None, false);
+            self.thawed.notify_all();
+        }
+        state.held -= 1;
+        if state.discards {
+            return Err(io::Error::from_raw_os_error(libc::EIO));
+        }
+        Ok(())
+    }
+}
