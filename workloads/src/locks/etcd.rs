@@ -1,5 +1,6 @@
-//! A lock client for etcd, which uses etcd's own lock service. Each acquire queues a key that is
-//! attached to an etcd lease. The fencing token is the key's create revision.
+//! A lock client for etcd, which follows etcd's own recipe. Each acquire queues a key that is
+//! attached to an etcd lease, and a waiter then blocks in etcd's lock service. The fencing token is
+//! the key's create revision.
 //!
 //! Revoking a lease deletes all of its keys, and a waiter that gives up revokes its lease. To keep
 //! that from affecting the client's other locks, a lease serves only one acquire or grant at a
@@ -28,11 +29,8 @@ pub(crate) const KIND: LockKind = LockKind {
     new,
 };
 
-/// How long an acquire with no wait time stays in the queue.
+/// The shortest time for which a waiter stays in the queue.
 const TRY: Duration = Duration::from_millis(100);
-
-/// After this long without a response, the client checks whether its key is in the queue.
-const LOOK: Duration = Duration::from_millis(10);
 
 type Lease = Session<i64>;
 
@@ -67,6 +65,17 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
 
 fn name_of(key: &str) -> String {
     format!("fencepost/lock/{key}")
+}
+
+fn first_in_queue(name: &str) -> pb::RangeRequest {
+    pb::RangeRequest {
+        key: format!("{name}/").into(),
+        range_end: format!("{name}0").into(),
+        limit: 1,
+        sort_order: pb::range_request::SortOrder::Ascend as i32,
+        sort_target: pb::range_request::SortTarget::Create as i32,
+        ..Default::default()
+    }
 }
 
 /// Splits an owner id into the grant's key and create revision.
@@ -123,15 +132,7 @@ impl Etcd {
 
     /// Returns true if the first key in the queue of lock `name` is not `own`.
     async fn is_held_by_another(&self, name: &str, own: &str) -> Result<bool, CallError> {
-        let request = pb::RangeRequest {
-            key: format!("{name}/").into(),
-            range_end: format!("{name}0").into(),
-            limit: 1,
-            sort_order: pb::range_request::SortOrder::Ascend as i32,
-            sort_target: pb::range_request::SortTarget::Create as i32,
-            ..Default::default()
-        };
-        let first = self.link.range(request).await?.kvs;
+        let first = self.link.range(first_in_queue(name)).await?.kvs;
         Ok(first.iter().any(|kv| kv.key != own.as_bytes()))
     }
 
@@ -150,6 +151,48 @@ impl Etcd {
             .map(|kv| kv.create_revision))
     }
 
+    /// Queues `key` and reads the head of the queue in one transaction. Returns the key's create
+    /// revision if it is the head. A separate read would wait for the server's disk, and so hide a
+    /// grant that is acknowledged before it is durable.
+    async fn enqueue(&self, name: &str, key: &str, lease: i64) -> Result<Option<i64>, CallError> {
+        use pb::request_op::Request::{RequestPut, RequestRange};
+        let put = pb::PutRequest {
+            key: key.into(),
+            value: Vec::new(),
+            lease,
+        };
+        let read_head = op(RequestRange(first_in_queue(name)));
+        let txn = pb::TxnRequest {
+            compare: vec![created_at(key, 0)],
+            success: vec![op(RequestPut(put)), read_head.clone()],
+            failure: vec![read_head],
+        };
+        let last = self.link.txn(txn).await?.responses.pop();
+        let Some(pb::response_op::Response::ResponseRange(head)) = last.and_then(|r| r.response)
+        else {
+            return Err(CallError::unknown(
+                "the response lacks the head of the queue",
+            ));
+        };
+        let own = head.kvs.iter().find(|kv| kv.key == key.as_bytes());
+        Ok(own.map(|kv| kv.create_revision))
+    }
+
+    /// Waits until the queued key is the head, and returns its create revision.
+    async fn await_turn(&self, want: &Want, lease: &mut Lease) -> Result<i64, CallError> {
+        let Some(key) = self.queue(want, lease).await? else {
+            return Err(self.leave(lease).await);
+        };
+        match self.created(&key).await {
+            Ok(Some(revision)) => Ok(revision),
+            Ok(None) if self.mistake == Some("no-second-look") => Ok(0),
+            Ok(None) => Err(CallError::definite("the lease ended in the queue")),
+            Err(e) => Err(CallError::unknown(format!(
+                "locked, but its fence is unknown: {e}"
+            ))),
+        }
+    }
+
     /// Waits in the queue and keeps the lease alive. Returns `None` if the lock is still busy at
     /// the end.
     async fn queue(&self, want: &Want, lease: &mut Lease) -> Result<Option<String>, CallError> {
@@ -160,18 +203,20 @@ impl Etcd {
         tokio::pin!(lock);
         let own = format!("{name}/{:x}", lease.id);
         let mut until = Instant::now() + want.wait.max(TRY);
-        let (mut next, mut look) = (lease.due(), Some(Instant::now() + LOOK));
-        let mut waits = false;
+        let mut next = lease.due();
+        self.signals.queued(want.request);
         loop {
-            let wake = look.unwrap_or(next).min(next).min(until);
+            let wake = next.min(until);
             tokio::select! {
                 biased;
                 key = &mut lock => {
                     // The response is the only message that a waiter gets, so it counts as the
                     // wake-up.
-                    if waits && key.is_ok() {
+                    if key.is_ok() {
                         self.signals.woken(want.request);
                     }
+                    // The key is already queued, so no error leaves the lock untouched.
+                    let key = key.map_err(CallError::into_unknown);
                     return key.map(|k| Some(String::from_utf8_lossy(&k).into_owned()));
                 }
                 () = tokio::time::sleep_until(wake.into()) => {}
@@ -184,12 +229,6 @@ impl Etcd {
                     return Ok(None);
                 }
                 until = Instant::now() + TRY;
-            }
-            if look.take_if(|l| *l <= now).is_some()
-                && let Ok(Some(_)) = self.created(&own).await
-            {
-                self.signals.queued(want.request);
-                waits = true;
             }
             if now >= next {
                 match self.keepalive(lease.id).await {
@@ -256,20 +295,12 @@ impl LockClient for Etcd {
             .ok_or_else(|| CallError::definite("etcd needs a ttl_ms"))?;
         let began = Instant::now();
         let mut lease = self.lease(ttl).await?;
-        let Some(key) = self.queue(want, &mut lease).await? else {
-            return Err(self.leave(&lease).await);
-        };
-        let revision = match self.created(&key).await {
-            Ok(Some(revision)) => revision,
-            Ok(None) if self.mistake != Some("no-second-look") => {
-                return Err(CallError::definite("the lease ended in the queue"));
-            }
-            Ok(None) => 0,
-            Err(e) => {
-                return Err(CallError::unknown(format!(
-                    "locked, but its fence is unknown: {e}"
-                )));
-            }
+        let name = name_of(&want.key);
+        let key = format!("{name}/{:x}", lease.id);
+        let revision = match self.enqueue(&name, &key, lease.id).await? {
+            Some(revision) => revision,
+            None if want.wait.is_zero() => return Err(self.leave(&lease).await),
+            None => self.await_turn(want, &mut lease).await?,
         };
         let (ttl, sent) = lease.lease(began);
         let owner: Arc<str> = format!("{key}#{revision}").into();
