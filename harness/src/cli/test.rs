@@ -46,6 +46,13 @@ pub(crate) struct Args {
     /// are partitioned, paused, killed and restarted
     #[arg(long)]
     servers: bool,
+    /// After the fixed server cases, search with further ones until this time has passed since the
+    /// start, such as 30m
+    #[arg(long, value_name = "TIME", requires = "servers", conflicts_with_all = ["case", "list_cases"], value_parser = units::duration)]
+    budget: Option<Duration>,
+    /// Choose the crash points, the clients' sequences and the cases of a search [default: 0]
+    #[arg(long, value_name = "N", requires = "servers")]
+    seed: Option<u64>,
     /// Where the servers run
     #[arg(long, value_name = "HOST", value_parser = ["local", "docker"])]
     on: Option<String>,
@@ -337,6 +344,8 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         jobs: args.jobs.map(NonZeroUsize::get),
         fail_fast: args.fail_fast,
         servers: args.servers,
+        budget: args.budget,
+        seed: args.seed.unwrap_or_default(),
         cases: if args.servers {
             Selection::of_servers(&args.case)?
         } else {

@@ -51,6 +51,28 @@ pub(crate) fn last_worker_lines(path: &Path) -> Vec<String> {
     }
 }
 
+/// The telling lines of the stack dump in a server's last output, if it has one. Frames
+/// are indented. Go, Java and Rust state the cause before them, and Python after them.
+pub(crate) fn start_of_dump(output: &str) -> Option<Vec<String>> {
+    const BEFORE_FRAMES: usize = 4;
+    let lines: Vec<&str> = output
+        .lines()
+        .filter(|line| !line.trim().is_empty())
+        .collect();
+    let frames = lines
+        .iter()
+        .position(|line| line.starts_with(char::is_whitespace))?;
+    let mut quoted = lines[frames.saturating_sub(BEFORE_FRAMES)..].to_vec();
+    let is_cause_last = !lines.last()?.starts_with(char::is_whitespace);
+    let end = quoted
+        .len()
+        .saturating_sub(if is_cause_last { LINES + 1 } else { 0 });
+    if BEFORE_FRAMES + LINES < end {
+        quoted.splice(BEFORE_FRAMES + LINES..end, ["…"]);
+    }
+    Some(quoted.into_iter().map(plain).collect())
+}
+
 /// Whether a runtime begins the report of an uncaught error with this line.
 fn is_error(line: &str) -> bool {
     let first_word = line.split([' ', ':']).next().unwrap_or_default();
@@ -131,6 +153,32 @@ mod tests {
                 "{words}"
             );
         }
+    }
+
+    #[test]
+    fn a_dump_is_quoted_where_it_states_its_cause() {
+        let go = format!(
+            "{}panic: nil pointer\n\ngoroutine 1:\nmain.end()\n\tfsm.go:7\n{}",
+            "routine\n".repeat(9),
+            "other()\n\tother.go:1\n".repeat(50)
+        );
+        let quoted = start_of_dump(&go).unwrap();
+        assert_eq!(
+            quoted[1..5],
+            [
+                "panic: nil pointer",
+                "goroutine 1:",
+                "main.end()",
+                "fsm.go:7"
+            ]
+        );
+        assert!(quoted.len() < 10, "{quoted:?}");
+        let python = format!("Traceback:\n{}KeyError: 7", "  File x\n".repeat(50));
+        assert_eq!(
+            start_of_dump(&python).unwrap().last().unwrap(),
+            "KeyError: 7"
+        );
+        assert_eq!(start_of_dump("fatal: no disk"), None);
     }
 
     #[test]

@@ -26,6 +26,9 @@ pub(crate) struct Options {
     pub fail_fast: bool,
     /// Test the service instead of the client.
     pub servers: bool,
+    /// For how long a test of the servers goes on searching.
+    pub budget: Option<Duration>,
+    pub seed: u64,
     pub cases: Selection,
     /// How often each selected case runs alone, if the user wants to know how often it fails.
     pub repeat: Option<u32>,

@@ -133,6 +133,10 @@ pub struct ServerInfo {
     pub install: Option<String>,
     /// The user as which clients log in, if it has one.
     pub login: Option<String>,
+    /// How many writes from before its last snapshot it keeps in memory for a slow follower.
+    pub retained_writes: usize,
+    /// What it logs when it receives a snapshot.
+    pub snapshot_message: Option<String>,
 }
 
 /// A running service, and the operations that it offers to faults.

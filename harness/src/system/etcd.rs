@@ -113,6 +113,14 @@ impl System for Etcd {
         Params::from_iter([(SNAPSHOT_WRITES.into(), USUAL_SNAPSHOT_WRITES.into())])
     }
 
+    fn server_info(&self, _node: usize) -> super::ServerInfo {
+        super::ServerInfo {
+            retained_writes: 5000,
+            snapshot_message: Some("applied snapshot".into()),
+            ..Default::default()
+        }
+    }
+
     fn port(&self, _node: usize) -> Option<u16> {
         Some(PORT)
     }

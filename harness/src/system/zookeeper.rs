@@ -187,6 +187,14 @@ impl System for ZooKeeper {
         Params::from_iter([(SNAPSHOT_WRITES.into(), USUAL_SNAPSHOT_WRITES.into())])
     }
 
+    fn server_info(&self, _node: usize) -> super::ServerInfo {
+        super::ServerInfo {
+            retained_writes: 500,
+            snapshot_message: Some("Getting a snapshot from leader".into()),
+            ..Default::default()
+        }
+    }
+
     fn port(&self, _node: usize) -> Option<u16> {
         Some(PORT)
     }

@@ -53,6 +53,9 @@ pub(crate) struct Runs {
     /// The number of consecutive seeds, starting at `seed`.
     seeds: Option<u64>,
     seed: Option<u64>,
+    /// For how long `test-servers` searches.
+    #[serde(default, deserialize_with = "budget")]
+    budget: Option<Duration>,
     on: Option<HostKind>,
     #[serde(default)]
     params: BTreeMap<String, Value>,
@@ -151,6 +154,11 @@ impl Runs {
             some => some.iter().map(|line| Some(line.as_str())).collect(),
         };
         for word in &self.scenarios {
+            if self.budget.is_some() && word != Planned::SERVER_TEST {
+                return Err(format!(
+                    "`budget` in [[runs]] applies only to `test-servers`; put `{word}` in its own [[runs]], or move `budget` to the top of the file"
+                ));
+            }
             let mut runs = Vec::new();
             for worker in &workers {
                 if test::is_named(word) {
@@ -182,7 +190,7 @@ impl Runs {
             ("rate", self.rate.is_some()),
             ("duration", self.duration.is_some()),
             ("seeds", self.seeds.is_some()),
-            ("seed", self.seed.is_some()),
+            ("seed", self.seed.is_some() && word != Planned::SERVER_TEST),
         ];
         if let Some((key, _)) = scenario_keys.iter().find(|(_, given)| *given) {
             return Err(format!(
@@ -191,6 +199,11 @@ impl Runs {
         }
         let default = scenario::find(DEFAULT_SCENARIO).map_err(|e| e.to_string())?;
         let mut planned = test::planned(word, default.system.name(), worker, self.ttl.as_deref())?;
+        planned.seed = self.seed.unwrap_or_default();
+        if let Some(budget) = self.budget {
+            planned.duration = Some(format!("{}s", budget.as_secs()));
+            planned.lasts = planned.lasts.saturating_add(budget.as_secs());
+        }
         if let Some(test) = planned.test.as_mut().filter(|_| !self.cases.is_empty()) {
             if test.thorough {
                 return Err(format!(
@@ -245,6 +258,20 @@ impl Runs {
     }
 }
 
+/// The runs of part `k` of `n`. Every part runs each search, with a seed of its own.
+pub(super) fn part(planned: Vec<Planned>, (k, n): (usize, usize)) -> Vec<Planned> {
+    let (mut ours, mut parts) = (Vec::new(), (1..=n).cycle());
+    for mut run in planned {
+        if run.test.is_some() && run.duration.is_some() {
+            run.seed = run.seed.wrapping_add(k as u64 - 1);
+            ours.push(run);
+        } else if parts.next() == Some(k) {
+            ours.push(run);
+        }
+    }
+    ours
+}
+
 /// Formats a parameter for `--param`. A string is quoted only if it would parse as JSON.
 pub(in crate::cli) fn param((name, value): (&String, &Value)) -> String {
     match value {
@@ -284,6 +311,20 @@ mod tests {
             ),
             ("raftlock", None, 1)
         );
+    }
+
+    #[test]
+    fn every_part_searches_with_a_seed_of_its_own() {
+        let gate = "[[runs]]\nscenarios = ['test-servers']\nbudget = '2m'\nseed = 7\n";
+        for (k, seed) in [(1, 7), (2, 8)] {
+            let command = part(planned(gate).unwrap(), (k, 2))[0].command().join(" ");
+            assert!(
+                command.ends_with(&format!("--budget 120s --seed {seed}")),
+                "{command}"
+            );
+        }
+        let error = planned(&gate.replace("test-servers", "healthy")).unwrap_err();
+        assert!(error.contains("applies only to `test-servers`"), "{error}");
     }
 
     #[test]

@@ -255,9 +255,7 @@ fn read(args: &Args) -> Result<(Gate, Vec<Planned>), String> {
     for one in planned.iter().filter(|one| checked.insert(one.kind())) {
         test::check_planned(one).map_err(|e| format!("{path}: {}: {e}", one.run))?;
     }
-    let (k, n) = args.shard.unwrap_or((1, 1));
-    let ours = planned.into_iter().skip(k - 1).step_by(n).collect();
-    Ok((gate, ours))
+    Ok((gate, file::part(planned, args.shard.unwrap_or((1, 1)))))
 }
 
 fn open(args: &Args, planned: Vec<Planned>) -> Result<Results, String> {

@@ -39,6 +39,6 @@ pub(super) use self::lock::{LONG_LEASE, Lock, Need, PERMITS, SLACK};
 pub(super) use self::operation::Operation;
 pub(super) use self::sequences::{Lease, Waiver};
 pub(super) use self::servers::{
-    CLOCK_JUMP, FAILOVER, FREED_FACTOR, Role, Routing, ServerAction, ServerFault, ServerList,
-    ServerStep, Servers,
+    FAILOVER, FREED_FACTOR, Role, Routing, ServerAction, ServerFault, ServerList, ServerStep,
+    Servers,
 };

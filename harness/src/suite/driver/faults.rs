@@ -34,7 +34,12 @@ fn processes(count: usize, state: &str) -> String {
 
 impl Driver {
     /// Records the start of a fault, and returns its position.
-    fn begin_fault(&mut self, name: String, kind: FaultKind, targets: Vec<ProcId>) -> usize {
+    pub(super) fn begin_fault(
+        &mut self,
+        name: String,
+        kind: FaultKind,
+        targets: Vec<ProcId>,
+    ) -> usize {
         let report = Report {
             id: format!("f{}", self.faults.len() + 1),
             fault: name,

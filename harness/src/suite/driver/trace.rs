@@ -72,7 +72,7 @@ fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
 }
 
 /// One line for an exchange, and a second one if the proxy delayed it.
-fn of_exchange(
+pub(super) fn of_exchange(
     driver: &Driver,
     actor: Actor,
     exchange: &Exchange,

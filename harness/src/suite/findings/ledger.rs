@@ -155,6 +155,11 @@ impl Ledger {
         self.attempts.push(attempt);
     }
 
+    /// Appends all attempts of another ledger.
+    pub(in crate::suite) fn merge(&mut self, other: Ledger) {
+        self.attempts.extend(other.attempts);
+    }
+
     /// The attempts at one case, in order.
     pub(in crate::suite) fn of(&self, id: &str) -> Vec<&Attempt> {
         let is_own = |attempt: &&Attempt| attempt.outcome.id == id;

@@ -32,6 +32,8 @@ pub(super) fn describe(
     }
     failure.symptom = result.details.symptom;
     failure.lock = lock.map(Into::into);
+    let mut points = evidence.crash_points.iter();
+    failure.crash_point = points.rfind(|point| point.time <= failure.time).cloned();
     let kinds = evidence.faults_at(failure.time);
     failure.fault = Some(if kinds.is_empty() {
         NO_FAULT.into()

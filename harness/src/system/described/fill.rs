@@ -52,6 +52,7 @@ impl Known {
             internal: own.endpoint.map_or(like.internal, |endpoint| !endpoint),
             install: own.install.or(like.install),
             login: own.login.or(like.login),
+            ..like
         }
     }
 

@@ -10,7 +10,7 @@ use fencepost_checker::exit;
 
 use super::aliases::with_lock_alias;
 use super::excerpt::{self, Row, excerpt};
-use super::{server_story, servers};
+use super::{server_logs, server_story, servers};
 use crate::read::metadata::shell_line;
 use crate::read::suite::{
     CaseResult, CaseStatus, Failure, Recorded, Results, Tally, TraceLine, Trigger, read_trace,
@@ -124,7 +124,7 @@ impl<'a> Finding<'a> {
             && let Ok(trace) = self.whole_trace(test)
         {
             let table = server_story::table(&server_story::story(&trace, self.failure), width);
-            return [table, server_story::logs(&trace, self.failure, width)].concat();
+            return [table, server_logs::logs(test, &trace, self.failure, width)].concat();
         }
         match self.rows(test) {
             Ok(rows) if rows.is_empty() => vec!["The trace is empty.".into()],

@@ -5,6 +5,7 @@ pub(crate) mod excerpt;
 pub(crate) mod findings;
 pub(crate) mod grid;
 pub(crate) mod remarks;
+pub(crate) mod server_logs;
 pub(crate) mod server_story;
 mod servers;
 pub(crate) mod symptoms;

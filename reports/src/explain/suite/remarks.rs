@@ -71,6 +71,7 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
     partial
         .into_iter()
         .chain(results.skipped_larger.then(|| skipped.into()))
+        .chain(servers::reached(results))
         .chain(repeated)
         .chain(stale)
         .chain(ignored)

@@ -1,21 +1,15 @@
 //! Cuts the trace of a failed server case down to the story of the one lock that shows the bug.
-//! The story has the server that answered each request, the leader at that time, what was done to
-//! the servers, and what they logged in the seconds before the violation.
+//! The story has the server that answered each request, the leader at that time, and what was done
+//! to the servers.
 
 use fencepost_history::printable;
 
 use super::aliases::with_lock_alias;
 use crate::read::suite::{Failure, LineKind, TraceLine};
-use crate::words::{clip, fold, of};
+use crate::words::{clip, of};
 
 /// A story is cut to this many rows. Its first row, the grant, is always kept.
 const ROWS: usize = 24;
-/// The logs are quoted from this long before the violation until this long after it, in
-/// nanoseconds. A line is dated when the controller sees it, which is a little late.
-const LOG_BEFORE: i64 = 8_000_000_000;
-const LOG_AFTER: i64 = 200_000_000;
-/// About this many lines are quoted from all logs together.
-const LOG_LINES: usize = 12;
 /// The actor of a row that stands for the refusals of several clients.
 pub(crate) const RIVALS: &str = "rivals";
 
@@ -80,9 +74,17 @@ pub(crate) fn story(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
 fn shorten(rows: Vec<Row>) -> Vec<Row> {
     let grant = rows.iter().position(|row| row.line.lock.is_some());
     let tail = rows.len().saturating_sub(ROWS);
+    // A case with crash points has many faults, so only the last ones are kept.
+    let of_servers = (0..rows.len()).filter(|nth| rows[*nth].line.kind == LineKind::Server);
+    let faults = of_servers.rev().nth(ROWS / 2).unwrap_or(0);
     let (mut kept, mut cut) = (Vec::new(), 0);
     for (nth, row) in rows.into_iter().enumerate() {
-        if nth >= tail || Some(nth) == grant || row.line.kind == LineKind::Server {
+        let is_kept = match row.line.kind {
+            LineKind::Server => nth >= faults,
+            LineKind::Event => true,
+            _ => nth >= tail || Some(nth) == grant,
+        };
+        if is_kept {
             let cut_before = std::mem::take(&mut cut);
             kept.push(Row { cut_before, ..row });
         } else {
@@ -92,7 +94,7 @@ fn shorten(rows: Vec<Row>) -> Vec<Row> {
     kept
 }
 
-fn time(line: &TraceLine) -> String {
+pub(super) fn time(line: &TraceLine) -> String {
     format!("{:>6.2} s", line.time as f64 / 1e9)
 }
 
@@ -118,47 +120,6 @@ pub(crate) fn table(rows: &[Row], width: usize) -> Vec<String> {
         let text = clip(&printable(&text), room);
         let row = format!("{}  {text:<room$}  {server:^6}  {leader:^6}", time(line));
         lines.push(row.trim_end().into());
-    }
-    lines
-}
-
-/// What each server logged around the failure. Up to half of the lines are the last ones about the
-/// failure's lock, whenever they were written, and lines about the case's other locks are left out.
-pub(crate) fn logs(trace: &[TraceLine], failure: &Failure, width: usize) -> Vec<String> {
-    let period = failure.time.saturating_sub(LOG_BEFORE)..failure.time.saturating_add(LOG_AFTER);
-    let names_lock =
-        |line: &TraceLine| (failure.lock.as_ref()).is_some_and(|lock| line.text.contains(lock));
-    let is_relevant = |line: &&TraceLine| {
-        let names_none = || with_lock_alias(&line.text) == line.text;
-        let is_recent = period.contains(&line.time);
-        line.kind == LineKind::Log
-            && line.time < period.end
-            && (names_lock(line) || (is_recent && names_none()))
-    };
-    let mut relevant: Vec<&TraceLine> = trace.iter().filter(is_relevant).collect();
-    relevant.sort_by_key(|line| line.server);
-    let (logs, mut lines) = (relevant.chunk_by(|a, b| a.server == b.server), Vec::new());
-    let each = LOG_LINES.div_ceil(logs.clone().count().max(1));
-    for log in logs {
-        let latest_first = (0..log.len()).rev();
-        let of_lock = latest_first.clone().filter(|nth| names_lock(log[*nth]));
-        let mut chosen: Vec<usize> = of_lock.take(each.div_ceil(2)).collect();
-        let others =
-            latest_first.filter(|nth| !chosen.contains(nth) && period.contains(&log[*nth].time));
-        chosen.extend(others.take(each - chosen.len()).collect::<Vec<_>>());
-        chosen.sort_unstable();
-        lines.push(format!(
-            "Server {} logged:",
-            log[0].server.unwrap_or_default()
-        ));
-        for line in chosen.into_iter().map(|nth| log[nth]) {
-            let text = format!(
-                "{}  {}",
-                time(line),
-                clip(&with_lock_alias(&line.text), 2 * width)
-            );
-            lines.extend(fold(&printable(&text), width, "          "));
-        }
     }
     lines
 }
@@ -212,23 +173,5 @@ mod tests {
             "E acquires the lock",
         ];
         assert_eq!(texts, expected);
-    }
-
-    #[test]
-    fn the_logs_are_quoted_around_the_failure_without_other_locks() {
-        let log = |seconds, text: &str| line(seconds, "", LineKind::Log, text, 1);
-        let trace = [
-            log(1, "an old line"),
-            log(2, &format!("grants {LOCK}")),
-            log(18, "expires fp0123abcd-0000-0002-late"),
-            log(19, "steps down"),
-            log(25, "a later line"),
-        ];
-        let expected = [
-            "Server 1 logged:",
-            "  2.00 s  grants lock-0001-held",
-            " 19.00 s  steps down",
-        ];
-        assert_eq!(logs(&trace, &failure(20), 96), expected);
     }
 }

@@ -1,7 +1,7 @@
 //! Writes the sentences in which the reports of `fencepost test` speak of the servers.
 
 use crate::read::metadata::shell_line;
-use crate::read::suite::{CaseStatus, Failure, Results};
+use crate::read::suite::{CaseStatus, CrashPoint, Failure, Results};
 use crate::words::of;
 
 /// What a test of the servers has measured. It is empty for a test of a client.
@@ -34,10 +34,62 @@ pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
         format!(" The service does not promise {promise}. If you can live with that, record it with `fencepost accept`.")
     });
     format!(
-        "{}.{}",
+        "{}.{}{}",
         faults.join(", then "),
+        failure
+            .crash_point
+            .as_ref()
+            .map(crash_point)
+            .unwrap_or_default(),
         unpromised.unwrap_or_default()
     )
+}
+
+fn crash_point(point: &CrashPoint) -> String {
+    let CrashPoint {
+        server,
+        phase,
+        number,
+        operation,
+        ..
+    } = point;
+    let mut text = format!(
+        " It last struck server {server} before `{operation}`, which was crash point {number} of the phase `{phase}`."
+    );
+    if !point.preceding.is_empty() {
+        text += &format!(
+            " The operations before it were: {}.",
+            point.preceding.join(", ")
+        );
+    }
+    text
+}
+
+/// The sentences about the crash points that were tried, and about the search.
+pub(super) fn reached(results: &Results) -> Vec<String> {
+    let (Some(reached), mut sentences) = (&results.reached, Vec::new()) else {
+        return Vec::new();
+    };
+    if reached.crash_points > 0 {
+        let phases = reached.operations.iter();
+        let phases = phases.map(|(phase, operations)| format!("{phase} {}", operations.len()));
+        sentences.push(format!(
+            "Faults struck at {}. Distinct disk operations by phase: {}.",
+            of(reached.crash_points, "crash point"),
+            Vec::from_iter(phases).join(", ")
+        ));
+    }
+    if !reached.searched.is_empty() {
+        let counts = reached.searched.iter();
+        let counts = counts.map(|(status, count)| format!("{count} {}", status.replace('-', " ")));
+        sentences.push(format!(
+            "The search with seed {} ran {}: {}. Only those that show something new are listed.",
+            reached.seed,
+            of(reached.searched.values().sum(), "further case"),
+            Vec::from_iter(counts).join(", ")
+        ));
+    }
+    sentences
 }
 
 /// For a whole test of a client, the command that tests what it has left out.

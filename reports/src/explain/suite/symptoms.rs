@@ -90,6 +90,12 @@ impl Failure {
         Key::of(self.key_name(), self.fault.as_ref().unwrap_or(&self.method))
     }
 
+    /// The kinds of server fault that came before it.
+    pub fn faults(&self) -> Vec<&str> {
+        let kinds = self.fault.iter().flat_map(|fault| fault.split('+'));
+        kinds.filter(|kind| *kind != "none").collect()
+    }
+
     /// Whether a service that has lost an acknowledged write would explain it.
     pub fn is_loss(&self) -> bool {
         [TWO_HOLDERS, "token-order"].contains(&self.key().symptom)
@@ -118,6 +124,16 @@ impl CaseResult {
         let Some((own_key, other_key)) = self.key().zip(other.key()) else {
             return false;
         };
+        // A server's bug also fails the cases that have further faults.
+        if let (Some(own), Some(larger)) = (&self.failure, &other.failure)
+            && own.fault.is_some()
+        {
+            let has_faults = own
+                .faults()
+                .iter()
+                .all(|kind| larger.faults().contains(kind));
+            return has_faults && own_key.symptom == other_key.symptom && self.known == other.known;
+        }
         let is_basic = |case: &CaseResult| BASIC_CASES.contains(&&*case.id);
         let follows_stall = other.failure.as_ref().is_some_and(|f| f.follows_stall);
         let is_contained = is_basic(self) || self.id == TAKEOVER || follows_stall;

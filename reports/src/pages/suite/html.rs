@@ -11,7 +11,7 @@ use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::aliases::with_lock_alias;
 use crate::explain::suite::findings::{self, Finding};
 use crate::explain::suite::grid::{Grid, grid};
-use crate::explain::suite::{remarks, server_story};
+use crate::explain::suite::{remarks, server_logs, server_story};
 use crate::pages::report::{COPY_AND_SAVE_JS, CSS, shown};
 use crate::pages::{files, link};
 use crate::read::metadata::{shell_line, worker_command};
@@ -79,7 +79,7 @@ fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>) -> Section<'
             );
             grants.retain(|grant| failure.lock.as_deref() == Some(&grant.name));
             let story = server_story::story(&trace, failure);
-            let logs = server_story::logs(&trace, failure, 120).join(
+            let logs = server_logs::logs(dir, &trace, failure, 120).join(
                 "
 ",
             );

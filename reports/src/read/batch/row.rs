@@ -100,7 +100,8 @@ impl Planned {
             say("--rate", &rate.to_string());
         }
         if let Some(duration) = &self.duration {
-            say("--duration", duration);
+            let is_search = self.test.is_some();
+            say(if is_search { "--budget" } else { "--duration" }, duration);
         }
         for param in &self.params {
             say("--param", param);
@@ -108,6 +109,9 @@ impl Planned {
         if let Some(test) = &self.test {
             if let Some(ttl) = &test.ttl {
                 say("--ttl", ttl);
+            }
+            if self.scenario == Self::SERVER_TEST && self.seed != 0 {
+                say("--seed", &self.seed.to_string());
             }
             if let Some(case) = &test.case {
                 say("--case", case);

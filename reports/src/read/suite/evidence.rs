@@ -6,6 +6,7 @@ use std::path::Path;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
+use super::crash_points::CrashPoint;
 use super::noise::Noise;
 use crate::error::ReportError;
 
@@ -123,6 +124,8 @@ pub struct Evidence {
     pub crash: Option<Proof>,
     #[serde(default)]
     pub noise: Noise,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crash_points: Vec<CrashPoint>,
 }
 
 /// How much evidence a case has.

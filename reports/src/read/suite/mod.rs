@@ -1,6 +1,7 @@
 //! The files that `fencepost test` writes: `test.json`, and `trace.jsonl` and `evidence.json` in
 //! each case's folder.
 
+mod crash_points;
 mod evidence;
 pub(crate) mod grants;
 pub(crate) mod json;
@@ -9,6 +10,7 @@ mod results;
 mod source;
 pub(crate) mod trace;
 
+pub use self::crash_points::{CrashPoint, Reached};
 pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapKind, Proof, ProofKind, Step, Tally, Trigger,
 };

@@ -8,6 +8,7 @@ use fencepost_history::run::Facts;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
+use super::crash_points::{CrashPoint, Reached};
 use super::evidence::{Tally, Trigger};
 use super::source::Source;
 use crate::error::ReportError;
@@ -75,6 +76,9 @@ pub struct Failure {
     /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
+    /// In a server case, the last crash point before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crash_point: Option<CrashPoint>,
     /// In a server case, the lock whose trace shows the violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<String>,
@@ -179,6 +183,8 @@ pub struct Results {
     /// Present if this is a test of the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<ServerSummary>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached: Option<Reached>,
     pub operations: Vec<Recorded>,
     /// Ordered from the simplest to the most complex.
     pub cases: Vec<CaseResult>,
@@ -223,6 +229,7 @@ impl Failure {
             follows_stall: false,
             chance: None,
             fault: None,
+            crash_point: None,
             lock: None,
             unpromised: None,
         }
@@ -313,6 +320,7 @@ impl Results {
             lease_ms: None,
             renews: false,
             servers: None,
+            reached: None,
             operations: Vec::new(),
             cases: Vec::new(),
             seconds: 0.0,

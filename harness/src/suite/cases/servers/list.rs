@@ -4,12 +4,17 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::step::{Role, ServerFault, ServerStep};
+use super::fault::{Capability, ServerFault};
+use super::moment::Phase;
+use super::step::{Role, ServerStep};
 
 /// The most steps in a list. Each fault takes a worker process, and a trace names those by letter.
 const LONGEST: usize = 16;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The name of the empty list.
+const NO_FAULT: &str = "no-fault";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::suite) struct ServerList(pub Vec<ServerStep>);
 
 /// What the driver does in a server case. Each variant's comment states its evidence.
@@ -25,7 +30,9 @@ pub(in crate::suite) enum ServerAction {
     Step(ServerStep),
     /// A rival was refused while the holder provably held its lock.
     Audit,
-    /// The same under each faulted server as the leader.
+    /// Every process of the worker that has kept changing is gone.
+    KillVisitor,
+    /// The same as `Audit`, under each faulted server as the leader.
     AuditOtherLeaders,
     /// The waiters were served, and the locks of dead holders were granted again.
     AuditExpiry,
@@ -39,7 +46,10 @@ impl fmt::Display for ServerAction {
             ServerAction::AddLocks => "A client takes more locks, and releases some",
             ServerAction::KillHolder(_) => "A client takes locks, and is killed",
             ServerAction::Audit => "Rivals try the held and the released locks",
-            ServerAction::AuditOtherLeaders => "They do so again while each faulted server leads",
+            ServerAction::KillVisitor => "A client that has held locks throughout is killed",
+            ServerAction::AuditOtherLeaders => {
+                "Rivals try the locks again while each faulted server leads"
+            }
             ServerAction::AuditExpiry => "The waiters are served, and dead holders' locks expire",
         })
     }
@@ -47,6 +57,9 @@ impl fmt::Display for ServerAction {
 
 impl ServerList {
     pub(in crate::suite) fn describe(&self) -> String {
+        if self.0.is_empty() {
+            return "Clients come and go, and no server has a fault.".into();
+        }
         let sentences: Vec<String> = self.0.iter().map(|step| step.describe()).collect();
         sentences.join(". ") + "."
     }
@@ -56,21 +69,65 @@ impl ServerList {
         self.0.iter().any(is_such)
     }
 
+    pub(in crate::suite) fn needs_fuse(&self) -> bool {
+        self.has(|fault| fault.about().needs == Capability::Disk)
+            || self.0.iter().any(|step| matches!(step, ServerStep::At(..)))
+    }
+
+    /// The faults that are active after the last step.
+    fn active(&self) -> Vec<(ServerFault, Role)> {
+        let mut active = Vec::new();
+        for step in &self.0 {
+            match *step {
+                ServerStep::Fault(fault, role) if fault.lasts() => active.push((fault, role)),
+                ServerStep::Heal => active.clear(),
+                ServerStep::HealOne(role) => {
+                    if let Some(at) = role.position_in(active.iter().map(|(_, role)| *role)) {
+                        active.remove(at);
+                    }
+                }
+                _ => {}
+            }
+        }
+        active
+    }
+
+    /// Appends a step, unless it cannot follow this list.
+    pub(super) fn push_if_valid(&mut self, step: ServerStep) {
+        if self.objection(step).is_none() {
+            self.0.push(step);
+        }
+    }
+
+    /// The empty list, and this list without each of its steps and whatever depends on that step.
+    pub(in crate::suite) fn shorter(&self) -> Vec<ServerList> {
+        let mut lists = Vec::from_iter((!self.0.is_empty()).then(ServerList::default));
+        for omitted in 0..self.0.len() {
+            let (mut steps, mut list) = (self.0.clone(), ServerList::default());
+            steps.remove(omitted);
+            steps.into_iter().for_each(|step| list.push_if_valid(step));
+            // A last `heal` is implied, so leaving it out changes nothing.
+            if !lists.contains(&list) && list.actions(true) != self.actions(true) {
+                lists.push(list);
+            }
+        }
+        lists
+    }
+
     /// `can_expire` is false if the lock of a dead holder is never freed.
     pub(in crate::suite) fn actions(&self, can_expire: bool) -> Vec<ServerAction> {
         let mut steps = self.0.clone();
-        let after_last_heal = steps.iter().rev().take_while(|s| **s != ServerStep::Heal);
-        if ServerList(after_last_heal.copied().collect()).has(ServerFault::lasts) {
+        if !self.active().is_empty() {
             steps.push(ServerStep::Heal);
         }
         let (mut actions, mut dead_holders) = (vec![ServerAction::Populate], 0);
         for step in steps {
             let meets_dead_holder = match step {
                 ServerStep::Fault(_, role) => role != Role::Same,
-                ServerStep::Failover => true,
+                ServerStep::Failover | ServerStep::At(..) => true,
                 // The end of a skew is a jump in the other direction.
                 ServerStep::Heal => self.has(ServerFault::is_of_clock),
-                ServerStep::Outlast | ServerStep::Fill => false,
+                ServerStep::Outlast | ServerStep::Fill | ServerStep::HealOne(_) => false,
             };
             // Writes between a heal and a restart could repair what the restart is to reveal.
             if !matches!(step, ServerStep::Fault(_, Role::Same)) {
@@ -82,28 +139,36 @@ impl ServerList {
             }
             actions.push(ServerAction::Step(step));
         }
-        actions.extend([
-            ServerAction::Audit,
-            ServerAction::AuditOtherLeaders,
-            ServerAction::AuditExpiry,
-        ]);
+        actions.push(ServerAction::Audit);
+        actions.extend(can_expire.then_some(ServerAction::KillVisitor));
+        actions.push(ServerAction::AuditOtherLeaders);
+        // The last leader must also expire a lock that it has granted itself.
+        actions.extend(can_expire.then_some(ServerAction::KillHolder(dead_holders)));
+        actions.push(ServerAction::AuditExpiry);
         actions
     }
 
     /// Why `step` cannot follow this list, as a phrase such as "must follow a fault".
     fn objection(&self, step: ServerStep) -> Option<&'static str> {
-        let since_heal = self.0.iter().rev().take_while(|s| **s != ServerStep::Heal);
-        let active: Vec<(ServerFault, Role)> = since_heal
-            .filter_map(|step| match step {
-                ServerStep::Fault(fault, role) if fault.lasts() => Some((*fault, *role)),
-                _ => None,
-            })
-            .collect();
+        let active = self.active();
         let lacks_majority = (active.iter()).any(|(f, role)| f.takes_down() && role.is_most());
         let has_fault = self.0.iter().any(|step| step.kind().is_some());
         Some(match step {
             _ if self.0.len() == LONGEST => "makes the list longer than 16 actions",
             ServerStep::Heal if active.is_empty() => "has no active fault to end",
+            ServerStep::HealOne(role)
+                if role
+                    .position_in(active.iter().map(|(_, role)| *role))
+                    .is_none() =>
+            {
+                "has no active fault on that role to end"
+            }
+            ServerStep::At(..) if !active.is_empty() => {
+                "needs healthy servers, so `heal` must come first"
+            }
+            ServerStep::At(_, Role::Leader, moment) if moment.phase == Phase::Takeover => {
+                "needs a server that does not lead yet"
+            }
             ServerStep::Outlast if !has_fault => "must follow a fault",
             ServerStep::Fill | ServerStep::Failover if lacks_majority => {
                 "needs a majority of the servers, so `heal` must come first"
@@ -127,9 +192,13 @@ impl FromStr for ServerList {
     type Err = String;
 
     fn from_str(name: &str) -> Result<ServerList, String> {
-        let mut list = ServerList(Vec::new());
+        let mut list = ServerList::default();
+        if name == NO_FAULT {
+            return Ok(list);
+        }
         for (number, word) in (1..).zip(name.split('+')) {
-            let blame = |why: &str| format!("action {number}, {word:?}, {why}");
+            let shown: String = word.chars().take(80).collect();
+            let blame = |why: &str| format!("action {number}, {shown:?}, {why}");
             let step = word.parse().map_err(|why: String| blame(&why))?;
             if let Some(why) = list.objection(step) {
                 return Err(blame(why));
@@ -142,6 +211,9 @@ impl FromStr for ServerList {
 
 impl fmt::Display for ServerList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return f.write_str(NO_FAULT);
+        }
         let words: Vec<String> = self.0.iter().map(ServerStep::to_string).collect();
         f.write_str(&words.join("+"))
     }

@@ -4,11 +4,12 @@
 //! the fault. The table in [`led`] leaves out the combinations that would put the service through
 //! the same states as another. The lists that have found the most bugs come first.
 
+use super::fault::ServerFault::{self, *};
 use super::list::ServerList;
+use super::moment::{Moment, Phase};
 use super::service::Servers;
 use super::step::Role::{self, All, Follower, Followers, Leader, Majority, Minority, Same};
-use super::step::ServerFault::{self, *};
-use super::step::ServerStep::{self, Failover, Fault, Fill, Heal, Outlast};
+use super::step::ServerStep::{self, At, Failover, Fault, Fill, Heal, HealOne, Outlast};
 
 /// What follows a fault.
 #[derive(Clone, Copy)]
@@ -21,6 +22,8 @@ enum Sequel {
     SnapshotAndRestart,
     /// Requests are still open at the heal, and the server must then recover its repaired log.
     Restart,
+    /// The others have moved on, and the server is restarted after it has rejoined them.
+    ExpiryAndRestart,
 }
 
 impl Sequel {
@@ -30,6 +33,7 @@ impl Sequel {
             Sequel::Expiry => vec![Outlast, Heal],
             Sequel::Snapshot => vec![Fill, Heal],
             Sequel::SnapshotAndRestart => vec![Fill, Heal, restart],
+            Sequel::ExpiryAndRestart => vec![Outlast, Heal, restart],
             Sequel::Restart => vec![Heal, restart],
         };
         [vec![Fault(fault, role)], rest].concat()
@@ -43,6 +47,13 @@ pub(in crate::suite) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerLi
         _ if servers.is_quorum => quorum(),
         _ => led(servers),
     };
+    let mut aimed = with_crash_points(servers);
+    aimed.extend(with_staggered_recovery(servers));
+    // These cases keep the processors busy, so they take turns with those that mostly wait.
+    for (nth, list) in aimed.into_iter().enumerate() {
+        lists.insert((3 * nth + 2).min(lists.len()), list);
+    }
+    lists.insert(1, Vec::new());
     if thorough {
         lists.extend(with_second_fault(servers));
     }
@@ -70,17 +81,75 @@ fn led(servers: &Servers) -> Vec<Vec<ServerStep>> {
         Sequel::Restart.after(Isolate, Leader),
         Snapshot.after(Isolate, Follower),
         Expiry.after(Pause, Leader),
+        Sequel::ExpiryAndRestart.after(Pause, Leader),
         vec![Failover; failovers],
         Expiry.after(ClockAhead, Leader),
         Expiry.after(Kill, Leader),
         SnapshotAndRestart.after(Isolate, Leader),
         Expiry.after(Stall, Leader),
+        Sequel::ExpiryAndRestart.after(Stall, Leader),
         SnapshotAndRestart.after(Kill, Follower),
         Expiry.after(CutLink, Leader),
         Expiry.after(Pause, Followers),
         Expiry.after(ClockBehind, All),
         vec![Fault(Restart, Leader), Fault(Restart, Leader)],
     ]
+}
+
+/// The roles of the leader and of two followers, or of three replicas if none is known to lead.
+pub(super) fn single_roles(servers: &Servers) -> [Role; 3] {
+    if servers.has_leader {
+        return [Leader, Follower, Follower];
+    }
+    [0, 1, 2].map(|nth| Role::Node(servers.replicas[nth % servers.replicas.len()]))
+}
+
+/// One fault for each phase. A service that may lose writes would only do so again in each.
+fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
+    if !servers.keeps_writes || servers.is_quorum {
+        return Vec::new();
+    }
+    let [leader, follower, _] = single_roles(servers);
+    let mut aims = vec![(Kill, leader, Phase::Load), (Kill, leader, Phase::Start)];
+    if servers.has_peers() {
+        aims = vec![
+            (Kill, follower, Phase::Install),
+            (Kill, follower, Phase::CatchUp),
+            (Isolate, follower, Phase::Takeover),
+            (PowerCut, leader, Phase::Load),
+            (Kill, follower, Phase::Start),
+        ];
+    }
+    aims.push((PowerCut, follower, Phase::Snapshot));
+    aims.extend(
+        servers
+            .maintenance
+            .iter()
+            .map(|phase| (Kill, follower, *phase)),
+    );
+    let list = |(fault, role, phase)| vec![At(fault, role, Moment { phase, point: None })];
+    aims.into_iter().map(list).collect()
+}
+
+/// Two servers miss different writes, and return in either order. The first to return must then
+/// bring the other up to date, because the leader is gone.
+fn with_staggered_recovery(servers: &Servers) -> Vec<Vec<ServerStep>> {
+    if !servers.has_peers() || !servers.keeps_writes {
+        return Vec::new();
+    }
+    let [leader, one, other] = single_roles(servers);
+    let list = |(first, second)| {
+        vec![
+            Fault(Kill, one),
+            Fault(Isolate, other),
+            Outlast,
+            HealOne(first),
+            Fault(Kill, leader),
+            HealOne(second),
+            Heal,
+        ]
+    };
+    [(Same, one), (one, other)].map(list).into()
 }
 
 /// The lists for independent servers, of which a client needs a majority.

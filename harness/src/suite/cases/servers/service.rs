@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use super::fault::ServerFault;
 use super::list::ServerList;
-use super::step::{Role, ServerFault, ServerStep};
+use super::moment::Phase;
+use super::step::{Role, ServerStep};
 
 /// A lock that nobody holds may stay taken for this many leases. A new leader starts every lease
 /// again, and some services add an election timeout or a second lease to that.
@@ -36,6 +38,14 @@ pub(in crate::suite) struct Servers {
     pub impossible: Vec<(ServerFault, String)>,
     /// After how many writes the service takes a snapshot.
     pub snapshot_writes: usize,
+    /// How many earlier writes it keeps for a slow follower, and what a server logs when it
+    /// receives a snapshot.
+    pub retained_writes: usize,
+    pub snapshot_message: Option<String>,
+    /// The phases of its maintenance hooks.
+    pub maintenance: Vec<Phase>,
+    /// It promises that no crash or failover loses an acknowledged write.
+    pub keeps_writes: bool,
     pub routing: Routing,
     /// How long the service took to replace an isolated server, if it did.
     pub failover: Option<Duration>,
@@ -52,10 +62,34 @@ impl Servers {
         self.impossible.iter().all(|(other, _)| *other != fault)
     }
 
-    /// The first step of a list that names a server which does not exist.
-    pub(in crate::suite) fn unknown_server(&self, list: &ServerList) -> Option<ServerStep> {
-        let is_unknown = |step: &ServerStep| matches!(step, ServerStep::Fault(_, Role::Node(n)) if *n >= self.nodes);
-        list.0.iter().copied().find(is_unknown)
+    /// Whether the other servers can go on without one, and then bring it up to date.
+    pub(super) fn has_peers(&self) -> bool {
+        self.replicas.len() >= 3 && !self.is_quorum
+    }
+
+    pub(super) fn phases(&self) -> Vec<Phase> {
+        [&Phase::built_in()[..], &self.maintenance].concat()
+    }
+
+    /// # Errors
+    /// If a step names a server or a phase that does not exist.
+    pub(in crate::suite) fn check_names(&self, list: &ServerList) -> Result<(), String> {
+        for step in &list.0 {
+            if matches!(step.fault(), Some((_, Role::Node(node))) if node >= self.nodes) {
+                let last = self.nodes.saturating_sub(1);
+                return Err(format!(
+                    "`{step}` names a server that does not exist; the last is node{last}"
+                ));
+            }
+            if matches!(step, ServerStep::At(.., moment) if !self.phases().contains(&moment.phase))
+            {
+                let names = Vec::from_iter(self.phases().into_iter().map(Phase::name)).join(", ");
+                return Err(format!(
+                    "`{step}` names a phase that this service does not have; its phases are {names}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// What the first impossible step of a list would need, if there is one.
@@ -66,6 +100,21 @@ impl Servers {
     fn lacks_for(&self, step: ServerStep) -> Option<String> {
         const NO_LEADER: &str = "needs several servers and a `leader` hook";
         let (subject, why) = match step {
+            ServerStep::At(.., moment) if moment.phase.needs_peers() && !self.has_peers() => (
+                step.to_string(),
+                "needs three servers that replicate to each other",
+            ),
+            ServerStep::At(.., moment) if moment.phase == Phase::Takeover && !self.has_leader => {
+                (step.to_string(), NO_LEADER)
+            }
+            ServerStep::At(fault, role, _) => {
+                let no_disk = self
+                    .impossible
+                    .iter()
+                    .find(|(other, _)| *other == ServerFault::PowerCut);
+                let no_disk = no_disk.map(|(_, why)| format!("a crash point {why}"));
+                return no_disk.or_else(|| self.lacks_for(ServerStep::Fault(fault, role)));
+            }
             ServerStep::Failover if !self.has_leader => (step.to_string(), NO_LEADER),
             ServerStep::Failover if !self.can_transfer && !self.can_promote => {
                 (step.to_string(), "needs a `transfer` or `promote` hook")

@@ -2,83 +2,12 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
 
-use fencepost_history::words;
+use super::fault::ServerFault;
+use super::moment::Moment;
 
-/// How far a wall clock jumps. This exceeds every lease of a case.
-pub(in crate::suite) const CLOCK_JUMP: Duration = Duration::from_secs(300);
 /// The name of the step that changes the leader, which is also its kind of fault.
 pub(in crate::suite) const FAILOVER: &str = "failover";
-
-words! {
-    /// What a step does to some servers.
-    ServerFault {
-        Isolate = "isolate",
-        CutLink = "cut-link",
-        Lag = "lag",
-        Pause = "pause",
-        Kill = "kill",
-        Stall = "stall",
-        ClockAhead = "clock-ahead",
-        ClockBehind = "clock-behind",
-        Restart = "restart",
-        PowerCut = "power-cut",
-        Replace = "replace",
-    }
-}
-
-impl ServerFault {
-    /// The kind of fault in the key of a finding.
-    pub(in crate::suite) fn kind(self) -> &'static str {
-        use ServerFault::*;
-        match self {
-            Isolate | CutLink => "partition",
-            Kill | Restart => "crash",
-            ClockAhead | ClockBehind => "clock",
-            Replace => "membership",
-            Lag | Pause | Stall | PowerCut => self.name(),
-        }
-    }
-
-    /// Completes the sentence "The leader is …".
-    pub(in crate::suite) fn participle(self) -> &'static str {
-        use ServerFault::*;
-        match self {
-            Isolate => "isolated from the other servers",
-            CutLink => "left with one broken link",
-            Lag => "heard by the other servers with a delay",
-            Pause => "paused",
-            Kill => "killed",
-            Stall => "stalled at every disk sync",
-            ClockAhead => "given a wall clock that is 5 minutes ahead",
-            ClockBehind => "given a wall clock that is 5 minutes behind",
-            Restart => "killed and restarted",
-            PowerCut => "hit by a power cut and restarted",
-            Replace => "wiped and added as a new member",
-        }
-    }
-
-    /// Whether it stays active until `heal`.
-    pub(in crate::suite) fn lasts(self) -> bool {
-        use ServerFault::*;
-        !matches!(self, Restart | PowerCut | Replace)
-    }
-
-    /// Whether its servers cannot take part in a majority while it is active.
-    pub(in crate::suite) fn takes_down(self) -> bool {
-        use ServerFault::*;
-        matches!(self, Isolate | Pause | Kill | Stall)
-    }
-
-    pub(in crate::suite) fn is_of_clock(self) -> bool {
-        matches!(self, ServerFault::ClockAhead | ServerFault::ClockBehind)
-    }
-
-    pub(in crate::suite) fn needs_layered_disk(self) -> bool {
-        matches!(self, ServerFault::Stall | ServerFault::PowerCut)
-    }
-}
 
 /// The servers that a fault hits. They are chosen when its step begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +38,21 @@ const NODE: &str = "node";
 impl Role {
     pub(in crate::suite) fn needs_leader(self) -> bool {
         matches!(self, Role::Leader | Role::Follower | Role::Followers)
+    }
+
+    fn is_single(self) -> bool {
+        matches!(self, Role::Leader | Role::Follower | Role::Node(_))
+    }
+
+    /// The position among the roles of the `active` faults that `heal` with this role means.
+    pub(in crate::suite) fn position_in(
+        self,
+        mut active: impl ExactSizeIterator<Item = Role>,
+    ) -> Option<usize> {
+        match self {
+            Role::Same => active.len().checked_sub(1),
+            _ => active.position(|role| role == self),
+        }
     }
 
     /// Whether it leaves no majority.
@@ -148,6 +92,10 @@ impl FromStr for Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) enum ServerStep {
     Fault(ServerFault, Role),
+    /// The fault strikes at disk operations of one server, which recovers after each.
+    At(ServerFault, Role, Moment),
+    /// Ends the oldest active fault on this role, or with `same` the newest of all.
+    HealOne(Role),
     Failover,
     Outlast,
     Fill,
@@ -166,10 +114,17 @@ const PLAIN_STEPS: [(ServerStep, &str, &str); 4] = [
 ];
 
 impl ServerStep {
+    pub(in crate::suite) fn fault(self) -> Option<(ServerFault, Role)> {
+        match self {
+            ServerStep::Fault(fault, role) | ServerStep::At(fault, role, _) => Some((fault, role)),
+            _ => None,
+        }
+    }
+
     /// The kind of fault that it injects, if it does.
     pub(in crate::suite) fn kind(self) -> Option<&'static str> {
         match self {
-            ServerStep::Fault(fault, _) => Some(fault.kind()),
+            ServerStep::Fault(fault, _) | ServerStep::At(fault, ..) => Some(fault.kind()),
             ServerStep::Failover => Some(FAILOVER),
             _ => None,
         }
@@ -183,8 +138,23 @@ impl ServerStep {
     fn words(self) -> (String, String) {
         if let ServerStep::Fault(fault, role) = self {
             let (name, subject) = role.words();
-            let sentence = format!("{subject} {}", fault.participle());
+            let sentence = format!("{subject} {}", fault.about().participle);
             return (format!("{fault}.{name}"), sentence);
+        }
+        if let ServerStep::At(fault, role, moment) = self {
+            let (name, sentence) = ServerStep::Fault(fault, role).words();
+            return (
+                format!("{name}@{moment}"),
+                format!("{sentence} {}", moment.describe()),
+            );
+        }
+        if let ServerStep::HealOne(role) = self {
+            let name = role.words().0;
+            let sentence = match role {
+                Role::Same => "The last fault ends".into(),
+                _ => format!("The oldest fault on `{name}` ends"),
+            };
+            return (format!("heal.{name}"), sentence);
         }
         let row = PLAIN_STEPS.iter().find(|(step, ..)| *step == self);
         let (_, name, sentence) = row.expect("invariant: every other step has a row");
@@ -203,12 +173,19 @@ impl FromStr for ServerStep {
     type Err = String;
 
     fn from_str(word: &str) -> Result<ServerStep, String> {
+        if let Some((step, moment)) = word.split_once('@') {
+            return match step.parse()? {
+ServerStep::Fault(fault, role) if fault.about().is_aimable && role.is_single() => Ok(ServerStep::At(fault, role, moment.parse()?)),
+_ => Err("cannot have a phase; only kill, power-cut, pause and isolate can, on the leader, a follower or a server such as node0".into()),
+};
+        }
         let (verb, role) = word.split_once('.').unwrap_or((word, ""));
         if let Some(fault) = ServerFault::of(verb) {
             return Ok(ServerStep::Fault(fault, role.parse()?));
         }
         match PLAIN_STEPS.iter().find(|(_, name, _)| *name == verb) {
             Some((step, ..)) if verb == word => Ok(*step),
+            Some((ServerStep::Heal, ..)) => Ok(ServerStep::HealOne(role.parse()?)),
             Some(_) => Err("takes no role".into()),
             None => {
                 let faults = ServerFault::ALL.iter().map(|fault| fault.name());

@@ -1,5 +1,9 @@
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeSet;
+
+use fencepost_nemesis::layer::breakpoint::{Mutation, Operation};
+
 use super::*;
 
 fn servers(replicas: usize, has_leader: bool) -> Servers {
@@ -8,6 +12,7 @@ fn servers(replicas: usize, has_leader: bool) -> Servers {
         replicas: (0..replicas).collect(),
         has_leader,
         can_transfer: has_leader,
+        keeps_writes: true,
         ..Servers::default()
     }
 }
@@ -75,7 +80,24 @@ fn an_invalid_list_gets_an_error_that_names_the_action() {
         ),
         (
             "kill.leader+heal.all",
-            r#"action 2, "heal.all", takes no role"#,
+            r#"action 2, "heal.all", has no active fault on that role"#,
+        ),
+        ("fill.all", r#"action 1, "fill.all", takes no role"#),
+        (
+            "lag.leader@load",
+            r#"action 1, "lag.leader@load", cannot have a phase"#,
+        ),
+        (
+            "kill.all@load",
+            r#"action 1, "kill.all@load", cannot have a phase"#,
+        ),
+        (
+            "kill.leader@load.0",
+            r#"action 1, "kill.leader@load.0", needs the number"#,
+        ),
+        (
+            "pause.leader+kill.leader@load",
+            r#"action 2, "kill.leader@load", needs healthy"#,
         ),
         (
             "restart.same",
@@ -112,6 +134,80 @@ fn an_impossible_step_says_what_it_needs() {
     servers.impossible = vec![(ServerFault::Stall, "needs FUSE".into())];
     let lacks = |name: &str| servers.lacks(&name.parse().unwrap());
     assert_eq!(lacks("stall.leader").unwrap(), "`stall` needs FUSE");
-    let is_unknown = |name: &str| servers.unknown_server(&name.parse().unwrap()).is_some();
+    let is_unknown = |name: &str| servers.check_names(&name.parse().unwrap()).is_err();
+    assert!(is_unknown("kill.leader@vacuum") && !is_unknown("kill.leader@start"));
     assert!(is_unknown("kill.node3") && !is_unknown("kill.node2"));
+}
+
+#[test]
+fn every_fault_has_valid_parameters() {
+    for fault in ServerFault::ALL {
+        let params: serde_json::Value = fault.about().order.1.parse().unwrap();
+        assert!(params.is_object(), "{fault}");
+    }
+}
+
+#[test]
+fn a_search_draws_possible_lists_that_depend_only_on_its_seed() {
+    for servers in [servers(1, false), servers(3, true), servers(5, false)] {
+        let draw = |seed| {
+            let mut search = search::Search::new(&servers, seed);
+            Vec::from_iter((0..100).map(|_| search.draw().0))
+        };
+        assert!(draw(7) == draw(7) && draw(7) != draw(8));
+        for list in draw(7) {
+            assert_eq!(servers.lacks(&list), None);
+            for list in list.shorter().into_iter().chain([list]) {
+                assert_eq!(list.to_string().parse(), Ok(list));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_list_is_shrunk_to_no_fault_first_and_then_by_each_step() {
+    let list: ServerList = "pause.leader+outlast+heal+fill".parse().unwrap();
+    let shorter: Vec<String> = list.shorter().iter().map(ServerList::to_string).collect();
+    let expected = [
+        "no-fault",
+        "fill",
+        "pause.leader+heal+fill",
+        "pause.leader+outlast+fill",
+        "pause.leader+outlast+heal",
+    ];
+    assert_eq!(shorter, expected);
+}
+
+#[test]
+fn repeats_on_one_kind_of_file_are_few_points_and_a_rare_operation_is_one() {
+    let write = |segment| Operation::new(Mutation::Write, &format!("wal/{segment}.log"));
+    let mut operations: Vec<Operation> = (0..100).map(write).collect();
+    operations.insert(10, Operation::new(Mutation::Rename, "state.tmp"));
+    assert_eq!(
+        crash_points(&operations, &[write(0)])[0].operation.kind,
+        Mutation::Rename
+    );
+    let points = crash_points(&operations, &[]).into_iter();
+    let points: Vec<String> = points
+        .map(|p| format!("{} {}", p.operation, p.skip))
+        .collect();
+    assert_eq!(
+        points,
+        [
+            "write wal/*.log 0",
+            "rename state.tmp 0",
+            "write wal/*.log 50"
+        ]
+    );
+}
+
+#[test]
+fn consecutive_seeds_reach_every_crash_point() {
+    let moment: Moment = "load".parse().unwrap();
+    for count in 0..=40 {
+        let tried: BTreeSet<usize> = (7..12)
+            .flat_map(|seed| moment.choose(count, seed))
+            .collect();
+        assert_eq!(tried, (0..count).collect());
+    }
 }

@@ -13,10 +13,10 @@ use futures_util::{StreamExt, stream};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::cast::{Lease, RIVAL, renews_on_request};
+use super::cast::{Lease, renews_on_request};
 use super::remote::{Attempt, Held};
 use super::stage::{Stage, named};
-use crate::suite::cases::{FREED_FACTOR, SLACK, ServerFault};
+use crate::suite::cases::{FREED_FACTOR, Role, SLACK, ServerFault};
 use crate::suite::driver::core::{Proved, Stop, already};
 use crate::suite::driver::process::now;
 
@@ -47,7 +47,7 @@ impl Stage {
         Ok(Proved(ProofKind::Probe, text))
     }
 
-    fn at_once(&self) -> usize {
+    pub(super) fn at_once(&self) -> usize {
         AT_ONCE.min(self.cast.clients as usize)
     }
 
@@ -78,7 +78,7 @@ impl Stage {
     /// Acquires and releases a lock that should be free, and returns whether it then provably is.
     /// It tries for long enough that the checks can call the lock stuck. An error starts that time
     /// again, because the acquire may have taken the lock.
-    async fn retake(&self, worker: usize, key: &Arc<str>) -> Result<bool, Stop> {
+    pub(super) async fn retake(&self, worker: usize, key: &Arc<str>) -> Result<bool, Stop> {
         let (began, patience, mut is_certain) = (now(), self.expiry_limit(), true);
         let mut end = began + patience;
         while now() < began + patience + self.servers.recovery {
@@ -120,6 +120,14 @@ impl Stage {
         counts.into_iter().sum()
     }
 
+    /// How long to wait for the response to a try of a held lock.
+    pub(super) fn refusal_limit(&self) -> Duration {
+        match self.lock.refusal {
+            Some(usual) => usual + self.lock.timeout(),
+            None => self.lock.queueing() + SLACK,
+        }
+    }
+
     async fn audit_one(&self, held: Held) -> usize {
         let mut rivals = self.served_workers();
         rivals.retain(|rival| *rival != held.actor.worker());
@@ -127,10 +135,7 @@ impl Stage {
             return 0;
         }
         // A client whose try blocks has been refused if it is still waiting.
-        let (patience, blocks) = match self.lock.refusal {
-            Some(usual) => (usual + self.lock.timeout(), false),
-            None => (self.lock.queueing() + SLACK, true),
-        };
+        let (patience, blocks) = (self.refusal_limit(), self.lock.refusal.is_none());
         let probes = rivals
             .iter()
             .map(|rival| timeout(patience, self.probe(*rival, &held)));
@@ -233,10 +238,7 @@ impl Stage {
         workers.retain(|w| self.cast.node_of(*w).is_none_or(|own| own == leader));
         let _ = self.await_grant(&workers, Lease::Ordinary, SLACK).await;
         cut(current).await?;
-        self.faults
-            .lock()
-            .active
-            .push((ServerFault::Isolate, vec![leader]));
+        self.mark_active((ServerFault::Isolate, Role::Leader), &[leader]);
         self.await_leader(self.failover_limit()).await;
         self.announce(&[leader], "no longer isolated");
         self.undo_all().await?;
@@ -251,10 +253,7 @@ impl Stage {
         self.settled.cancel();
         let (dead, awaited) = {
             let mut locks = self.locks.lock();
-            (
-                std::mem::take(&mut locks.of_dead_holders),
-                locks.awaited.take(),
-            )
+            (std::mem::take(&mut locks.abandoned), locks.awaited.take())
         };
         let waiters = async {
             if let Some(held) = &awaited {
@@ -265,12 +264,16 @@ impl Stage {
             }
         };
         let waiters = timeout(self.longest_wait() + self.expiry_limit(), waiters);
-        let expiries = dead.iter().map(|key| self.retake(RIVAL, key));
+        // A server that answers from its own state may be the only one that has kept a lock.
+        let expiries = dead.iter().map(async |key| {
+            for worker in self.served_workers() {
+                self.retake(worker, key).await?;
+            }
+            Ok(())
+        });
         let (served, expired) = tokio::join!(waiters, join_all(expiries));
         served.map_err(|_| Stop::Stuck("a waiter was not granted a released lock".into()))?;
-        expired
-            .into_iter()
-            .try_for_each(|result| result.map(drop))?;
+        expired.into_iter().collect::<Result<(), Stop>>()?;
         let text = format!("{} of those locks were granted again", dead.len());
         Ok(Proved(ProofKind::Response, text))
     }

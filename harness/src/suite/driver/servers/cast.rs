@@ -6,6 +6,7 @@
 //! | B | tries the locks of others, waits, and renews late |
 //! | C | holds and releases locks with a long lease |
 //! | D, E, F, … | each reaches only one server, and does all of the above through it |
+//! | the next | is the visitor, whose requests are sometimes late, and which is killed last |
 //! | the rest | take locks, and are killed |
 
 use std::collections::HashSet;
@@ -54,7 +55,7 @@ impl Cast {
         let is_pinned = servers.routing != Routing::Unpinned;
         let nodes = servers.replicas.iter().copied().filter(|_| is_pinned);
         let pinned: Vec<(usize, usize)> = nodes.zip(KEEPER + 1..).collect();
-        let first_doomed = KEEPER + 1 + pinned.len();
+        let first_doomed = KEEPER + 2 + pinned.len();
         let clients = lock.clients.min(Actor::CLIENTS);
         let is_truthful = lock.shows_lease || !cluster.foreign_worker;
         let long = |ttl: Duration| {
@@ -77,6 +78,10 @@ impl Cast {
 
     pub(super) fn workers(&self) -> usize {
         self.workers
+    }
+
+    pub(super) fn visitor(&self) -> usize {
+        self.first_doomed - 1
     }
 
     pub(super) fn doomed(&self, nth: usize) -> usize {
@@ -122,6 +127,7 @@ impl Cast {
     fn clients_of(&self, worker: usize) -> usize {
         let needed = match worker {
             HOLDER => 16,
+            _ if worker == self.visitor() => 6,
             _ if worker >= self.first_doomed => 2,
             _ => Actor::CLIENTS,
         };

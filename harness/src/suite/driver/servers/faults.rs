@@ -10,18 +10,11 @@ use fencepost_reports::suite::ProofKind;
 use serde_json::{Value, json};
 use tokio::time::sleep_until;
 
-use super::stage::{Stage, named};
+use super::stage::{Active, Stage, named};
 use crate::record::events;
-use crate::suite::cases::{CLOCK_JUMP, FAILOVER, Role, ServerFault};
+use crate::suite::cases::{FAILOVER, Role, ServerFault};
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
-
-/// The longest delay that a layered disk offers.
-const STALL: Duration = Duration::from_secs(5);
-
-/// The delay of a `lag` fault. It keeps each write uncommitted for a while, but is too short to
-/// cause an election.
-const LAG: Duration = Duration::from_millis(150);
 
 /// The evidence of a step, and for how long the service granted no lock because of it.
 pub(super) struct Effect(pub Proved, pub Option<Duration>);
@@ -30,28 +23,6 @@ pub(super) struct Effect(pub Proved, pub Option<Duration>);
 pub(super) struct Injected {
     pub id: String,
     pub since: Instant,
-}
-
-/// The name and the parameters by which the nemesis knows a fault.
-fn order_of(fault: ServerFault) -> (&'static str, Value) {
-    let jump = CLOCK_JUMP.as_secs_f64();
-    match fault {
-        ServerFault::Isolate => ("partition", json!({})),
-        ServerFault::CutLink => ("partition", json!({"shape": "halves"})),
-        ServerFault::Lag => (
-            "packets",
-            json!({"shape": {"delay_ms": LAG.as_millis()}, "from": "nodes"}),
-        ),
-        ServerFault::Pause => ("pause", json!({})),
-        ServerFault::Kill | ServerFault::Restart | ServerFault::PowerCut => ("kill", json!({})),
-        ServerFault::Stall => (
-            "disk-slow",
-            json!({"ops": ["fsync"], "ms": STALL.as_millis()}),
-        ),
-        ServerFault::ClockAhead => ("clock", json!({"jump_s": jump})),
-        ServerFault::ClockBehind => ("clock", json!({"jump_s": -jump})),
-        ServerFault::Replace => ("member-replace", json!({})),
-    }
 }
 
 /// Turns a report into evidence if it has the status `wanted`.
@@ -139,10 +110,9 @@ impl Stage {
     }
 
     /// Makes the disks remember which writes were not synced, so that a power cut can lose them.
-    pub(super) async fn track_writes(self: &Arc<Self>) -> Result<(), Stop> {
-        let all: Vec<usize> = (0..self.servers.nodes).collect();
+    pub(super) async fn track_writes(self: &Arc<Self>, nodes: &[usize]) -> Result<(), Stop> {
         let tracking = self
-            .inject(("disk-lost-fsync", json!({"honest": true})), &all)
+            .inject(("disk-lost-fsync", json!({"honest": true})), nodes)
             .await?;
         self.faults.lock().write_tracking = Some(tracking.id);
         Ok(())
@@ -213,20 +183,35 @@ impl Stage {
         faults.ever_hit.extend(nodes);
     }
 
+    /// Counts a fault as active from now on. The nemesis must get its order next.
+    pub(super) fn mark_active(&self, (fault, role): (ServerFault, Role), nodes: &[usize]) {
+        let mut faults = self.faults.lock();
+        let (nodes, order) = (nodes.to_vec(), format!("s{}", faults.orders + 1));
+        faults.active.push(Active {
+            fault,
+            role,
+            nodes,
+            order,
+        });
+    }
+
     /// Injects a fault of the case's list.
     pub(super) async fn begin(
         self: &Arc<Self>,
-        fault: ServerFault,
+        (fault, role): (ServerFault, Role),
         nodes: &[usize],
     ) -> Result<Injected, Stop> {
+        self.transition.notify_waiters();
         if fault.lasts() {
-            self.faults.lock().active.push((fault, nodes.to_vec()));
+            self.mark_active((fault, role), nodes);
         }
         match fault {
             ServerFault::CutLink => self.announce(nodes, "partitioned from each other"),
-            _ => self.announce(nodes, fault.participle()),
+            _ => self.announce(nodes, fault.about().participle),
         }
-        let injected = self.inject(order_of(fault), nodes).await?;
+        let (name, params) = fault.about().order;
+        let params = params.parse().expect("invariant: a test parses every row");
+        let injected = self.inject((name, params), nodes).await?;
         self.remember(nodes, injected.since);
         // A lock that is granted in between may still get the old time.
         if fault.is_of_clock() {
@@ -246,9 +231,10 @@ impl Stage {
         if !is_quiet {
             self.launch_acquires(2);
         }
-        let Injected { id, since } = self.begin(fault, &nodes).await?;
+        let Injected { id, since } = self.begin((fault, role), &nodes).await?;
         if fault.lasts() {
             self.launch_acquires(3);
+            self.launch_releases();
         } else {
             self.undo(move |own| own == id).await?;
         }
@@ -357,6 +343,45 @@ impl Stage {
         )
     }
 
+    /// Ends the active fault that `heal.ROLE` means, without waiting for the servers.
+    pub(super) async fn end_fault(self: &Arc<Self>, role: Role) -> Result<Active, Stop> {
+        let active = self.faults.lock().active.clone();
+        let at = role.position_in(active.iter().map(|active| active.role));
+        let at = at.ok_or(Stop::Missing("no such fault was active".into()))?;
+        let Active {
+            fault,
+            nodes,
+            order,
+            ..
+        } = active[at].clone();
+        self.transition.notify_waiters();
+        self.announce(&nodes, &format!("being healed ({fault} ends)"));
+        self.undo(move |id| id == order).await?;
+        Ok(self.faults.lock().active.remove(at))
+    }
+
+    pub(super) async fn heal_one(self: &Arc<Self>, role: Role) -> Result<Effect, Stop> {
+        let (since, ended) = (now(), self.end_fault(role).await?);
+        let has_majority = self.healthy_replicas().len() >= self.servers.majority();
+        let mut text = format!("the fault of {} ended", named(&ended.nodes));
+        if self.faults.lock().active.is_empty() {
+            self.await_recovery().await?;
+        } else if has_majority {
+            let served_at = self.await_majority(self.servers.recovery).await;
+            let why = "the majority that had returned granted no lock";
+            let served_at = served_at.ok_or(Stop::OtherPath(why.into()))?;
+            let mut faults = self.faults.lock();
+            (faults.is_unavailable, faults.changed_at) = (false, Some(served_at));
+        }
+        if has_majority {
+            text += &format!(
+                ", and a lock was granted {:.1} s later",
+                since.elapsed().as_secs_f64()
+            );
+        }
+        Ok(Effect(Proved(ProofKind::Heal, text), None))
+    }
+
     pub(super) async fn heal(self: &Arc<Self>) -> Result<Effect, Stop> {
         if !self.locks.lock().is_quiet {
             self.launch_acquires(1);
@@ -366,16 +391,22 @@ impl Stage {
             (faults.active.clone(), faults.is_unavailable)
         };
         let since = now();
-        for (fault, nodes) in &active {
+        self.transition.notify_waiters();
+        for Active { fault, nodes, .. } in &active {
             self.announce(nodes, &format!("being healed ({fault} ends)"));
         }
         self.undo_all().await?;
         self.faults.lock().active.clear();
         let outage = self.await_recovery().await? - since;
-        let text = format!(
+        let mut text = format!(
             "every server served again {:.1} s later",
             since.elapsed().as_secs_f64()
         );
+        let mut healed: Vec<usize> = active.into_iter().flat_map(|active| active.nodes).collect();
+        healed.retain(|node| self.has_received_snapshot(*node, since));
+        if !healed.is_empty() {
+            text += &format!(", and {} logged the receipt of a snapshot", named(&healed));
+        }
         Ok(Effect(
             Proved(ProofKind::Heal, text),
             was_unavailable.then_some(outage),

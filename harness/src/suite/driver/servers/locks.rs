@@ -9,6 +9,7 @@
 //! | `dead` | A lease never expires. |
 //! | `awaited` | A waiter is forgotten, or two are granted the lock. |
 //! | `inflight` | A grant is acknowledged too early, or gets another request's response. |
+//! | `leaving` | A release reaches only some of the servers. |
 //! | `late` | A renewal races with the expiry. |
 
 use std::sync::Arc;
@@ -30,15 +31,16 @@ const RENEWED: u32 = 2;
 /// How many locks are renewed late in one batch, and over which period the first batch is spread.
 const LATE: u32 = 6;
 const FIRST_SPREAD: Duration = Duration::from_millis(240);
-/// How many clients write at once in a fill, and how many locks each holds at most.
-const LANES: usize = 8;
-const LOCKS_PER_LANE: usize = 32;
 
 impl Stage {
     /// Starts the tasks that keep locks busy, and waits until only renewals keep some of them.
     /// `has_races` adds the late renewals.
     pub(super) async fn populate(self: &Arc<Self>, has_races: bool) -> Result<Proved, Stop> {
         let (lease, clients) = (self.lock.lease, self.cast.clients);
+        // The service first sees only long leases, so each short one moves its next expiry forward.
+        self.add_locks().await;
+        sleep(lease / 10).await;
+        self.start_churn();
         // A worker with few clients needs them for its other parts.
         let pinned = self
             .pinned_workers()
@@ -160,7 +162,7 @@ impl Stage {
         Some(is_renewed)
     }
 
-    async fn until_noisy(&self) {
+    pub(super) async fn until_noisy(&self) {
         while self.locks.lock().is_quiet {
             sleep(self.lock.lease / 10).await;
         }
@@ -258,14 +260,24 @@ impl Stage {
         }
     }
 
-    /// Has a worker that is about to be killed take locks.
+    /// Has a worker that is about to be killed take a lock. Others take the `leaving` locks.
     pub(super) async fn take_doomed_locks(&self, worker: usize) {
         let take = async {
             if let Some(held) = self.take(worker, "dead", Lease::Ordinary).await.held() {
-                self.locks.lock().of_dead_holders.push(held.key);
+                self.locks.lock().abandoned.push(held.key);
             }
         };
-        let _ = timeout(self.lock.lease, take).await;
+        let mut others = self.served_workers();
+        let is_wanted = {
+            let locks = self.locks.lock();
+            !locks.is_quiet && !locks.is_audited && locks.leaving.is_empty()
+        };
+        others.retain(|_| is_wanted && self.cast.clients > 4 * LATE);
+        let take_others = join_all(others.into_iter().map(async |worker| {
+            let held = self.take(worker, "leaving", Lease::Ordinary).await.held();
+            self.locks.lock().leaving.extend(held);
+        }));
+        let _ = timeout(self.lock.lease, async { tokio::join!(take, take_others) }).await;
     }
 
     /// Starts `count` acquires through each server, a few milliseconds apart.
@@ -288,77 +300,18 @@ impl Stage {
         }
     }
 
-    /// Writes until a server that has missed it all needs a snapshot, which is usually after two
-    /// snapshot intervals. The locks are released newest first, so that the last snapshot is taken
-    /// while the highest token is no longer held.
-    pub(super) async fn fill(&self) -> Result<Proved, Stop> {
-        self.locks.lock().is_quiet = true;
-        let needed = self.servers.snapshot_writes * 5 / 2;
-        let (mut written, mut progressed_at) = (0, now());
-        while written < needed {
-            let lanes = LANES.min(self.cast.clients as usize);
-            let each = (needed - written).div_ceil(2 * lanes).min(LOCKS_PER_LANE);
-            let mut workers = self.served_workers();
-            if self.cast.mixes_leases && !workers.contains(&RIVAL) {
-                workers.truncate(lanes);
-            } else {
-                workers = vec![KEEPER];
-            }
-            let workers = workers.iter().cycle().take(lanes);
-            let taken = join_all(workers.map(|worker| self.take_many(*worker, each))).await;
-            let released = join_all(taken.iter().map(|locks| self.release_many(locks))).await;
-            let writes: usize = taken.iter().map(Vec::len).chain(released).sum();
-            if writes > 0 {
-                (written, progressed_at) = (written + writes, now());
-            } else if now() > progressed_at + self.failover_limit() {
-                let why = format!("only {written} of {needed} writes were acknowledged");
-                return Err(Stop::OtherPath(why));
-            } else {
-                sleep(self.lock.lease / 10).await;
-            }
+    /// Releases the `leaving` locks. One whose release is answered in the end must become free.
+    pub(super) fn launch_releases(self: &Arc<Self>) {
+        for held in std::mem::take(&mut self.locks.lock().leaving) {
+            let stage = self.clone();
+            self.spawn(async move { stage.abandon(held).await });
         }
-        Ok(Proved(
-            ProofKind::Response,
-            format!("{written} writes were acknowledged"),
-        ))
     }
 
-    /// Has one client take up to `count` locks.
-    async fn take_many(&self, worker: usize, count: usize) -> Vec<Held> {
-        let first = match self.take(worker, "fill", Lease::Long).await {
-            Attempt::Skipped => self.take(RIVAL, "fill", Lease::Ordinary).await,
-            attempt => attempt,
-        };
-        let mut locks = Vec::from_iter(first.held());
-        while let Some(actor) = locks
-            .first()
-            .map(|held| held.actor)
-            .filter(|_| locks.len() < count)
-        {
-            let key = self.new_key("fill");
-            let attempt = self
-                .remote
-                .acquire(move |_, _| Some(actor), &key, Duration::ZERO);
-            match attempt.await.held() {
-                Some(held) => locks.push(held),
-                None => break,
-            }
+    pub(super) async fn abandon(&self, held: Held) {
+        self.remote.release(&held).await;
+        if self.remote.has_answered_release(&held).await {
+            self.locks.lock().abandoned.push(held.key);
         }
-        locks
-    }
-
-    /// Returns how many releases were acknowledged. The audit checks the lock with the highest
-    /// token.
-    async fn release_many(&self, locks: &[Held]) -> usize {
-        let mut released = 0;
-        for held in locks.iter().rev() {
-            if self.remote.release(held).await {
-                released += 1;
-                if released == 1 {
-                    self.locks.lock().released.push(held.key.clone());
-                }
-            }
-        }
-        released
     }
 }

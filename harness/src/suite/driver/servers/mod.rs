@@ -9,6 +9,10 @@
 //! |---|---|
 //! | `cast` | which worker plays which part |
 //! | `locks` | keeps locks in every state |
+//! | `churn` | has clients wait, give up and go silent |
+//! | `writers` | writes as fast as the service allows |
+//! | `phases`, `crash_points` | puts a server through a phase, and strikes at its disk operations |
+//! | `measure` | measures a healthy service before the cases |
 //! | `faults`, `recovery` | injects and heals faults, and waits until the service serves |
 //! | `audit` | checks every lock under each leader |
 //! | `monitor` | records crashes, leader changes and the growth of the logs |
@@ -16,13 +20,18 @@
 
 mod audit;
 mod cast;
+mod churn;
+mod crash_points;
 mod faults;
 mod locks;
+mod measure;
 mod monitor;
+mod phases;
 mod recovery;
 mod remote;
 mod run;
 mod stage;
 mod trace;
+mod writers;
 
 pub(in crate::suite) use self::run::ServerCase;

@@ -2,12 +2,13 @@
 //! history, and notes when each server's log grew, because log lines have no common time format.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_nemesis::{Env, ProcId};
 use tokio::time::{sleep, timeout};
 
 use super::stage::Stage;
+use crate::host::log::start_of_dump;
 use crate::record::events;
 use crate::suite::driver::core::Driver;
 use crate::suite::driver::meter::Waits;
@@ -18,6 +19,8 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two readings of the kernel's counters.
 const WAITS_INTERVAL: Duration = Duration::from_secs(2);
+/// What a server writes in this time before it exits is its last burst.
+const BURST: Duration = Duration::from_millis(500);
 /// How long the service may take to name its leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -28,8 +31,11 @@ impl Stage {
             loop {
                 stage.measure_logs();
                 if let Some(node) = stage.env.dead_nodes().first() {
-                    let ended = stage.env.exit_of(*node).await;
+                    let noticed = now();
+                    let mut ended = stage.env.exit_of(*node).await;
                     stage.measure_logs();
+                    let burst = stage.logged_since(*node, noticed - BURST);
+                    ended.log = start_of_dump(&burst).unwrap_or(ended.log);
                     stage.remote.record(events::node_exit(&ended)).await;
                     let _ = stage
                         .crash
@@ -73,6 +79,24 @@ impl Stage {
                 sizes.push((now(), size));
             }
         }
+    }
+
+    /// Whether a server has logged since then that it received a snapshot.
+    pub(super) fn has_received_snapshot(&self, node: usize, since: Instant) -> bool {
+        let Some(message) = &self.servers.snapshot_message else {
+            return false;
+        };
+        self.logged_since(node, since).contains(message)
+    }
+
+    fn logged_since(&self, node: usize, since: Instant) -> String {
+        let before = self.log_sizes.lock()[node]
+            .iter()
+            .rfind(|(at, _)| *at < since)
+            .copied();
+        let log = std::fs::read(self.env.log(node)).unwrap_or_default();
+        let new = log.get(before.map_or(0, |(_, size)| size as usize)..);
+        String::from_utf8_lossy(new.unwrap_or_default()).into_owned()
     }
 
     /// Asks the healthy replicas which of them leads, and records a change.

@@ -157,6 +157,16 @@ impl Remote {
         }
     }
 
+    /// Whether the last release of this lock got an answer, even if it was no longer held.
+    pub(super) async fn has_answered_release(&self, held: &Held) -> bool {
+        let key = held.key.clone();
+        self.with(move |driver| {
+            let last = driver.state.last_release(&key);
+            last.is_some_and(|call| matches!(call.result, Some((_, Answer::Released { .. }))))
+        })
+        .await
+    }
+
     /// Returns whether the renewal succeeded.
     pub(super) async fn renew(&self, held: &Held, ttl: Option<Duration>) -> bool {
         let ttl_ms = ttl.map(|ttl| ttl.as_millis() as u64);

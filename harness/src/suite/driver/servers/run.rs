@@ -1,5 +1,5 @@
 //! The main loop of a server case. It passes each action to the method that implements it, and
-//! records the evidence. It also measures a healthy service before the cases, and heals every fault
+//! records the evidence. It also heals every fault
 //! when a case ends.
 
 use std::path::Path;
@@ -23,14 +23,11 @@ use super::stage::Stage;
 use super::trace;
 use crate::record::events;
 use crate::suite::cases::{
-    Actor, FAILOVER, Lock, Role, Routing, SLACK, ServerAction, ServerFault, ServerStep, Servers,
+    Actor, FAILOVER, Lock, Routing, SLACK, ServerAction, ServerFault, ServerStep, Servers,
 };
 use crate::suite::driver::cluster::Cluster;
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::{Call, now};
-
-/// How long a service may take to replace a server before it is taken not to do so.
-const LONGEST_FAILOVER: Duration = Duration::from_secs(40);
 
 /// A driver with the workers and the servers of one case. Dropping it ends the workers.
 pub(in crate::suite) struct ServerCase {
@@ -45,7 +42,7 @@ impl ServerCase {
     pub(in crate::suite) async fn start(
         cluster: &Arc<Cluster>,
         (lock, servers): (&Lock, &Servers),
-        actions: &[ServerAction],
+        (actions, seed): (&[ServerAction], u64),
         dir: &Path,
     ) -> Result<ServerCase, String> {
         let env = cluster.env.clone().ok_or("the lock has no servers")?;
@@ -70,10 +67,13 @@ impl ServerCase {
             nemesis: Nemesis::new(env.clone()).into(),
             env,
             prefix: driver.prefix.clone(),
+            seed,
+            transition: Default::default(),
             locks: Mutex::default(),
             faults: Mutex::default(),
             log_sizes: Mutex::new(vec![Vec::new(); servers.nodes]),
             crash: SetOnce::new(),
+            unknown_point: SetOnce::new(),
             settled: ended.child_token(),
             ended: ended.clone(),
         });
@@ -134,7 +134,7 @@ impl ServerCase {
             });
             let is_telling = matches!(
                 action,
-                ServerAction::Step(ServerStep::Outlast)
+                ServerAction::Step(ServerStep::Outlast | ServerStep::At(..))
                     | ServerAction::Audit
                     | ServerAction::AuditOtherLeaders
             );
@@ -163,6 +163,13 @@ impl ServerCase {
             let killed = self.driver.kill(Actor::numbered(worker, 0)).await;
             return killed.map(|proved| Effect(proved, None));
         }
+        if action == ServerAction::KillVisitor {
+            let killed = self
+                .driver
+                .kill(Actor::numbered(stage.cast.visitor(), 0))
+                .await;
+            return killed.map(|proved| Effect(proved, None));
+        }
         self.serve(async {
             stage.track_writes_for(remaining).await?;
             stage.perform(action, remaining).await
@@ -175,19 +182,7 @@ impl ServerCase {
         &mut self,
     ) -> Result<(Routing, Option<Duration>), Stop> {
         let stage = self.stage.clone();
-        self.serve(async {
-            stage
-                .await_leader(if stage.servers.has_leader {
-                    LONGEST_FAILOVER
-                } else {
-                    Duration::ZERO
-                })
-                .await;
-            let routing = stage.measure_routing().await;
-            *stage.routing.lock() = routing;
-            Ok((routing, stage.measure_failover().await?))
-        })
-        .await
+        self.serve(stage.calibrate()).await
     }
 
     /// Whether the lock grants its usual lease even to a worker that is set up for a long one.
@@ -216,6 +211,10 @@ impl ServerCase {
                     .note(format!("A fault could not be healed: {stop}."))
                     .await;
             }
+            // If a server has just exited, the monitor is about to record that.
+            if !stage.env.dead_nodes().is_empty() {
+                stage.crash.wait().await;
+            }
             let owed = |driver: &mut Driver| {
                 let grants = driver.state.grants.iter().filter(|g| g.owes_release());
                 let held = grants.map(|g| Held {
@@ -240,6 +239,11 @@ impl ServerCase {
         self.driver.evidence.noise = self.driver.state.meter.noise.clone();
     }
 
+    /// The error if the case names a crash point that its phase does not have.
+    pub(in crate::suite) fn unknown_point(&self) -> Option<&String> {
+        self.stage.unknown_point.get()
+    }
+
     pub(in crate::suite) fn trace(&self) -> Vec<TraceLine> {
         trace::lines(&self.driver, &self.stage)
     }
@@ -258,13 +262,19 @@ impl Stage {
             ServerAction::Step(ServerStep::Failover) => return self.fail_over().await,
             ServerAction::Step(ServerStep::Heal) => return self.heal().await,
             ServerAction::Step(ServerStep::Outlast) => self.outlast().await,
+            ServerAction::Step(ServerStep::HealOne(role)) => return self.heal_one(role).await,
+            ServerAction::Step(ServerStep::At(fault, role, moment)) => {
+                self.strike_at(fault, role, moment).await?
+            }
             ServerAction::Step(ServerStep::Fill) => self.fill().await?,
             // In other cases, the writes of the races would bring a snapshot at the wrong time.
             ServerAction::Populate => {
                 self.populate(remaining.contains(&ServerAction::Step(ServerStep::Outlast)))
                     .await?
             }
-            ServerAction::AddLocks | ServerAction::KillHolder(_) => self.add_locks().await,
+            ServerAction::AddLocks | ServerAction::KillHolder(_) | ServerAction::KillVisitor => {
+                self.add_locks().await
+            }
             ServerAction::Audit => self.audit().await?,
             ServerAction::AuditOtherLeaders => self.audit_other_leaders().await?,
             ServerAction::AuditExpiry => self.audit_expiry().await?,
@@ -280,6 +290,8 @@ impl Stage {
             ServerAction::Step(ServerStep::Fault(fault @ (Kill | Restart | PowerCut), _)) => {
                 Some(*fault)
             }
+            // Such a step tracks the writes itself, for each try.
+            ServerAction::Step(ServerStep::At(..)) => Some(Kill),
             _ => None,
         });
         let (is_tracking, is_whole) = {
@@ -287,68 +299,12 @@ impl Stage {
             (faults.write_tracking.is_some(), faults.active.is_empty())
         };
         match next_crash {
-            Some(PowerCut) if !is_tracking && is_whole => self.track_writes().await,
+            Some(PowerCut) if !is_tracking && is_whole => {
+                self.track_writes(&Vec::from_iter(0..self.servers.nodes))
+                    .await
+            }
             Some(PowerCut) => Ok(()),
             _ => self.stop_tracking_writes().await,
         }
-    }
-
-    async fn measure_routing(self: &Arc<Self>) -> Routing {
-        let patience = 3 * SLACK + 10 * self.lock.latency;
-        let is_served = async |(node, worker): &(usize, usize)| {
-            let granted = self
-                .await_grant(&[*worker], Lease::Ordinary, patience)
-                .await;
-            granted.ok().map(|_| *node)
-        };
-        let served: Vec<Option<usize>> = join_all(self.cast.pinned.iter().map(is_served)).await;
-        let leader = self.faults.lock().leader;
-        if !served.is_empty() && !served.contains(&None) {
-            Routing::AnyServer
-        } else if leader.is_some() && served.contains(&leader) {
-            Routing::LeaderOnly
-        } else {
-            Routing::Unpinned
-        }
-    }
-
-    /// Takes the leader down, or each replica in turn if none is known to lead.
-    async fn measure_failover(self: &Arc<Self>) -> Result<Option<Duration>, Stop> {
-        let servers = &self.servers;
-        // Requests to a paused server hang, which would add the client's timeout to the result.
-        let mut faults = [ServerFault::Isolate, ServerFault::Pause].into_iter();
-        let fault = faults.find(|fault| servers.allows(*fault));
-        let Some(fault) = fault.filter(|_| servers.replicas.len() >= 3) else {
-            return Ok(None);
-        };
-        let roles = match servers.has_leader {
-            true => vec![Role::Leader],
-            false => servers
-                .replicas
-                .iter()
-                .map(|node| Role::Node(*node))
-                .collect(),
-        };
-        let mut longest = None;
-        for role in roles {
-            let nodes = self.bind(fault, role).await?;
-            let add_step = move |driver: &mut Driver| {
-                let step = driver.plan([ServerStep::Fault(fault, role).describe()]);
-                let step = &mut driver.evidence.steps[step];
-                step.began = Some(driver.state.time(now()));
-                step.fault = Some(fault.kind().into());
-            };
-            self.remote.with(add_step).await;
-            let since = self.begin(fault, &nodes).await?.since;
-            let served_at = self.await_majority(LONGEST_FAILOVER).await;
-            let Some(served_at) = served_at else {
-                return Ok(None);
-            };
-            longest = longest.max(Some(served_at - since));
-            if !servers.has_leader {
-                self.heal().await?;
-            }
-        }
-        Ok(longest)
     }
 }

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use fencepost_nemesis::Nemesis;
 use parking_lot::Mutex;
-use tokio::sync::SetOnce;
+use tokio::sync::{Notify, SetOnce};
 use tokio_util::sync::CancellationToken;
 
 use super::cast::{Cast, Lease, RIVAL};
 use super::remote::{Attempt, Held, Remote};
-use crate::suite::cases::{Lock, Routing, ServerFault, Servers};
+use crate::suite::cases::{Lock, Role, Routing, ServerFault, Servers};
 use crate::suite::driver::cluster::Cluster;
 use crate::suite::driver::core::Driver;
 use crate::suite::driver::process::now;
@@ -29,12 +29,18 @@ pub(super) struct Stage {
     pub nemesis: tokio::sync::Mutex<Nemesis>,
     /// The names of all locks start with this.
     pub prefix: Arc<str>,
+    /// Chooses the crash points, and what the visitor does.
+    pub seed: u64,
+    /// Notified when a fault is about to begin or end.
+    pub transition: Notify,
     pub locks: Mutex<Locks>,
     pub faults: Mutex<Faults>,
     /// The size of each node's log at the moments when it had grown.
     pub log_sizes: Mutex<Vec<Vec<(Instant, u64)>>>,
     /// Why the case cannot go on, once a server has exited.
     pub crash: SetOnce<String>,
+    /// The error for a crash point that its phase does not have.
+    pub unknown_point: SetOnce<String>,
     /// Ends the tasks that keep locks busy. It is a child of `ended`.
     pub settled: CancellationToken,
     /// Ends every task.
@@ -52,7 +58,10 @@ pub(super) struct Locks {
     pub to_release: Vec<Held>,
     /// Provably free. The newest comes last.
     pub released: Vec<Arc<str>>,
-    pub of_dead_holders: Vec<Arc<str>>,
+    /// Held with the ordinary lease, and released just as the next fault begins.
+    pub leaving: Vec<Held>,
+    /// Their holders are dead or have left, so they must become free.
+    pub abandoned: Vec<Arc<str>>,
     /// The lock that has waiters, and how many of them have not been served.
     pub awaited: Option<Held>,
     pub waiters: usize,
@@ -63,12 +72,21 @@ pub(super) struct Locks {
     pub is_audited: bool,
 }
 
+#[derive(Clone)]
+pub(super) struct Active {
+    pub fault: ServerFault,
+    pub role: Role,
+    pub nodes: Vec<usize>,
+    /// The id of the nemesis's order.
+    pub order: String,
+}
+
 #[derive(Default)]
 pub(super) struct Faults {
     /// How many orders the nemesis has been given.
     pub orders: usize,
-    /// The active faults of the case's list, with their nodes.
-    pub active: Vec<(ServerFault, Vec<usize>)>,
+    /// The active faults of the case's list, with the oldest first.
+    pub active: Vec<Active>,
     /// The id of the order under which the disks track the writes that are not synced.
     pub write_tracking: Option<String>,
     /// The nodes of the last fault, and of all faults.
@@ -89,7 +107,7 @@ impl Faults {
     pub(super) fn is_down(&self, node: usize) -> bool {
         let mut active = self.active.iter();
         self.deposed.contains(&node)
-            || active.any(|(fault, nodes)| fault.takes_down() && nodes.contains(&node))
+            || active.any(|active| active.fault.takes_down() && active.nodes.contains(&node))
     }
 }
 
@@ -176,7 +194,12 @@ impl Stage {
     }
 
     pub(super) async fn note(&self, note: String) {
-        self.remote.with(|driver| driver.notes.push(note)).await;
+        let add = |driver: &mut Driver| {
+            if !driver.notes.contains(&note) {
+                driver.notes.push(note);
+            }
+        };
+        self.remote.with(add).await;
     }
 }
 

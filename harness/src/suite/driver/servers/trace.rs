@@ -13,14 +13,29 @@ use super::stage::{Stage, named};
 use crate::proxy::Exchange;
 use crate::suite::cases::Actor;
 use crate::suite::driver::core::Driver;
-use crate::suite::driver::trace::result;
+use crate::suite::driver::trace::{of_exchange, result};
 
 /// The most log lines of one server that a trace keeps, and the most characters of each.
-const LOG_LINES: usize = 2000;
+const LOG_LINES: usize = 5000;
 const LOG_WIDTH: usize = 400;
+/// The most requests of one worker that a trace keeps.
+const REQUESTS: usize = 1000;
+
+/// A worker, and a lock that it was granted.
+type Holding = (usize, Option<std::sync::Arc<str>>);
 
 pub(super) fn lines(driver: &Driver, stage: &Stage) -> Vec<TraceLine> {
     let mut lines = of_clients(driver, stage);
+    lines.extend(of_requests(driver, stage));
+    for point in &driver.evidence.crash_points {
+        let text = format!(
+            "server {} is held before: {}",
+            point.server, point.operation
+        );
+        let mut line = TraceLine::new(point.time, String::new(), LineKind::Server, text);
+        line.server = Some(point.server);
+        lines.push(line);
+    }
     for (at, nodes, text) in &stage.faults.lock().events {
         let verb = if nodes.len() == 1 { "is" } else { "are" };
         let text = format!("{} {verb} {text}", named(nodes));
@@ -40,6 +55,53 @@ pub(super) fn lines(driver: &Driver, stage: &Stage) -> Vec<TraceLine> {
     }
     lines.sort_by_key(|line| line.time);
     lines
+}
+
+/// The last requests of each worker, with their responses.
+fn of_requests(driver: &Driver, stage: &Stage) -> Vec<TraceLine> {
+    let mut lines = Vec::new();
+    for actor in (0..stage.cast.workers()).map(|worker| Actor::numbered(worker, 0)) {
+        let Some(process) = driver.process(actor) else {
+            continue;
+        };
+        let capture = process.proxy().capture();
+        let skipped = capture.exchanges.len().saturating_sub(REQUESTS);
+        if skipped > 0 {
+            let text = format!(
+                "{} requests are not in this trace",
+                skipped + capture.omitted
+            );
+            lines.push(TraceLine::new(0, actor.to_string(), LineKind::Event, text));
+        }
+        for exchange in &capture.exchanges[skipped..] {
+            for mut line in of_exchange(driver, actor, exchange, false) {
+                line.server = stage.cluster.node_of(exchange.server);
+                lines.push(line);
+            }
+        }
+    }
+    lines
+}
+
+/// A line for each lock that a worker had been granted when it was killed at `time`.
+fn of_death(
+    driver: &Driver,
+    worker: usize,
+    time: i64,
+    held: &HashMap<Holding, Actor>,
+) -> Vec<TraceLine> {
+    let own = held.iter().filter(|((holder, _), _)| *holder == worker);
+    let text = if driver.state.failure.is_some() {
+        "exits"
+    } else {
+        "is killed"
+    };
+    let line = |((_, key), actor): (&Holding, &Actor)| {
+        let mut line = TraceLine::new(time, actor.to_string(), LineKind::Event, text.into());
+        line.lock = key.as_deref().map(Into::into);
+        line
+    };
+    own.map(line).collect()
 }
 
 /// Each line gets the first time at which the log was seen to contain it. What the server wrote
@@ -103,6 +165,9 @@ fn of_clients(driver: &Driver, stage: &Stage) -> Vec<TraceLine> {
             }
             (Process::Named(name), _) => {
                 let worker = worker_named(name).map(|worker| worker as usize);
+                if let Some(worker) = worker.filter(|_| F::Exit.is(&event.f)) {
+                    lines.extend(of_death(driver, worker, event.time, &holders));
+                }
                 let holder = worker.and_then(|worker| holders.get(&(worker, event.key.clone())));
                 match holder.zip(of_holder(&body)) {
                     Some((actor, (kind, text, began))) => (*actor, kind, text, began),

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, SERVICE};
 use futures_util::future::Either;
-use parking_lot::Mutex;
-use tokio::sync::{RwLock, Semaphore};
+use tokio::sync::{RwLock, Semaphore, SetOnce};
+use tokio_util::sync::CancellationToken;
 
 use super::deployment::{Deployment, Site};
 use super::survey::Survey;
-use crate::suite::cases::{ServerFault, ServerList};
+use crate::suite::cases::ServerList;
 use crate::suite::driver::{Driver, ServerCase};
 use crate::suite::findings::ledger::{Attempt, Ledger, Next, Setting};
 use crate::suite::schedule::folder::{self, Folder};
@@ -20,7 +20,6 @@ pub(super) struct Context {
     pub site: Site,
     pub survey: Survey,
     pub dir: PathBuf,
-    pub ledger: Mutex<Ledger>,
     /// Limits how many clusters start at once, because a start keeps the processors busy and
     /// delays running cases.
     pub starting: Semaphore,
@@ -28,19 +27,32 @@ pub(super) struct Context {
     pub jobs: usize,
     /// Every attempt holds this lock, so the attempt that holds it for writing runs alone.
     pub machine: RwLock<()>,
+    /// What is wrong with a `--case`, if only running it has shown that.
+    pub wrong_case: SetOnce<String>,
+}
+
+/// A list, and the seed that chooses its crash points and what its clients do.
+#[derive(Clone)]
+pub(super) struct Job {
+    pub list: ServerList,
+    pub seed: u64,
 }
 
 /// The result of a case that has not run.
-pub(super) fn planned(cx: &Context, list: &ServerList) -> CaseResult {
+pub(super) fn planned(cx: &Context, Job { list, seed }: &Job) -> CaseResult {
     let id = list.to_string();
     let mut result = CaseResult::new(&id, list.describe(), SERVICE);
     result.repeat = cx.site.options.command(&[id]);
     result
+        .repeat
+        .splice(3..3, ["--seed".into(), seed.to_string()]);
+    result
 }
 
-/// Makes attempts at a case until the ledger asks for no other, or the test is stopped.
-pub(super) async fn run(cx: &Context, list: &ServerList) {
-    let id = list.to_string();
+/// Makes attempts at a case until the ledger asks for no other, or until `stop` is cancelled.
+pub(super) async fn run(cx: &Context, job: &Job, stop: &CancellationToken) -> Ledger {
+    let id = job.list.to_string();
+    let mut ledger = Ledger::new(&cx.site.options.known, &cx.survey.lock.facts.name);
     let mut setting = if cx.jobs > 1 {
         Setting::Concurrent
     } else {
@@ -52,10 +64,10 @@ pub(super) async fn run(cx: &Context, list: &ServerList) {
             Setting::Concurrent => Either::Left(cx.machine.read().await),
             _ => Either::Right(cx.machine.write().await),
         };
-        let Some(attempt) = attempt(cx, list).await else {
-            return;
+        let Some(attempt) = attempt(cx, job, stop).await else {
+            return ledger;
         };
-        let mut ledger = cx.ledger.lock();
+
         ledger.append(Attempt {
             setting,
             can_retry,
@@ -65,23 +77,23 @@ pub(super) async fn run(cx: &Context, list: &ServerList) {
             Some(Next::Retry) => can_retry = false,
             Some(Next::Alone) => (setting, can_retry) = (Setting::Alone, true),
             // The case had its own cluster, so its name is enough to repeat it.
-            Some(Next::Reproduce(_)) | None => return,
+            Some(Next::Reproduce(_)) | None => return ledger,
         }
     }
 }
 
 /// There is no attempt if the test was stopped before its first action.
-async fn attempt(cx: &Context, list: &ServerList) -> Option<Attempt> {
+async fn attempt(cx: &Context, job: &Job, stop: &CancellationToken) -> Option<Attempt> {
     let turn = cx.starting.acquire().await;
-    if cx.site.stop.initialized() {
+    if stop.is_cancelled() {
         return None;
     }
-    let mut planned = planned(cx, list);
+    let mut planned = planned(cx, job);
     let dir = folder::assign(&cx.dir, &mut planned);
-    let is_layered = list.has(ServerFault::needs_layered_disk);
+    let is_layered = job.list.needs_fuse();
     let played = match Deployment::start(&cx.site, is_layered, &dir).await {
         Ok(deployment) => {
-            let played = play(cx, (list, &planned), &deployment, &dir, turn).await;
+            let played = play(cx, (job, &planned), &deployment, &dir, turn, stop).await;
             deployment.stop().await;
             played
         }
@@ -103,14 +115,23 @@ async fn attempt(cx: &Context, list: &ServerList) -> Option<Attempt> {
 /// Performs the case, and saves its folder. `turn` is dropped once its workers have started.
 async fn play(
     cx: &Context,
-    (list, planned): (&ServerList, &CaseResult),
+    (job, planned): (&Job, &CaseResult),
     deployment: &Deployment,
     dir: &Path,
     turn: impl Send,
+    stop: &CancellationToken,
 ) -> Result<Attempt, String> {
     let (options, Survey { lock, servers, .. }) = (&cx.site.options, &cx.survey);
-    let actions = list.actions(lock.facts.lease || lock.facts.ends_with_connection);
-    let mut case = ServerCase::start(&deployment.cluster, (lock, servers), &actions, dir).await?;
+    let actions = job
+        .list
+        .actions(lock.facts.lease || lock.facts.ends_with_connection);
+    let mut case = ServerCase::start(
+        &deployment.cluster,
+        (lock, servers),
+        (&actions, job.seed),
+        dir,
+    )
+    .await?;
     drop(turn);
     let folder =
         Folder::new(options, &deployment.cluster, lock, planned.clone(), dir).for_servers(lock);
@@ -122,9 +143,12 @@ async fn play(
     };
     let is_finished = tokio::select! {
         () = case.run(&actions, is_decided) => true,
-        _ = cx.site.stop.wait() => false,
+        () = stop.cancelled() => false,
     };
     case.close().await;
+    if let Some(why) = case.unknown_point() {
+        let _ = cx.wrong_case.set(format!("--case {}: {why}", job.list));
+    }
     Ok(tokio::task::block_in_place(|| {
         let trace = case.trace();
         folder.finish(case.driver, &trace, is_finished)

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::ProgressBar;
-use tokio::sync::SetOnce;
+use tokio_util::sync::CancellationToken;
 
 use crate::host::HostOptions;
 use crate::images::Say;
@@ -17,8 +17,8 @@ use crate::testbed::{self, RunError, Testbed};
 pub(super) struct Site {
     pub options: Options,
     pub bar: ProgressBar,
-    /// Set when the test is interrupted, or has seen enough.
-    pub stop: SetOnce<()>,
+    /// Cancelled when the test is interrupted.
+    pub stop: CancellationToken,
 }
 
 /// Its owner ends it with [`Deployment::stop`].
@@ -54,7 +54,7 @@ impl Deployment {
         let mut testbed = Testbed::open(options.host, host_options).await?;
         let started = tokio::select! {
             started = Cluster::start(options, Some(&system), &mut testbed, &run_id, dir) => started,
-            _ = site.stop.wait() => Err(RunError::Interrupted),
+            _ = site.stop.cancelled() => Err(RunError::Interrupted),
         };
         match started {
             Ok(cluster) => Ok(Deployment {

@@ -2,21 +2,24 @@
 //! the results.
 
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use fencepost_reports::suite::{CaseResult, CaseStatus, Results, ServerSummary};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Reached, Results, ServerSummary};
 use indicatif::ProgressBar;
-use tokio::sync::{RwLock, Semaphore, SetOnce};
-use tokio::task::JoinSet;
+use tokio::sync::{RwLock, Semaphore};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::attempt::{self, Context};
+use super::attempt::{self, Context, Job};
 use super::deployment::Site;
+use super::pool::{Pool, Purpose};
+use super::shrink::shrink;
 use super::survey::{Survey, survey};
 use crate::suite::cases::ServerList;
 use crate::suite::cases::selection::{is_pattern, matches};
 use crate::suite::cases::servers::plan;
+use crate::suite::cases::servers::search::Search;
 use crate::suite::findings::ledger::Ledger;
 use crate::suite::findings::salvage;
 use crate::suite::options::Options;
@@ -25,69 +28,97 @@ use crate::suite::schedule::progress::Progress;
 use crate::suite::schedule::session::empty_results;
 use crate::testbed::{RunError, signals};
 
-/// How often the progress is updated.
-const TICK: Duration = Duration::from_millis(500);
-
 /// Runs the cases, and returns their results.
 pub(in crate::suite) async fn test(
     options: Options,
     dir: &Path,
     bar: &ProgressBar,
 ) -> Result<Results, RunError> {
-    let (started, mut interrupts) = (Instant::now(), signals::listen());
+    let (started, mut interrupts, stop) =
+        (Instant::now(), signals::listen(), CancellationToken::new());
     let site = Site {
         options,
         bar: bar.clone(),
-        stop: SetOnce::new(),
+        stop: stop.clone(),
     };
-    let mut survey = {
-        let mut surveying = pin!(survey(&site, dir));
-        loop {
-            tokio::select! {
-                survey = &mut surveying => break survey?,
-                Some(()) = interrupts.recv() => drop(site.stop.set(())),
-            }
+    let _listening = AbortOnDropHandle::new(tokio::spawn(async move {
+        while interrupts.recv().await.is_some() {
+            stop.cancel();
         }
-    };
-    let lists = selected(&site.options, &survey)?;
-    let mut results = empty_results(&site.options, &survey.lock, bar);
-    results
-        .command
-        .splice(2..2, site.options.thorough.then(|| "--thorough".into()));
+    }));
+    let mut survey = survey(&site, dir).await?;
+    let (options, lists) = (&site.options, selected(&site.options, &survey)?);
+    let mut results = empty_results(options, &survey.lock, bar);
+    results.command.splice(2..2, own_flags(options));
     let failover_ms = survey.servers.failover.map(|time| time.as_millis() as u64);
     results.servers = Some(ServerSummary::new(survey.servers.nodes, failover_ms));
-    results.interrupted = site.stop.initialized();
-    let jobs = match site.options.repeat {
-        Some(_) => 1,
-        None => survey.jobs.min(lists.len()),
-    };
-    salvage::begin_test(dir, &results, &site.options.known)
+    salvage::begin_test(dir, &results, &options.known)
         .map_err(RunError::io(dir.display().to_string()))?;
-    let mut ledger = Ledger::new(&site.options.known, &survey.lock.facts.name);
+    let mut ledger = Ledger::new(&options.known, &survey.lock.facts.name);
     survey
         .attempts
         .drain(..)
         .for_each(|attempt| ledger.append(attempt));
-    let cx = Arc::new(Context {
+    let jobs = match options.repeat {
+        Some(_) => 1,
+        None => survey.jobs.min(lists.len()),
+    };
+    let cx = Context {
         site,
         survey,
         dir: dir.into(),
         starting: Semaphore::new(1),
         jobs,
-        ledger: ledger.into(),
         machine: RwLock::default(),
-    });
-    run_all(&cx, &lists, &mut results, interrupts).await;
-    // A finding begins with its shortest case.
-    let position = |case: &CaseResult| lists.iter().position(|list| list.to_string() == case.id);
-    results
-        .cases
-        .sort_by_cached_key(|case| (case.id.matches('+').count(), position(case)));
-    let ledger = cx.ledger.lock();
-    results.cases.extend(ledger.result(SURVEY, None));
-    ledger.guard(&mut results);
+        wrong_case: Default::default(),
+    };
+    let mut pool = Pool {
+        cx: Arc::new(cx),
+        ledger,
+        listed: Vec::new(),
+        reached: Reached::default(),
+        progress: Progress::new(bar),
+        done: 0,
+    };
+    run_all(&mut pool, &lists, started, &mut results).await;
+    sort(&mut results.cases, &lists);
+    results.cases.extend(pool.ledger.result(SURVEY, None));
+    pool.ledger.guard(&mut results);
+    if let Some(why) = pool.cx.wrong_case.get()
+        && results.new_failures().next().is_none()
+    {
+        return Err(RunError::Wrong(why.clone()));
+    }
+    results.reached = Some(pool.reached);
     results.seconds = started.elapsed().as_secs_f64();
     Ok(results)
+}
+
+/// Sorts the cases so that a finding begins with its shortest one.
+fn sort(cases: &mut [CaseResult], lists: &[ServerList]) {
+    let position = |case: &CaseResult| lists.iter().position(|list| list.to_string() == case.id);
+    let length = |case: &CaseResult| case.id.parse().map_or(0, |list: ServerList| list.0.len());
+    let faults = |case: &CaseResult| case.failure.as_ref().map(|failure| failure.faults().len());
+    cases.sort_by_cached_key(|case| {
+        (
+            faults(case),
+            case.repeats.is_none(),
+            length(case),
+            position(case),
+        )
+    });
+}
+
+/// The options that repeat the whole test, besides those that select the service.
+fn own_flags(options: &Options) -> Vec<String> {
+    let mut flags = Vec::from_iter(options.thorough.then(|| "--thorough".to_owned()));
+    if let Some(budget) = options.budget {
+        flags.extend(["--budget".into(), format!("{}s", budget.as_secs())]);
+    }
+    if options.seed != 0 {
+        flags.extend(["--seed".into(), options.seed.to_string()]);
+    }
+    flags
 }
 
 /// The generated lists that `--case` selects, and those that it spells out.
@@ -106,74 +137,64 @@ fn selected(options: &Options, survey: &Survey) -> Result<Vec<ServerList>, RunEr
             let why = format!("this service has no case {word:?}; --list-cases prints the names");
             return Err(RunError::Wrong(why));
         }
-        if let Some(step) = named.iter().find_map(|l| survey.servers.unknown_server(l)) {
-            let last = survey.servers.nodes.saturating_sub(1);
-            return Err(RunError::Wrong(format!(
-                "--case {word}: `{step}` names a server that does not exist; the last is node{last}"
-            )));
-        }
+        let checked = named
+            .iter()
+            .try_for_each(|list| survey.servers.check_names(list));
+        checked.map_err(|why| RunError::Wrong(format!("--case: {why}")))?;
         named.retain(|list| !lists.contains(list));
         lists.extend(named);
     }
     Ok(lists)
 }
 
-async fn run_all(
-    cx: &Arc<Context>,
-    lists: &[ServerList],
-    results: &mut Results,
-    mut interrupts: tokio::sync::mpsc::UnboundedReceiver<()>,
-) {
-    let (options, stop) = (&cx.site.options, &cx.site.stop);
-    let mut waiting = Vec::new();
-    for list in lists.iter().rev() {
-        let mut result = attempt::planned(cx, list);
-        match cx.survey.servers.lacks(list) {
+/// Runs the fixed cases and the search, shrinks the findings, and adds the cases to `results`.
+async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, results: &mut Results) {
+    let cx = pool.cx.clone();
+    let (options, servers) = (&cx.site.options, &cx.survey.servers);
+    let mut fixed = Vec::new();
+    for list in lists {
+        let job = Job {
+            list: list.clone(),
+            seed: options.seed,
+        };
+        let mut result = attempt::planned(&cx, &job);
+        match servers.lacks(list) {
             Some(why) => (result.status, result.reason) = (CaseStatus::NotApplicable, why),
             None if options.only_lists => {}
             None => {
-                waiting.push(list.clone());
+                fixed.push((job, Purpose::Fixed));
                 continue;
             }
         }
         results.cases.push(result);
     }
-    let (mut tasks, mut progress) = (JoinSet::new(), Progress::new(&cx.site.bar));
-    let mut running: Vec<String> = Vec::new();
-    loop {
-        while let Some(list) = waiting.pop_if(|_| tasks.len() < cx.jobs && !stop.initialized()) {
-            let cx = cx.clone();
-            running.push(list.to_string());
-            tasks.spawn(async move {
-                attempt::run(&cx, &list).await;
-                list.to_string()
-            });
-        }
-        let has_run = results.cases.iter().filter(|case| case.folder.is_some());
-        progress.update(
-            results.cases.len(),
-            has_run.count(),
-            running.iter().cloned(),
-            waiting.len(),
-        );
-        tokio::select! {
-            ended = tasks.join_next() => match ended {
-                Some(Ok(id)) => {
-                    running.retain(|other| *other != id);
-                    let result = cx.ledger.lock().result(&id, options.repeat);
-                    result.iter().for_each(|result| progress.confirmed(result));
-                    let lists_all = results.interrupted || !stop.initialized();
-                    results.cases.extend(result.filter(|r| lists_all || r.failure.is_some()));
-                }
-                Some(Err(e)) => std::panic::resume_unwind(e.into_panic()),
-                None => break,
-            },
-            Some(()) = interrupts.recv() => results.interrupted = true,
-            () = tokio::time::sleep(TICK) => {}
-        }
-        if results.interrupted || (options.fail_fast && progress.has_finding()) {
-            let _ = stop.set(());
+    let (count, mut search) = (fixed.len(), Search::new(servers, options.seed));
+    let drawn = std::iter::repeat_with(|| search.draw());
+    let drawn = drawn.take_while(|_| {
+        options
+            .budget
+            .is_some_and(|budget| started.elapsed() < budget)
+    });
+    let drawn = drawn.map(|(list, seed)| (Job { list, seed }, Purpose::Search));
+    let is_decisive = |result: &CaseResult| {
+        options.fail_fast && result.failure.is_some() && result.known.is_none()
+    };
+    let ran = pool.run(fixed.into_iter().chain(drawn), is_decisive).await;
+    // A user who names cases wants only those, and a running cluster gets no further faults.
+    let mut shrunk = Vec::new();
+    if options.cases.0.is_empty() && cx.survey.lock.owns_servers {
+        shrunk = shrink(pool).await;
+    }
+    results.interrupted = cx.site.stop.is_cancelled();
+    results.stopped_early = !results.interrupted && ran < count;
+    pool.reached.seed = options.seed;
+    for id in pool.listed.iter().map(|(_, result)| &result.id) {
+        if results.cases.iter().all(|case| case.id != *id)
+            && let Some(mut result) = pool.ledger.result(id, options.repeat)
+        {
+            let counted = shrunk.iter().find(|case| case.repeat == result.repeat);
+            result.repeats = result.repeats.or(counted.and_then(|case| case.repeats));
+            results.cases.push(result);
         }
     }
-    results.stopped_early = !results.interrupted && results.cases.len() < lists.len();
 }

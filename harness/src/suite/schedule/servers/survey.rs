@@ -11,6 +11,7 @@ use fencepost_reports::suite::SERVICE;
 
 use super::deployment::{Deployment, Site};
 use crate::host::{NodeSpec, Running, spawn};
+use crate::suite::cases::servers::{Capability, Phase};
 use crate::suite::cases::{Lock, Routing, SLACK, ServerFault, Servers};
 use crate::suite::driver::{Cluster, ServerCase, cores};
 use crate::suite::findings::ledger::Attempt;
@@ -64,7 +65,7 @@ async fn examine(
     let rivals = Rivals::new(dir.join("logs"));
     let probe = tokio::select! {
         probe = discover::discover(cluster, options, &rivals, dir) => probe.map_err(RunError::Setup)?,
-        _ = site.stop.wait() => return Err(RunError::Interrupted),
+        _ = site.stop.cancelled() => return Err(RunError::Interrupted),
     };
     let mut lock = probe.driver.lock.clone();
     let mut attempts = Vec::from_iter(folder::check_probe(options, cluster, probe.driver, dir));
@@ -72,6 +73,11 @@ async fn examine(
     let specs = deployment.system.nodes(env.host.site());
     let mut servers = describe(options, &lock, env, &specs)?;
     servers.impossible = impossible(deployment, env, &specs);
+    let info = deployment.system.server_info(0);
+    (servers.retained_writes, servers.snapshot_message) =
+        (info.retained_writes, info.snapshot_message);
+    let hooks = deployment.system.maintenance();
+    servers.maintenance = hooks.iter().map(|name| Phase::of_hook(name)).collect();
     servers.recovery = RECOVERY + 3 * start_time;
     if servers.routing != Routing::Unpinned && !options.only_lists {
         site.bar.set_message("measuring a failover");
@@ -93,6 +99,13 @@ async fn examine(
         None if usage.is_affordable(SHORTEST_LEASE) => 2 * cores() + 1,
         None => cores() + 1,
     };
+    if options.jobs.is_some_and(|asked| asked > jobs) {
+        site.bar.suspend(|| {
+            eprintln!("warning: --jobs has no effect, because the cases share your running servers")
+        });
+    } else if options.jobs.is_none() && jobs == 1 && deployment.system.running().is_none() {
+        site.bar.suspend(|| eprintln!("note: the cases run one at a time, because separate clusters need namespaces and `{{data}}` in the system file; --jobs overrides this"));
+    }
     let lock = with_lease(lock, options, servers.failover);
     Ok(Survey {
         lock,
@@ -110,7 +123,7 @@ async fn measure(
     servers: &mut Servers,
     test: &Path,
 ) -> Result<Option<Attempt>, RunError> {
-    let case = ServerCase::start(cluster, (lock, servers), &[], test).await;
+    let case = ServerCase::start(cluster, (lock, servers), (&[], 0), test).await;
     let mut case = case.map_err(RunError::Setup)?;
     let measuring = async {
         lock.has_fixed_lease |= case.ignores_lease().await;
@@ -119,7 +132,7 @@ async fn measure(
     };
     tokio::select! {
         () = measuring => {}
-        _ = site.stop.wait() => {}
+        _ = site.stop.cancelled() => {}
     }
     case.close().await;
     let mut planned = folder::planned_survey(&site.options, SERVICE);
@@ -151,6 +164,7 @@ fn describe(
         nodes: env.nodes.len(),
         replicas,
         has_leader: is_replicated && env.service.leader_hint.is_some(),
+        keeps_writes: lock.facts.durable && !lock.facts.asynchronous,
         is_quorum: lock.uses_quorum,
         can_transfer: env.service.transfer_leader.is_some(),
         can_promote: env.service.promote.is_some(),
@@ -192,7 +206,7 @@ fn impossible(
     env: &FaultEnv,
     specs: &[NodeSpec],
 ) -> Vec<(ServerFault, String)> {
-    use ServerFault::*;
+    use Capability::*;
     let running = deployment.system.running();
     let is_remote = matches!(running, Some(Running::Endpoints(_)));
     let has_hooks = |deeds: [Deed; 2]| {
@@ -200,32 +214,32 @@ fn impossible(
         !is_remote || hooks.is_some_and(|hooks| deeds.iter().all(|deed| hooks.can(*deed)))
     };
     let no_namespaces = env.host.site().no_network_faults();
-    let needs = |fault: ServerFault| match fault {
+    let needs = |fault: ServerFault| match fault.about().needs {
         Pause if !has_hooks([Deed::Pause, Deed::Resume]) => {
             Some("the hooks `pause` and `resume`".into())
         }
-        Kill | Restart if !has_hooks([Deed::Kill, Deed::Start]) => {
+        Restart if !has_hooks([Deed::Kill, Deed::Start]) => {
             Some("the hooks `kill` and `start`".into())
         }
-        Isolate | CutLink | Lag | ClockAhead | ClockBehind if is_remote => {
+        Firewall | Network | Clock if is_remote => {
             Some("servers that are processes or containers on this machine".into())
         }
-        Stall | PowerCut | Replace if running.is_some() => {
+        Disk | Membership if running.is_some() => {
             Some("servers that Fencepost starts, because it never risks the data of others".into())
         }
-        Isolate | CutLink | Lag | Stall | PowerCut if no_namespaces.is_some() => {
+        Firewall | Network | Disk if no_namespaces.is_some() => {
             no_namespaces.map(|why| format!("namespaces, but {why}"))
         }
-        Isolate | CutLink if spawn::find_program("nft").is_none() => {
+        Firewall if spawn::find_program("nft").is_none() => {
             Some("the program nft, from the package nftables".into())
         }
-        Stall | PowerCut if !keeps_data_in_place(env, specs) => {
+        Disk if !keeps_data_in_place(env, specs) => {
             Some("servers that keep their data in `{data}`".into())
         }
-        Replace if env.service.membership.is_none() => {
+        Membership if env.service.membership.is_none() => {
             Some("a built-in system that can change its members".into())
         }
-        _ => None,
+        Pause | Restart | Clock | Network | Firewall | Disk | Membership => None,
     };
     let with_need = |fault: &ServerFault| Some((*fault, format!("needs {}", needs(*fault)?)));
     ServerFault::ALL.iter().filter_map(with_need).collect()

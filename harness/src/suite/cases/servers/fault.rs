@@ -1,0 +1,189 @@
+//! The faults of a server case. Each has one row with all of its properties.
+
+use fencepost_history::words;
+
+words! {
+    /// What a step does to some servers.
+    ServerFault {
+        Isolate = "isolate",
+        CutLink = "cut-link",
+        Lag = "lag",
+        Pause = "pause",
+        Kill = "kill",
+        Stall = "stall",
+        ClockAhead = "clock-ahead",
+        ClockBehind = "clock-behind",
+        Restart = "restart",
+        PowerCut = "power-cut",
+        Replace = "replace",
+    }
+}
+
+/// The state in which a fault leaves its servers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// They cannot take part in a majority until `heal`.
+    Down,
+    /// They can, but the fault is active until `heal`.
+    Impaired,
+    /// The fault ends by itself.
+    Recovering,
+}
+
+/// What the machine and the system must let the test control.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::suite) enum Capability {
+    Pause,
+    Restart,
+    Clock,
+    Network,
+    Firewall,
+    Disk,
+    Membership,
+}
+
+pub(in crate::suite) struct About {
+    /// The kind of fault in the key of a finding.
+    kind: &'static str,
+    /// Completes the sentence "The leader is …".
+    pub participle: &'static str,
+    leaves: State,
+    /// It can strike at a disk operation.
+    pub is_aimable: bool,
+    pub needs: Capability,
+    /// The name by which the nemesis knows it, and its parameters in JSON.
+    pub order: (&'static str, &'static str),
+}
+
+const ISOLATE: About = About {
+    kind: "partition",
+    participle: "isolated from the other servers",
+    leaves: State::Down,
+    is_aimable: true,
+    needs: Capability::Firewall,
+    order: ("partition", "{}"),
+};
+const CUT_LINK: About = About {
+    kind: "partition",
+    participle: "left with one broken link",
+    leaves: State::Impaired,
+    is_aimable: false,
+    needs: Capability::Firewall,
+    order: ("partition", r#"{"shape": "halves"}"#),
+};
+/// The delay keeps each write uncommitted for a while, but is too short to cause an election.
+const LAG: About = About {
+    kind: "lag",
+    participle: "heard by the other servers with a delay",
+    leaves: State::Impaired,
+    is_aimable: false,
+    needs: Capability::Network,
+    order: (
+        "packets",
+        r#"{"shape": {"delay_ms": 150}, "from": "nodes"}"#,
+    ),
+};
+const PAUSE: About = About {
+    kind: "pause",
+    participle: "paused",
+    leaves: State::Down,
+    is_aimable: true,
+    needs: Capability::Pause,
+    order: ("pause", "{}"),
+};
+const KILL: About = About {
+    kind: "crash",
+    participle: "killed",
+    leaves: State::Down,
+    is_aimable: true,
+    needs: Capability::Restart,
+    order: ("kill", "{}"),
+};
+const STALL: About = About {
+    kind: "stall",
+    participle: "stalled at every disk sync",
+    leaves: State::Down,
+    is_aimable: false,
+    needs: Capability::Disk,
+    order: ("disk-slow", r#"{"ops": ["fsync"], "ms": 5000}"#),
+};
+/// The jump exceeds every lease of a case.
+const CLOCK_AHEAD: About = About {
+    kind: "clock",
+    participle: "given a wall clock that is 5 minutes ahead",
+    leaves: State::Impaired,
+    is_aimable: false,
+    needs: Capability::Clock,
+    order: ("clock", r#"{"jump_s": 300}"#),
+};
+const CLOCK_BEHIND: About = About {
+    kind: "clock",
+    participle: "given a wall clock that is 5 minutes behind",
+    leaves: State::Impaired,
+    is_aimable: false,
+    needs: Capability::Clock,
+    order: ("clock", r#"{"jump_s": -300}"#),
+};
+const RESTART: About = About {
+    kind: "crash",
+    participle: "killed and restarted",
+    leaves: State::Recovering,
+    is_aimable: false,
+    needs: Capability::Restart,
+    order: ("kill", "{}"),
+};
+const POWER_CUT: About = About {
+    kind: "power-cut",
+    participle: "hit by a power cut and restarted",
+    leaves: State::Recovering,
+    is_aimable: true,
+    needs: Capability::Disk,
+    order: ("kill", "{}"),
+};
+const REPLACE: About = About {
+    kind: "membership",
+    participle: "wiped and added as a new member",
+    leaves: State::Recovering,
+    is_aimable: false,
+    needs: Capability::Membership,
+    order: ("member-replace", "{}"),
+};
+
+impl ServerFault {
+    pub(in crate::suite) fn about(self) -> About {
+        match self {
+            ServerFault::Isolate => ISOLATE,
+            ServerFault::CutLink => CUT_LINK,
+            ServerFault::Lag => LAG,
+            ServerFault::Pause => PAUSE,
+            ServerFault::Kill => KILL,
+            ServerFault::Stall => STALL,
+            ServerFault::ClockAhead => CLOCK_AHEAD,
+            ServerFault::ClockBehind => CLOCK_BEHIND,
+            ServerFault::Restart => RESTART,
+            ServerFault::PowerCut => POWER_CUT,
+            ServerFault::Replace => REPLACE,
+        }
+    }
+
+    pub(in crate::suite) fn kind(self) -> &'static str {
+        self.about().kind
+    }
+
+    /// Whether it stays active until `heal`.
+    pub(in crate::suite) fn lasts(self) -> bool {
+        self.about().leaves != State::Recovering
+    }
+
+    pub(in crate::suite) fn takes_down(self) -> bool {
+        self.about().leaves == State::Down
+    }
+
+    pub(in crate::suite) fn kills(self) -> bool {
+        self.about().order == KILL.order
+    }
+
+    pub(in crate::suite) fn is_of_clock(self) -> bool {
+        self.about().needs == Capability::Clock
+    }
+}

@@ -1,0 +1,155 @@
+//! Defines when an aimed fault strikes: in which phase of a server's work, and at which of that
+//! phase's disk operations. In a case's name it follows an `@`, as in `kill.follower@catch-up.7`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::num::NonZeroUsize;
+use std::str::FromStr;
+
+use fencepost_nemesis::layer::breakpoint::{Breakpoint, Mutation, Operation};
+
+/// How many crash points stand for the repeats of one operation. Syncs get more, because each
+/// one ends a durable state.
+const POINTS_PER_OPERATION: usize = 2;
+const POINTS_PER_SYNC: usize = 6;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::suite) enum Phase {
+    Load,
+    CatchUp,
+    Install,
+    Snapshot,
+    Start,
+    Takeover,
+    /// The system's maintenance hook with this name.
+    Maintenance(&'static str),
+}
+
+/// Each phase with its name, and a phrase that follows "while it".
+const PHASES: [(Phase, &str, &str); 6] = [
+    (Phase::Load, "load", "stores writes"),
+    (Phase::CatchUp, "catch-up", "catches up from the log"),
+    (Phase::Install, "install", "receives a snapshot"),
+    (Phase::Snapshot, "snapshot", "writes a snapshot"),
+    (Phase::Start, "start", "starts"),
+    (Phase::Takeover, "takeover", "takes over as the leader"),
+];
+
+impl Phase {
+    pub(in crate::suite) fn built_in() -> [Phase; 6] {
+        PHASES.map(|(phase, ..)| phase)
+    }
+
+    /// The phase of a maintenance hook. A test has few names, which it needs until it ends.
+    pub(in crate::suite) fn of_hook(name: &str) -> Phase {
+        Phase::Maintenance(name.to_owned().leak())
+    }
+
+    /// Whether it needs other servers that can serve without this one.
+    pub(in crate::suite) fn needs_peers(self) -> bool {
+        matches!(self, Phase::CatchUp | Phase::Install | Phase::Takeover)
+    }
+
+    pub(in crate::suite) fn name(self) -> &'static str {
+        self.words().0
+    }
+
+    fn words(self) -> (&'static str, String) {
+        if let Phase::Maintenance(name) = self {
+            return (name, format!("runs `{name}`"));
+        }
+        let row = PHASES.iter().find(|(phase, ..)| *phase == self);
+        let (_, name, phrase) = row.expect("invariant: every other phase has a row");
+        (name, phrase.to_string())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::suite) struct Moment {
+    pub phase: Phase,
+    /// The number of the only crash point. Without one, the seed chooses several.
+    pub point: Option<NonZeroUsize>,
+}
+
+impl Moment {
+    pub(super) fn describe(self) -> String {
+        let activity = self.phase.words().1;
+        match self.point {
+            Some(point) => format!("at crash point {point} while it {activity}"),
+            None => format!("at several crash points while it {activity}"),
+        }
+    }
+
+    /// The positions of the points to try, of `count` in all. They are spread over the phase, and
+    /// each next seed moves them on by one.
+    pub(in crate::suite) fn choose(self, count: usize, seed: u64) -> Vec<usize> {
+        const TRIES: usize = 8;
+        if let Some(point) = self.point {
+            return vec![point.get() - 1; TRIES / 2];
+        }
+        let (tries, offset) = (TRIES.min(count), (seed % count.max(1) as u64) as usize);
+        (0..tries)
+            .map(|nth| (offset + nth * count / tries) % count)
+            .collect()
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.phase.name())?;
+        self.point.map_or(Ok(()), |point| write!(f, ".{point}"))
+    }
+}
+
+impl FromStr for Moment {
+    type Err = String;
+
+    fn from_str(word: &str) -> Result<Moment, String> {
+        let (name, point) = match word.split_once('.') {
+            Some((name, number)) => (name, Some(number.parse())),
+            None => (word, None),
+        };
+        let point = point
+            .transpose()
+            .map_err(|_| "needs the number of a crash point after its phase, starting at 1")?;
+        let built_in = Phase::built_in().into_iter().find(|p| p.name() == name);
+        let phase = built_in.unwrap_or_else(|| Phase::of_hook(name));
+        Ok(Moment { phase, point })
+    }
+}
+
+/// The crash points of a phase in which a server made these operations, in their order. The
+/// leading operations that it shares with `start` belong to that phase.
+pub(in crate::suite) fn crash_points(
+    operations: &[Operation],
+    start: &[Operation],
+) -> Vec<Breakpoint> {
+    // The number of writes in a row depends on the data, so it is ignored in this comparison.
+    let pairs = operations
+        .chunk_by(Operation::eq)
+        .zip(start.chunk_by(Operation::eq));
+    let shared = pairs.map_while(|(own, other)| (own[0] == other[0]).then_some(own.len()));
+    let shared: usize = shared.sum();
+    let first = if shared < operations.len() { shared } else { 0 };
+    let mut positions: HashMap<String, Vec<usize>> = HashMap::new();
+    for (position, operation) in operations.iter().enumerate() {
+        positions
+            .entry(operation.to_string())
+            .or_default()
+            .push(position);
+    }
+    let mut points = BTreeMap::new();
+    for repeats in positions.values() {
+        let operation = &operations[repeats[0]];
+        let most = match operation.kind {
+            Mutation::Sync => POINTS_PER_SYNC,
+            _ => POINTS_PER_OPERATION,
+        };
+        let skipped = repeats.partition_point(|position| *position < first);
+        let left = repeats.len() - skipped;
+        for skip in (0..most.min(left)).map(|nth| skipped + nth * left / most.min(left)) {
+            points.insert(repeats[skip], Breakpoint::new(operation.clone(), skip));
+        }
+    }
+    points.into_values().collect()
+}

@@ -1,0 +1,252 @@
+//! Implements a step such as `kill.follower@catch-up`. One undisturbed pass of the phase records
+//! the server's disk operations. Each further pass freezes the disk before one of them, injects the
+//! fault, lets the server recover, and probes the locks that were written meanwhile.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_nemesis::layer::breakpoint::{Breakpoint, Mutation, Operation, Recording, Request};
+use fencepost_nemesis::layer::control::Control;
+use fencepost_reports::suite::{CrashPoint, ProofKind};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::time::sleep;
+
+use super::stage::Stage;
+use super::writers::Burst;
+use crate::suite::cases::servers::{Moment, Phase, crash_points};
+use crate::suite::cases::{Role, SLACK, ServerFault};
+use crate::suite::driver::core::{Driver, Proved, Stop};
+use crate::suite::driver::process::now;
+
+/// How long the server's other threads run ahead of its frozen disk.
+const RUN_AHEAD: Duration = Duration::from_millis(50);
+const POLL: Duration = Duration::from_millis(20);
+/// How many of the operations before a crash point are saved with it.
+const PRECEDING: usize = 6;
+
+/// The disk of one server. Dropping this thaws it.
+struct Disk(Control);
+
+impl Disk {
+    fn ask(&self, request: &Request) -> Result<Recording, Stop> {
+        let response = self.0.breakpoint(request);
+        response.map_err(|e| Stop::Missing(format!("a server's disk did not respond: {e}")))
+    }
+
+    async fn until_frozen(&self) -> Result<(), Stop> {
+        while self.ask(&Request::Poll)?.frozen_at.is_none() {
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let _ = self.ask(&Request::Resume);
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Aim {
+    fault: ServerFault,
+    role: Role,
+    phase: Phase,
+}
+
+/// What one pass of a phase has shown.
+struct Pass {
+    /// The disk counts as frozen only if the fault struck while it was.
+    recording: Recording,
+    has_received_snapshot: bool,
+    has_second_holder: bool,
+}
+
+impl Stage {
+    pub(super) async fn strike_at(
+        self: &Arc<Self>,
+        fault: ServerFault,
+        role: Role,
+        moment: Moment,
+    ) -> Result<Proved, Stop> {
+        let (aim, name) = (
+            Aim {
+                fault,
+                role,
+                phase: moment.phase,
+            },
+            moment.phase.name(),
+        );
+        let mut start = Vec::new();
+        if matches!(aim.phase, Phase::CatchUp | Phase::Install) {
+            start = self.record_start(aim).await?;
+        }
+        let undisturbed = self.pass(aim, None).await?;
+        let points = crash_points(&undisturbed.recording.operations, &start);
+        let count = points.len();
+        if let Some(point) = moment.point.filter(|point| point.get() > count) {
+            let why = format!(
+                "the phase `{name}` had {count} crash points, so there is no point {point}; leave the number out to try several"
+            );
+            let _ = self.unknown_point.set(why.clone());
+            return Err(Stop::NotApplicable(why));
+        }
+        if points.is_empty() {
+            return Err(Stop::NotApplicable(format!(
+                "the server changed no file in the phase `{name}`"
+            )));
+        }
+        let mut struck = 0;
+        for at in moment.choose(count, self.seed) {
+            let pass = self.pass(aim, Some((at + 1, &points[at]))).await?;
+            struck += usize::from(pass.recording.frozen_at.is_some());
+            if pass.has_second_holder {
+                break;
+            }
+        }
+        if struck == 0 {
+            return Err(Stop::OtherPath(format!(
+                "the server did not repeat its disk operations of the phase `{name}`"
+            )));
+        }
+        let mut text = format!("it struck {struck} times, and the phase has {count} crash points");
+        if undisturbed.has_received_snapshot {
+            text += "; the server logged the receipt of a snapshot";
+        }
+        Ok(Proved(ProofKind::Fault, text))
+    }
+
+    /// The operations with which a server starts. They end at its last creation, rename or removal,
+    /// because the writes and syncs after that already store what it has missed.
+    async fn record_start(self: &Arc<Self>, aim: Aim) -> Result<Vec<Operation>, Stop> {
+        let pass = self
+            .pass(
+                Aim {
+                    phase: Phase::Start,
+                    ..aim
+                },
+                None,
+            )
+            .await?;
+        let mut operations = pass.recording.operations;
+        let is_structural = |op: &Operation| !matches!(op.kind, Mutation::Write | Mutation::Sync);
+        operations.truncate(
+            operations
+                .iter()
+                .rposition(is_structural)
+                .map_or(0, |last| last + 1),
+        );
+        Ok(operations)
+    }
+
+    /// Puts a server through the phase once. `point` has the number of the crash point.
+    async fn pass(
+        self: &Arc<Self>,
+        aim: Aim,
+        point: Option<(usize, &Breakpoint)>,
+    ) -> Result<Pass, Stop> {
+        let (began, node) = (now(), self.bind_again(aim).await?);
+        let control = self.env.nodes[node]
+            .data_dir()
+            .and_then(|dir| Control::open(dir).ok());
+        let disk = Disk(control.ok_or(Stop::Missing(format!("server {node} has no FUSE disk")))?);
+        if aim.fault == ServerFault::PowerCut {
+            self.track_writes(&[node]).await?;
+        }
+        let burst = Arc::<Burst>::default();
+        self.prepare_phase(aim.phase, node, &burst).await?;
+        disk.ask(&Request::Arm(point.map(|(_, point)| point.clone())))?;
+        self.begin_phase(aim.phase).await?;
+        let is_frozen = tokio::select! {
+            ended = self.run_phase(aim.phase, node, &burst) => ended.map(|()| false)?,
+            frozen = disk.until_frozen() => frozen.map(|()| true)?,
+        };
+        let mut recording;
+        if let Some((number, _)) = point.filter(|_| is_frozen) {
+            sleep(RUN_AHEAD).await;
+            burst.stop.cancel();
+            recording = self.strike(aim, node, &disk, number).await?;
+        } else {
+            recording = disk.ask(&Request::Resume)?;
+            recording.frozen_at = None;
+        }
+        self.stop_tracking_writes().await?;
+        self.await_recovery().await?;
+        Ok(Pass {
+            recording,
+            has_received_snapshot: self.has_received_snapshot(node, began),
+            has_second_holder: self.probe_burst(&burst, node).await?,
+        })
+    }
+
+    /// Chooses the server. It stays the same follower if it can, so that one audit covers all
+    /// tries.
+    async fn bind_again(&self, aim: Aim) -> Result<usize, Stop> {
+        let role = if aim.role == Role::Follower {
+            Role::Followers
+        } else {
+            aim.role
+        };
+        Ok(self.bind(aim.fault, role).await?.pop().unwrap_or_default())
+    }
+
+    /// Injects the fault into a server whose disk is frozen, and ends it again.
+    async fn strike(
+        self: &Arc<Self>,
+        aim: Aim,
+        node: usize,
+        disk: &Disk,
+        number: usize,
+    ) -> Result<Recording, Stop> {
+        let (frozen, nodes) = (now(), [node]);
+        // A process cannot exit or stop while it waits for its disk, so the fault needs the thaw.
+        let thaw = async {
+            if !aim.fault.kills() {
+                sleep(RUN_AHEAD).await;
+                return disk.ask(&Request::Resume);
+            }
+            while !self.env.down.lock().contains(&(node as u32)) {
+                sleep(POLL / 4).await;
+            }
+            // The server must not see its operations fail, so the signal has to be pending first.
+            for pid in self.env.nodes[node].pids() {
+                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            }
+            disk.ask(&Request::Discard)
+        };
+        let begin = self.begin((aim.fault, aim.role), &nodes);
+        let (injected, recording) = match aim.fault {
+            ServerFault::Isolate => (begin.await?, thaw.await?),
+            _ => tokio::try_join!(begin, thaw)?,
+        };
+        if let Some(operation) = &recording.frozen_at {
+            let mut before: Vec<String> = recording
+                .operations
+                .iter()
+                .map(ToString::to_string)
+                .collect();
+            before.dedup();
+            let mut point = CrashPoint::new(aim.phase.name(), number, operation.to_string());
+            (point.server, point.preceding) = (
+                node,
+                before.split_off(before.len().saturating_sub(PRECEDING)),
+            );
+            let save = move |driver: &mut Driver| {
+                point.time = driver.state.time(frozen);
+                driver.evidence.crash_points.push(point);
+            };
+            self.remote.with(save).await;
+        }
+        if !aim.fault.kills() {
+            // This is long enough for the others to elect a leader.
+            sleep(self.servers.failover.unwrap_or(SLACK) + SLACK / 2).await;
+        }
+        if aim.fault.lasts() {
+            self.end_fault(Role::Same).await?;
+        } else {
+            self.undo(move |id| id == injected.id).await?;
+        }
+        Ok(recording)
+    }
+}

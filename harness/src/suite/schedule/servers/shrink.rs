@@ -1,0 +1,74 @@
+//! Looks for the shortest list that shows each new finding, so that its trigger names only the
+//! faults that it needs. It then counts how often that list fails.
+
+use std::time::{Duration, Instant};
+
+use fencepost_reports::suite::{CaseResult, Repeats};
+
+use super::attempt::Job;
+use super::pool::{Pool, Purpose};
+
+/// No case starts for this purpose after this time.
+const LIMIT: Duration = Duration::from_secs(90);
+/// How often the shortest list runs again.
+const REPEATS: usize = 2;
+
+/// Whether `other` has a new failure with the symptom of `finding`.
+fn fails_alike(finding: &CaseResult, other: &CaseResult) -> bool {
+    let symptom = finding
+        .failure
+        .as_ref()
+        .map(|failure| failure.key().symptom);
+    let new = other.with_further().filter(|other| other.known.is_none());
+    new.flat_map(|other| &other.failure)
+        .any(|failure| Some(failure.key().symptom) == symptom)
+}
+
+/// Returns the shortest failed case of each finding, with how often it ran and failed.
+pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
+    let (end, mut shrunk) = (Instant::now() + LIMIT, Vec::<CaseResult>::new());
+    let in_time = |jobs: Vec<Job>| {
+        let jobs = jobs.into_iter().take_while(move |_| Instant::now() < end);
+        jobs.map(|job| (job, Purpose::Shrink))
+    };
+    let mut failed = pool.listed.clone();
+    failed.retain(|(_, result)| result.failure.is_some() && result.known.is_none());
+    failed.sort_by_key(|(job, _)| job.list.0.len());
+    let mut tried: Vec<_> = pool
+        .listed
+        .iter()
+        .map(|(job, _)| job.list.clone())
+        .collect();
+    for (mut job, mut result) in failed {
+        if shrunk.iter().any(|shorter| shorter.explains(&result)) {
+            continue;
+        }
+        loop {
+            let (shorter, seed) = (job.list.shorter(), job.seed);
+            let untried = shorter.iter().filter(|list| !tried.contains(list)).cloned();
+            let untried = untried.map(|list| Job { list, seed }).collect();
+            let needs_no_fault = |other: &CaseResult| {
+                other.id == shorter[0].to_string() && fails_alike(&result, other)
+            };
+            pool.run(in_time(untried), needs_no_fault).await;
+            let listed = pool.listed.iter();
+            let failing = listed
+                .filter(|(job, other)| shorter.contains(&job.list) && fails_alike(&result, other));
+            let shortest = failing.min_by_key(|(job, _)| job.list.0.len()).cloned();
+            tried.extend(shorter);
+            let Some(shortest) = shortest else { break };
+            (job, result) = shortest;
+        }
+        let before = pool.listed.len();
+        let runs = pool.run(in_time(vec![job; REPEATS]), |_| false).await;
+        let failures = pool.listed[before..]
+            .iter()
+            .filter(|(_, again)| fails_alike(&result, again))
+            .count();
+        let mut repeats = Repeats::default();
+        (repeats.runs, repeats.failed) = (1 + runs.max(failures) as u32, 1 + failures as u32);
+        result.repeats = Some(repeats);
+        shrunk.push(result);
+    }
+    shrunk
+}

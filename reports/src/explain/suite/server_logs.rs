@@ -1,0 +1,165 @@
+//! Chooses the lines of the servers' logs that a finding quotes. It knows no service's wording, and
+//! prefers the lines that are rare in the test, because routine lines occur in every case.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use fencepost_checker::checks;
+use fencepost_history::printable;
+
+use super::aliases::with_lock_alias;
+use super::server_story::time;
+use crate::read::suite::{Failure, LineKind, TraceLine};
+use crate::words::{clip, fold};
+
+/// A line is dated when the controller sees it, which is up to this many nanoseconds late.
+const LATENESS: i64 = 200_000_000;
+/// How many lines are quoted from all logs together, and how many of them for naming the lock.
+const QUOTED: usize = 14;
+const OF_LOCK: usize = 4;
+/// How many logs of a test are read to learn what is routine, and how many bytes of each.
+const SAMPLED_LOGS: usize = 45;
+const SAMPLED_BYTES: u64 = 256 << 10;
+
+/// What the lines of one logging statement have in common: their first words without a digit.
+fn shape(line: &str) -> String {
+    const WORDS: usize = 14;
+    let words = line.split(|c: char| !c.is_alphanumeric());
+    let words = words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric));
+    Vec::from_iter(words.take(WORDS)).join(" ")
+}
+
+/// How many of the servers' logs in the folder of a test have a line of each shape.
+fn spread(test: &Path) -> HashMap<String, usize> {
+    let entries = |dir: PathBuf| -> BTreeSet<PathBuf> {
+        let entries = dir.read_dir().into_iter().flatten().flatten();
+        entries.map(|entry| entry.path()).collect()
+    };
+    let folders = std::iter::once(test.to_owned()).chain(entries(test.join("cases")));
+    let of_folder = |folder: PathBuf| {
+        (0..).map_while(move |node| {
+            std::fs::File::open(folder.join(format!("logs/node-{node}.log"))).ok()
+        })
+    };
+    let mut counts = HashMap::new();
+    for log in folders.flat_map(of_folder).take(SAMPLED_LOGS) {
+        let mut bytes = Vec::new();
+        // An unreadable log only makes the sample smaller.
+        let _ = log.take(SAMPLED_BYTES).read_to_end(&mut bytes);
+        let shapes: HashSet<String> = String::from_utf8_lossy(&bytes).lines().map(shape).collect();
+        for shape in shapes {
+            *counts.entry(shape).or_default() += 1;
+        }
+    }
+    counts
+}
+
+/// The last lines about the failure's lock, and the rarest other lines since its first request.
+fn choose<'a>(
+    trace: &'a [TraceLine],
+    failure: &Failure,
+    spread: &HashMap<String, usize>,
+) -> Vec<&'a TraceLine> {
+    let first = trace
+        .iter()
+        .find(|line| line.lock.is_some() && line.lock == failure.lock);
+    let start = first.map_or(0, |line| line.invoked.unwrap_or(line.time));
+    // The explanation of a crash quotes its dump.
+    let is_crash = failure.check == checks::SERVERS_RUN_ON && failure.symptom.is_none();
+    let end = failure
+        .time
+        .saturating_add(if is_crash { -LATENESS } else { LATENESS });
+    let (mut chosen, mut by_shape) = (Vec::new(), HashMap::new());
+    let logs = trace
+        .iter()
+        .enumerate()
+        .filter(|(_, line)| line.kind == LineKind::Log && (start..end).contains(&line.time));
+    for (position, line) in logs {
+        let is_frame = line.text.is_empty() || line.text.starts_with(char::is_whitespace);
+        if failure
+            .lock
+            .as_ref()
+            .is_some_and(|lock| line.text.contains(lock))
+        {
+            chosen.push(position);
+        } else if !is_frame {
+            let (count, last) = by_shape.entry(shape(&line.text)).or_insert((0, position));
+            (*count, *last) = (*count + 1, position);
+        }
+    }
+    chosen.drain(..chosen.len().saturating_sub(OF_LOCK));
+    let mut rarest = Vec::from_iter(by_shape);
+    rarest.sort_by_key(|(shape, (count, last))| (spread.get(shape), *count, Reverse(*last)));
+    let names_no_lock = |at: &usize| with_lock_alias(&trace[*at].text) == trace[*at].text;
+    let rarest = rarest
+        .into_iter()
+        .map(|(_, (_, last))| last)
+        .filter(names_no_lock);
+    chosen.extend(rarest.take(QUOTED - chosen.len()));
+    chosen.sort_by_key(|at| (trace[*at].server, *at));
+    chosen.into_iter().map(|at| &trace[at]).collect()
+}
+
+/// What each server logged before the failure. `test` is the folder of the test.
+pub(crate) fn logs(
+    test: &Path,
+    trace: &[TraceLine],
+    failure: &Failure,
+    width: usize,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for log in choose(trace, failure, &spread(test)).chunk_by(|a, b| a.server == b.server) {
+        lines.push(format!(
+            "Server {} logged:",
+            log[0].server.unwrap_or_default()
+        ));
+        for line in log {
+            let text = with_lock_alias(&line.text).replace('\t', " ");
+            let text = format!("{}  {}", time(line), clip(&text, 2 * width));
+            lines.extend(fold(&printable(&text), width, "          "));
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rare_line_since_the_grant_is_preferred_to_recent_routine() {
+        const LOCK: &str = "fp0123abcd-0000-0001-held";
+        let log = |seconds: i64, text: &str| {
+            TraceLine::new(
+                seconds * 1_000_000_000,
+                String::new(),
+                LineKind::Log,
+                text.into(),
+            )
+        };
+        let mut grant = log(2, "acquires the lock");
+        (grant.kind, grant.lock) = (LineKind::Result, Some(LOCK.into()));
+        let mut trace = vec![
+            log(1, "before the grant"),
+            grant,
+            log(2, &format!("grants {LOCK}")),
+            log(3, "could not expire session 7"),
+            log(3, "\tat a.stack.Frame"),
+            log(4, "expires fp0123abcd-0000-0002-late"),
+        ];
+        let routine: Vec<String> = ('a'..='z').map(|step| format!("snapshot {step}")).collect();
+        trace.extend(routine.iter().map(|text| log(29, text)));
+        trace.push(log(35, "after the failure"));
+        let mut failure = Failure::new("", "", String::new(), 30_000_000_000);
+        failure.lock = Some(LOCK.into());
+        let spread = routine.iter().map(|text| (shape(text), 9)).collect();
+
+        let chosen = choose(&trace, &failure, &spread)
+            .into_iter()
+            .map(|line| &line.text);
+        let telling: Vec<_> = chosen.filter(|text| !routine.contains(text)).collect();
+        assert_eq!(telling, [&trace[2].text, &trace[3].text]);
+    }
+}

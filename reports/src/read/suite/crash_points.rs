@@ -1,0 +1,46 @@
+//! What `fencepost test --servers` records about its crash points and its search.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+/// A disk operation before which a fault struck a server.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CrashPoint {
+    /// Nanoseconds since the case began.
+    pub time: i64,
+    pub server: usize,
+    pub phase: String,
+    /// Its number in this case's recording of the phase.
+    pub number: usize,
+    /// The operation that did not take effect before the fault, such as `sync wal/*.log`.
+    pub operation: String,
+    /// The last operations that did, without repeats.
+    pub preceding: Vec<String>,
+}
+
+impl CrashPoint {
+    pub fn new(phase: &str, number: usize, operation: String) -> CrashPoint {
+        CrashPoint {
+            phase: phase.into(),
+            number,
+            operation,
+            ..CrashPoint::default()
+        }
+    }
+}
+
+/// What a test has reached, including in the cases whose folders it has not kept.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Reached {
+    pub seed: u64,
+    /// How often a fault struck at a crash point.
+    pub crash_points: usize,
+    /// The distinct operations at which one did, by phase.
+    pub operations: BTreeMap<String, BTreeSet<String>>,
+    /// How many cases of the search ended with each status.
+    pub searched: BTreeMap<String, usize>,
+}
