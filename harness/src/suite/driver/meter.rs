@@ -31,14 +31,19 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    pub(super) fn of(pids: impl IntoIterator<Item = i32>) -> Waits {
-        let tasks = |pid| Process::new(pid).and_then(|process| process.tasks());
-        let threads = pids.into_iter().flat_map(tasks).flatten().flatten();
-        let threads = threads.filter_map(|task| Some((task.tid, task.schedstat().ok()?.run_delay)));
-        Waits {
-            threads: threads.collect(),
-            disk: 0,
+    /// The counters of these processes, and of those that their main threads have started.
+    pub(super) fn of(mut pids: Vec<i32>) -> Waits {
+        let mut threads = HashMap::new();
+        while let Some(pid) = pids.pop() {
+            let tasks = Process::new(pid).and_then(|process| process.tasks());
+            for task in tasks.into_iter().flatten().flatten() {
+                threads.extend(task.schedstat().map(|stat| (task.tid, stat.run_delay)));
+                if task.tid == pid {
+                    pids.extend(task.children().into_iter().flatten().map(u32::cast_signed));
+                }
+            }
         }
+        Waits { threads, disk: 0 }
     }
 
     pub(super) fn with_disk(self) -> Waits {

@@ -19,7 +19,7 @@ pub(super) const STALLS_PER_LEASE: u32 = 20;
 impl Driver {
     /// Reads how long A's process has waited for a processor.
     pub(in crate::suite) fn measure_waits(&mut self) {
-        let waits = Waits::of(self.victim().proc(0).pids().unwrap_or_default());
+        let waits = Waits::of(vec![self.victim().proc(0).root]);
         let time = self.state.time(now());
         self.state.meter.add_waits(waits, time);
     }

@@ -16,6 +16,8 @@ use crate::words::{clip, fold};
 
 /// A line is dated when the controller sees it, which is up to this many nanoseconds late.
 const LATENESS: i64 = 200_000_000;
+/// A crash is recorded up to this long after its dump.
+const LAST_BURST: i64 = 500_000_000;
 /// How many lines are quoted from all logs together, and how many of them for naming the lock.
 const QUOTED: usize = 14;
 const OF_LOCK: usize = 4;
@@ -70,7 +72,7 @@ fn choose<'a>(
     let is_crash = failure.check == checks::SERVERS_RUN_ON && failure.symptom.is_none();
     let end = failure
         .time
-        .saturating_add(if is_crash { -LATENESS } else { LATENESS });
+        .saturating_add(if is_crash { -LAST_BURST } else { LATENESS });
     let (mut chosen, mut by_shape) = (Vec::new(), HashMap::new());
     let logs = trace
         .iter()

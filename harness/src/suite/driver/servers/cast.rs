@@ -9,7 +9,6 @@
 //! | the next | is the visitor, whose requests are sometimes late, and which is killed last |
 //! | the rest | take locks, and are killed |
 
-use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -175,7 +174,8 @@ impl Driver {
         ttl: Option<Duration>,
     ) -> Option<Actor> {
         let grants = self.state.grants.iter().filter(|g| g.owes_release());
-        let holders: HashSet<Actor> = grants.map(|grant| grant.actor).collect();
+        let holders = grants.map(|grant| grant.actor);
+        let holders: Vec<Actor> = holders.filter(|actor| actor.worker() == worker).collect();
         let is_free = |actor: &Actor| {
             let seat = self.seats[actor.slot()].as_ref();
             seat.is_some_and(|seat| seat.ttl == ttl)

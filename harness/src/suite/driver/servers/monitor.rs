@@ -62,7 +62,14 @@ impl Stage {
     /// Records how long the servers wait for a processor or a disk.
     async fn measure_waits(self: Arc<Self>) {
         loop {
-            let waits = Waits::of(self.env.nodes.iter().flat_map(|node| node.pids())).with_disk();
+            let waits = Waits::of(
+                self.env
+                    .nodes
+                    .iter()
+                    .filter_map(|node| node.pid())
+                    .collect(),
+            )
+            .with_disk();
             let record = |driver: &mut Driver| {
                 let time = driver.state.time(now());
                 driver.state.meter.add_waits(waits, time);
