@@ -26,6 +26,9 @@ words! {
         Clock = "clock",
         /// A fault delayed a write past its lease, and the store cannot reject such a write.
         LateWrite = "late-write",
+        /// A server failed its health check, which ends its sessions by design, and the lock-delay
+        /// outlasts their leases.
+        HealthCheck = "health-check",
     }
 }
 
@@ -37,6 +40,7 @@ impl Excuse {
             Excuse::Failover => "the system is `asynchronous`, so a failover can lose writes",
             Excuse::Clock => "a server's clock decides when its leases end",
             Excuse::LateWrite => "the store cannot reject a late write",
+            Excuse::HealthCheck => "the system promises `health_checks`, which can end a session",
         }
     }
 }
@@ -89,6 +93,7 @@ impl Excuses {
             Excuse::Crash => !run.system.durable,
             Excuse::Failover => run.system.asynchronous,
             Excuse::Clock => true,
+            Excuse::HealthCheck => Some(run.system.lock_delay_ms) > run.lease.ttl_ms,
             Excuse::LateWrite => !run.store.fenced || !run.system.fence,
         };
         Excuses {
@@ -145,6 +150,9 @@ impl Excuses {
                     if fault.kind == Some(FaultKind::Clock) =>
                 {
                     (allows(Excuse::Clock) && not_before(fault.end)).then_some(Excuse::Clock)
+                }
+                Harm::EndedEarly if allows(Excuse::HealthCheck) && !has_settled => {
+                    Some(Excuse::HealthCheck)
                 }
                 _ => {
                     let may_depose = fault.is(FaultKind::may_end_connections);

@@ -79,8 +79,9 @@ pub(crate) fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Resul
         run: &'a RunFile,
         scenario: serde_json::Value,
     }
-    let system = &scenario.system;
+    let (system, excuses) = (&scenario.system, scenario.excuses());
     let mut scenario = serde_json::to_value(scenario)?;
+    scenario["allow"]["excuses"] = serde_json::to_value(excuses)?;
     if let Which::Described(definition) = system {
         scenario["system"] = saved::summary(definition);
     }

@@ -271,7 +271,7 @@ impl Setup {
     ) -> Result<Sender<fencepost_history::Event>, RunError> {
         let own_log = self.store_kind.home == Home::Witness;
         let log = own_log.then(|| self.folder.file("store.jsonl"));
-        let excuses = self.scenario.allow.excuses.clone();
+        let excuses = self.scenario.excuses();
         fail_fast::observe(self.file.clone(), excuses, self.promised.clone(), log, core)
             .map_err(RunError::io("starting the thread of the checks"))
     }

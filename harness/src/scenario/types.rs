@@ -236,6 +236,15 @@ const fn millis(ms: u64) -> Span {
 }
 
 impl Scenario {
+    /// The excuses that the scenario allows, and those that follow from its system's promises.
+    pub(crate) fn excuses(&self) -> Vec<Excuse> {
+        let mut excuses = self.allow.excuses.clone();
+        if self.system.has_health_checks() && !excuses.contains(&Excuse::HealthCheck) {
+            excuses.push(Excuse::HealthCheck);
+        }
+        excuses
+    }
+
     pub fn ttl(&self) -> Duration {
         longest(&self.lease.ttl, Duration::from_secs(1))
     }

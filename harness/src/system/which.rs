@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::described::{self, SystemFile, check};
 use super::registry::{configured, open};
-use super::{Definition, Params, System, SystemError, saved};
+use super::{Definition, Params, System, SystemError, files, saved};
 use crate::refusal::{self, Refusal};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -93,6 +93,28 @@ impl Which {
             Self::Named(name) => name,
             Self::Described(table) => &table.name,
         }
+    }
+
+    /// The system's file, followed by the files that it inherits from.
+    pub(super) fn files(&self) -> impl Iterator<Item = Arc<Definition>> {
+        let built_in = |name: &str| files::find(name)?.ok();
+        let own = match self {
+            Self::Named(name) => built_in(name),
+            Self::Described(table) => Some(table.clone()),
+        };
+        std::iter::successors(own, move |file| built_in(&file.like))
+    }
+
+    /// Whether a session ends by design if its server fails a health check.
+    pub(crate) fn has_health_checks(&self) -> bool {
+        self.files().find_map(|d| d.hooks.sessions.health_checks) == Some(true)
+    }
+
+    /// How many times its TTL a session may last without a renewal.
+    #[must_use]
+    pub fn expiry_factor(&self) -> u32 {
+        let stated = self.files().find_map(|d| d.hooks.sessions.expiry_factor);
+        stated.unwrap_or(1)
     }
 
     /// Checks that the system can be tested without a worker from the command line.

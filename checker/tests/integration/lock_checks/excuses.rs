@@ -192,3 +192,18 @@ fn a_bug_that_no_fault_explains_never_passes() {
     }
     assert!(excused > 150, "only {excused} faults lost a grant");
 }
+
+#[test]
+fn a_health_check_excuses_a_lost_session_but_not_a_second_holder() {
+    let held = |lock_delay_ms| {
+        let mut s = with(r#"{"system":{"lease":true},"lease":{"ttl_ms":1000}}"#);
+        s.facts.system.lock_delay_ms = lock_delay_ms;
+        s.grant(0, "a", 1)
+    };
+    let lost = |s: Script| s.t(300).lost_for(0, "a", 1, 300, "not-held");
+    let fails = |s: Script| verdict(&s, &[Excuse::HealthCheck]).outcome == Outcome::Violated;
+    assert!(!fails(lost(brief(held(5000), "partition"))));
+    assert!(fails(lost(held(5000))));
+    assert!(fails(lost(brief(held(100), "partition"))));
+    assert!(fails(lost(brief(held(5000), "partition").grant(1, "b", 2))));
+}

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::command::{Command, Place, Ready};
 use super::extended::{Extended, Extension};
+use super::promises::SessionPromises;
 use crate::host::{Containers, Running};
 use crate::system::Params;
 
@@ -76,14 +77,18 @@ pub(crate) struct SystemFile(pub Definition);
 
 #[derive(Default)]
 struct AddedKeys {
+    promises: Extended<Promises, SessionPromises>,
     maintenance: BTreeMap<String, Command>,
 }
 
 impl Extension for AddedKeys {
-    const KEYS: &'static [&'static str] = &["maintenance"];
+    const KEYS: &'static [&'static str] = &["maintenance", "promises"];
 
-    fn read<'de, A: MapAccess<'de>>(&mut self, _key: &str, table: &mut A) -> Result<(), A::Error> {
-        self.maintenance = table.next_value()?;
+    fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, table: &mut A) -> Result<(), A::Error> {
+        match key {
+            "maintenance" => self.maintenance = table.next_value()?,
+            _ => self.promises = table.next_value()?,
+        }
         Ok(())
     }
 }
@@ -92,6 +97,7 @@ impl<'de> Deserialize<'de> for SystemFile {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         let Extended(mut definition, added) = Extended::<Definition, AddedKeys>::deserialize(d)?;
         definition.hooks.maintenance = added.maintenance;
+        Extended(definition.promises, definition.hooks.sessions) = added.promises;
         Ok(SystemFile(definition))
     }
 }
@@ -209,6 +215,9 @@ pub struct Hooks {
     /// The file's `[maintenance]` table.
     #[serde(skip)]
     pub(super) maintenance: BTreeMap<String, Command>,
+    /// These are kept here because neither `Definition` nor `Promises` can get another field.
+    #[serde(skip)]
+    pub(crate) sessions: SessionPromises,
 }
 
 impl Hooks {
@@ -396,6 +405,12 @@ impl Definition {
         }
         if !self.hooks.maintenance.is_empty() {
             own["maintenance"] = serde_json::json!(self.hooks.maintenance);
+        }
+        if let Some(promised) = self.hooks.sessions.health_checks {
+            own["promises"]["health_checks"] = promised.into();
+        }
+        if let Some(factor) = self.hooks.sessions.expiry_factor {
+            own["promises"]["expiry_factor"] = factor.into();
         }
         own
     }

@@ -352,3 +352,17 @@ fn maintenance_hooks_are_added_to_the_inherited_ones() {
         assert!(error.to_string().contains(expected), "{error}");
     }
 }
+
+#[test]
+fn promises_about_sessions_are_inherited_and_can_be_withdrawn() {
+    let promised = |text: &str| {
+        let s = crate::scenario::parse("own.toml", &format!("[system]\n{text}")).unwrap();
+        (s.excuses().len(), s.system.expiry_factor())
+    };
+    assert_eq!(promised("like = 'consul'"), (1, 2));
+    assert_eq!(promised("like = 'etcd'"), (0, 1));
+    assert_eq!(
+        promised("like = 'consul'\npromises.health_checks = false"),
+        (0, 2)
+    );
+}
