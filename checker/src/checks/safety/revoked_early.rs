@@ -7,7 +7,7 @@
 //!
 //! A server case blames the service, so it also allows for a client that compares versions. If a
 //! renewal times out but takes effect, that client's next request has an old version and is
-//! refused. Such a refusal counts unless a rival then finds the lock still taken.
+//! refused. Such a refusal counts only if the next rival that gets a response is granted the lock.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use fencepost_history::stamp::{millis, nanos};
 use fencepost_history::{EventType, Refusal, RunFile};
 use hashbrown::HashSet;
 
-use crate::checks::finding::{Findings, holds_if, plural, seconds, with_token};
+use crate::checks::finding::{Findings, Otherwise, holds_if, plural, seconds, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{Candidate, End, F, Fold, Grant, GrantId, Harm, Op, Stamp, What};
 use crate::verdict::{Culprit, Role};
@@ -235,10 +235,7 @@ impl Check for RevokedEarly {
         Some((ENTRY.name, &self.findings))
     }
 
-    fn finish(mut self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
-        for left in self.undecided {
-            self.findings.add_excusable(left.finding, left.excuses);
-        }
+    fn finish(self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
         let mut why = format!(
             "{} that a lock was held, and no lease ended early",
             plural(self.confirmed, "confirmation")
@@ -250,7 +247,13 @@ impl Check for RevokedEarly {
             );
         }
         let none = "no renewal or release reported that its lock was held";
-        let otherwise = holds_if(self.confirmed, why, none);
+        let otherwise = match self.undecided.first() {
+            None => holds_if(self.confirmed, why, none),
+            Some(Undecided { lock, .. }) => Otherwise::Unknown(format!(
+                "lock {lock:?} was reported as not held after a renewal with an unknown outcome, and no \
+                 rival was granted it, so the cause may be the client or the service"
+            )),
+        };
         let findings = self.findings.settle(fold);
         findings.conclude(self.confirmed, otherwise).into()
     }

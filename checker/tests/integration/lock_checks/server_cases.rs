@@ -97,14 +97,16 @@ fn a_refusal_after_a_renewal_timed_out_does_not_count_if_the_lock_stays_taken() 
     let found = |s: Script| s.found("revoked-early");
     assert_eq!(found(refused_after("null").tries(1, 600, "busy")), 0);
     assert_eq!(found(refused_after("true").tries(1, 600, "busy")), 1);
-    assert_eq!(found(refused_after("null").tries(1, 600, "no leader")), 1);
+    refused_after("null")
+        .tries(1, 600, "no leader")
+        .unknown("revoked-early");
     let regranted = refused_after("null").t(550).grant(2, "b", 2);
     assert_eq!(found(regranted.tries(1, 600, "busy")), 1);
     // The rival may have been answered before the lock was revoked.
     let s = with(run).grant(0, "a", 1).t(300);
     let s = s.renewed(0, "a", 1, "null", 200).acq(1).t(500);
     let s = s.lost_for(0, "a", 1, 400, "not-held");
-    assert_eq!(found(s.fail(1, "busy")), 1);
+    assert_eq!(found(s.fail(1, "busy").grant(2, "b", 2)), 1);
 }
 
 #[test]
