@@ -91,3 +91,26 @@ fn a_watchdog_thread_renews_for_the_holder() {
     let late = "11 acquired, 21 acquired, 19 renewed";
     expect(log(late), OWNED, 1, "while 4101/Thread-1 held it");
 }
+
+#[test]
+fn a_name_in_quotes_or_brackets_may_have_spaces() {
+    for message in [
+        "VERB lock 'nightly NAME'",
+        "VERB lock \"Bob's NAME, part 2\".",
+        "Lock 'token refresh NAME' VERB",
+        "Lock 'the 2026-03-01 10:00:00 NAME' VERB",
+        "VERB lock [nightly NAME] (token 7)",
+        "VERB lock (nightly NAME)",
+        "VERB lock for “nightly NAME”",
+        "VERB Lock('nightly NAME').",
+        "lock VERB lock=[nightly NAME]",
+    ] {
+        let steps = "11 Acquired, 21 Acquired, 21 Released, 11 Released, 21 Acquired, 21 Released";
+        let lines = log(PREFIXES[8], message, steps).replacen("NAME", "report", 1);
+        expect(lines.replace("NAME", "report"), OWNED, 1, "report");
+        let apart = lines
+            .replacen("NAME", "cleanup", 2)
+            .replace("NAME", "report");
+        expect(apart, OWNED, 0, "cleanup");
+    }
+}

@@ -343,10 +343,11 @@ impl<'s> Actions<'s> {
             };
             known.iter().any(is_in) && !phrase::is_known(word)
         };
-        if !message.split(' ').any(is_name) {
-            return message.clone();
-        }
-        let words: Vec<&str> = message.split(' ').filter(|word| !is_name(word)).collect();
+        let units = phrase::units(message).into_iter();
+        let others = units
+            .filter(|unit| !is_name(unit))
+            .flat_map(|unit| unit.split(' '));
+        let words: Vec<&str> = others.filter(|word| !is_name(word)).collect();
         words.join(" ").into()
     }
 

@@ -145,7 +145,10 @@ impl Files {
 
     fn add_prose(&mut self, message: Arc<str>, written: &str, place: Place) {
         let unnamed = phrase::starts_with_verb(written).then_some("");
-        let words = written.split(' ').map(phrase::unquoted);
+        let words = written
+            .split(' ')
+            .chain(phrase::units(written))
+            .map(phrase::unquoted);
         for word in words.filter(|word| !word.is_empty()).chain(unnamed) {
             if self.prose.len() < MOST_WORDS && !self.prose.contains_key(word) {
                 self.prose

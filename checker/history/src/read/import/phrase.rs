@@ -83,6 +83,9 @@ const QUALIFIERS: &str = "already never still almost nearly again previously may
 const OTHERS: &str = "already another other someone elsewhere skipping skipped retrying not";
 const OCCUPIED: &str = "held taken owned locked available use";
 
+/// The most characters of a name in quotes or brackets.
+const LONGEST_NAME: usize = 256;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phrase {
     /// A lock operation, and its progress if the words tell it.
@@ -271,7 +274,58 @@ pub(super) fn has_digit(word: &str) -> bool {
 
 /// A word of a message without the punctuation around it.
 pub(super) fn unquoted(word: &str) -> &str {
-    word.trim_matches(|c| "\"'`.,:;!()[]{}<>".contains(c))
+    word.trim_matches(|c| "\"'`“”‘’.,:;!()[]{}<>".contains(c))
+}
+
+/// Splits a message at its spaces, but keeps a name in quotes or brackets together.
+pub(super) fn units(text: &str) -> Vec<&str> {
+    let (mut units, mut start) = (Vec::new(), 0);
+    while start <= text.len() {
+        let before = units.last().copied().unwrap_or_default();
+        let name_end = enclosed_name_end(text, start, before).unwrap_or(start);
+        let end = text[name_end..]
+            .find(' ')
+            .map_or(text.len(), |n| name_end + n);
+        units.push(&text[start..end]);
+        start = end + 1;
+    }
+    units
+}
+
+/// Where the quote or bracket closes that the word at `start` opens, if it encloses a name of
+/// several words. `before` is the previous word.
+fn enclosed_name_end(text: &str, start: usize, before: &str) -> Option<usize> {
+    let word = text[start..].split(' ').next()?;
+    // As in `Lock('nightly report')`.
+    let in_call = word
+        .find('(')
+        .filter(|at| word[at + 1..].starts_with(['\'', '"']));
+    let mut chars = text[start + in_call.map_or(0, |at| at + 1)..].chars();
+    let open = chars.next()?;
+    let (_, close) = "'\"`“‘[(<{"
+        .chars()
+        .zip("'\"`”’])>}".chars())
+        .find(|(c, _)| *c == open)?;
+    let rest = chars.as_str();
+    // An apostrophe inside a word closes nothing.
+    let closes = |&(at, c): &(usize, char)| {
+        c == close && !rest[at + c.len_utf8()..].starts_with(char::is_alphanumeric)
+    };
+    let (length, _) = rest.char_indices().take(LONGEST_NAME).find(closes)?;
+    let (inside, after) = rest.split_at(length);
+    let (first, _) = inside.split_once(' ')?;
+    let follows_noun = lookup(unquoted(before)) == Some(Noun);
+    // As in "(token 7)", "[not held]" and "release of lock: 'timed out'".
+    let is_detail = has_digit(inside) && (lookup(first).is_some() || has_digit(first));
+    let is_result = matches!(tense(inside), Some(Fail | Info)) || has_word(OTHERS, first);
+    let is_name = match open {
+        '(' => follows_noun && !is_detail && !is_result,
+        '[' | '<' | '{' => lookup(unquoted(before)).is_some() && !is_detail && !is_result,
+        _ => !(is_result && before.ends_with(':')),
+    };
+    // A whole message may be in quotes too.
+    let is_message = parse(inside) != Phrase::Unrelated && lookup(unquoted(before)).is_none();
+    (is_name && (in_call.is_some() || !is_message)).then_some(text.len() - after.len())
 }
 
 /// The values in a message, as fields. "web-0 acquired lock orders with token 7" has `msg.host`,
@@ -281,8 +335,8 @@ pub(super) fn values(text: &str) -> Vec<(&'static str, String)> {
     if !text.contains(' ') || parse(text) == Phrase::Unrelated {
         return found;
     }
-    let all: Vec<&str> = text
-        .split(' ')
+    let all: Vec<&str> = units(text)
+        .into_iter()
         .filter(|word| !unquoted(word).is_empty())
         .collect();
     for (n, written) in all.iter().enumerate() {
@@ -299,7 +353,8 @@ pub(super) fn values(text: &str) -> Vec<(&'static str, String)> {
             before = ",".into();
         }
         let is_vocabulary = || words(word).iter().all(|word| lookup(word).is_some());
-        if !has_digit(word) && is_vocabulary() || has_word(QUALIFIERS, word) {
+        if !has_digit(word) && !word.contains(' ') && is_vocabulary() || has_word(QUALIFIERS, word)
+        {
             continue;
         }
         let has_unit =

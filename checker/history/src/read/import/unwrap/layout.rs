@@ -154,6 +154,9 @@ impl Layout {
                 return Err("this is a part of a JSON object".into());
             }
             in_prefix = in_prefix && !(is_known(unquoted(word)) && phrase::has_verb(word));
+            // A name in quotes may contain a date or a level.
+            let before = tokens.last().and_then(Token::word);
+            in_prefix &= !(word.starts_with(['\'', '"']) && before.is_some_and(is_known));
             tokens.push(Token::Word(word));
             rest = &rest[word.len()..];
         }
@@ -216,7 +219,11 @@ impl Layout {
     /// The value at the start of a text, and what follows it.
     fn value<'t>(&mut self, text: &'t str) -> Result<(Value, &'t str), String> {
         let Some(quote) = text.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
-            let word = text.split(char::is_whitespace).next().unwrap_or_default();
+            let group = group_end(text)
+                .filter(|end| !text[..*end].contains('='))
+                .unwrap_or(0);
+            let end = text[group..].find(char::is_whitespace);
+            let word = &text[..end.map_or(text.len(), |end| group + end)];
             let starts_pair = |at: &usize| {
                 word[at + 1..]
                     .split_once('=')
