@@ -8,13 +8,13 @@
 //! extended it, so a renewal extends the session explicitly (see `zookeeper_session.rs`) and then
 //! checks that the node still exists.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use tokio::task::JoinHandle;
 use tokio::time::{timeout, timeout_at};
-use zookeeper_client::{Acls, Client, CreateMode, Error, OneshotWatcher};
+use zookeeper_client::{Acls, Client, CreateMode, Error, OneshotWatcher, WatchedEvent};
 
 use super::client::{
     BoxedLock, CallError, ConfError, Grant, LockClient, LockContext, LockKind, Signals, Want,
@@ -107,6 +107,12 @@ fn predecessor(children: &[String], own: &str) -> Result<Option<String>, ()> {
         .map(|n| n.name.clone()))
 }
 
+/// Keeps a watch even if its waiter gives up. Dropping it would send `removeWatches`, on which
+/// ZooKeeper 3.4 closes the connection.
+fn keep_until_fired(watcher: OneshotWatcher) -> JoinHandle<WatchedEvent> {
+    tokio::spawn(watcher.changed())
+}
+
 impl ZooKeeper {
     async fn bounded<T>(
         &self,
@@ -133,6 +139,8 @@ impl ZooKeeper {
         let asked = ttl.unwrap_or(Duration::from_secs(6));
         let sent = Instant::now();
         let connect = Client::connector()
+            // Every later release also understands the requests of 3.4.
+            .with_server_version(3, 4, 0)
             .with_session_timeout(asked)
             .with_connection_timeout(self.timeout)
             .with_fail_eagerly()
@@ -238,14 +246,13 @@ impl ZooKeeper {
                 self.signals.queued(want.request);
                 told = true;
             }
-            let Some(watcher) = self.watch(session, dir, &before).await? else {
+            let Some(mut changed) = self.watch(session, dir, &before).await? else {
                 continue;
             };
-            let mut changed = pin!(watcher.changed());
             let event = loop {
                 let keepalive = Instant::now() + session.client.session_timeout() / 6;
                 match timeout_at(until.min(keepalive).into(), &mut changed).await {
-                    Ok(event) => break event,
+                    Ok(event) => break event.map_err(|e| CallError::unknown(e.to_string()))?,
                     Err(_) if until <= keepalive => return Ok(false),
                     // This keeps the lease fresh for the grant. A lost session ends the watch.
                     Err(_) => drop(session.sync().await),
@@ -273,17 +280,23 @@ impl ZooKeeper {
         session: &Session,
         dir: &str,
         before: &str,
-    ) -> Result<Option<OneshotWatcher>, CallError> {
+    ) -> Result<Option<JoinHandle<WatchedEvent>>, CallError> {
         if self.mistake == Some("herd") {
             let listed = session.client.list_and_watch_children(dir);
             let (names, watcher) = self.bounded(listed).await?;
-            return Ok(names.iter().any(|n| n == before).then_some(watcher));
+            let changed = keep_until_fired(watcher);
+            return Ok(names.iter().any(|n| n == before).then_some(changed));
         }
         let path = format!("{dir}/{before}");
-        let (stat, watcher) = self
-            .bounded(session.client.check_and_watch_stat(&path))
-            .await?;
-        Ok(stat.map(|_| watcher))
+        // Unlike `exists`, a read leaves no watch on a node that is gone.
+        self.bounded(async {
+            match session.client.get_and_watch_data(&path).await {
+                Ok((_, _, watcher)) => Ok(Some(keep_until_fired(watcher))),
+                Err(Error::NoNode) => Ok(None),
+                Err(e) => Err(e),
+            }
+        })
+        .await
     }
 
     /// Takes the own node out of the queue after `error`. The error stays definite only if the node
