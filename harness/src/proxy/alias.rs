@@ -1,5 +1,6 @@
 //! Chooses the addresses on which a proxy listens, and substitutes them for the servers' own in
-//! responses, so that a client cannot be redirected past the proxy.
+//! responses, so that a client cannot be redirected past the proxy. Requests get the reverse
+//! substitution, because a client may send an address back, for example inside a session id.
 //!
 //! Some servers tell their clients where to connect: Redis Sentinel names the primary, and a
 //! follower redirects to its leader. Each server therefore gets a loopback alias whose text is as
@@ -13,11 +14,17 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::host::external;
 
 /// Random aliases to try before the proxy settles for an ordinary port.
 const ATTEMPTS: usize = 20;
+/// How long a request that ends inside an alias waits for its next bytes.
+const REST_OF_ALIAS: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 pub(super) struct Aliases {
@@ -78,11 +85,62 @@ impl Aliases {
         Some(listener)
     }
 
-    /// Replaces each server address in `bytes` by its alias.
-    pub(super) fn rewrite(&self, bytes: &mut [u8]) {
+    /// Replaces each server address in `bytes` by its alias, and returns whether there was one.
+    pub(super) fn rewrite(&self, bytes: &mut [u8]) -> bool {
+        let mut has_changed = false;
         for (real, alias) in &self.addresses {
             for range in occurrences(bytes, real) {
                 bytes[range].copy_from_slice(alias.as_bytes());
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    /// Reads from a client, and replaces each alias by its server's address. If the bytes end with
+    /// the start of an alias, this also reads the rest of it.
+    pub(super) async fn read_restored(
+        &self,
+        from: &mut (impl AsyncRead + Unpin),
+        buffer: &mut [u8],
+    ) -> io::Result<usize> {
+        // The end of the buffer is reserved for that rest.
+        let usual = buffer.len().saturating_sub("255.255.255.255".len());
+        let mut length = from.read(&mut buffer[..usual]).await?;
+        while let Some(started) = self.unfinished(&buffer[..length]) {
+            let more = from.read(&mut buffer[length..]);
+            // Many whole requests end with a digit, and must not be delayed.
+            let more = if started < "127.".len() {
+                more.now_or_never()
+            } else {
+                tokio::time::timeout(REST_OF_ALIAS, more).await.ok()
+            };
+            let Some(Ok(more @ 1..)) = more else { break };
+            length += more;
+        }
+        self.restore(&mut buffer[..length]);
+        Ok(length)
+    }
+
+    /// The length of the incomplete alias with which `bytes` end, if they do.
+    fn unfinished(&self, bytes: &[u8]) -> Option<usize> {
+        let aliases = self.addresses.iter().map(|(_, alias)| alias.as_bytes());
+        let starts = aliases.flat_map(|alias| (1..alias.len()).map(|n| &alias[..n]));
+        starts
+            .filter(|start| bytes.ends_with(start))
+            .map(<[u8]>::len)
+            .max()
+    }
+
+    /// An alias is random, so it counts even next to a digit, which may be a binary length. HTTP's
+    /// `Host` header is kept, because S3 clients sign it.
+    fn restore(&self, bytes: &mut [u8]) {
+        const HOST: &[u8] = b"\nhost: ";
+        for (real, alias) in &self.addresses {
+            for at in Vec::from_iter(memchr::memmem::find_iter(bytes, alias)) {
+                if !bytes[at.saturating_sub(HOST.len())..at].eq_ignore_ascii_case(HOST) {
+                    bytes[at..at + real.len()].copy_from_slice(real.as_bytes());
+                }
             }
         }
     }
@@ -151,6 +209,21 @@ mod tests {
         replace_address(&mut text, "10.0.0.1:80", "127.0.0.1:9");
         let wanted = "https://127.0.0.1:9/ 10.0.0.1:8080 110.0.0.1:80 127.0.0.1:9";
         assert_eq!(text, wanted);
+    }
+
+    #[tokio::test]
+    async fn a_request_gets_the_real_address_back_wherever_it_is_split() {
+        let aliases = Aliases {
+            addresses: vec![("10.213.0.11".into(), "127.5.20.31".into())],
+            hosts: Vec::new(),
+        };
+        let sent = b"PUT /a%20127.5.20.31-7 HTTP/1.1\r\nHost: 127.5.20.31:80\r\n";
+        for split in 10..20 {
+            let (mut client, mut buffer) = (sent[..split].chain(&sent[split..]), [0; 200]);
+            let length = aliases.read_restored(&mut client, &mut buffer).await;
+            let wanted = b"PUT /a%2010.213.0.11-7 HTTP/1.1\r\nHost: 127.5.20.31:80\r\n";
+            assert_eq!(&buffer[..length.unwrap()], wanted);
+        }
     }
 
     #[test]

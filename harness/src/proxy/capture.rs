@@ -125,6 +125,8 @@ pub(crate) struct Capture {
     pub trapped: Option<usize>,
     /// Why the last refused TLS handshake was refused.
     pub tls_error: Option<String>,
+    /// Whether a response had a server's address, which the proxy replaced by its own.
+    pub has_rewritten_address: bool,
     /// How many connections the proxy has accepted, and how many of them are closed.
     pub accepted: u64,
     pub closed: u64,

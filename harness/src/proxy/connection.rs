@@ -204,7 +204,8 @@ impl Connection<'_> {
         inject: mpsc::UnboundedSender<Substitute>,
     ) {
         let mut buffer = vec![0; BUFFER];
-        while let Ok(length @ 1..) = from.read(&mut buffer).await {
+        let aliases = &self.shared.aliases;
+        while let Ok(length @ 1..) = aliases.read_restored(&mut from, &mut buffer).await {
             let bytes = &buffer[..length];
             let (requests, before_trap) = self.observe_requests(bytes);
             let early = &bytes[..before_trap.min(length)];
@@ -322,7 +323,9 @@ impl Connection<'_> {
             };
             let answered = self.observe_responses(bytes);
             let mut bytes = self.decoder.lock().for_client(bytes, &self.redirect);
-            self.shared.aliases.rewrite(&mut bytes);
+            if self.shared.aliases.rewrite(&mut bytes) {
+                self.shared.capture.lock().has_rewritten_address = true;
+            }
             if !bytes.is_empty() && read.send((bytes, answered)).await.is_err() {
                 return;
             }

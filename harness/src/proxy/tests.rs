@@ -249,3 +249,14 @@ async fn a_mongodb_shutdown_ends_the_streaming_hello() {
     assert_eq!(monitor.0.read(&mut [0; 8]).await.unwrap_or(0), 0);
     send(&mut idle.0, &mut idle.1, &mongodb(&["hello"])).await;
 }
+
+#[tokio::test]
+async fn an_id_with_an_address_returns_to_its_server_unchanged() {
+    let (mut w, mut id) = (Wired::new().await, *b"127.0.0.1/7");
+    w.server.write_all(&id).await.unwrap();
+    w.client.read_exact(&mut id).await.unwrap();
+    assert!(&id != b"127.0.0.1/7" && w.proxy.capture().has_rewritten_address);
+    w.client.write_all(&id).await.unwrap();
+    w.server.read_exact(&mut id).await.unwrap();
+    assert_eq!(&id, b"127.0.0.1/7");
+}
