@@ -253,9 +253,17 @@ fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
 /// # Errors
 /// The error that `fencepost run` would print.
 pub(crate) fn check(command: &[String]) -> Result<(), String> {
-    let s = options(parse(command)?)?.scenario;
+    let options = options(parse(command)?)?;
+    let s = &options.scenario;
     stores::find(&s.store.kind).map_err(|e| e.to_string())?;
-    s.system.open(s.params).map_err(|e| e.to_string())?;
+    let system = s.system.open(s.params.clone()).map_err(|e| e.to_string())?;
+    // A scenario that does not fit running servers is skipped later, whatever its parameters are.
+    if system.running().is_none() {
+        options
+            .usage()
+            .check(&s.system, &*system)
+            .map_err(|e| e.to_string())?;
+    }
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use fencepost_reports::terminal::Digest;
 
 use super::core::Figures;
 use crate::scenario::Scenario;
+use crate::system::Usage;
 
 /// The inputs of a run.
 #[derive(Clone, Debug)]
@@ -42,4 +43,15 @@ pub(crate) struct Report {
     pub failure: Option<String>,
     /// The machines, if the run used several.
     pub machines: Vec<fencepost_history::run::MachineFacts>,
+}
+
+impl Options {
+    pub(crate) fn usage(&self) -> Usage<'_> {
+        Usage {
+            params: &self.scenario.params,
+            host: self.scenario.host,
+            has_image: self.image.is_some(),
+            has_worker: self.worker.is_some(),
+        }
+    }
 }

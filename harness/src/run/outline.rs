@@ -15,7 +15,7 @@ use super::{Options, RunError, fits};
 use crate::host::{NodeSpec, OwnImage, Running, Site};
 use crate::scenario::{HostKind, Scenario};
 use crate::system::promises::merged;
-use crate::system::{System, Which};
+use crate::system::{System, Which, worker_line};
 use crate::{images, passwords, quoting};
 
 /// The plan of a run. Its fields are the output of `--plan --json`.
@@ -69,6 +69,7 @@ pub(crate) fn outline(options: &Options) -> Result<Outline, RunError> {
         fits::fits(s, &merged(&system.facts(), &[&s.promises]))?;
     }
     fits::may_touch(s, system.running().as_ref())?;
+    options.usage().check(&s.system, &*system)?;
     let mut outline = Outline {
         scenario: s.name.clone(),
         system: s.system.to_string(),
@@ -77,9 +78,16 @@ pub(crate) fn outline(options: &Options) -> Result<Outline, RunError> {
         steps: Vec::new(),
     };
     servers(&mut outline, options, system.as_ref());
+    if let Some(release) = system.release() {
+        let what = format!("that the servers report release {release}; otherwise the run ends");
+        outline.add("check", &what);
+    }
     let worker = match (&options.worker, &s.system) {
         (Some(own), _) => own.clone(),
-        (None, Which::Described(d)) if !d.worker.is_empty() => d.worker.clone(),
+        (None, Which::Described(d)) if !d.worker.is_empty() => {
+            let line = worker_line(d, &s.params, &d.here);
+            shlex::split(&line).map_or(line, |words| command_line(&words))
+        }
         (None, _) => format!(
             "fencepost worker (client `{}`)",
             system.client(&site(s)).name

@@ -76,6 +76,17 @@ pub trait System: Send + Sync {
         None
     }
 
+    /// The names of the system's own parameters, without those of a built-in client and those that
+    /// every system has.
+    fn parameters(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The release that its servers must report, if one was requested.
+    fn release(&self) -> Option<&str> {
+        None
+    }
+
     /// The parameters that `fencepost test --servers` sets unless the user does, such as a lower
     /// snapshot threshold.
     fn server_test_params(&self) -> Params {
@@ -189,11 +200,24 @@ pub(crate) fn params<T: serde::de::DeserializeOwned>(
         if let Some((name, _)) = culprit.filter(|_| !reason.starts_with("unknown field")) {
             reason = format!("parameter `{name}`: {reason}");
         }
-        SystemError::Params {
-            system: system.into(),
-            reason,
-        }
+        wrong_params(system, reason)
     })
+}
+
+/// The names of the parameters that [`params`] has read into this struct.
+pub(super) fn field_names(settings: &impl serde::Serialize) -> Vec<String> {
+    let fields = serde_json::to_value(settings).unwrap_or_default();
+    fields
+        .as_object()
+        .into_iter()
+        .flat_map(Params::keys)
+        .cloned()
+        .collect()
+}
+
+pub(super) fn wrong_params(system: &str, reason: impl Into<String>) -> SystemError {
+    let (system, reason) = (system.into(), reason.into());
+    SystemError::Params { system, reason }
 }
 
 /// Parses the parameters of a quorum-based cluster, and returns them with those for its clients.
@@ -227,10 +251,8 @@ pub(crate) fn odd(system: &str, nodes: usize) -> Result<(), SystemError> {
     if matches!(nodes, 1 | 3 | 5 | 7) {
         return Ok(());
     }
-    Err(SystemError::Params {
-        system: system.into(),
-        reason: format!("nodes = {nodes}: it must be 1, 3, 5 or 7"),
-    })
+    let reason = format!("nodes = {nodes}: it must be 1, 3, 5 or 7");
+    Err(wrong_params(system, reason))
 }
 
 /// Calls `probe` every 50 ms until it succeeds or `within` has passed.

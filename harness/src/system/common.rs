@@ -14,7 +14,7 @@ use crate::host::{Host, HostKind, NodeSpec, OwnImage, Running, Site};
 use crate::images;
 
 /// The names of these parameters.
-const NAMES: [&str; 5] = ["release", "image", "program", "disk_mb", "disk"];
+pub(super) const NAMES: [&str; 5] = ["release", "image", "program", "disk_mb", "disk"];
 
 /// Whether a parameter configures a node's disk, and so means the same for every system.
 #[must_use]
@@ -32,7 +32,7 @@ pub(super) struct Common {
     release: Option<String>,
     /// A third-party image, by name and tag.
     image: Option<String>,
-    /// The name of the server program in that image.
+    /// Replaces the program of the first server, and of those that run the same one.
     program: Option<String>,
     disk_mb: Option<NonZero<u64>>,
     disk: Disk,
@@ -68,10 +68,10 @@ impl Common {
 
     /// The recipe for the requested release, or the default recipe `plain` if there is none.
     fn recipe(&self, plain: &str) -> String {
-        let other = self
-            .release
-            .as_ref()
-            .and_then(|r| images::recipe_in(plain, r));
+        // A recipe is for a series such as 3.4, of which the release may name a patch.
+        let series = |release: &String| Vec::from_iter(release.split('.').take(2)).join(".");
+        let series = self.release.as_ref().map(series);
+        let other = series.and_then(|series| images::recipe_in(plain, &series));
         other.map_or(plain, |recipe| recipe.name).into()
     }
 }
@@ -89,6 +89,7 @@ impl System for Configured {
 
     fn nodes(&self, site: &Site) -> Vec<NodeSpec> {
         let mut nodes = self.inner.nodes(site);
+        let main_program = nodes.first().map(|node| node.program.clone());
         for node in &mut nodes {
             node.recipe = self.common.recipe(&node.recipe);
             node.tmpfs_bytes = self.common.disk_mb.map(|mb| mb.get() << 20);
@@ -96,7 +97,9 @@ impl System for Configured {
             if let Some(image) = &self.common.image {
                 node.image = Some(OwnImage::Named(image.clone()));
             }
-            if let Some(program) = &self.common.program {
+            if let Some(program) = &self.common.program
+                && main_program.as_ref() == Some(&node.program)
+            {
                 node.program.clone_from(program);
             }
         }
@@ -121,6 +124,14 @@ impl System for Configured {
 
     fn server_test_params(&self) -> Params {
         self.inner.server_test_params()
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        self.inner.parameters()
+    }
+
+    fn release(&self) -> Option<&str> {
+        self.common.release.as_deref()
     }
 
     fn leads(&self) -> bool {
@@ -157,13 +168,17 @@ impl System for Configured {
             }
         };
         match &self.common.release {
+            Some(_) if service.version.is_empty() => {
+                let reason = "`release` cannot be verified; add a `version` command to its file";
+                Err(super::api::wrong_params(&self.common.system, reason))
+            }
             Some(wanted) if !is_release(&service.version, wanted) => Err(SystemError::Params {
                 system: self.common.system.clone(),
                 reason: format!(
                     "release {wanted} was requested, but the server is {}{}",
                     service.version,
                     match host.site().kind {
-                        HostKind::Local => ": PATH has no other release, so use --on docker",
+                        HostKind::Local => ": put that release first on PATH, or use --on docker",
                         HostKind::Docker | HostKind::Swarm => ": see `fencepost images list`",
                     }
                 ),

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{LeaderHint, Member, Membership, ServerVersion, TransferLeader};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::api::unknown_maintenance;
@@ -26,7 +26,7 @@ const STATUS: &str = "/v3/maintenance/status";
 const ASK: Duration = Duration::from_secs(1);
 const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Etcd {
     nodes: usize,
@@ -111,6 +111,10 @@ impl System for Etcd {
 
     fn server_test_params(&self) -> Params {
         Params::from_iter([(SNAPSHOT_WRITES.into(), USUAL_SNAPSHOT_WRITES.into())])
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

@@ -9,6 +9,7 @@ mod api;
 mod cluster;
 mod common;
 mod described;
+mod effect;
 mod etcd;
 mod files;
 mod http;
@@ -37,7 +38,9 @@ pub(crate) use self::api::{
 };
 pub(crate) use self::common::is_of_disk;
 pub(crate) use self::described::fill::{fill, names as placeholders};
+pub(crate) use self::described::worker_line;
 pub use self::described::{Definition, Promises};
+pub(crate) use self::effect::Usage;
 pub(crate) use self::files::names as defined_in_files;
 pub(crate) use self::installation::{Requirement, requirements};
 pub(crate) use self::registry::DEFAULT;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::ServerClock;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio_postgres::Config;
 
 use super::api::{ServerInfo, cause, password};
@@ -19,7 +19,7 @@ use crate::host::{Host, NodeSpec, Prepare, RunAs, Site};
 
 const PORT: u16 = 5432;
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Postgres {
     /// The server closes a session that is idle for this long, which bounds how long a silent
@@ -130,6 +130,10 @@ impl System for Postgres {
             login: Some("postgres".into()),
             ..ServerInfo::default()
         }
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

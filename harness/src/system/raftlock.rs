@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{Admin, Format, LeaderHint, Member, Membership, TransferLeader};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::api::odd;
@@ -24,7 +24,7 @@ const PORT: u16 = 7420;
 const PEER_PORT: u16 = 7421;
 const ASK: Duration = Duration::from_secs(1);
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Raftlock {
     nodes: usize,
@@ -61,13 +61,17 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 
 fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
     let (made, client) = voting("raftlock", params, |s: &Raftlock| s.nodes)?;
+    if made.founders() > made.nodes {
+        let reason = "`founders` is larger than `nodes`; raise `nodes`";
+        return Err(super::api::wrong_params("raftlock", reason));
+    }
     odd("raftlock", made.founders())?;
     Ok(Box::new(Raftlock { client, ..made }))
 }
 
 impl Raftlock {
     fn founders(&self) -> usize {
-        self.founders.map_or(self.nodes, |n| n.min(self.nodes))
+        self.founders.unwrap_or(self.nodes)
     }
 }
 
@@ -127,6 +131,10 @@ impl System for Raftlock {
     fn server_test_params(&self) -> Params {
         let settings = [("nodes", 3), ("snapshot_kb", 4)];
         Params::from_iter(settings.map(|(name, value)| (name.into(), value.into())))
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
     }
 
     fn port(&self, node: usize) -> Option<u16> {

@@ -10,7 +10,7 @@ use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{ServerClock, ServerVersion};
 use fencepost_workloads::RedisLink;
 use redis::{Cmd, FromRedisValue, InfoDict};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::api::password;
 use super::cluster::Cluster;
@@ -23,7 +23,7 @@ use crate::host::{Host, NodeSpec, Site};
 pub(super) const PORT: u16 = 6379;
 
 /// When Redis syncs its append-only file (`appendfsync`).
-#[derive(Deserialize, Default, Clone, Copy, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, Default, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Aof {
     /// No append-only file, no snapshots: nothing outlives the process.
@@ -35,7 +35,7 @@ pub(super) enum Aof {
     No,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Redis {
     #[serde(default)]
@@ -82,6 +82,10 @@ impl System for Redis {
             endpoints: endpoints(site, 1),
             params: self.client.clone(),
         }
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

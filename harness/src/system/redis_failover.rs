@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{LeaderClaims, LeaderHint, Promote, TransferLeader};
 use futures_util::future::join_all;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::redis::{self, Aof, Clock, PORT};
 use super::{
@@ -38,7 +38,7 @@ const PACE: [&str; 6] = [
 /// The timeout for one command.
 const ASK: Duration = Duration::from_secs(1);
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Failover {
     aof: Aof,
@@ -69,6 +69,10 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let client = client_params(&mut params, "redis-failover");
     let made: Failover = super::params("redis-failover", params)?;
+    if client.get("master").is_some_and(|name| name != MASTER) {
+        let reason = format!("its primary is always named {MASTER}; remove `master`");
+        return Err(super::api::wrong_params("redis-failover", reason));
+    }
     Ok(Box::new(Failover { client, ..made }))
 }
 
@@ -149,6 +153,10 @@ impl System for Failover {
             endpoints,
             params,
         }
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
     }
 
     fn port(&self, node: usize) -> Option<u16> {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
 use super::redis::{self, Aof, Clock, PORT, Versions};
 use super::{Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Redlock {
     nodes: usize,
@@ -67,6 +67,10 @@ impl System for Redlock {
             endpoints: redis::endpoints(site, self.nodes),
             params: self.client.clone(),
         }
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

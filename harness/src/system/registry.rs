@@ -1,6 +1,8 @@
 //! Finds a lock service by its name.
 
-use super::{Params, System, SystemEntry, SystemError, common, described, files};
+use std::sync::Arc;
+
+use super::{Definition, Params, System, SystemEntry, SystemError, common, described, files};
 use crate::quantities;
 
 /// The lock services that are implemented in Rust. The others are files in `scenarios/systems/`.
@@ -46,7 +48,7 @@ pub fn open(name: &str, mut params: Params) -> Result<Box<dyn System>, SystemErr
         return configured(name, params, entry.make);
     }
     match files::find(name) {
-        Some(Ok(table)) => configured(name, params, |rest| described::open(&table, rest, open)),
+        Some(Ok(table)) => open_file(&table, params),
         Some(Err(e)) => Err(SystemError::Params {
             system: name.into(),
             reason: e.to_string(),
@@ -62,7 +64,25 @@ pub fn open(name: &str, mut params: Params) -> Result<Box<dyn System>, SystemErr
     }
 }
 
-pub(super) fn configured(
+/// Configures the system that a file describes.
+pub(super) fn open_file(file: &Definition, given: Params) -> Result<Box<dyn System>, SystemError> {
+    let (own, params) = described::split_params(file, given);
+    let mut file = file.clone();
+    // The version must be that of the program that runs.
+    let programs = [file.program.clone(), file.node(0).program];
+    if let Some(program) = params.get("program").and_then(|name| name.as_str())
+        && let Some(asked) = file.version.as_mut().and_then(|c| c.run.first_mut())
+        && programs.contains(asked)
+    {
+        *asked = program.into();
+    }
+    let file = Arc::new(file);
+    configured(&file.name, params, |rest| {
+        described::open(&file, own.into_iter().chain(rest).collect(), open)
+    })
+}
+
+fn configured(
     name: &str,
     mut params: Params,
     make: impl FnOnce(Params) -> Result<Box<dyn System>, SystemError>,
@@ -122,11 +142,11 @@ mod tests {
             }
             let values = ["session", "transaction", "row", "none"];
             for name in said.iter().filter(|n| !values.contains(n)) {
-                let given = Params::from_iter([(name.to_string(), Value::from("x"))]);
+                let given = Params::from_iter([(name.to_string(), Value::from("mymaster"))]);
                 assert!(open(kind.name, given).is_ok(), "{}: {name}", kind.name);
             }
             for name in locks::params_of(kind.name) {
-                let given = Params::from_iter([(name.to_string(), Value::from("x"))]);
+                let given = Params::from_iter([(name.to_string(), Value::from("mymaster"))]);
                 assert!(open(kind.name, given).is_ok(), "{}: {name}", kind.name);
                 let protocol = include_str!("../../../docs/reference/worker-protocol.md");
                 let said =

@@ -1,4 +1,5 @@
-//! Tests that docs/reference/services.md names every setting with which a server is started.
+//! Tests that docs/reference/services.md names every setting with which a server is started, and
+//! that no parameter is ignored.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -126,4 +127,85 @@ fn every_setting_of_ours_is_documented() {
         }
     }
     assert!(seen > 40, "{seen}");
+}
+
+/// A value other than the default, for each parameter of a server.
+const CHANGED: &str = r#"{"nodes": 7, "founders": 3, "groups": 2, "lock_delay_ms": 7, "snapshot_kb": 7,
+    "aof": "always", "down_after_ms": 7, "failover_timeout_ms": 7, "heartbeat_ms": 7, "election_ms": 70,
+    "snapshot_writes": 7, "tick_ms": 7, "reconfig": true, "jars": "x", "idle_session_timeout_ms": 7,
+    "pool_mode": "x", "bucket": "x", "access_key": "x", "secret_key": "x", "master": "x", "typo": 1,
+    "release": "3.4.7", "image": "x", "program": "x", "disk_mb": 7, "disk": "layered"}"#;
+/// The parameters that the worker of a built-in file reads.
+const OF_WORKERS: [&str; 4] = ["bug", "release_with", "region", "flag"];
+
+/// What a run starts and verifies, or `None` if it is refused.
+fn deployment(which: &Which, params: &Params, host: HostKind, has_worker: bool) -> Option<String> {
+    let system = which.open(params.clone()).ok()?;
+    let usage = Usage {
+        params,
+        host,
+        has_image: false,
+        has_worker,
+    };
+    usage.check(which, &*system).ok()?;
+    let mut nodes = system.nodes(&Site::planned(host));
+    for node in nodes.iter_mut().filter(|_| host == HostKind::Local) {
+        (node.image, node.recipe) = (None, String::new());
+    }
+    Some(format!(
+        "{nodes:?} {:?} {:?}",
+        system.facts(),
+        system.release()
+    ))
+}
+
+#[test]
+fn every_parameter_changes_the_servers_or_is_refused() {
+    let (changed, none): (Params, _) = (serde_json::from_str(CHANGED).unwrap(), Params::new());
+    let file = |table| serde_json::from_value::<Which>(table).unwrap();
+    for (name, _) in all() {
+        let own = open(&name, Params::new()).unwrap().parameters();
+        let is_tried = |key: &String| changed.contains_key(key) || OF_WORKERS.contains(&&**key);
+        assert!(
+            own.iter().all(is_tried),
+            "add the new one of {own:?} to CHANGED"
+        );
+        for host in [HostKind::Local, HostKind::Docker] {
+            let of = |which: &Which, params: &Params| deployment(which, params, host, false);
+            let usual = of(&name.as_str().into(), &none);
+            let heir = file(serde_json::json!({"name": name, "like": name}));
+            for (key, value) in &changed {
+                // The server test reads this one, to know how much to write.
+                if key == SNAPSHOT_WRITES && !own.contains(key) {
+                    continue;
+                }
+                let params = Params::from_iter([(key.clone(), value.clone())]);
+                let direct = of(&name.as_str().into(), &params);
+                assert!(
+                    usual.is_some() && direct != usual,
+                    "{name} ignores {key} on {host}"
+                );
+                assert_eq!(of(&heir, &params), direct, "like {name}: {key}");
+                let mut table = serde_json::json!({"name": name, "like": name, "params": params});
+                assert_eq!(of(&file(table.clone()), &none), direct, "{table}");
+                if own.contains(key) {
+                    table["worker"] = "mine".into();
+                    assert_eq!(of(&file(table.clone()), &none), direct, "{table}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn only_a_users_worker_may_get_an_unknown_parameter() {
+    for (system, params) in [
+        ("nats", r#"{"mine": 1}"#),
+        ("redis", r#"{"client": {"mine": 1}}"#),
+        ("redis", r#"{"gap_ms": 1}"#),
+    ] {
+        let params = serde_json::from_str(params).unwrap();
+        let run = |has_worker| deployment(&system.into(), &params, HostKind::Local, has_worker);
+        assert!(run(true).is_some() && run(false).is_none(), "{params:?}");
+    }
 }

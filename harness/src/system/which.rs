@@ -8,8 +8,8 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::described::{self, SystemFile, check};
-use super::registry::{configured, open};
+use super::described::{SystemFile, check};
+use super::registry::{open, open_file};
 use super::{Definition, Params, System, SystemError, files, saved};
 use crate::refusal::{self, Refusal};
 
@@ -137,9 +137,7 @@ impl Which {
     pub fn open(&self, params: Params) -> Result<Box<dyn System>, SystemError> {
         match self {
             Self::Named(name) => open(name, params),
-            Self::Described(table) => configured(&table.name, params, |rest| {
-                described::open(table, rest, open)
-            }),
+            Self::Described(table) => open_file(table, params),
         }
     }
 }

@@ -8,11 +8,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{LeaderClaims, LeaderHint, Member, Membership, ServerVersion};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use zookeeper_client::{Client, EnsembleUpdate};
 
+use super::api::wrong_params;
 use super::cluster::Cluster;
 use super::{
     Facts, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry, SystemError,
@@ -35,7 +36,7 @@ const SESSION: Duration = Duration::from_secs(4);
 /// for.
 const LONGEST_SESSION_MS: u64 = 120_000;
 
-#[derive(Clone, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct ZooKeeper {
     nodes: usize,
@@ -45,6 +46,8 @@ struct ZooKeeper {
     reconfig: bool,
     /// The number of writes between two snapshots, instead of the server's default.
     snapshot_writes: Option<u64>,
+    /// The jars of another release, or folders with them, separated by colons.
+    jars: Option<String>,
     #[serde(skip)]
     client: Params,
 }
@@ -56,6 +59,7 @@ impl Default for ZooKeeper {
             tick_ms: 200,
             reconfig: false,
             snapshot_writes: None,
+            jars: None,
             client: Params::new(),
         }
     }
@@ -69,6 +73,22 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 
 fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
     let (made, mut client) = voting("zookeeper", params, |s: &ZooKeeper| s.nodes)?;
+    if !(1..=60_000).contains(&made.tick_ms) {
+        return Err(wrong_params(
+            "zookeeper",
+            "`tick_ms` must be from 1 to 60000",
+        ));
+    }
+    if made
+        .jars
+        .as_ref()
+        .is_some_and(|jars| jars.split(':').any(str::is_empty))
+    {
+        return Err(wrong_params(
+            "zookeeper",
+            "`jars` has an empty path; name a jar or a folder",
+        ));
+    }
     client
         .entry("leader_ping_ms")
         .or_insert(made.leader_ping_ms().into());
@@ -83,6 +103,27 @@ impl ZooKeeper {
         } else {
             0
         }
+    }
+
+    /// The server's class path, and the files and folders in it that must exist.
+    fn class_path(&self) -> (String, Vec<String>) {
+        let Some(jars) = &self.jars else {
+            // Debian's layout, then the official image's: its release is unpacked in its
+            // WORKDIR, and /conf has the logger's settings. Java skips missing entries.
+            let usual = format!("{JAR}:{LOGGER}:{IMAGE_WORKDIR}/lib/*:/conf");
+            return (usual, vec![JAR.into()]);
+        };
+        let (mut entries, mut needs) = (Vec::new(), Vec::new());
+        for path in jars.split(':').map(|path| path.trim_end_matches("/*")) {
+            let path = std::path::absolute(path).map_or(path.into(), |p| p.display().to_string());
+            entries.push(if path.ends_with(".jar") {
+                path.clone()
+            } else {
+                format!("{path}/*:{path}/lib/*:{path}/conf")
+            });
+            needs.push(path);
+        }
+        (entries.join(":"), needs)
     }
 
     /// The line of the configuration for the member `id` at a node.
@@ -109,7 +150,7 @@ impl ZooKeeper {
 
     /// A follower may lag by 2 s and join within 10 s, whatever the tick.
     fn conf(&self, site: &Site, index: usize, ids: &[u64]) -> String {
-        let tick = self.tick_ms.max(1);
+        let tick = self.tick_ms;
         let dir = site.node_data_dir(index);
         let server = |(i, id): (usize, &u64)| self.server(site, i, *id) + "\n";
         let servers: String = ids.iter().enumerate().map(server).collect();
@@ -151,6 +192,7 @@ impl System for ZooKeeper {
 
     fn nodes(&self, site: &Site) -> Vec<NodeSpec> {
         let ids: Vec<u64> = (1..=self.nodes as u64).collect();
+        let (class_path, needs) = self.class_path();
         let node = |i: usize| {
             let mut spec = NodeSpec::new(format!("zookeeper-{i}"), "zookeeper", "java").args([
                 // Keep the JVM light, because three start at once on few cores.
@@ -162,14 +204,12 @@ impl System for ZooKeeper {
                 // minute.
                 "-Dzookeeper.fastleader.maxNotificationInterval=1000".into(),
                 "-cp".into(),
-                // Debian's layout, then the official image's: its release is unpacked in its
-                // WORKDIR, and /conf has the logger's settings. Java skips missing entries.
-                format!("{JAR}:{LOGGER}:{IMAGE_WORKDIR}/lib/*:/conf"),
+                class_path.clone(),
                 "org.apache.zookeeper.server.quorum.QuorumPeerMain".into(),
                 format!("{}/zoo.cfg", site.node_data_dir(i)),
             ]);
             spec.files = self.files(site, i, &ids);
-            spec.needs = vec![JAR.into()];
+            spec.needs = needs.clone();
             spec
         };
         (0..self.nodes).map(node).collect()
@@ -185,6 +225,10 @@ impl System for ZooKeeper {
 
     fn server_test_params(&self) -> Params {
         Params::from_iter([(SNAPSHOT_WRITES.into(), USUAL_SNAPSHOT_WRITES.into())])
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

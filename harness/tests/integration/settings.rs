@@ -212,3 +212,64 @@ fn toml_files_are_bounded_and_may_be_utf_16() {
         "line 2 is not UTF-8",
     );
 }
+
+fn plan(system: &str, options: &str) -> Output {
+    let line = format!("run healthy --system own.toml --plan {options}");
+    with_file("own.toml", system, line.trim())
+}
+
+#[test]
+fn a_setting_of_a_system_file_takes_effect_or_is_refused() {
+    let alone = plan("like = 'etcd'\nnodes = 1", "");
+    assert!(stdout(&alone).contains("node:0") && !stdout(&alone).contains("node:1"));
+    for (system, options, exit_code, wanted) in [
+        (
+            "'etcd'\nnodes = 1",
+            "--param nodes=3",
+            2,
+            "fixes the number",
+        ),
+        ("'consul'\nnodes = 1", "", 2, "cannot run with 1"),
+        ("'etcd'\nport = 9", "", 2, "port 9"),
+        ("'etcd'", "--image etcd:3", 2, "--on docker"),
+        ("'etcd'\ndebian = 'sid'", "", 2, "without `packages`"),
+        ("'etcd'\nhooks.kill = ['x']", "", 2, "without `endpoints`"),
+        (
+            "'etcd'\ncontainers = ['a']\nargs = ['x']",
+            "",
+            2,
+            "`args` has no",
+        ),
+        (
+            "'etcd'\ncontainers = ['a']",
+            "--param heartbeat_ms=5",
+            2,
+            "no effect",
+        ),
+        ("'etcd'\nworker = 'w {ip}'", "", 2, "cannot use `{ip}`"),
+        (
+            "'etcd'\nworker = 'A={addr} w {x}'\nparams.x = 'a b'",
+            "",
+            0,
+            "{addr}' w 'a b'",
+        ),
+        (
+            "'etcd'\nprogram = 'e-{release}'\nparams.release = 'a'",
+            "--param release=b",
+            0,
+            "e-b ",
+        ),
+        (
+            "'zookeeper'",
+            "--param jars=/zk:/a.jar",
+            0,
+            "/zk/lib/*:/zk/conf:/a.jar",
+        ),
+    ] {
+        assert_prints(
+            &plan(&format!("like = {system}"), options),
+            exit_code,
+            wanted,
+        );
+    }
+}

@@ -81,6 +81,73 @@ fn wrong(d: &Definition) -> Wrong {
         .or_else(|| wrong_readiness(d))
         .or_else(|| wrong_access(d))
         .or_else(|| wrong_maintenance(d))
+        .or_else(|| without_effect(d))
+        .or_else(|| unfilled_in_worker(d))
+}
+
+/// Refuses a key that the other keys leave without an effect.
+fn without_effect(d: &Definition) -> Wrong {
+    let (set, is_running) = (d.said(), d.running().is_some());
+    let has_packages = d.node_tables().iter().any(|n| !n.packages.is_empty());
+    let rules = [
+        (
+            "program args env files first user image packages",
+            is_running,
+            "on servers that are already running",
+        ),
+        (
+            "nodes",
+            set["nodes"].is_number() && set["nodes"] != d.size(),
+            "on servers that are already running",
+        ),
+        (
+            "debian",
+            d.packages.is_empty() && !has_packages,
+            "without `packages`",
+        ),
+        (
+            "network",
+            d.containers.is_empty() && d.services.is_empty(),
+            "without `containers` or `services`",
+        ),
+        (
+            "pause resume kill start",
+            d.endpoints.is_empty(),
+            "without `endpoints`",
+        ),
+    ];
+    let is_set = |key: &&str| !set[key].is_null() || !set["hooks"][key].is_null();
+    rules.into_iter().find_map(|(keys, applies, when)| {
+        let key = keys.split(' ').find(is_set).filter(|_| applies)?;
+        said(key, format!("`{key}` has no effect {when}; remove it"))
+    })
+}
+
+/// A worker belongs to no node, and only its variables can have the servers' addresses.
+fn unfilled_in_worker(d: &Definition) -> Wrong {
+    let mut is_variable = true;
+    for word in shlex::split(&d.worker)? {
+        is_variable &= word.contains('=');
+        let is_filled = |name: &&str| {
+            let is_address = is_variable && ["addr", "addrs", "port"].contains(name);
+            is_address || *name == "here" || d.params.contains_key(*name)
+        };
+        if let Some(name) = fill::names(&word).find(|name| !is_filled(name)) {
+            let advice =
+                "use a variable such as `URL={addr}` before its program, or `worker_params`";
+            return said(
+                &word,
+                format!("`worker` cannot use `{{{name}}}` there; {advice}"),
+            );
+        }
+    }
+    None
+}
+
+pub(super) fn uses_placeholder(d: &Definition, name: &str) -> bool {
+    let (texts, of_hooks) = texts(d);
+    let mut used = texts.into_iter().chain(of_hooks).flat_map(fill::names);
+    used.any(|used| used == name)
 }
 
 /// The name of a maintenance hook must be usable in the name of a case.
@@ -140,13 +207,7 @@ fn wrong_access(d: &Definition) -> Wrong {
         let what = "every node has `endpoint = false`, so clients have no server; remove it from one of them";
         return said("endpoint", what);
     }
-    let has_certificate = || {
-        texts(d)
-            .0
-            .into_iter()
-            .flat_map(fill::names)
-            .any(|name| name == "tls_cert")
-    };
+    let has_certificate = || uses_placeholder(d, "tls_cert");
     if nodes.iter().any(|node| node.tls == Some(true))
         && (d.running().is_some() || (d.like.is_empty() && !has_certificate()))
     {
@@ -279,6 +340,7 @@ fn texts(d: &Definition) -> (Vec<&str>, Vec<&str>) {
             .flat_map(|c| c.run.iter().map(String::as_str)),
     );
     for node in d.node_tables() {
+        all.push(&node.program);
         let texts = node.args.iter().chain(node.worker_params.values());
         all.extend(texts.map(String::as_str));
     }

@@ -35,6 +35,7 @@ pub struct Definition {
     pub worker: String,
     /// The parameters that `--param` may set, with their defaults. Each is also a placeholder.
     pub params: Params,
+    #[serde(skip_serializing_if = "Nodes::is_unset")]
     pub nodes: Nodes,
     /// Existing containers to use as the servers, by name or id.
     pub containers: Vec<String>,
@@ -103,9 +104,12 @@ impl<'de> Deserialize<'de> for SystemFile {
 }
 
 /// The number of identical nodes, or a table for each node.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum Nodes {
+    /// As many as the `like` system has, or else one.
+    #[default]
+    Unset,
     Count(usize),
     Each(Vec<Node>),
 }
@@ -250,9 +254,9 @@ impl Hooks {
     }
 }
 
-impl Default for Nodes {
-    fn default() -> Self {
-        Self::Count(1)
+impl Nodes {
+    pub(super) fn is_unset(&self) -> bool {
+        *self == Self::Unset
     }
 }
 
@@ -285,6 +289,7 @@ impl Definition {
         let run = self.containers.len() + self.services.len() + self.endpoints.len();
         match &self.nodes {
             _ if run > 0 => run,
+            Nodes::Unset => 1,
             Nodes::Count(n) => *n,
             Nodes::Each(each) => each.len(),
         }
@@ -317,7 +322,7 @@ impl Definition {
     /// The tables of `nodes`, if it is a list.
     pub(super) fn node_tables(&self) -> &[Node] {
         match &self.nodes {
-            Nodes::Count(_) => &[],
+            Nodes::Unset | Nodes::Count(_) => &[],
             Nodes::Each(each) => each,
         }
     }

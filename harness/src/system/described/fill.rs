@@ -201,6 +201,16 @@ pub(crate) fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String
     filled.collect()
 }
 
+/// Fills in the placeholders that have a value, and keeps all else for a later [`fill`].
+pub(super) fn fill_known(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
+    let filled = pieces(text).into_iter().map(|piece| match piece {
+        Piece::Plain(escaped) if word(escaped).is_some() => format!("{{{escaped}}}"),
+        Piece::Plain(text) => text.to_owned(),
+        Piece::Name(name) => value(name).unwrap_or_else(|| format!("{{{name}}}")),
+    });
+    filled.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

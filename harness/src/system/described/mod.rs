@@ -7,6 +7,7 @@ mod definition;
 mod extended;
 pub(super) mod fill;
 mod hooks;
+mod params;
 mod promises;
 mod ready;
 mod system;
@@ -15,4 +16,6 @@ pub use fencepost_workloads::protocol::Promises;
 
 pub use self::definition::Definition;
 pub(super) use self::definition::SystemFile;
+pub(super) use self::params::split as split_params;
+pub(crate) use self::params::worker_line;
 pub(super) use self::system::open;

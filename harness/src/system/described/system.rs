@@ -12,11 +12,11 @@ use fencepost_workloads::locks;
 use serde_json::Value;
 
 use super::command::{Command, Runner};
-use super::definition::{Definition, Nodes, User};
+use super::definition::{Definition, User};
 use super::fill::Known;
-use super::{hooks, promises, ready};
+use super::{hooks, params, promises, ready};
 use crate::host::{Host, HostKind, NodeSpec, OwnImage, Prepare, RunAs, Running, Site};
-use crate::system::api::unknown_maintenance;
+use crate::system::api::{unknown_maintenance, wrong_params};
 use crate::system::{
     Endpoint, Facts, Params, ServerInfo, Service, System, SystemConf, SystemError, addr,
     client_params, files, until_ready,
@@ -27,6 +27,9 @@ pub(crate) struct Described {
     client: Params,
     is_set_up: AtomicBool,
 }
+
+/// The parameter that sets the size of a cluster.
+const NODES: &str = "nodes";
 
 /// A function that opens a system by name.
 type Open = fn(&str, Params) -> Result<Box<dyn System>, SystemError>;
@@ -57,6 +60,7 @@ pub(crate) fn open(
         },
         client: Params::new(),
     };
+    let all = given.clone();
     if !d.worker.is_empty() || d.lacks_client() {
         // A user's worker gets all parameters, because only it knows which it accepts.
         made.client = made
@@ -76,16 +80,30 @@ pub(crate) fn open(
         }
         given = Params::new();
     }
-    given.retain(|name, _| !d.params.contains_key(name) || of_client(&d.client, name));
+    given.retain(|name, _| !params::is_used_by_file(d, name) || of_client(&d.client, name));
+    given.remove(NODES);
     if !d.client.is_empty() {
         made.client = client_params(&mut given, &d.client);
         crate::quantities::convert(&mut made.client);
     }
     if !d.like.is_empty() {
+        let like = by_name(&d.like, Params::new())?;
+        given.extend(params::inherited(d, &*like, all.clone()));
         made.take_after(std::mem::take(&mut given), by_name)?;
+    }
+    let size = made.known.size;
+    if let Some(nodes) = all.get(NODES).filter(|nodes| **nodes != size)
+        && (nodes.is_number() || !d.params.contains_key(NODES))
+    {
+        return Err(made.wrong(format!(
+"the parameter `nodes` is {nodes}, but its file fixes the number of servers at {size}; describe the cluster in a system file (see `fencepost explain adding-a-system`)"
+)));
     }
     match given.keys().next() {
         None => Ok(Box::new(made)),
+        Some(name) if d.params.contains_key(name) => Err(made.wrong(format!(
+            "nothing uses the parameter `{name}`; write `{{{name}}}` where it belongs, or remove it"
+        ))),
         Some(name) => Err(made.wrong(format!(
             "unknown parameter `{name}`; `params` declares [{}]",
             d.params
@@ -103,10 +121,7 @@ fn of_client(client: &str, name: &str) -> bool {
 
 impl Described {
     fn wrong(&self, reason: String) -> SystemError {
-        SystemError::Params {
-            system: self.known.definition.name.clone(),
-            reason,
-        }
+        wrong_params(&self.known.definition.name, reason)
     }
 
     /// Opens the system that `like` names, with the number of servers that this one needs.
@@ -114,18 +129,17 @@ impl Described {
         let d = self.known.definition.clone();
         let count = |s: &dyn System| s.nodes(&Site::planned(HostKind::Local)).len();
         let mut like = by_name(&d.like, given.clone())?;
-        let wanted = match d.nodes {
-            Nodes::Count(1) if d.running().is_none() => count(like.as_ref()),
-            _ => d.size(),
-        };
+        let is_stated = !d.nodes.is_unset() || d.running().is_some();
+        let wanted = if is_stated { d.size() } else { count(&*like) };
         if count(like.as_ref()) != wanted {
             let why = format!("`{}` cannot run with {wanted} servers", d.like);
             let file = files::find(&d.like).and_then(Result::ok);
-            let alike = file.filter(|_| d.running().is_none());
-            like = match alike.and_then(|file| file.resized(wanted)) {
+            let can_differ = file.is_some() && (d.running().is_some() || wanted > count(&*like));
+            like = match file.and_then(|file| file.resized(wanted)) {
                 Some(resized) => open(&Arc::new(resized), given, by_name)?,
+                None if can_differ => like,
                 None => {
-                    given.insert("nodes".into(), wanted.into());
+                    given.insert(NODES.into(), wanted.into());
                     by_name(&d.like, given).map_err(|_| self.wrong(why.clone()))?
                 }
             };
@@ -137,7 +151,12 @@ impl Described {
         }
         self.known.size = wanted;
         self.known.like = Some(like.into());
-        Ok(())
+        let is_unused = |port: &u16| (0..wanted).all(|node| self.port(node) != Some(*port));
+        let stated = (0..wanted).filter_map(|node| d.port(node));
+        match stated.filter(|_| d.endpoints.is_empty()).find(is_unused) {
+Some(port) => Err(self.wrong(format!("`{}` cannot be moved to port {port}; remove `port`, or replace `like` with `client`", d.like))),
+None => Ok(()),
+}
     }
 
     /// The specification of a server to start: that of `like`, with the definition's own keys
@@ -283,6 +302,9 @@ impl System for Described {
         match like {
             Some(mut like) if d.client.is_empty() && d.worker.is_empty() => {
                 like.params.extend(self.worker_params(site));
+                if d.running().is_some() && files::find(&d.like).is_some() {
+                    like.endpoints = (0..self.known.size).filter_map(endpoint).collect();
+                }
                 return like;
             }
             // A worker that replaces the worker of a system file needs the same parameters.
@@ -313,6 +335,21 @@ impl System for Described {
         self.known.server_info(node)
     }
 
+    fn parameters(&self) -> Vec<String> {
+        let inherited = self.known.like.iter().flat_map(|like| like.parameters());
+        inherited.chain(self.known.params.keys().cloned()).collect()
+    }
+
+    fn server_test_params(&self) -> Params {
+        let d = &self.known.definition;
+        let like = self.known.like.iter().filter(|_| d.running().is_none());
+        let is_stated =
+            |name: &str| d.params.contains_key(name) || name == NODES && !d.nodes.is_unset();
+        like.flat_map(|like| like.server_test_params())
+            .filter(|(name, _)| !is_stated(name))
+            .collect()
+    }
+
     fn leads(&self) -> bool {
         let like = self.known.like.as_ref().is_none_or(|like| like.leads());
         let said = self.known.definition.promises.leaderless;
@@ -336,7 +373,7 @@ impl System for Described {
             here = std::path::absolute(dir)?;
             files::write_workers(&here)?;
         }
-        Ok(Some(with_here(&d.worker, &here.display().to_string())))
+        Ok(Some(params::worker_line(d, &self.known.params, &here)))
     }
 
     fn maintenance(&self) -> Vec<String> {
@@ -378,17 +415,6 @@ impl System for Described {
         hooks::add(&self.known, host, &mut service);
         Ok(service)
     }
-}
-
-/// Fills in `{here}` word by word, so that spaces and quotes in the path stay part of their word. A
-/// line with an unclosed quote is returned as it is, and refused when the worker starts.
-fn with_here(line: &str, here: &str) -> String {
-    let words = shlex::split(line).filter(|_| line.contains("{here}"));
-    let filled = words.and_then(|words| {
-        let words: Vec<String> = words.iter().map(|w| w.replace("{here}", here)).collect();
-        shlex::try_join(words.iter().map(String::as_str)).ok()
-    });
-    filled.unwrap_or_else(|| line.into())
 }
 
 /// The first number with a dot in it.
