@@ -9,10 +9,8 @@ use serde_json::Value;
 use super::api::cause;
 use crate::certificates::authority;
 
-/// Succeeds if a URL is answered with a 2xx, whatever the body is.
-pub(crate) async fn get(url: &str, token: Option<&str>) -> Result<(), String> {
-    request("GET", url, "", token).await.map(drop)
-}
+/// The most bytes of a response that are read.
+const MAX_BODY: usize = 1 << 20;
 
 /// Returns the body of a 2xx. An `https` server must have a certificate from the run's authority.
 pub(crate) async fn request(
@@ -58,11 +56,36 @@ pub(crate) async fn json(
 
 /// Sends the request, and returns the body if the status is 2xx.
 async fn send(request: RequestBuilder) -> Result<String, String> {
-    let answer = request.send().await.map_err(cause)?;
+    let mut answer = request.send().await.map_err(cause)?;
     let status = answer.status();
-    let body = answer.text().await.map_err(cause)?;
+    let mut body = Vec::new();
+    while body.len() < MAX_BODY
+        && let Some(chunk) = answer.chunk().await.map_err(cause)?
+    {
+        body.extend_from_slice(&chunk);
+    }
+    body.truncate(MAX_BODY);
+    let body = String::from_utf8_lossy(&body).into_owned();
     match status.is_success() {
         true => Ok(body),
         false => Err(format!("HTTP {status}: {}", body.trim())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_start_of_a_long_response_is_read() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let app = axum::Router::new().fallback(async || "x".repeat(3 * MAX_BODY));
+        tokio::spawn(axum::serve(listener, app).into_future());
+        assert_eq!(
+            request("GET", &url, "", None).await.unwrap().len(),
+            MAX_BODY
+        );
     }
 }

@@ -273,3 +273,11 @@ fn a_setting_of_a_system_file_takes_effect_or_is_refused() {
         );
     }
 }
+
+#[test]
+fn a_failed_hook_is_named_and_its_output_is_shortened() {
+    let system = "like = 'raftlock'\nhooks.setup = { run = ['seq', '99999'], says = 'done' }";
+    let out = with_file("own.toml", system, "run healthy --system own.toml");
+    assert_prints(&out, 3, "`setup`");
+    assert!(told(&out).len() < 3000);
+}

@@ -3,7 +3,7 @@
 
 use fencepost_workloads::locks;
 
-use super::command::Place;
+use super::command::{Place, is_url};
 use super::definition::{Definition, SystemFile};
 use super::fill::{self, CERTIFICATES, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
@@ -170,11 +170,21 @@ fn wrong_readiness(d: &Definition) -> Wrong {
         return said("recovery", what);
     }
     for index in 0..d.size() {
-        let Some(path) = &d.ready_check(index).http else {
+        let ready = d.ready_check(index);
+        if ready.says.is_some() && ready.run.is_empty() && ready.http.is_none() {
+            return said(
+                "says",
+                "`ready.says` needs `run` or `http`; for a text in the log, use `log`",
+            );
+        }
+        let Some(path) = ready.http.as_ref().filter(|target| !is_url(target)) else {
             continue;
         };
         if !path.is_empty() && !path.starts_with(['/', '?']) {
-            return said(path, format!("`ready.http` is a path; write \"/{path}\""));
+            return said(
+                path,
+                format!("`ready.http` is a path or a URL; write \"/{path}\""),
+            );
         }
         if d.like.is_empty() && d.port(index).is_none() {
             return said(
@@ -332,7 +342,14 @@ fn texts(d: &Definition) -> (Vec<&str>, Vec<&str>) {
             .flat_map(|f| f.run.iter().map(String::as_str)),
     );
     for ready in d.ready_checks() {
-        all.extend(ready.run.iter().chain(&ready.token).map(String::as_str));
+        all.extend(
+            ready
+                .run
+                .iter()
+                .chain(&ready.token)
+                .chain(&ready.http)
+                .map(String::as_str),
+        );
     }
     all.extend(
         d.version

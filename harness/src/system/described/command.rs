@@ -34,8 +34,8 @@ pub enum Place {
     Node,
     /// On the controller's machine, which can reach every server.
     Controller,
-    /// An HTTP request from this machine. Its words are the method, the URL, the body and the
-    /// bearer token, of which the last two may be empty.
+    /// An HTTP request from this machine. Its words are the method, the URL or path, the body
+    /// and the bearer token, of which the last two may be empty.
     Http,
 }
 
@@ -69,6 +69,16 @@ struct Table {
     within: Option<Duration>,
 }
 
+pub(super) fn is_url(text: &str) -> bool {
+    text.starts_with("http://") || text.starts_with("https://")
+}
+
+/// The start of a command's output, for an error message. It is masked first, because a part of a
+/// secret would not be recognised.
+pub(super) fn excerpt(output: &str) -> String {
+    fencepost_reports::words::clip(&crate::passwords::mask(output.trim()), 300)
+}
+
 impl TryFrom<Table> for Command {
     type Error = &'static str;
 
@@ -76,13 +86,9 @@ impl TryFrom<Table> for Command {
         let (run, on) = match t.http {
             Some(_) if !t.run.is_empty() => return Err("it has both `run` and `http`; remove one"),
             Some(url) => {
-                let url = if url.starts_with('/') {
-                    format!("http://{{addr}}{url}")
-                } else if url.starts_with("http://") || url.starts_with("https://") {
-                    url
-                } else {
+                if !url.starts_with('/') && !is_url(&url) {
                     return Err("`http` must be a path such as \"/status\", or a whole URL");
-                };
+                }
                 let usual = if t.body.is_some() { "POST" } else { "GET" };
                 let method = t.method.map_or(usual.into(), |name| name.to_uppercase());
                 let (body, token) = (t.body.unwrap_or_default(), t.token.unwrap_or_default());
@@ -137,7 +143,7 @@ impl<'de> Deserialize<'de> for Command {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Ready {
-    /// A path that must return 200 on the node's port.
+    /// A URL, or a path at the node's port, that must return 2xx.
     pub http: Option<String>,
     /// The bearer token of that request.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -160,12 +166,14 @@ pub struct Ready {
 pub(crate) struct Runner(pub Arc<dyn Host>);
 
 impl Runner {
-    /// Runs a command whose placeholders are filled in, and returns its output.
+    /// Runs a command whose placeholders are filled in, and returns its output. `name` identifies
+    /// it in errors and in the log.
     ///
     /// # Errors
     /// If it did not start, failed, timed out, or did not print the expected text.
     pub(crate) async fn run(
         &self,
+        name: &str,
         command: &Command,
         words: &[String],
         node: usize,
@@ -175,8 +183,13 @@ impl Runner {
             Place::Controller => self.0.run_here(words, command.within).await,
             Place::Http => Ok(request(words, command.within).await),
         };
-        let line = crate::passwords::outline(words);
-        let ran = ran.map_err(|e| format!("`{line}`: {e}"))?;
+        let shown = if command.on == Place::Http {
+            1
+        } else {
+            words.len()
+        };
+        let line = format!("{name} ({})", crate::passwords::outline(&words[..shown]));
+        let ran = ran.map_err(|e| format!("{line}: {e}"))?;
         self.keep(node, &line, &ran);
         if !ran.ok {
             let last = ran
@@ -185,12 +198,12 @@ impl Runner {
                 .lines()
                 .last()
                 .unwrap_or("it printed nothing");
-            return Err(format!("`{line}`: {}: {last}", ran.how));
+            return Err(format!("{line}: {}: {}", ran.how, excerpt(last)));
         }
         match &command.says {
             Some(text) if !ran.output.contains(text.as_str()) => Err(format!(
-                "`{line}` was expected to print {text:?}, but printed {:?}",
-                ran.output.trim()
+                "{line} was expected to print {text:?}, but printed {:?}",
+                excerpt(&ran.output)
             )),
             _ => Ok(ran.output),
         }
@@ -209,7 +222,7 @@ impl Runner {
             ran.how
         );
         if let Err(e) = file.and_then(|mut f| f.write_all(text.as_bytes())) {
-            tracing::warn!("the output of `{line}` could not be saved: {e}");
+            tracing::warn!("the output of {line} could not be saved: {e}");
         }
     }
 }

@@ -227,21 +227,32 @@ pub struct Hooks {
 impl Hooks {
     /// The hooks that are set, each with a description of its purpose.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Command)> {
+        self.with_keys().map(|(_, purpose, hook)| (purpose, hook))
+    }
+
+    /// The key under which this very hook is stored.
+    pub(super) fn key_of(&self, hook: &Command) -> Option<&str> {
+        self.with_keys()
+            .find_map(|(key, _, known)| std::ptr::eq(known, hook).then_some(key))
+    }
+
+    fn with_keys(&self) -> impl Iterator<Item = (&str, &'static str, &Command)> {
         let all = [
-            ("set up", &self.setup),
-            ("does it serve", &self.serves),
-            ("who leads", &self.leader),
-            ("hand over the lead", &self.transfer),
-            ("promote", &self.promote),
-            ("read the clock", &self.clock),
-            ("pause", &self.pause),
-            ("resume", &self.resume),
-            ("kill", &self.kill),
-            ("start", &self.start),
+            ("setup", "set up", &self.setup),
+            ("serves", "does it serve", &self.serves),
+            ("leader", "who leads", &self.leader),
+            ("transfer", "hand over the lead", &self.transfer),
+            ("promote", "promote", &self.promote),
+            ("clock", "read the clock", &self.clock),
+            ("pause", "pause", &self.pause),
+            ("resume", "resume", &self.resume),
+            ("kill", "kill", &self.kill),
+            ("start", "start", &self.start),
         ];
+        let maintenance = self.maintenance.iter();
         all.into_iter()
-            .filter_map(|(what, c)| Some((what, c.as_ref()?)))
-            .chain(self.maintenance.values().map(|c| ("maintenance", c)))
+            .filter_map(|(key, purpose, hook)| Some((key, purpose, hook.as_ref()?)))
+            .chain(maintenance.map(|(key, hook)| (key.as_str(), "maintenance", hook)))
     }
 
     pub fn of(&self, deed: Deed) -> Option<&Command> {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
+use super::command::{Command, Place, Runner, is_url};
 use super::definition::Definition;
 use crate::certificates::authority;
-use crate::host::Site;
+use crate::host::{Host, Site};
 use crate::system::{Params, ServerInfo, System};
 
 /// The placeholders that every text may use.
@@ -83,6 +84,40 @@ impl Filler<'_> {
 
     pub(crate) fn all(&self, texts: &[String]) -> Vec<String> {
         texts.iter().map(|t| self.fill(t)).collect()
+    }
+
+    /// Fills in a URL. A path is completed with the node's scheme and address.
+    pub(super) fn url(&self, target: &str) -> String {
+        if is_url(target) {
+            return self.fill(target);
+        }
+        let tls = self.system.server_info(self.node).tls;
+        let origin = if tls {
+            "https://{addr}"
+        } else {
+            "http://{addr}"
+        };
+        self.fill(origin) + &self.fill(target)
+    }
+
+    /// Runs a command of the system file for this node, and returns its output.
+    pub(super) async fn run(
+        self,
+        host: &Arc<dyn Host>,
+        command: &Command,
+    ) -> Result<String, String> {
+        let (d, mut words) = (&self.system.definition, self.all(&command.run));
+        if let (Place::Http, Some(target)) = (command.on, command.run.get(1)) {
+            words[1] = self.url(target);
+        }
+        let name = match d.hooks.key_of(command) {
+            Some(key) => format!("the hook `{key}`"),
+            None if d.version.as_ref() == Some(command) => "`version`".into(),
+            None => "`ready`".into(),
+        };
+        Runner(host.clone())
+            .run(&name, command, &words, self.node)
+            .await
     }
 
     fn value(&self, name: &str) -> Option<String> {

@@ -11,7 +11,7 @@ use fencepost_nemesis::env::{
     Deed, Elsewhere, LeaderClaims, LeaderHint, Promote, ServerClock, TransferLeader,
 };
 
-use super::command::{Command, Runner};
+use super::command::{Command, excerpt};
 use super::fill::{Filler, Known};
 use super::ready;
 use crate::host::{Host, Running, Undo};
@@ -89,8 +89,7 @@ impl Hooks {
             to,
             ..self.system.filler(self.host.site(), node)
         };
-        let words = filler.all(&command.run);
-        Runner(self.host.clone()).run(command, &words, node).await
+        filler.run(&self.host, command).await
     }
 
     /// The words of a command for a node, wrapped so that it works from any directory.
@@ -202,7 +201,7 @@ impl ServerClock for Hooks {
             return Err(format!("{id} is not a server"));
         };
         let said = self.run(command, n as usize, None).await?;
-        time(&said).ok_or_else(|| format!("no time in {:?}", said.trim()))
+        time(&said).ok_or_else(|| format!("no time in {:?}", excerpt(&said)))
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::command::{Command, Runner};
+use super::command::{Command, excerpt};
 use super::fill::Known;
 use crate::host::{Host, Running};
 use crate::system::http;
@@ -52,16 +52,19 @@ pub(super) async fn serves(
         }
     }
     if let Some(path) = &ready.http {
-        let addr = addr.ok_or("`ready.http` needs a `port`")?;
-        let scheme = if system.server_info(node).tls {
-            "https"
-        } else {
-            "http"
-        };
-        let url = format!("{scheme}://{addr}{path}");
+        let url = filler.url(path);
         let token = ready.token.as_ref().map(|token| filler.fill(token));
-        let answered = timeout(ASK, http::get(&url, token.as_deref())).await;
-        answered.map_err(|_| format!("{addr}{path}: no response"))??;
+        let answered = timeout(ASK, http::request("GET", &url, "", token.as_deref())).await;
+        let body = answered.map_err(|_| format!("{url}: no response"))?;
+        let body = body.map_err(|why| excerpt(&why))?;
+        if let Some(text) = ready.says.as_ref().filter(|_| ready.run.is_empty())
+            && !body.contains(text)
+        {
+            return Err(format!(
+                "{url} returned {:?} instead of {text:?}",
+                excerpt(&body)
+            ));
+        }
     }
     if !ready.run.is_empty() {
         let command = Command {
@@ -70,8 +73,7 @@ pub(super) async fn serves(
             says: ready.says.clone(),
             within: ASK,
         };
-        let words = filler.all(&command.run);
-        Runner(host.clone()).run(&command, &words, node).await?;
+        filler.run(host, &command).await?;
     }
     if let Some(text) = &ready.log {
         let path = host.logs().join(format!("node-{node}.log"));

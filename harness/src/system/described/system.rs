@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use fencepost_workloads::locks;
 use serde_json::Value;
 
-use super::command::{Command, Runner};
+use super::command::excerpt;
 use super::definition::{Definition, User};
 use super::fill::Known;
 use super::{hooks, params, promises, ready};
@@ -213,12 +213,10 @@ None => Ok(()),
 
     async fn set_up(&self, host: &Arc<dyn Host>, within: Duration) -> Result<(), SystemError> {
         let (system, hooks) = (&self.known.definition.name, &self.known.definition.hooks);
-        let runner = Runner(host.clone());
-        let words =
-            |command: &Command, node| self.known.filler(host.site(), node).all(&command.run);
+        let on = |node| self.known.filler(host.site(), node);
         if let Some(setup) = &hooks.setup
             && !self.is_set_up.swap(true, Ordering::Relaxed)
-            && let Err(reason) = runner.run(setup, &words(setup, 0), 0).await
+            && let Err(reason) = on(0).run(host, setup).await
         {
             let (system, within) = (system.clone(), Duration::ZERO);
             return Err(SystemError::NotReady {
@@ -228,8 +226,7 @@ None => Ok(()),
             });
         }
         for (node, serves) in (0..self.known.size).zip(hooks.serves.iter().cycle()) {
-            let words = words(serves, node);
-            until_ready(system, within, || runner.run(serves, &words, node)).await?;
+            until_ready(system, within, || on(node).run(host, serves)).await?;
         }
         Ok(())
     }
@@ -249,9 +246,8 @@ None => Ok(()),
         let Some(command) = &self.known.definition.version else {
             return Ok(String::new());
         };
-        let words = self.known.filler(host.site(), 0).all(&command.run);
-        let said = Runner(host.clone()).run(command, &words, 0).await?;
-        version_in(&said).ok_or_else(|| format!("no version in {:?}", said.trim()))
+        let said = self.known.filler(host.site(), 0).run(host, command).await?;
+        version_in(&said).ok_or_else(|| format!("no version in {:?}", excerpt(&said)))
     }
 }
 
@@ -386,8 +382,8 @@ impl System for Described {
         let own = self.known.definition.hooks.maintenance.get(name);
         match (own, &self.known.like) {
             (Some(hook), _) => {
-                let words = self.known.filler(host.site(), node).all(&hook.run);
-                Runner(host.clone()).run(hook, &words, node).await.map(drop)
+                let filler = self.known.filler(host.site(), node);
+                filler.run(host, hook).await.map(drop)
             }
             (None, Some(like)) => like.maintain(host, name, node).await,
             (None, None) => Err(unknown_maintenance(name)),

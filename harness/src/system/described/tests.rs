@@ -40,10 +40,7 @@ fn a_hook_can_be_an_http_request() {
     let hooks = read("transfer = { http = '/lead', body = '{to}' }")
         .unwrap()
         .hooks;
-    assert_eq!(
-        hooks.transfer.unwrap().run,
-        ["POST", "http://{addr}/lead", "{to}", ""]
-    );
+    assert_eq!(hooks.transfer.unwrap().run, ["POST", "/lead", "{to}", ""]);
     for (hook, expected) in [
         ("leader = { http = 'status' }", "must be a path"),
         (
@@ -365,4 +362,20 @@ fn promises_about_sessions_are_inherited_and_can_be_withdrawn() {
         promised("like = 'consul'\npromises.health_checks = false"),
         (0, 2)
     );
+}
+
+#[test]
+fn a_path_gets_the_scheme_of_its_node_and_a_url_keeps_its_own() {
+    let text = FRONT_AND_STORE.replace("http = \"/\"", "http = 'http://{ip}:8/'");
+    let known = Known {
+        definition: Arc::new(check::read("box.toml", &text).unwrap()),
+        params: Params::new(),
+        like: None,
+        size: 2,
+    };
+    let site = Site::planned(HostKind::Docker);
+    let url = |node, target| known.filler(&site, node).url(target);
+    assert_eq!(url(0, "/a"), "https://10.213.0.11:443/a");
+    assert_eq!(url(1, "/{node}"), "http://10.213.0.12:70/1");
+    assert_eq!(url(0, "http://{ip}:8/"), "http://10.213.0.11:8/");
 }
