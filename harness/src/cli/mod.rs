@@ -106,13 +106,26 @@ fn arguments() -> Result<Vec<OsString>, String> {
     Ok(words)
 }
 
+/// Exits with clap's message, which may repeat an argument.
+fn refuse(error: &clap::Error) -> ! {
+    let text = error.to_string();
+    let shown = process::presentable(&text);
+    if shown == text || error.context().next().is_none() {
+        error.exit();
+    }
+    eprint!("{shown}");
+    std::process::exit(error.exit_code())
+}
+
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
     if let Some(held) = crate::worker::command_lock::hold() {
         return held.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     let matches = match arguments() {
-        Ok(words) => command().get_matches_from(words),
+        Ok(words) => command()
+            .try_get_matches_from(words)
+            .unwrap_or_else(|e| refuse(&e)),
         Err(e) => return process::fail(fencepost_checker::exit::USAGE, e),
     };
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());

@@ -6,9 +6,25 @@ use fencepost_checker::exit;
 
 /// Prints the first line of the error, and returns `code` as the exit code.
 pub(crate) fn fail(code: u8, error: impl std::fmt::Display) -> ExitCode {
-    let text = error.to_string();
+    let text = presentable(&error.to_string());
     eprintln!("error: {}", text.lines().next().unwrap_or("unknown"));
     ExitCode::from(code)
+}
+
+/// An error without secrets, and without the middle of any long input that it repeats.
+pub(super) fn presentable(error: &str) -> String {
+    let masked = crate::passwords::mask_error(error);
+    let words = masked.split(' ').map(|word| without_middle(word, 400));
+    without_middle(&Vec::from_iter(words).join(" "), 3000)
+}
+
+fn without_middle(text: &str, most: usize) -> String {
+    if text.len() <= most {
+        return text.into();
+    }
+    let start = &text[..text.floor_char_boundary(most / 2)];
+    let end = &text[text.ceil_char_boundary(text.len() - most / 2)..];
+    format!("{start}…{end}")
 }
 
 /// Runs a future to completion on a new runtime.

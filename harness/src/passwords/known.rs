@@ -13,7 +13,9 @@ use parking_lot::RwLock;
 use serde_json::Value;
 
 use super::patterns::{self, is_secret};
-use super::spelling::{self, is_distinctive, looks_generated, may_be_credential, quoted_forms};
+use super::spelling::{
+    self, is_distinctive, looks_generated, may_be_credential, names_code, quoted_forms,
+};
 
 const REFERENCE: &str = "{secret:";
 
@@ -41,7 +43,10 @@ static PUBLIC: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
 /// Declares a name by which results are identified. A secret that is part of such a name is masked
 /// only where its context shows that it is a credential.
 pub(crate) fn publish(name: &str) {
-    PUBLIC.write().insert(name.into());
+    // A URL that was given in place of a name must not make its password public.
+    if patterns::find(name.as_bytes()).is_empty() {
+        PUBLIC.write().insert(name.into());
+    }
 }
 
 fn is_masked_anywhere(value: &str) -> bool {
@@ -157,9 +162,17 @@ fn learn_field(outer: &str, name: &str, value: &Value) {
     }
 }
 
+fn is_jvm_flag(word: &str) -> bool {
+    word.starts_with("-XX:") || word.starts_with("-Xm")
+}
+
 /// Masks a whole value in logs and error messages, if it is long enough to be a passphrase.
 pub(crate) fn suspect(value: &str) {
-    if value.len() >= 12 && !value.starts_with('/') {
+    if value.len() >= 12
+        && !value.starts_with('/')
+        && !names_code(value)
+        && !value.split(' ').all(is_jvm_flag)
+    {
         SUSPECTS.write().insert(value.into());
     }
 }
@@ -179,13 +192,27 @@ pub(crate) fn learn_withheld(value: &Value) {
     match value {
         Value::String(text) => {
             let is_separator = |c: char| c.is_whitespace() || "\"'<>:=,;(){}[]".contains(c);
-            let words = text.split(is_separator).filter(|w| may_be_credential(w));
+            let parts = text.split_whitespace().filter(|part| !is_jvm_flag(part));
+            let words = parts.flat_map(|part| part.split(is_separator));
+            let words = words.filter(|word| may_be_credential(word) && !names_code(word));
             let directives = text.lines().filter_map(secret_of_directive);
             SUSPECTS
                 .write()
                 .extend(words.chain(directives).map(String::from));
         }
-        Value::Array(items) => items.iter().for_each(learn_withheld),
+        Value::Array(items) => {
+            // Java's class path is followed by the main class.
+            let option = items
+                .iter()
+                .position(|word| word == "-cp" || word == "-classpath");
+            for (at, item) in items.iter().enumerate() {
+                let is_class = option.is_some_and(|option| at == option + 2)
+                    && item.as_str().is_some_and(|word| !word.starts_with('-'));
+                if !is_class {
+                    learn_withheld(item);
+                }
+            }
+        }
         Value::Object(fields) => fields.values().for_each(learn_withheld),
         _ => {}
     }

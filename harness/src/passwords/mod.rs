@@ -74,6 +74,12 @@ pub(crate) fn mask_known(text: &str) -> String {
     String::from_utf8_lossy(&hide(text.as_bytes(), find_known(text.as_bytes()))).into()
 }
 
+/// Masks an error message, which may repeat a URL from any argument.
+pub(crate) fn mask_error(text: &str) -> String {
+    let found = patterns::in_urls(text.as_bytes()).chain(find_known(text.as_bytes()));
+    String::from_utf8_lossy(&hide(text.as_bytes(), found.collect())).into()
+}
+
 /// Like [`mask_known`], but the structure and the identifiers of the JSON are kept.
 pub(crate) fn mask_json(text: &str) -> String {
     String::from_utf8_lossy(&mask_json_bytes(text.as_bytes())).into()

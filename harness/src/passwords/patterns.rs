@@ -58,9 +58,8 @@ pub(crate) fn is_secret(name: &[u8], value: &[u8]) -> bool {
 
 /// Finds the credentials in `text`. A zero byte separates the words of a command.
 pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
-    let urls = find_iter(text, "://").filter_map(|at| in_url(text, at + "://".len()));
     let sources = find_iter(text, "@tcp(").filter_map(|at| in_data_source(text, at));
-    let mut found: Vec<_> = urls.chain(sources).collect();
+    let mut found: Vec<_> = in_urls(text).chain(sources).collect();
     let in_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-".contains(byte);
     let mut end = 0;
     for name in text.chunk_by(|a, b| in_name(a) == in_name(b)) {
@@ -72,6 +71,10 @@ pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
     }
     found.retain(|range| !range.is_empty());
     found
+}
+
+pub(super) fn in_urls(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    find_iter(text, "://").filter_map(|at| in_url(text, at + "://".len()))
 }
 
 /// The start of `text`, up to a space or one of `ends`.

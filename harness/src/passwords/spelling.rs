@@ -73,6 +73,20 @@ pub(super) fn may_be_credential(word: &str) -> bool {
     word.len() >= 8 && !word.starts_with(['-', '/', '.']) && (has_digits || has_capitals)
 }
 
+/// Whether a word names a Java class with its package, or a program's or a configuration file.
+pub(super) fn names_code(word: &str) -> bool {
+    const EXTENSIONS: &str = "jar py sh js mjs ts xml json yaml yml toml conf cfg properties";
+    let Some((stem, last)) = word
+        .rsplit_once('.')
+        .filter(|_| !word.contains([' ', ':', '=']))
+    else {
+        return false;
+    };
+    let is_package = stem.contains('.') && !stem.contains(|c: char| c.is_uppercase() || c == '-');
+    let is_class = last.starts_with(char::is_uppercase) && last.chars().all(char::is_alphabetic);
+    is_package && is_class || EXTENSIONS.split(' ').any(|extension| extension == last)
+}
+
 /// Whether a value looks like a generated key. It has capitals, small letters and digits, or it is
 /// a long run of letters and digits. File names, addresses and versions do not.
 pub(super) fn looks_generated(value: &str) -> bool {

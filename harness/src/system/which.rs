@@ -48,7 +48,7 @@ impl Which {
     /// If the file cannot be read or is invalid.
     pub fn find(word: &str, dir: &Path) -> Result<Self, FileError> {
         crate::passwords::publish(word);
-        if !refusal::is_path(word) {
+        if !refusal::is_path(word) || word.contains("://") {
             return Ok(Self::Named(word.into()));
         }
         let path = dir.join(word).display().to_string();

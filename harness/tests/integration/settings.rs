@@ -281,3 +281,38 @@ fn a_failed_hook_is_named_and_its_output_is_shortened() {
     assert_prints(&out, 3, "`setup`");
     assert!(told(&out).len() < 3000);
 }
+
+#[test]
+fn a_plan_hides_what_may_be_a_secret_but_not_the_arguments_of_a_jvm() {
+    let shown = "-XX:+UseSerialGC -cp lib/lock-3.8.jar Lock3Member com.shop.StartServer";
+    let args = Vec::from_iter(shown.split(' ').chain(["OpenSesame7"]));
+    assert_prints(
+        &plan(&format!("like = 'redis'\nargs = {args:?}"), ""),
+        0,
+        &format!("{shown} '***'"),
+    );
+}
+
+#[test]
+fn an_error_repeats_neither_a_password_nor_a_long_input() {
+    let list = ["A.acquire+A.release"; 500].join("+");
+    let systems = ["redis"; 500].join(",");
+    for (line, wanted) in [
+        (
+            &*format!("test --system redis --case {list}"),
+            "longer than 100",
+        ),
+        (&format!("run healthy --seed {list}"), "invalid value"),
+        (
+            &format!("matrix --review --systems {systems}"),
+            "at most 50",
+        ),
+        ("matrix --review --systems redis --rate 0", "--rate must"),
+        ("matrix --review --systems redis://:sesame@db", ":***@db"),
+        ("init --system redis://:sesame@db", ":***@db"),
+    ] {
+        let out = with_file("unused", "", line);
+        assert_prints(&out, 2, wanted);
+        assert!(stderr(&out).len() < 2000 && !stderr(&out).contains("sesame"));
+    }
+}

@@ -26,6 +26,8 @@ const LOAD: &str = "healthy";
 const HOLDER_LEASE: &str = "3s";
 /// The parameter that sets the size of a cluster.
 const NODES: &str = "nodes";
+/// The most candidates in one review. Each takes minutes.
+const MAX_CANDIDATES: usize = 50;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,6 +53,9 @@ struct Candidate {
 /// # Errors
 /// The first mistake in the options or in the file of candidates.
 pub(super) fn plan(args: &Args) -> Result<Vec<Planned>, String> {
+    if args.rate.is_some_and(|rate| !(1.0..=1e6).contains(&rate)) {
+        return Err("--rate must be from 1 to 1000000 lock cycles per second".into());
+    }
     let (mut all, mut names) = (Vec::new(), BTreeSet::new());
     for (number, candidate) in (1..).zip(read(args)?) {
         let name = candidate.name.as_ref().unwrap_or(&candidate.system);
@@ -97,6 +102,12 @@ fn read(args: &Args) -> Result<Vec<Candidate>, String> {
             "--review needs candidates; list them in --systems, or as [[candidates]] in a file for --candidates"
                 .into(),
         );
+    }
+    if candidates.len() > MAX_CANDIDATES {
+        return Err(format!(
+            "there are {} candidates, but a review takes at most {MAX_CANDIDATES}; split it",
+            candidates.len()
+        ));
     }
     Ok(candidates)
 }

@@ -16,6 +16,9 @@ use super::actor::Actor::{self, A, A2, B};
 /// The clients that a list can name.
 pub(super) const PLAYERS: [Actor; 3] = [A, A2, B];
 
+/// The most moves in a list.
+const LONGEST: usize = 100;
+
 const OTHER: &str = "other";
 const LONG: &str = "long";
 
@@ -192,7 +195,12 @@ impl FromStr for List {
 
     fn from_str(text: &str) -> Result<List, InvalidMove> {
         let parse = |(number, text): (usize, &str)| {
-            text.trim().parse().map_err(|why| InvalidMove {
+            let parsed = if number > LONGEST {
+                Err(format!("it makes the list longer than {LONGEST} actions"))
+            } else {
+                text.trim().parse()
+            };
+            parsed.map_err(|why| InvalidMove {
                 number,
                 text: text.into(),
                 why,
