@@ -316,3 +316,32 @@ fn an_error_repeats_neither_a_password_nor_a_long_input() {
         assert!(stderr(&out).len() < 2000 && !stderr(&out).contains("sesame"));
     }
 }
+
+#[test]
+fn independent_keys_are_suggested_and_not_reported_as_a_violation() {
+    let check = |asked: &str, options: &str| {
+        let operations = [
+            ("write", "[1 1]", "[1 1]"),
+            ("write", "[2 2]", "[2 2]"),
+            ("read", asked, "[1 1]"),
+        ];
+        let lines = operations.map(|(f, sent, result)| {
+            let event =
+                |kind, value| format!("{{:type :{kind} :f :{f} :value {value} :process 0}}\n");
+            event("invoke", sent) + &event("ok", result)
+        });
+        with_file("h.edn", lines.concat(), &format!("check h.edn{options}"))
+    };
+    assert_prints(&check("[1 nil]", ""), 2, "register --independent");
+    assert_prints(
+        &check("[1 nil]", " --model register"),
+        2,
+        "add --independent",
+    );
+    assert_eq!(
+        code(&check("[1 nil]", " --model register --independent")),
+        0
+    );
+    // This register holds pairs, and its read is stale.
+    assert_prints(&check("nil", " --model register"), 1, "violated");
+}

@@ -220,6 +220,16 @@ fn check_files(paths: &[PathBuf], args: &Args, ours: bool) -> Result<ExitCode, S
             return Ok(refused(&trouble, &origin));
         }
     };
+    let is_violated = matches!(
+        answer.report.outcome,
+        fencepost_checker::Outcome::Violated(_)
+    );
+    if is_violated && !args.independent && propose::has_independent_keys(&origin) {
+        return Err(format!(
+            "{}: its values are [key value] pairs, as with Jepsen's independent keys; add --independent",
+            origin.name
+        ));
+    }
     answer.summary.splice(..0, note.clone());
     answer.report.notes.extend(note);
     if let Some(to) = &args.html {

@@ -20,6 +20,54 @@ struct Seen {
     lease: bool,
     owner: bool,
     fenced_write: bool,
+    pairs: Pairs,
+}
+
+/// The evidence that values are `[key value]` pairs, as with Jepsen's independent keys.
+#[derive(Default)]
+struct Pairs {
+    /// An invocation is `[key nil]` or `[key [old new]]`, which an ordinary value would not be.
+    is_shown: bool,
+    /// An invocation has no pair.
+    is_refuted: bool,
+}
+
+impl Pairs {
+    /// Notes an event of a client, and returns its value without the key.
+    fn see<'v>(&mut self, f: &str, kind: EventType, value: &'v Value) -> &'v Value {
+        let (inner, is_telling) = match (f, value.items()) {
+            ("cas", Some([_, _, new])) => (Some(new), true),
+            ("cas", Some([_, change])) => (change.items().and(Some(change)), true),
+            (_, Some([_, inner])) => (Some(inner), *inner == Value::Null && f != "write"),
+            _ => (None, false),
+        };
+        if kind == EventType::Invoke {
+            let has_key = value
+                .items()
+                .and_then(<[_]>::first)
+                .is_some_and(|key| key.items().is_none());
+            self.is_shown |= is_telling;
+            self.is_refuted |= inner.is_none() || !has_key;
+        }
+        inner.filter(|_| !self.is_refuted).unwrap_or(value)
+    }
+
+    fn have_keys(&self) -> bool {
+        self.is_shown && !self.is_refuted
+    }
+}
+
+/// Whether a history needs `--independent`. Most are ruled out by their first operation.
+pub(super) fn has_independent_keys(origin: &Origin) -> bool {
+    let mut pairs = Pairs::default();
+    let records = origin.reader().into_iter().flatten().map_while(Result::ok);
+    for Record { event, .. } in records.filter(|r| matches!(r.event.process, Process::Client(_))) {
+        pairs.see(&event.f, event.kind, &event.value);
+        if pairs.is_refuted || event.key.is_some() {
+            return false;
+        }
+    }
+    pairs.have_keys()
 }
 
 /// The message for a missing `--model`: what the history contains, and which model fits.
@@ -75,6 +123,7 @@ impl Seen {
         if self.operations.len() < 64 && !self.operations.contains(f) {
             self.operations.insert(f.to_owned());
         }
+        let value = self.pairs.see(f, kind, value);
         let has = |m: &str| value.get(m).is_some_and(|v| *v != Value::Null);
         let write = matches!(f, "read" | "write" | "cas");
         self.fence |= has("fence") && !write && kind == EventType::Ok;
@@ -91,9 +140,14 @@ impl Seen {
             return "a history needs --model, and this one has no operation of any client".into();
         }
         let held = names.join(", ");
+        let keys = if self.pairs.have_keys() {
+            " --independent"
+        } else {
+            ""
+        };
         match self.fits() {
             Some(model) => format!(
-                "a history needs --model: this one has the operations {held}; --model {model} fits them \
+                "a history needs --model: this one has the operations {held}; --model {model}{keys} fits them \
                  (`fencepost list models` has the others)"
             ),
             None => format!(
