@@ -22,6 +22,8 @@ const TEMPLATES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/templates
 
 /// The folder of the worker and its kit.
 const FOLDER: &str = "lock-test";
+/// The JDK of the workflow, if this machine has none.
+const USUAL_JDK: u32 = 21;
 const GATE: &str = "gate.toml";
 const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 
@@ -58,6 +60,7 @@ enum Language {
 struct Toolchain {
     language: Option<Language>,
     needs: Vec<Vec<String>>,
+    unless: Vec<String>,
     folders: Vec<String>,
     worker: String,
     edits: Vec<[String; 3]>,
@@ -75,11 +78,18 @@ impl Toolchain {
             toml::from_str(text).expect("a test reads the embedded toolchains");
         let is_there = |need: &String| {
             let (name, text) = need.split_once(':').unwrap_or((need, ""));
-            fs::read(name).is_ok_and(|file| String::from_utf8_lossy(&file).contains(text))
+            let has_text = |line: &str| {
+                !line.trim().starts_with("//") && line.to_lowercase().contains(&text.to_lowercase())
+            };
+            fs::read(name).is_ok_and(|file| {
+                text.is_empty() || String::from_utf8_lossy(&file).lines().any(has_text)
+            })
         };
         let fits = |toolchain: &Toolchain| {
             let is_wanted = language.is_none() || language == toolchain.language;
-            is_wanted && toolchain.needs.iter().all(|any| any.iter().any(is_there))
+            is_wanted
+                && !toolchain.unless.iter().any(is_there)
+                && toolchain.needs.iter().all(|any| any.iter().any(is_there))
         };
         let mut all = file.remove("toolchain").into_iter().flatten();
         all.find(fits)
@@ -159,6 +169,10 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
         files.push((Path::new(FOLDER).join(name.trim_end_matches(".in")), text));
     }
     let step = |name: &str| template(&format!("steps/{name}.yml")).unwrap_or_default();
+    let mut steps = [step(system), step(&toolchain.steps)].concat();
+    if steps.contains("@JDK@") {
+        steps = steps.replace("@JDK@", &installed_jdk().unwrap_or(USUAL_JDK).to_string());
+    }
     let build = (toolchain.build.as_ref()).map(|command| format!("build = {command:?}\n"));
     for (name, path) in [
         ("gate.toml", GATE.into()),
@@ -169,14 +183,20 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
             .replace("@SYSTEM@", system)
             .replace("@WORKER@", &toolchain.run)
             .replace("@BUILD@\n", build.as_deref().unwrap_or_default())
-            .replace(
-                "@STEPS@\n",
-                &[step(system), step(&toolchain.steps)].concat(),
-            )
+            .replace("@STEPS@\n", &steps)
             .replace("@VERSION@", env!("CARGO_PKG_VERSION"));
         files.push((path, text));
     }
     Ok(files)
+}
+
+/// The major version of the JDK with which the user builds, from a line such as `javac 17.0.15`.
+fn installed_jdk() -> Option<u32> {
+    let output = std::process::Command::new("javac")
+        .arg("--version")
+        .output();
+    let text = String::from_utf8(output.ok()?.stdout).ok()?;
+    text.trim().split([' ', '.', '-']).nth(1)?.parse().ok()
 }
 
 /// The path of the Go module in the current folder.

@@ -142,7 +142,7 @@ fn the_language_is_that_of_the_project() {
         ("build.gradle.kts", "Worker.java", "gradle"),
         ("go.mod", "worker.go", "./lock-test"),
         ("package.json", "worker.mjs", "node"),
-        ("package.json tsconfig.json", "worker.ts", "tsc"),
+        ("package.json tsconfig.json", "worker.ts", "tsx"),
         ("package.json pyproject.toml", "worker.py", "python3"),
         ("Cargo.toml", "worker.rs", "cargo"),
         ("README.md", "worker.py", "python3"),
@@ -159,9 +159,33 @@ fn the_language_is_that_of_the_project() {
         assert!(source.contains("TODO") && read("gate.toml").contains(in_gate));
         assert!(names != "go.mod" || source.contains("\"example.com/app/lock-test/fencepost\""));
         assert!(names.split(' ').all(|name| read(name) == text));
+        assert_eq!(
+            read(WORKFLOW).contains("setup-java"),
+            worker == "Worker.java"
+        );
+        assert!(!read(WORKFLOW).contains("@JDK@"));
         let has_build = read("gate.toml").contains("\nbuild = ");
         assert_eq!(stdout(&out).contains("`Repeat:`"), has_build);
         assert_eq!(stdout(&out).contains("--lang"), names == "README.md");
+    }
+}
+
+#[test]
+fn tsc_builds_the_worker_only_if_node_can_run_its_output() {
+    for (options, tool) in [
+        (r#""module": "NodeNext""#, "tsc"),
+        ("\"module\": \"commonjs\"\n// \"noEmit\": true\n", "tsc"),
+        (r#""module": "nodenext", "noEmit": true"#, "tsx"),
+        (r#""module": "commonjs", "paths": {}"#, "tsx"),
+        (r#""module": "esnext", "moduleResolution": "node""#, "tsx"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let config = format!(r#"{{"compilerOptions": {{{options}}}}}"#);
+        fs::write(dir.path().join("tsconfig.json"), config).unwrap();
+        fs::write(dir.path().join("package.json"), "{}").unwrap();
+        fencepost(dir.path(), "init --system redis");
+        let gate = fs::read_to_string(dir.path().join("gate.toml")).unwrap();
+        assert!(gate.contains(tool), "{options}: {gate}");
     }
 }
 

@@ -1,0 +1,2 @@
+// Lets Node load TypeScript, and resolve its imports as a bundler does.
+import "tsx";
