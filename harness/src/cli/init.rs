@@ -22,8 +22,6 @@ const TEMPLATES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/templates
 
 /// The folder of the worker and its kit.
 const FOLDER: &str = "lock-test";
-/// The JDK of the workflow, if this machine has none.
-const USUAL_JDK: u32 = 21;
 const GATE: &str = "gate.toml";
 const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 
@@ -169,10 +167,7 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
         files.push((Path::new(FOLDER).join(name.trim_end_matches(".in")), text));
     }
     let step = |name: &str| template(&format!("steps/{name}.yml")).unwrap_or_default();
-    let mut steps = [step(system), step(&toolchain.steps)].concat();
-    if steps.contains("@JDK@") {
-        steps = steps.replace("@JDK@", &installed_jdk().unwrap_or(USUAL_JDK).to_string());
-    }
+    let steps = [step(system), step(&toolchain.steps)].concat();
     let build = (toolchain.build.as_ref()).map(|command| format!("build = {command:?}\n"));
     for (name, path) in [
         ("gate.toml", GATE.into()),
@@ -188,15 +183,6 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
         files.push((path, text));
     }
     Ok(files)
-}
-
-/// The major version of the JDK with which the user builds, from a line such as `javac 17.0.15`.
-fn installed_jdk() -> Option<u32> {
-    let output = std::process::Command::new("javac")
-        .arg("--version")
-        .output();
-    let text = String::from_utf8(output.ok()?.stdout).ok()?;
-    text.trim().split([' ', '.', '-']).nth(1)?.parse().ok()
 }
 
 /// The path of the Go module in the current folder.

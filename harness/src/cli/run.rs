@@ -257,14 +257,11 @@ pub(crate) fn check(command: &[String]) -> Result<(), String> {
     let s = &options.scenario;
     stores::find(&s.store.kind).map_err(|e| e.to_string())?;
     let system = s.system.open(s.params.clone()).map_err(|e| e.to_string())?;
-    // A scenario that does not fit running servers is skipped later, whatever its parameters are.
-    if system.running().is_none() {
-        options
-            .usage()
-            .check(&s.system, &*system)
-            .map_err(|e| e.to_string())?;
+    // A batch skips a scenario that does not fit running servers, such as one with `disk`.
+    if system.running().is_some() {
+        return Ok(());
     }
-    Ok(())
+    options.check_settings(&*system).map_err(|e| e.to_string())
 }
 
 fn valid(s: &Scenario, has_worker: bool) -> Result<(), String> {

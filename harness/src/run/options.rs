@@ -8,7 +8,7 @@ use fencepost_reports::terminal::Digest;
 
 use super::core::Figures;
 use crate::scenario::Scenario;
-use crate::system::Usage;
+use crate::system::{System, SystemError, Usage};
 
 /// The inputs of a run.
 #[derive(Clone, Debug)]
@@ -46,12 +46,13 @@ pub(crate) struct Report {
 }
 
 impl Options {
-    pub(crate) fn usage(&self) -> Usage<'_> {
-        Usage {
+    pub(crate) fn check_settings(&self, system: &dyn System) -> Result<(), SystemError> {
+        let usage = Usage {
             params: &self.scenario.params,
             host: self.scenario.host,
             has_image: self.image.is_some(),
             has_worker: self.worker.is_some(),
-        }
+        };
+        usage.check(&self.scenario.system, system)
     }
 }

@@ -69,7 +69,7 @@ pub(crate) fn outline(options: &Options) -> Result<Outline, RunError> {
         fits::fits(s, &merged(&system.facts(), &[&s.promises]))?;
     }
     fits::may_touch(s, system.running().as_ref())?;
-    options.usage().check(&s.system, &*system)?;
+    options.check_settings(&*system)?;
     let mut outline = Outline {
         scenario: s.name.clone(),
         system: s.system.to_string(),
@@ -78,7 +78,7 @@ pub(crate) fn outline(options: &Options) -> Result<Outline, RunError> {
         steps: Vec::new(),
     };
     servers(&mut outline, options, system.as_ref());
-    if let Some(release) = system.release() {
+    if let Some(release) = s.system.settings(&s.params).get("release") {
         let what = format!("that the servers report release {release}; otherwise the run ends");
         outline.add("check", &what);
     }

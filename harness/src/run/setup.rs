@@ -62,7 +62,7 @@ impl Setup {
             fits::fits(s, promised.facts())?;
         }
         fits::may_touch(s, system.running().as_ref())?;
-        options.usage().check(&s.system, &*system)?;
+        options.check_settings(&*system)?;
         let store_kind = stores::find(&s.store.kind).map_err(|e| RunError::Wrong(e.to_string()))?;
         let run_id = testbed::new_run_id();
         let folder = match &options.out {

@@ -10,7 +10,7 @@ use super::types::{Scenario, longest, shortest};
 use super::{Mode, builtin, builtins, mix, times};
 use crate::quantities;
 use crate::refusal::{self, Refusal, nearest};
-use crate::system::FileError;
+use crate::system::{FileError, move_added_keys};
 
 /// An error in a scenario. Each message is one line, with the location and a hint.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,7 @@ fn suggestion(word: &str) -> String {
 /// # Errors
 /// The first problem found, with its location.
 pub(crate) fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
-    let mut s: Scenario = refusal::read(path, text)?;
+    let mut s: Scenario = refusal::read_edited(path, text, move_added_keys)?;
     s.system.settle(path, text)?;
     if s.name.is_empty() {
         s.name = Path::new(path)

@@ -82,11 +82,6 @@ pub trait System: Send + Sync {
         Vec::new()
     }
 
-    /// The release that its servers must report, if one was requested.
-    fn release(&self) -> Option<&str> {
-        None
-    }
-
     /// The parameters that `fencepost test --servers` sets unless the user does, such as a lower
     /// snapshot threshold.
     fn server_test_params(&self) -> Params {
@@ -207,12 +202,8 @@ pub(crate) fn params<T: serde::de::DeserializeOwned>(
 /// The names of the parameters that [`params`] has read into this struct.
 pub(super) fn field_names(settings: &impl serde::Serialize) -> Vec<String> {
     let fields = serde_json::to_value(settings).unwrap_or_default();
-    fields
-        .as_object()
-        .into_iter()
-        .flat_map(Params::keys)
-        .cloned()
-        .collect()
+    let names = fields.as_object().into_iter().flat_map(Params::keys);
+    names.cloned().collect()
 }
 
 pub(super) fn wrong_params(system: &str, reason: impl Into<String>) -> SystemError {
@@ -282,6 +273,16 @@ where
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Gives a request to a server a timeout.
+pub(super) async fn bounded<T>(
+    node: SocketAddr,
+    within: Duration,
+    ask: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    let answer = tokio::time::timeout(within, ask).await;
+    answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
 }
 
 /// The root cause of a client library's error. The outer error only says that a request failed.

@@ -130,10 +130,6 @@ impl System for Configured {
         self.inner.parameters()
     }
 
-    fn release(&self) -> Option<&str> {
-        self.common.release.as_deref()
-    }
-
     fn leads(&self) -> bool {
         self.inner.leads()
     }
@@ -167,24 +163,17 @@ impl System for Configured {
                 });
             }
         };
-        match &self.common.release {
-            Some(_) if service.version.is_empty() => {
-                let reason = "`release` cannot be verified; add a `version` command to its file";
-                Err(super::api::wrong_params(&self.common.system, reason))
-            }
-            Some(wanted) if !is_release(&service.version, wanted) => Err(SystemError::Params {
-                system: self.common.system.clone(),
-                reason: format!(
-                    "release {wanted} was requested, but the server is {}{}",
-                    service.version,
-                    match host.site().kind {
-                        HostKind::Local => ": put that release first on PATH, or use --on docker",
-                        HostKind::Docker | HostKind::Swarm => ": see `fencepost images list`",
-                    }
-                ),
-            }),
-            _ => Ok(service),
-        }
+        let (release, version) = (self.common.release.as_ref(), &service.version);
+        let Some(wanted) = release.filter(|wanted| !is_release(version, wanted)) else {
+            return Ok(service);
+        };
+        let advice = match host.site().kind {
+            _ if version.is_empty() => "unknown: add a `version` command to its file",
+            HostKind::Local => ": put that release first on PATH, or use --on docker",
+            HostKind::Docker | HostKind::Swarm => ": see `fencepost images list`",
+        };
+        let reason = format!("release {wanted} was requested, but the server is {version}{advice}");
+        Err(super::api::wrong_params(&self.common.system, reason))
     }
 }
 

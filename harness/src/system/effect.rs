@@ -4,7 +4,7 @@
 use fencepost_workloads::locks::{self, seeded};
 
 use super::api::wrong_params;
-use super::{Params, System, SystemError, Which, common, described};
+use super::{Params, System, SystemError, Which, common};
 use crate::host::{HostKind, Site};
 
 /// The parameters that only change how a server is started. Others, such as `aof`, also describe a
@@ -28,25 +28,20 @@ impl Usage<'_> {
     /// # Errors
     /// If a setting would have no effect.
     pub(crate) fn check(&self, which: &Which, system: &dyn System) -> Result<(), SystemError> {
-        let params = match which {
-            Which::Described(file) => described::split_params(file, self.params.clone()).1,
-            Which::Named(_) => self.params.clone(),
-        };
-        let unused = self.unused_by_servers(system, &params);
-        let unused = unused.or_else(|| self.unused_by_worker(which, system, &params));
+        let params = which.settings(self.params);
+        let mut unused = self.unused_by_servers(system, &params);
+        // Only a user's worker may know further parameters.
+        if !self.has_worker && !matches!(which, Which::Described(file) if !file.worker.is_empty()) {
+            unused = unused.or_else(|| unused_by_client(system, params));
+        }
         unused.map_or(Ok(()), |reason| Err(wrong_params(which.name(), reason)))
     }
 
     fn unused_by_servers(&self, system: &dyn System, params: &Params) -> Option<String> {
         let is_set = |name: &&str| params.contains_key(*name) || *name == "image" && self.has_image;
         if system.running().is_some() || system.nodes(&Site::planned(self.host)).is_empty() {
-            let own = system.parameters();
-            let is_known =
-                |name: &&str| common::NAMES.contains(name) || own.iter().any(|n| n == name);
-            let name = OF_STARTING.split(' ').filter(is_known).find(is_set)?;
-            Some(format!(
-                "`{name}` has no effect, because Fencepost starts no server for it; remove it"
-            ))
+            let name = OF_STARTING.split(' ').find(is_set)?;
+            Some(format!("`{name}` has no effect, as no server is started"))
         } else if self.host == HostKind::Local && is_set(&"image") {
             Some("an image has no effect on the local host; add --on docker".into())
         } else if self.has_image && params.contains_key("image") {
@@ -55,51 +50,21 @@ impl Usage<'_> {
             None
         }
     }
+}
 
-    /// Only a user's worker may know further parameters.
-    fn unused_by_worker(
-        &self,
-        which: &Which,
-        system: &dyn System,
-        params: &Params,
-    ) -> Option<String> {
-        if self.has_worker || matches!(which, Which::Described(file) if !file.worker.is_empty()) {
-            return None;
-        }
-        let (client, mut known) = (
-            system.client(&Site::planned(self.host)),
-            system.parameters(),
-        );
-        let mut given = params.clone();
-        if let Ok(kind) = locks::find(&client.name) {
-            if let Some(serde_json::Value::Object(table)) = given.get("client").cloned() {
-                known.push("client".into());
-                given.extend(table);
-            }
-            // The worker reports an unknown bug.
-            let bug = seeded::asked(kind.name, &client.params).ok()?;
-            let of_bug = bug.into_iter().flat_map(|bug| bug.params);
-            known.extend(
-                kind.params
-                    .iter()
-                    .chain(&["bug"])
-                    .chain(of_bug)
-                    .map(ToString::to_string),
-            );
-        } else {
-            known.push("retry_ms".into());
-        }
-        known.extend(common::NAMES.map(Into::into));
-        let is_used = |name: &String| {
-            let is_general = locks::is_system_independent(name) || name.starts_with("env.");
-            is_general
-                || known.contains(name)
-                || ["nodes", super::SNAPSHOT_WRITES].contains(&name.as_str())
-        };
-        let name = given.keys().find(|name| !is_used(name))?;
-        Some(format!(
-            "the parameter `{name}` has no effect with its built-in client; use one of {}",
-            known.join(", ")
-        ))
+fn unused_by_client(system: &dyn System, mut params: Params) -> Option<String> {
+    let client = system.client(&Site::planned(HostKind::Local));
+    let own = system.parameters();
+    let mut known = Vec::from_iter(own.iter().map(String::as_str).chain(common::NAMES));
+    if let Ok(kind) = locks::find(&client.name) {
+        params = client.params;
+        // The worker reports an unknown bug.
+        let bug = seeded::asked(kind.name, &params).ok()?;
+        known = [kind.params, &["bug"], bug.map_or(&[], |bug| bug.params)].concat();
+    } else {
+        known.extend(["retry_ms", "nodes", super::SNAPSHOT_WRITES]);
     }
+    params.retain(|name, _| !locks::is_system_independent(name) && !name.starts_with("env."));
+    let name = params.keys().find(|name| !known.contains(&name.as_str()))?;
+    Some(format!("the parameter `{name}` has no effect; remove it"))
 }

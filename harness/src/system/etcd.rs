@@ -12,7 +12,7 @@ use fencepost_nemesis::env::{LeaderHint, Member, Membership, ServerVersion, Tran
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::api::unknown_maintenance;
+use super::api::{bounded, unknown_maintenance};
 use super::cluster::Cluster;
 use super::{
     Facts, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry, SystemError,
@@ -139,9 +139,8 @@ impl System for Etcd {
             "defragment" => ("/v3/maintenance/defragment", json!({})),
             _ => return Err(unknown_maintenance(name)),
         };
-        let done = tokio::time::timeout(MAINTENANCE_TIMEOUT, http::json(node, path, Some(&body)));
-        let late = |_| format!("`{name}` did not end within {MAINTENANCE_TIMEOUT:?}");
-        done.await.map_err(late)?.map(drop)
+        let request = http::json(node, path, Some(&body));
+        bounded(node, MAINTENANCE_TIMEOUT, request).await.map(drop)
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
@@ -173,8 +172,7 @@ async fn status(node: SocketAddr) -> Result<Value, String> {
 }
 
 async fn post(node: SocketAddr, path: &str, body: Value) -> Result<Value, String> {
-    let answer = tokio::time::timeout(ASK, http::json(node, path, Some(&body))).await;
-    answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
+    bounded(node, ASK, http::json(node, path, Some(&body))).await
 }
 
 /// The gateway writes 64-bit numbers as text.
@@ -209,8 +207,11 @@ impl Control {
         let path = format!("/v3/cluster/member/{verb}");
         post(self.0.addr(via)?, &path, body).await.map(drop)
     }
+}
 
-    async fn transfer_to(&self, to: Option<ProcId>) -> Result<(), String> {
+#[async_trait]
+impl TransferLeader for Control {
+    async fn transfer(&self, to: Option<ProcId>) -> Result<(), String> {
         let (ids, leader) = self.ids().await;
         let from = ids.iter().position(|id| *id == Some(leader));
         let from = from.ok_or("no node leads now")?;
@@ -237,13 +238,6 @@ impl LeaderHint for Control {
         let (ids, leader) = self.ids().await;
         let index = ids.iter().position(|id| *id == Some(leader))?;
         Some(ProcId::Node(u32::try_from(index).ok()?))
-    }
-}
-
-#[async_trait]
-impl TransferLeader for Control {
-    async fn transfer(&self, to: Option<ProcId>) -> Result<(), String> {
-        self.transfer_to(to).await
     }
 }
 

@@ -38,8 +38,8 @@ pub(crate) use self::api::{
 };
 pub(crate) use self::common::is_of_disk;
 pub(crate) use self::described::fill::{fill, names as placeholders};
-pub(crate) use self::described::worker_line;
 pub use self::described::{Definition, Promises};
+pub(crate) use self::described::{move_added_keys, worker_line};
 pub(crate) use self::effect::Usage;
 pub(crate) use self::files::names as defined_in_files;
 pub(crate) use self::installation::{Requirement, requirements};

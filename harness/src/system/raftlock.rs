@@ -12,7 +12,7 @@ use fencepost_nemesis::env::{Admin, Format, LeaderHint, Member, Membership, Tran
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::api::odd;
+use super::api::{bounded, odd};
 use super::cluster::Cluster;
 use super::{
     Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, addr, http, servers,
@@ -165,7 +165,9 @@ impl System for Raftlock {
 async fn led(node: SocketAddr) -> Result<String, String> {
     let status = match status(node).await {
         // Older releases have no status endpoint, and are ready once they respond.
-        Err(e) if e.contains("404") => bounded(node, http::json(node, "/healthz", None)).await?,
+        Err(e) if e.contains("404") => {
+            bounded(node, ASK, http::json(node, "/healthz", None)).await?
+        }
         other => other?,
     };
     if leaders(&status).contains(&None) {
@@ -179,15 +181,7 @@ async fn led(node: SocketAddr) -> Result<String, String> {
 }
 
 async fn status(node: SocketAddr) -> Result<Value, String> {
-    bounded(node, http::json(node, "/v1/status", None)).await
-}
-
-async fn bounded(
-    node: SocketAddr,
-    ask: impl Future<Output = Result<Value, String>>,
-) -> Result<Value, String> {
-    let answer = tokio::time::timeout(ASK, ask).await;
-    answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
+    bounded(node, ASK, http::json(node, "/v1/status", None)).await
 }
 
 /// The leader of each group as a node sees it, by replica number.
@@ -222,8 +216,8 @@ impl Control {
     /// Checks that a node is ready, and then fetches `path` from it.
     async fn read(&self, via: ProcId, path: &str) -> Result<Value, String> {
         let node = self.cluster.addr(via)?;
-        bounded(node, async {
-            http::get(&format!("http://{node}/readyz"), None).await?;
+        bounded(node, ASK, async {
+            http::request("GET", &format!("http://{node}/readyz"), "", None).await?;
             http::json(node, path, None).await
         })
         .await
@@ -231,7 +225,7 @@ impl Control {
 
     async fn post(&self, via: ProcId, path: &str, body: Value) -> Result<(), String> {
         let node = self.cluster.addr(via)?;
-        bounded(node, http::json(node, path, Some(&body)))
+        bounded(node, ASK, http::json(node, path, Some(&body)))
             .await
             .map(drop)
     }
@@ -255,10 +249,9 @@ impl TransferLeader for Control {
     /// successor.
     async fn transfer(&self, _to: Option<ProcId>) -> Result<(), String> {
         let leader = self.leader_index().await.ok_or("no node leads now")?;
-        let node = self.cluster.addrs[leader];
-        let body = Value::Object(Params::new());
-        let ask = http::json(node, "/v1/admin/transfer-leader", Some(&body));
-        bounded(node, ask).await.map(|_| ())
+        let path = "/v1/admin/transfer-leader";
+        self.post(ProcId::Node(leader as u32), path, json!({}))
+            .await
     }
 }
 

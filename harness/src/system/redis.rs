@@ -1,7 +1,7 @@
 //! One Redis server. Its clients lock with `SET key owner NX PX`, and the server knows nothing of
 //! locks.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use fencepost_workloads::RedisLink;
 use redis::{Cmd, FromRedisValue, InfoDict};
 use serde::{Deserialize, Serialize};
 
-use super::api::password;
+use super::api::{bounded, password};
 use super::cluster::Cluster;
 use super::{
     Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
@@ -21,6 +21,7 @@ use super::{
 use crate::host::{Host, NodeSpec, Site};
 
 pub(super) const PORT: u16 = 6379;
+const ASK: Duration = Duration::from_secs(2);
 
 /// When Redis syncs its append-only file (`appendfsync`).
 #[derive(Serialize, Deserialize, Default, Clone, Copy, PartialEq, Eq)]
@@ -96,14 +97,8 @@ impl System for Redis {
         let site = host.site();
         let version =
             until_ready("redis", within, || serving(addr(site, 0), &self.password)).await?;
-        let versions = Versions(Cluster::new(host, 1, PORT), self.password.clone());
-        let clock = Clock(vec![site.node_addr(0)], self.password.clone());
-        Ok(Service {
-            version,
-            server_version: Some(Arc::new(versions)),
-            server_clock: Some(Arc::new(clock)),
-            ..Service::default()
-        })
+        let cluster = Cluster::new(host, 1, PORT);
+        Ok(service(cluster, self.password.clone(), version))
     }
 }
 
@@ -171,34 +166,32 @@ pub(super) async fn ask<T: FromRedisValue>(
         .map_err(|e| e.to_string())
 }
 
-pub(super) struct Versions(pub Cluster, pub Password);
-
-#[async_trait]
-impl ServerVersion for Versions {
-    async fn version(&self, id: ProcId) -> Result<String, String> {
-        let version = serving(self.0.addr(id)?, &self.1);
-        let answer = tokio::time::timeout(Duration::from_secs(2), version).await;
-        answer.map_err(|_| format!("{id} does not respond"))?
+/// A service whose servers report their versions and clocks.
+pub(super) fn service(cluster: Cluster, password: Password, version: String) -> Service {
+    let servers = Arc::new(Servers(cluster, password));
+    Service {
+        version,
+        server_version: Some(servers.clone()),
+        server_clock: Some(servers),
+        ..Service::default()
     }
 }
 
-/// Reads a server's clock with TIME.
-pub(super) struct Clock(pub Vec<Ipv4Addr>, pub Password);
+pub(super) struct Servers(pub Cluster, pub Password);
 
 #[async_trait]
-impl ServerClock for Clock {
+impl ServerVersion for Servers {
+    async fn version(&self, id: ProcId) -> Result<String, String> {
+        let node = self.0.addr(id)?;
+        bounded(node, ASK, serving(node, &self.1)).await
+    }
+}
+
+#[async_trait]
+impl ServerClock for Servers {
     async fn server_time(&self, id: ProcId) -> Result<Duration, String> {
-        let ProcId::Node(n) = id else {
-            return Err(format!("{id} is not a server"));
-        };
-        let ip = *self
-            .0
-            .get(n as usize)
-            .ok_or_else(|| format!("{id} is not a Redis server"))?;
-        let ask = ask((ip, PORT).into(), &self.1, &["TIME"]);
-        let (seconds, micros) = tokio::time::timeout(Duration::from_secs(2), ask)
-            .await
-            .map_err(|_| "TIME: no response within 2 s".to_string())??;
+        let node = self.0.addr(id)?;
+        let (seconds, micros) = bounded(node, ASK, ask(node, &self.1, &["TIME"])).await?;
         Ok(Duration::from_secs(seconds) + Duration::from_micros(micros))
     }
 }

@@ -13,7 +13,8 @@ use fencepost_nemesis::env::{LeaderClaims, LeaderHint, Promote, TransferLeader};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::redis::{self, Aof, Clock, PORT};
+use super::cluster::Cluster;
+use super::redis::{self, Aof, PORT, Servers};
 use super::{
     Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
     until_ready,
@@ -190,7 +191,6 @@ impl System for Failover {
             down_after_ms: self.down_after_ms.to_string(),
             failover_timeout_ms: self.failover_timeout_ms.to_string(),
         });
-        let servers = (0..SERVERS).map(|i| site.node_addr(i)).collect();
         Ok(Service {
             version,
             leader_hint: Some(control.clone()),
@@ -198,7 +198,7 @@ impl System for Failover {
             // A promotion resets the sentinels' settings, so it is not offered for the user's own
             // servers.
             promote: ours.then_some(control as Arc<dyn Promote>),
-            server_clock: Some(Arc::new(Clock(servers, None))),
+            server_clock: Some(Arc::new(Servers(Cluster::new(host, SERVERS, PORT), None))),
             ..Service::default()
         })
     }
@@ -236,8 +236,7 @@ struct Control {
 }
 
 async fn ask(addr: SocketAddr, command: &[&str]) -> Result<Value, String> {
-    let answer = tokio::time::timeout(ASK, redis::ask(addr, &None, command)).await;
-    answer.unwrap_or_else(|_| Err(format!("{addr} does not respond")))
+    super::api::bounded(addr, ASK, redis::ask(addr, &None, command)).await
 }
 
 impl Control {

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
-use super::redis::{self, Aof, Clock, PORT, Versions};
+use super::redis::{self, Aof, PORT};
 use super::{Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
@@ -87,13 +87,7 @@ impl System for Redlock {
         for i in 0..self.nodes {
             version = redis::ready("redlock", redis::addr(site, i), within).await?;
         }
-        let servers = (0..self.nodes).map(|i| site.node_addr(i)).collect();
-        let versions = Versions(Cluster::new(host, self.nodes, PORT), None);
-        Ok(Service {
-            version,
-            server_version: Some(Arc::new(versions)),
-            server_clock: Some(Arc::new(Clock(servers, None))),
-            ..Service::default()
-        })
+        let cluster = Cluster::new(host, self.nodes, PORT);
+        Ok(redis::service(cluster, None, version))
     }
 }

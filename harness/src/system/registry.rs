@@ -49,10 +49,7 @@ pub fn open(name: &str, mut params: Params) -> Result<Box<dyn System>, SystemErr
     }
     match files::find(name) {
         Some(Ok(table)) => open_file(&table, params),
-        Some(Err(e)) => Err(SystemError::Params {
-            system: name.into(),
-            reason: e.to_string(),
-        }),
+        Some(Err(e)) => Err(super::api::wrong_params(name, e.to_string())),
         None => Err(SystemError::Unknown {
             name: name.into(),
             known: all()
@@ -77,9 +74,8 @@ pub(super) fn open_file(file: &Definition, given: Params) -> Result<Box<dyn Syst
         *asked = program.into();
     }
     let file = Arc::new(file);
-    configured(&file.name, params, |rest| {
-        described::open(&file, own.into_iter().chain(rest).collect(), open)
-    })
+    let make = |rest| described::open(&file, own.into_iter().chain(rest).collect(), open);
+    configured(&file.name, params, make)
 }
 
 fn configured(

@@ -155,7 +155,7 @@ fn deployment(which: &Which, params: &Params, host: HostKind, has_worker: bool) 
     Some(format!(
         "{nodes:?} {:?} {:?}",
         system.facts(),
-        system.release()
+        which.settings(params).get("release")
     ))
 }
 

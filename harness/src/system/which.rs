@@ -8,7 +8,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::described::{SystemFile, check};
+use super::described::{check, move_added_keys, split_params};
 use super::registry::{open, open_file};
 use super::{Definition, Params, System, SystemError, files, saved};
 use crate::refusal::{self, Refusal};
@@ -56,9 +56,10 @@ impl Which {
             path: path.clone(),
             cause,
         })?;
-        let SystemFile(table) = match toml::from_str::<Inline<toml::Table>>(&text) {
-            Ok(_) => refusal::read::<Inline<SystemFile>>(&path, &text)?.system,
-            Err(_) => refusal::read(&path, &text)?,
+        let inline = || refusal::read_edited::<Inline<Definition>>(&path, &text, move_added_keys);
+        let table = match toml::from_str::<Inline<toml::Table>>(&text) {
+            Ok(_) => inline()?.system,
+            Err(_) => refusal::read_edited(&path, &text, move_added_keys)?,
         };
         let mut found = Self::Described(Arc::new(table));
         found.settle(&path, &text)?;
@@ -96,7 +97,7 @@ impl Which {
     }
 
     /// The system's file, followed by the files that it inherits from.
-    pub(super) fn files(&self) -> impl Iterator<Item = Arc<Definition>> {
+    fn files(&self) -> impl Iterator<Item = Arc<Definition>> {
         let built_in = |name: &str| files::find(name)?.ok();
         let own = match self {
             Self::Named(name) => built_in(name),
@@ -105,15 +106,23 @@ impl Which {
         std::iter::successors(own, move |file| built_in(&file.like))
     }
 
+    /// `given` and the defaults of a user's file, without those to which it gives its own meaning.
+    pub(crate) fn settings(&self, given: &Params) -> Params {
+        match self {
+            Self::Described(file) => split_params(file, given.clone()).1,
+            Self::Named(_) => given.clone(),
+        }
+    }
+
     /// Whether a session ends by design if its server fails a health check.
     pub(crate) fn has_health_checks(&self) -> bool {
-        self.files().find_map(|d| d.hooks.sessions.health_checks) == Some(true)
+        self.files().find_map(|d| d.hooks.health_checks) == Some(true)
     }
 
     /// How many times its TTL a session may last without a renewal.
     #[must_use]
     pub fn expiry_factor(&self) -> u32 {
-        let stated = self.files().find_map(|d| d.hooks.sessions.expiry_factor);
+        let stated = self.files().find_map(|d| d.hooks.expiry_factor);
         stated.unwrap_or(1)
     }
 
@@ -188,7 +197,7 @@ impl<'de> Deserialize<'de> for Which {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Which, A::Error> {
-                let SystemFile(table) = SystemFile::deserialize(MapAccessDeserializer::new(table))?;
+                let table = Definition::deserialize(MapAccessDeserializer::new(table))?;
                 Ok(Which::Described(Arc::new(table)))
             }
         }

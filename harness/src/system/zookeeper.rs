@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use zookeeper_client::{Client, EnsembleUpdate};
 
-use super::api::wrong_params;
+use super::api::{bounded, cause, wrong_params};
 use super::cluster::Cluster;
 use super::{
     Facts, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry, SystemError,
@@ -74,20 +74,7 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
     let (made, mut client) = voting("zookeeper", params, |s: &ZooKeeper| s.nodes)?;
     if !(1..=60_000).contains(&made.tick_ms) {
-        return Err(wrong_params(
-            "zookeeper",
-            "`tick_ms` must be from 1 to 60000",
-        ));
-    }
-    if made
-        .jars
-        .as_ref()
-        .is_some_and(|jars| jars.split(':').any(str::is_empty))
-    {
-        return Err(wrong_params(
-            "zookeeper",
-            "`jars` has an empty path; name a jar or a folder",
-        ));
+        return Err(wrong_params("zookeeper", "`tick_ms` must be 1 to 60000"));
     }
     client
         .entry("leader_ping_ms")
@@ -269,10 +256,7 @@ async fn srvr(node: SocketAddr) -> Result<String, String> {
         stream.read_to_string(&mut text).await?;
         Ok::<_, std::io::Error>(text)
     };
-    match tokio::time::timeout(ASK, ask).await {
-        Ok(answer) => answer.map_err(|e| e.to_string()),
-        Err(_) => Err(format!("{node} does not respond")),
-    }
+    bounded(node, ASK, async { ask.await.map_err(cause) }).await
 }
 
 /// `leader`, `follower` or `standalone`; None while there is no quorum.

@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 
 use fencepost_checker::judge::{JudgeError, judge};
 use fencepost_checker::{
-    CheckError, Engine, Intake, Leases, MODELS, ModelEntry, ModelKind, Options, OwnerBy, exit,
+    CheckError, Engine, Intake, Leases, MODELS, ModelEntry, ModelKind, Options, Outcome, OwnerBy,
+    exit,
 };
 use fencepost_history::import::{Settings, Unit};
 use fencepost_history::{F, ReadError, Value, Writer, units};
@@ -220,10 +221,7 @@ fn check_files(paths: &[PathBuf], args: &Args, ours: bool) -> Result<ExitCode, S
             return Ok(refused(&trouble, &origin));
         }
     };
-    let is_violated = matches!(
-        answer.report.outcome,
-        fencepost_checker::Outcome::Violated(_)
-    );
+    let is_violated = matches!(answer.report.outcome, Outcome::Violated(_));
     if is_violated && !args.independent && propose::has_independent_keys(&origin) {
         return Err(format!(
             "{}: its values are [key value] pairs, as with Jepsen's independent keys; add --independent",

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use fencepost_checker::MODELS;
 use fencepost_history::import::{Settings, import, survey};
-use fencepost_history::{EventType, Process, ReadError, Record, Value};
+use fencepost_history::{Event, EventType, Process, ReadError, Record, Value};
 
 use super::job::{FIRST_ROWS, Trouble};
 use super::origin::Origin;
@@ -20,54 +20,15 @@ struct Seen {
     lease: bool,
     owner: bool,
     fenced_write: bool,
-    pairs: Pairs,
+    /// An invocation is `[key nil]` or `[key [old new]]`, as with Jepsen's independent keys.
+    keyed: bool,
+    /// An invocation is not a `[key value]` pair.
+    unkeyed: bool,
 }
 
-/// The evidence that values are `[key value]` pairs, as with Jepsen's independent keys.
-#[derive(Default)]
-struct Pairs {
-    /// An invocation is `[key nil]` or `[key [old new]]`, which an ordinary value would not be.
-    is_shown: bool,
-    /// An invocation has no pair.
-    is_refuted: bool,
-}
-
-impl Pairs {
-    /// Notes an event of a client, and returns its value without the key.
-    fn see<'v>(&mut self, f: &str, kind: EventType, value: &'v Value) -> &'v Value {
-        let (inner, is_telling) = match (f, value.items()) {
-            ("cas", Some([_, _, new])) => (Some(new), true),
-            ("cas", Some([_, change])) => (change.items().and(Some(change)), true),
-            (_, Some([_, inner])) => (Some(inner), *inner == Value::Null && f != "write"),
-            _ => (None, false),
-        };
-        if kind == EventType::Invoke {
-            let has_key = value
-                .items()
-                .and_then(<[_]>::first)
-                .is_some_and(|key| key.items().is_none());
-            self.is_shown |= is_telling;
-            self.is_refuted |= inner.is_none() || !has_key;
-        }
-        inner.filter(|_| !self.is_refuted).unwrap_or(value)
-    }
-
-    fn have_keys(&self) -> bool {
-        self.is_shown && !self.is_refuted
-    }
-}
-
-/// Whether a history needs `--independent`. Most are ruled out by their first operation.
+/// Whether a history needs `--independent`.
 pub(super) fn has_independent_keys(origin: &Origin) -> bool {
-    let mut pairs = Pairs::default();
-    let records = origin.reader().into_iter().flatten().map_while(Result::ok);
-    for Record { event, .. } in records.filter(|r| matches!(r.event.process, Process::Client(_))) {
-        pairs.see(&event.f, event.kind, &event.value);
-        if pairs.is_refuted || event.key.is_some() {
-            return false;
-        }
-    }
-    pairs.have_keys()
+    streamed(origin, |seen| seen.unkeyed).is_ok_and(|seen| seen.keyed && !seen.unkeyed)
 }
 
 /// The message for a missing `--model`: what the history contains, and which model fits.
@@ -76,7 +37,7 @@ pub(super) fn model(origin: &Origin, mut settings: Settings) -> Result<String, T
     if let [input] = &origin.inputs[..]
         && !survey(input, &settings, FIRST_ROWS).needs_import
     {
-        return streamed(origin).map_err(Trouble::Read);
+        return Ok(streamed(origin, |_| false).map_err(Trouble::Read)?.words());
     }
     let logs = import(&origin.inputs, &settings).or_else(|as_locks| {
         settings.locks = false;
@@ -86,44 +47,46 @@ pub(super) fn model(origin: &Origin, mut settings: Settings) -> Result<String, T
     for Record { event, .. } in logs.records() {
         // Every lock model accepts the renewals of a log.
         if !logs.is_lock_log || &*event.f != "renew" || seen.fence {
-            seen.see(&event.f, event.kind, &event.value);
+            seen.see(&event);
         }
     }
     Ok(seen.words())
 }
 
-fn streamed(origin: &Origin) -> Result<String, ReadError> {
-    let mut seen = Seen::default();
-    for record in origin.reader()? {
-        let e = match record {
-            Ok(r) => r.event,
-            // The order does not matter here.
-            Err(ReadError::OutOfOrder { .. }) => return whole(origin),
-            Err(e) => return Err(e),
-        };
-        if let Process::Client(_) = e.process {
-            seen.see(&e.f, e.kind, &e.value);
+/// Reads the history until `is_enough` holds.
+fn streamed(origin: &Origin, is_enough: fn(&Seen) -> bool) -> Result<Seen, ReadError> {
+    let (mut seen, mut records) = (Seen::default(), origin.reader()?);
+    while let Some(record) = records.next().filter(|_| !is_enough(&seen)) {
+        // The order does not matter here.
+        if let Err(ReadError::OutOfOrder { .. }) = record {
+            origin.whole()?.events.iter().for_each(|e| seen.see(e));
+            break;
         }
+        seen.see(&record?.event);
     }
-    Ok(seen.words())
-}
-
-fn whole(origin: &Origin) -> Result<String, ReadError> {
-    let mut seen = Seen::default();
-    for e in &origin.whole()?.events {
-        if let Process::Client(_) = e.process {
-            seen.see(&e.f, e.kind, &e.value);
-        }
-    }
-    Ok(seen.words())
+    Ok(seen)
 }
 
 impl Seen {
-    fn see(&mut self, f: &str, kind: EventType, value: &Value) {
+    fn see(&mut self, event: &Event) {
+        if !matches!(event.process, Process::Client(_)) {
+            return;
+        }
+        let (f, kind) = (&*event.f, event.kind);
+        let without_key = match (f, event.value.items()) {
+            ("cas", Some([_, change @ Value::List(_)] | [_, _, change])) => Some(change),
+            ("cas", _) | (_, Some([Value::List(_), ..])) => None,
+            (_, Some([_, value])) => Some(value),
+            _ => None,
+        };
+        if kind == EventType::Invoke {
+            self.keyed |= f == "cas" || f != "write" && without_key == Some(&Value::Null);
+            self.unkeyed |= without_key.is_none() || event.key.is_some();
+        }
         if self.operations.len() < 64 && !self.operations.contains(f) {
             self.operations.insert(f.to_owned());
         }
-        let value = self.pairs.see(f, kind, value);
+        let value = without_key.unwrap_or(&event.value);
         let has = |m: &str| value.get(m).is_some_and(|v| *v != Value::Null);
         let write = matches!(f, "read" | "write" | "cas");
         self.fence |= has("fence") && !write && kind == EventType::Ok;
@@ -140,11 +103,8 @@ impl Seen {
             return "a history needs --model, and this one has no operation of any client".into();
         }
         let held = names.join(", ");
-        let keys = if self.pairs.have_keys() {
-            " --independent"
-        } else {
-            ""
-        };
+        let has_keys = self.keyed && !self.unkeyed;
+        let keys = if has_keys { " --independent" } else { "" };
         match self.fits() {
             Some(model) => format!(
                 "a history needs --model: this one has the operations {held}; --model {model}{keys} fits them \

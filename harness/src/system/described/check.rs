@@ -4,19 +4,21 @@
 use fencepost_workloads::locks;
 
 use super::command::{Place, is_url};
-use super::definition::{Definition, SystemFile};
+use super::definition::{Definition, move_added_keys};
 use super::fill::{self, CERTIFICATES, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
 
 /// The maximum of `ready.recovery`. A batch allows each run only ten minutes more than it plans.
 const MAX_RECOVERY_S: u64 = 60;
+/// The keys that say how to start a server.
+const OF_STARTING: &str = "program args env files first user image packages";
 
 /// Parses and validates a system file.
 ///
 /// # Errors
 /// The first problem found, with its location.
 pub(crate) fn read(path: &str, text: &str) -> Result<Definition, Refusal> {
-    let SystemFile(mut made) = refusal::read(path, text)?;
+    let mut made: Definition = refusal::read_edited(path, text, move_added_keys)?;
     made.placed(path);
     check(&made, path, text)?;
     Ok(made)
@@ -77,6 +79,9 @@ fn wrong(d: &Definition) -> Wrong {
         let what = "`promises.lease` is missing; set it to true if a grant expires unless it is renewed, and otherwise to false";
         return said("promises", what);
     }
+    if !matches!(d.hooks.expiry_factor, None | Some(1 | 2)) {
+        return said("expiry_factor", "`expiry_factor` must be 1 or 2");
+    }
     unknown_placeholder(d)
         .or_else(|| wrong_readiness(d))
         .or_else(|| wrong_access(d))
@@ -88,39 +93,24 @@ fn wrong(d: &Definition) -> Wrong {
 /// Refuses a key that the other keys leave without an effect.
 fn without_effect(d: &Definition) -> Wrong {
     let (set, is_running) = (d.said(), d.running().is_some());
-    let has_packages = d.node_tables().iter().any(|n| !n.packages.is_empty());
-    let rules = [
-        (
-            "program args env files first user image packages",
-            is_running,
-            "on servers that are already running",
-        ),
-        (
-            "nodes",
-            set["nodes"].is_number() && set["nodes"] != d.size(),
-            "on servers that are already running",
-        ),
-        (
-            "debian",
-            d.packages.is_empty() && !has_packages,
-            "without `packages`",
-        ),
-        (
-            "network",
-            d.containers.is_empty() && d.services.is_empty(),
-            "without `containers` or `services`",
-        ),
-        (
-            "pause resume kill start",
-            d.endpoints.is_empty(),
-            "without `endpoints`",
-        ),
-    ];
-    let is_set = |key: &&str| !set[key].is_null() || !set["hooks"][key].is_null();
-    rules.into_iter().find_map(|(keys, applies, when)| {
-        let key = keys.split(' ').find(is_set).filter(|_| applies)?;
-        said(key, format!("`{key}` has no effect {when}; remove it"))
-    })
+    let has_packages =
+        !d.packages.is_empty() || d.node_tables().iter().any(|n| !n.packages.is_empty());
+    let hooks = d.hooks.all().map(|(key, _)| key);
+    for key in set.as_object()?.keys().map(String::as_str).chain(hooks) {
+        let is_of_start = OF_STARTING.split(' ').any(|known| known == key);
+        let when = match key {
+            _ if is_of_start && is_running => "on servers that are already running",
+            "nodes" if set[key].is_number() && set[key] != d.size() => "on a list of servers",
+            "debian" if !has_packages => "without `packages`",
+            "network" if !is_running || !d.endpoints.is_empty() => "without containers",
+            "pause" | "resume" | "kill" | "start" if d.endpoints.is_empty() => {
+                "without `endpoints`"
+            }
+            _ => continue,
+        };
+        return said(key, format!("`{key}` has no effect {when}; remove it"));
+    }
+    None
 }
 
 /// A worker belongs to no node, and only its variables can have the servers' addresses.
@@ -133,12 +123,8 @@ fn unfilled_in_worker(d: &Definition) -> Wrong {
             is_address || *name == "here" || d.params.contains_key(*name)
         };
         if let Some(name) = fill::names(&word).find(|name| !is_filled(name)) {
-            let advice =
-                "use a variable such as `URL={addr}` before its program, or `worker_params`";
-            return said(
-                &word,
-                format!("`worker` cannot use `{{{name}}}` there; {advice}"),
-            );
+            let fix = "put a variable such as `URL={addr}` first, or use `worker_params`";
+            return said(&word, format!("`worker` cannot use `{{{name}}}`; {fix}"));
         }
     }
     None
@@ -146,7 +132,7 @@ fn unfilled_in_worker(d: &Definition) -> Wrong {
 
 pub(super) fn uses_placeholder(d: &Definition, name: &str) -> bool {
     let (texts, of_hooks) = texts(d);
-    let mut used = texts.into_iter().chain(of_hooks).flat_map(fill::names);
+    let mut used = texts.iter().chain(&of_hooks).flat_map(|t| fill::names(t));
     used.any(|used| used == name)
 }
 
@@ -156,10 +142,7 @@ fn wrong_maintenance(d: &Definition) -> Wrong {
     let is_wrong = |name: &&String| !(1..=40).contains(&name.len()) || !name.chars().all(is_plain);
     let name = d.hooks.maintenance.keys().find(is_wrong)?;
     let rule = "use 1 to 40 lower-case letters, digits and dashes";
-    said(
-        name,
-        format!("a maintenance hook is named {name:?}; {rule}"),
-    )
+    said(name, format!("a hook is named {name:?}; {rule}"))
 }
 
 /// Refuses a readiness check that could only time out.
@@ -172,19 +155,13 @@ fn wrong_readiness(d: &Definition) -> Wrong {
     for index in 0..d.size() {
         let ready = d.ready_check(index);
         if ready.says.is_some() && ready.run.is_empty() && ready.http.is_none() {
-            return said(
-                "says",
-                "`ready.says` needs `run` or `http`; for a text in the log, use `log`",
-            );
+            return said("says", "`ready.says` needs `run` or `http`; use `log`");
         }
         let Some(path) = ready.http.as_ref().filter(|target| !is_url(target)) else {
             continue;
         };
         if !path.is_empty() && !path.starts_with(['/', '?']) {
-            return said(
-                path,
-                format!("`ready.http` is a path or a URL; write \"/{path}\""),
-            );
+            return said(path, format!("`ready.http` is a path; write \"/{path}\""));
         }
         if d.like.is_empty() && d.port(index).is_none() {
             return said(
@@ -319,10 +296,8 @@ fn unknown_placeholder(d: &Definition) -> Wrong {
                     known.join(", ")
                 ),
             };
-            return Some((
-                format!("{{{name}}}"),
-                format!("unknown placeholder `{{{name}}}`; {hint}"),
-            ));
+            let near = format!("{{{name}}}");
+            return said(&near, format!("unknown placeholder `{near}`; {hint}"));
         }
     }
     None
@@ -330,38 +305,19 @@ fn unknown_placeholder(d: &Definition) -> Wrong {
 
 /// All texts that may contain placeholders: first those of servers and workers, then those of
 /// hooks.
-fn texts(d: &Definition) -> (Vec<&str>, Vec<&str>) {
-    let mut all: Vec<&str> = vec![&d.worker, &d.program];
-    all.extend(d.args.iter().map(String::as_str));
-    all.extend(d.env.values().map(String::as_str));
-    all.extend(d.files.values().map(String::as_str));
-    all.extend(d.lists.values().map(String::as_str));
-    all.extend(
-        d.first
-            .iter()
-            .flat_map(|f| f.run.iter().map(String::as_str)),
-    );
+fn texts(d: &Definition) -> (Vec<&String>, Vec<&String>) {
+    let mut all = vec![&d.worker, &d.program];
+    all.extend(&d.args);
+    all.extend([&d.env, &d.files, &d.lists].iter().flat_map(|t| t.values()));
+    all.extend(d.first.iter().flat_map(|first| &first.run));
     for ready in d.ready_checks() {
-        all.extend(
-            ready
-                .run
-                .iter()
-                .chain(&ready.token)
-                .chain(&ready.http)
-                .map(String::as_str),
-        );
+        all.extend(ready.run.iter().chain(&ready.token).chain(&ready.http));
     }
-    all.extend(
-        d.version
-            .iter()
-            .flat_map(|c| c.run.iter().map(String::as_str)),
-    );
+    all.extend(d.version.iter().flat_map(|command| &command.run));
     for node in d.node_tables() {
         all.push(&node.program);
-        let texts = node.args.iter().chain(node.worker_params.values());
-        all.extend(texts.map(String::as_str));
+        all.extend(node.args.iter().chain(node.worker_params.values()));
     }
-    let hooks = d.hooks.all();
-    let hooks = hooks.flat_map(|(_, c)| c.run.iter().map(String::as_str));
+    let hooks = d.hooks.all().flat_map(|(_, command)| &command.run);
     (all, hooks.collect())
 }

@@ -2,18 +2,25 @@
 //! next to a server or on the controller's machine, and its output is saved in `logs/commands.log`.
 
 use std::fmt;
+use std::fs::File;
 use std::io::Write;
-use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_reports::words::clip;
 use serde::de::{self, MapAccess, SeqAccess, Visitor, value};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::host::{Host, Ran};
+use crate::passwords::mask;
 use crate::system::http;
 
 /// The default timeout of a command.
 const WITHIN: Duration = Duration::from_secs(2);
+/// The most characters that are logged of one output. A readiness check runs every 50 ms.
+const MAX_LOGGED: usize = 10_000;
+
+/// The output of a command, or why it failed.
+pub(super) type Outcome = Result<String, String>;
 
 /// A command, as a list of words. `["a", "b"]` is short for `{ run = ["a", "b"] }`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -76,7 +83,7 @@ pub(super) fn is_url(text: &str) -> bool {
 /// The start of a command's output, for an error message. It is masked first, because a part of a
 /// secret would not be recognised.
 pub(super) fn excerpt(output: &str) -> String {
-    fencepost_reports::words::clip(&crate::passwords::mask(output.trim()), 300)
+    clip(&mask(output.trim()), 300)
 }
 
 impl TryFrom<Table> for Command {
@@ -161,68 +168,38 @@ pub struct Ready {
     pub recovery: Option<Duration>,
 }
 
-/// Runs commands and keeps what they print in `logs/commands.log`.
-#[derive(Clone)]
-pub(crate) struct Runner(pub Arc<dyn Host>);
-
-impl Runner {
-    /// Runs a command whose placeholders are filled in, and returns its output. `name` identifies
-    /// it in errors and in the log.
+impl Command {
+    /// Runs a command whose placeholders are filled in, and returns its output. `key` identifies it
+    /// in errors and in the log.
     ///
     /// # Errors
     /// If it did not start, failed, timed out, or did not print the expected text.
-    pub(crate) async fn run(
-        &self,
-        name: &str,
-        command: &Command,
-        words: &[String],
-        node: usize,
-    ) -> Result<String, String> {
-        let ran = match command.on {
-            Place::Node => self.0.run_beside(node, words, command.within).await,
-            Place::Controller => self.0.run_here(words, command.within).await,
-            Place::Http => Ok(request(words, command.within).await),
+    pub(super) async fn execute(&self, key: &str, host: &dyn Host, node: usize) -> Outcome {
+        let (words, within) = (&self.run[..], self.within);
+        let (ran, shown) = match self.on {
+            Place::Node => (host.run_beside(node, words, within).await, words),
+            Place::Controller => (host.run_here(words, within).await, words),
+            Place::Http => (Ok(request(words, within).await), &words[..1]),
         };
-        let shown = if command.on == Place::Http {
-            1
-        } else {
-            words.len()
-        };
-        let line = format!("{name} ({})", crate::passwords::outline(&words[..shown]));
-        let ran = ran.map_err(|e| format!("{line}: {e}"))?;
-        self.keep(node, &line, &ran);
-        if !ran.ok {
-            let last = ran
-                .output
-                .trim()
-                .lines()
-                .last()
-                .unwrap_or("it printed nothing");
-            return Err(format!("{line}: {}: {}", ran.how, excerpt(last)));
-        }
-        match &command.says {
-            Some(text) if !ran.output.contains(text.as_str()) => Err(format!(
-                "{line} was expected to print {text:?}, but printed {:?}",
-                excerpt(&ran.output)
-            )),
-            _ => Ok(ran.output),
-        }
-    }
-
-    /// Appends the command's output to the log. A failure to do so is only a warning.
-    fn keep(&self, node: usize, line: &str, ran: &Ran) {
-        let path = self.0.logs().join("commands.log");
-        let file = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(path);
-        let text = format!(
-            "node:{node} $ {line}\n{}\n[{}]\n",
-            ran.output.trim_end(),
-            ran.how
-        );
-        if let Err(e) = file.and_then(|mut f| f.write_all(text.as_bytes())) {
+        let line = format!("`{key}` ({})", crate::passwords::outline(shown));
+        let Ran { ok, how, output } = ran.map_err(|e| format!("{line}: {e}"))?;
+        let logged = clip(&mask(output.trim_end()), MAX_LOGGED);
+        let entry = format!("node:{node} $ {line}\n{logged}\n[{how}]\n");
+        let path = host.logs().join("commands.log");
+        let log = File::options().create(true).append(true).open(path);
+        if let Err(e) = log.and_then(|mut log| log.write_all(entry.as_bytes())) {
             tracing::warn!("the output of {line} could not be saved: {e}");
+        }
+        if !ok {
+            let last = output.trim().lines().last().unwrap_or("it printed nothing");
+            return Err(format!("{line}: {how}: {}", excerpt(last)));
+        }
+        match &self.says {
+            Some(text) if !output.contains(text.as_str()) => Err(format!(
+                "{line} was expected to print {text:?}, but printed {:?}",
+                excerpt(&output)
+            )),
+            _ => Ok(output),
         }
     }
 }
@@ -235,11 +212,7 @@ async fn request(words: &[String], within: Duration) -> Ran {
     let (ok, how, output) = match sent.await {
         Ok(Ok(body)) => (true, "succeeded".into(), body),
         Ok(Err(why)) => (false, "failed".into(), why),
-        Err(_) => (
-            false,
-            format!("no response within {within:?}"),
-            String::new(),
-        ),
+        Err(_) => (false, format!("no response within {within:?}"), "".into()),
     };
     Ran { ok, how, output }
 }

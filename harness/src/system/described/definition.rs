@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use fencepost_nemesis::env::Deed;
 use fencepost_workloads::protocol::Promises;
 use serde::de::value::SeqAccessDeserializer;
-use serde::de::{self, MapAccess, SeqAccess, Unexpected, Visitor};
+use serde::de::{self, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
 
 use super::command::{Command, Place, Ready};
-use super::extended::{Extended, Extension};
-use super::promises::SessionPromises;
 use crate::host::{Containers, Running};
 use crate::system::Params;
 
@@ -73,33 +73,24 @@ pub struct Definition {
     pub here: PathBuf,
 }
 
-/// A [`Definition`] that was read together with the keys for which it has no field.
-pub(crate) struct SystemFile(pub Definition);
-
-#[derive(Default)]
-struct AddedKeys {
-    promises: Extended<Promises, SessionPromises>,
-    maintenance: BTreeMap<String, Command>,
-}
-
-impl Extension for AddedKeys {
-    const KEYS: &'static [&'static str] = &["maintenance", "promises"];
-
-    fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, table: &mut A) -> Result<(), A::Error> {
-        match key {
-            "maintenance" => self.maintenance = table.next_value()?,
-            _ => self.promises = table.next_value()?,
-        }
-        Ok(())
+/// `Definition` and `Promises` are released, and cannot get another field. Their newer keys are
+/// therefore moved to `hooks` before a system file, or a scenario's `[system]`, is deserialized.
+pub(crate) fn move_added_keys(file: &mut DeTable<'_>) {
+    match file.get_mut("system").map(Spanned::get_mut) {
+        Some(DeValue::Table(inline)) => return move_added_keys(inline),
+        Some(_) => return,
+        None => {}
     }
-}
-
-impl<'de> Deserialize<'de> for SystemFile {
-    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        let Extended(mut definition, added) = Extended::<Definition, AddedKeys>::deserialize(d)?;
-        definition.hooks.maintenance = added.maintenance;
-        Extended(definition.promises, definition.hooks.sessions) = added.promises;
-        Ok(SystemFile(definition))
+    let mut moved = vec![file.remove_entry("maintenance")];
+    if let Some(DeValue::Table(promises)) = file.get_mut("promises").map(Spanned::get_mut) {
+        moved.extend(["health_checks", "expiry_factor"].map(|key| promises.remove_entry(key)));
+    }
+    for (key, value) in moved.into_iter().flatten() {
+        let empty = Spanned::new(key.span(), DeValue::Table(DeTable::new()));
+        let hooks = file.entry(Spanned::new(key.span(), "hooks".into()));
+        if let DeValue::Table(hooks) = hooks.or_insert(empty).get_mut() {
+            hooks.insert(key, value);
+        }
     }
 }
 
@@ -132,10 +123,7 @@ impl<'de> Deserialize<'de> for Nodes {
             }
 
             fn visit_u64<E: de::Error>(self, n: u64) -> Result<Nodes, E> {
-                let count = usize::try_from(n);
-                count
-                    .map(Nodes::Count)
-                    .map_err(|_| E::invalid_value(Unexpected::Unsigned(n), &self))
+                self.visit_i64(n.try_into().map_err(E::custom)?)
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, all: A) -> Result<Nodes, A::Error> {
@@ -216,43 +204,31 @@ pub struct Hooks {
     pub resume: Option<Command>,
     pub kill: Option<Command>,
     pub start: Option<Command>,
-    /// The file's `[maintenance]` table.
-    #[serde(skip)]
+    /// This and the following fields are filled by [`move_added_keys`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) maintenance: BTreeMap<String, Command>,
-    /// These are kept here because neither `Definition` nor `Promises` can get another field.
-    #[serde(skip)]
-    pub(crate) sessions: SessionPromises,
+    pub(crate) health_checks: Option<bool>,
+    pub(crate) expiry_factor: Option<u32>,
 }
 
 impl Hooks {
-    /// The hooks that are set, each with a description of its purpose.
+    /// The hooks that are set, each with its key.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Command)> {
-        self.with_keys().map(|(_, purpose, hook)| (purpose, hook))
-    }
-
-    /// The key under which this very hook is stored.
-    pub(super) fn key_of(&self, hook: &Command) -> Option<&str> {
-        self.with_keys()
-            .find_map(|(key, _, known)| std::ptr::eq(known, hook).then_some(key))
-    }
-
-    fn with_keys(&self) -> impl Iterator<Item = (&str, &'static str, &Command)> {
         let all = [
-            ("setup", "set up", &self.setup),
-            ("serves", "does it serve", &self.serves),
-            ("leader", "who leads", &self.leader),
-            ("transfer", "hand over the lead", &self.transfer),
-            ("promote", "promote", &self.promote),
-            ("clock", "read the clock", &self.clock),
-            ("pause", "pause", &self.pause),
-            ("resume", "resume", &self.resume),
-            ("kill", "kill", &self.kill),
-            ("start", "start", &self.start),
+            ("setup", &self.setup),
+            ("serves", &self.serves),
+            ("leader", &self.leader),
+            ("transfer", &self.transfer),
+            ("promote", &self.promote),
+            ("clock", &self.clock),
+            ("pause", &self.pause),
+            ("resume", &self.resume),
+            ("kill", &self.kill),
+            ("start", &self.start),
         ];
-        let maintenance = self.maintenance.iter();
         all.into_iter()
-            .filter_map(|(key, purpose, hook)| Some((key, purpose, hook.as_ref()?)))
-            .chain(maintenance.map(|(key, hook)| (key.as_str(), "maintenance", hook)))
+            .filter_map(|(what, c)| Some((what, c.as_ref()?)))
+            .chain(self.maintenance.values().map(|c| ("maintenance", c)))
     }
 
     pub fn of(&self, deed: Deed) -> Option<&Command> {
@@ -381,7 +357,7 @@ impl Definition {
         self.hooks.of(deed).is_some()
     }
 
-    /// Every command that may run: its purpose, where it runs, and its words before placeholders
+    /// Every command that may run: its key, where it runs, and its words before placeholders
     /// are filled in.
     #[must_use]
     pub fn commands(&self) -> Vec<(&'static str, Place, &[String])> {
@@ -390,7 +366,7 @@ impl Definition {
             .chain(self.hooks.all())
             .map(|(what, c)| (what, c.on, &c.run[..]));
         let ready = self.ready_checks().filter(|ready| !ready.run.is_empty());
-        let ready = ready.map(|ready| ("is it ready", ready.on, &ready.run[..]));
+        let ready = ready.map(|ready| ("ready", ready.on, &ready.run[..]));
         ready.chain(named).collect()
     }
 
@@ -418,15 +394,6 @@ impl Definition {
         let mut own = serde_json::to_value(self).unwrap_or_default();
         if let Some(members) = own.as_object_mut() {
             members.retain(|key, value| default.get(key) != Some(value));
-        }
-        if !self.hooks.maintenance.is_empty() {
-            own["maintenance"] = serde_json::json!(self.hooks.maintenance);
-        }
-        if let Some(promised) = self.hooks.sessions.health_checks {
-            own["promises"]["health_checks"] = promised.into();
-        }
-        if let Some(factor) = self.hooks.sessions.expiry_factor {
-            own["promises"]["expiry_factor"] = factor.into();
         }
         own
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
-use super::command::{Command, Place, Runner, is_url};
+use super::command::{Command, Outcome, Place, is_url};
 use super::definition::Definition;
 use crate::certificates::authority;
 use crate::host::{Host, Site};
@@ -92,32 +92,18 @@ impl Filler<'_> {
             return self.fill(target);
         }
         let tls = self.system.server_info(self.node).tls;
-        let origin = if tls {
-            "https://{addr}"
-        } else {
-            "http://{addr}"
-        };
-        self.fill(origin) + &self.fill(target)
+        let scheme = if tls { "https" } else { "http" };
+        self.fill(&format!("{scheme}://{{addr}}{target}"))
     }
 
-    /// Runs a command of the system file for this node, and returns its output.
-    pub(super) async fn run(
-        self,
-        host: &Arc<dyn Host>,
-        command: &Command,
-    ) -> Result<String, String> {
-        let (d, mut words) = (&self.system.definition, self.all(&command.run));
+    /// Runs a command of the system file for this node. `key` is its key in that file.
+    pub(super) async fn run(self, host: &Arc<dyn Host>, key: &str, command: &Command) -> Outcome {
+        let mut filled = command.clone();
+        filled.run = self.all(&command.run);
         if let (Place::Http, Some(target)) = (command.on, command.run.get(1)) {
-            words[1] = self.url(target);
+            filled.run[1] = self.url(target);
         }
-        let name = match d.hooks.key_of(command) {
-            Some(key) => format!("the hook `{key}`"),
-            None if d.version.as_ref() == Some(command) => "`version`".into(),
-            None => "`ready`".into(),
-        };
-        Runner(host.clone())
-            .run(&name, command, &words, self.node)
-            .await
+        filled.execute(key, host.as_ref(), self.node).await
     }
 
     fn value(&self, name: &str) -> Option<String> {

@@ -11,8 +11,8 @@ use fencepost_nemesis::env::{
     Deed, Elsewhere, LeaderClaims, LeaderHint, Promote, ServerClock, TransferLeader,
 };
 
-use super::command::{Command, excerpt};
-use super::fill::{Filler, Known};
+use super::command::{Command, Outcome, excerpt};
+use super::fill::Known;
 use super::ready;
 use crate::host::{Host, Running, Undo};
 use crate::system::Service;
@@ -57,7 +57,7 @@ impl Hooks {
         };
         let ask = |node| async move {
             let began = Instant::now();
-            let answer = self.run(command, node, None).await;
+            let answer = self.run("leader", node, None).await;
             (answer, began.elapsed() >= command.within)
         };
         let answers = futures_util::future::join_all(nodes.iter().copied().map(ask)).await;
@@ -79,17 +79,12 @@ impl Hooks {
         claims
     }
 
-    async fn run(
-        &self,
-        command: &Command,
-        node: usize,
-        to: Option<usize>,
-    ) -> Result<String, String> {
-        let filler = Filler {
-            to,
-            ..self.system.filler(self.host.site(), node)
-        };
-        filler.run(&self.host, command).await
+    async fn run(&self, key: &str, node: usize, to: Option<usize>) -> Outcome {
+        let hooks = &self.system.definition.hooks;
+        let (_, command) = hooks.all().find(|(name, _)| *name == key).ok_or(MISSING)?;
+        let mut filler = self.system.filler(self.host.site(), node);
+        filler.to = to;
+        filler.run(&self.host, key, command).await
     }
 
     /// The words of a command for a node, wrapped so that it works from any directory.
@@ -103,14 +98,7 @@ impl Hooks {
     /// Finds the leader. With `says`, it is the first node at which the hook prints that text.
     /// Otherwise it is the node that the first output names.
     async fn leading(&self) -> Option<usize> {
-        let command = self.system.definition.hooks.leader.as_ref()?;
-        let nodes = 0..self.system.size;
-        let asked = nodes.map(|node| self.run(command, node, None));
-        let answers = futures_util::future::join_all(asked).await;
-        if command.says.is_some() {
-            return answers.iter().position(Result::is_ok);
-        }
-        answers.iter().flatten().find_map(|said| self.named(said))
+        self.taker(Some(self.leader().await?), None).await.ok()
     }
 
     /// Finds the node whose number, name or address appears in a text.
@@ -145,8 +133,7 @@ impl Hooks {
 #[async_trait]
 impl LeaderHint for Hooks {
     async fn leader(&self) -> Option<ProcId> {
-        let index = self.leading().await?;
-        Some(ProcId::Node(u32::try_from(index).ok()?))
+        self.claims().await.claimants.first().copied()
     }
 
     async fn claims(&self) -> LeaderClaims {
@@ -163,17 +150,10 @@ impl LeaderHint for Hooks {
 impl TransferLeader for Hooks {
     /// Runs the hook on the current leader.
     async fn transfer(&self, to: Option<ProcId>) -> Result<(), String> {
-        let command = self
-            .system
-            .definition
-            .hooks
-            .transfer
-            .as_ref()
-            .ok_or(MISSING)?;
         let leads = self.leading().await;
         let taker = self.taker(to, leads).await?;
         let at = leads.ok_or("no server leads now")?;
-        self.run(command, at, Some(taker)).await.map(|_| ())
+        self.run("transfer", at, Some(taker)).await.map(|_| ())
     }
 }
 
@@ -181,26 +161,16 @@ impl TransferLeader for Hooks {
 impl Promote for Hooks {
     /// Runs the hook on the node that is to become the leader.
     async fn promote(&self, to: Option<ProcId>) -> Result<(), String> {
-        let command = self
-            .system
-            .definition
-            .hooks
-            .promote
-            .as_ref()
-            .ok_or(MISSING)?;
         let taker = self.taker(to, self.leading().await).await?;
-        self.run(command, taker, Some(taker)).await.map(|_| ())
+        self.run("promote", taker, Some(taker)).await.map(|_| ())
     }
 }
 
 #[async_trait]
 impl ServerClock for Hooks {
     async fn server_time(&self, id: ProcId) -> Result<Duration, String> {
-        let command = self.system.definition.hooks.clock.as_ref().ok_or(MISSING)?;
-        let ProcId::Node(n) = id else {
-            return Err(format!("{id} is not a server"));
-        };
-        let said = self.run(command, n as usize, None).await?;
+        let node = self.taker(Some(id), None).await?;
+        let said = self.run("clock", node, None).await?;
         time(&said).ok_or_else(|| format!("no time in {:?}", excerpt(&said)))
     }
 }
@@ -215,10 +185,11 @@ impl Elsewhere for Hooks {
         let hooks = &self.system.definition.hooks;
         let command = hooks.of(deed).ok_or(MISSING)?;
         let node = self.taker(Some(id), None).await?;
-        let back = match deed {
-            Deed::Pause => hooks.of(Deed::Resume),
-            Deed::Kill => hooks.of(Deed::Start),
-            Deed::Resume | Deed::Start => None,
+        let (key, back) = match deed {
+            Deed::Pause => ("pause", hooks.of(Deed::Resume)),
+            Deed::Kill => ("kill", hooks.of(Deed::Start)),
+            Deed::Resume => ("resume", None),
+            Deed::Start => ("start", None),
         };
         if let Some(back) = back {
             let undo = self.as_seen_outside(back, node);
@@ -226,7 +197,7 @@ impl Elsewhere for Hooks {
             let owed = self.host.owe(Undo { undo, within });
             owed.map_err(|e| e.to_string())?;
         }
-        self.run(command, node, None).await?;
+        self.run(key, node, None).await?;
         match deed {
             Deed::Resume | Deed::Start => {
                 let undone = self.host.undone(&self.as_seen_outside(command, node));

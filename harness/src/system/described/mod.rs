@@ -4,7 +4,6 @@
 pub(super) mod check;
 mod command;
 mod definition;
-mod extended;
 pub(super) mod fill;
 mod hooks;
 mod params;
@@ -15,7 +14,7 @@ mod system;
 pub use fencepost_workloads::protocol::Promises;
 
 pub use self::definition::Definition;
-pub(super) use self::definition::SystemFile;
+pub(crate) use self::definition::move_added_keys;
 pub(super) use self::params::split as split_params;
 pub(crate) use self::params::worker_line;
 pub(super) use self::system::open;

@@ -2,34 +2,7 @@
 //! inherits them with `like`. For example, its grants are not assumed to be durable. The checks
 //! rely on these promises, so each default is the weakest.
 
-use serde::de::{Error, MapAccess};
-
-use super::extended::Extension;
 use crate::system::Facts;
-
-/// The promises that only a system file can make.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct SessionPromises {
-    /// A session ends if its server fails a health check.
-    pub health_checks: Option<bool>,
-    /// A session may last this many times its TTL.
-    pub expiry_factor: Option<u32>,
-}
-
-impl Extension for SessionPromises {
-    const KEYS: &'static [&'static str] = &["health_checks", "expiry_factor"];
-
-    fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, table: &mut A) -> Result<(), A::Error> {
-        match key {
-            "health_checks" => self.health_checks = Some(table.next_value()?),
-            _ => match table.next_value()? {
-                factor @ 1..=2 => self.expiry_factor = Some(factor),
-                _ => return Err(Error::custom("`expiry_factor` must be 1 or 2")),
-            },
-        }
-        Ok(())
-    }
-}
 
 #[must_use]
 pub(crate) fn least(name: &str, nodes: usize) -> Facts {

@@ -10,10 +10,9 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::command::{Command, excerpt};
+use super::command::{Command, Place};
 use super::fill::Known;
 use crate::host::{Host, Running};
-use crate::system::http;
 
 /// The timeout of one attempt.
 pub(super) const ASK: Duration = Duration::from_secs(2);
@@ -51,29 +50,22 @@ pub(super) async fn serves(
             return Err(format!("{addr}: nothing is listening"));
         }
     }
-    if let Some(path) = &ready.http {
-        let url = filler.url(path);
-        let token = ready.token.as_ref().map(|token| filler.fill(token));
-        let answered = timeout(ASK, http::request("GET", &url, "", token.as_deref())).await;
-        let body = answered.map_err(|_| format!("{url}: no response"))?;
-        let body = body.map_err(|why| excerpt(&why))?;
-        if let Some(text) = ready.says.as_ref().filter(|_| ready.run.is_empty())
-            && !body.contains(text)
-        {
-            return Err(format!(
-                "{url} returned {:?} instead of {text:?}",
-                excerpt(&body)
-            ));
-        }
+    let command = |on, run, says| Command {
+        run,
+        on,
+        says,
+        within: ASK,
+    };
+    if let Some(target) = ready.http.clone() {
+        let token = ready.token.clone().unwrap_or_default();
+        let says = ready.says.clone().filter(|_| ready.run.is_empty());
+        let words = vec!["GET".into(), target, String::new(), token];
+        let request = command(Place::Http, words, says);
+        filler.run(host, "ready.http", &request).await?;
     }
     if !ready.run.is_empty() {
-        let command = Command {
-            run: ready.run.clone(),
-            on: ready.on,
-            says: ready.says.clone(),
-            within: ASK,
-        };
-        filler.run(host, &command).await?;
+        let command = command(ready.on, ready.run.clone(), ready.says.clone());
+        filler.run(host, "ready.run", &command).await?;
     }
     if let Some(text) = &ready.log {
         let path = host.logs().join(format!("node-{node}.log"));

@@ -39,17 +39,13 @@ type Open = fn(&str, Params) -> Result<Box<dyn System>, SystemError>;
 /// # Errors
 /// If neither the definition nor its client knows a parameter.
 pub(crate) fn open(
-    definition: &Arc<Definition>,
+    d: &Arc<Definition>,
     mut given: Params,
     by_name: Open,
 ) -> Result<Box<dyn System>, SystemError> {
-    let d = definition;
-    let mut params = d.params.clone();
-    for (name, value) in &mut params {
-        if let Some(own) = given.get(name) {
-            *value = own.clone();
-        }
-    }
+    let all = Params::from_iter(d.params.clone().into_iter().chain(given.clone()));
+    let mut params = all.clone();
+    params.retain(|name, _| d.params.contains_key(name));
     let mut made = Described {
         is_set_up: AtomicBool::new(false),
         known: Known {
@@ -60,16 +56,9 @@ pub(crate) fn open(
         },
         client: Params::new(),
     };
-    let all = given.clone();
     if !d.worker.is_empty() || d.lacks_client() {
         // A user's worker gets all parameters, because only it knows which it accepts.
-        made.client = made
-            .known
-            .params
-            .clone()
-            .into_iter()
-            .chain(given.clone())
-            .collect();
+        made.client = all.clone();
         for (name, value) in &mut made.client {
             // `--param` keeps 0.50 as text, but the default shows that the worker expects a number.
             if d.params.get(name).is_some_and(Value::is_number)
@@ -92,27 +81,14 @@ pub(crate) fn open(
         made.take_after(std::mem::take(&mut given), by_name)?;
     }
     let size = made.known.size;
-    if let Some(nodes) = all.get(NODES).filter(|nodes| **nodes != size)
-        && (nodes.is_number() || !d.params.contains_key(NODES))
-    {
-        return Err(made.wrong(format!(
-"the parameter `nodes` is {nodes}, but its file fixes the number of servers at {size}; describe the cluster in a system file (see `fencepost explain adding-a-system`)"
-)));
-    }
-    match given.keys().next() {
-        None => Ok(Box::new(made)),
-        Some(name) if d.params.contains_key(name) => Err(made.wrong(format!(
-            "nothing uses the parameter `{name}`; write `{{{name}}}` where it belongs, or remove it"
-        ))),
-        Some(name) => Err(made.wrong(format!(
-            "unknown parameter `{name}`; `params` declares [{}]",
-            d.params
-                .keys()
-                .map(String::as_str)
-                .collect::<Vec<_>>()
-                .join(", ")
-        ))),
-    }
+    let declared = Vec::from_iter(d.params.keys().map(String::as_str)).join(", ");
+    let reason = match given.keys().next() {
+        Some(name) if d.params.contains_key(name) => format!("nothing uses `params.{name}`"),
+        Some(name) => format!("unknown parameter `{name}`; `params` declares [{declared}]"),
+        None if all.get(NODES).is_none_or(|nodes| *nodes == size) => return Ok(Box::new(made)),
+        None => format!("its file fixes the number of servers at {size}; remove --param nodes"),
+    };
+    Err(made.wrong(reason))
 }
 
 fn of_client(client: &str, name: &str) -> bool {
@@ -153,10 +129,10 @@ impl Described {
         self.known.like = Some(like.into());
         let is_unused = |port: &u16| (0..wanted).all(|node| self.port(node) != Some(*port));
         let stated = (0..wanted).filter_map(|node| d.port(node));
-        match stated.filter(|_| d.endpoints.is_empty()).find(is_unused) {
-Some(port) => Err(self.wrong(format!("`{}` cannot be moved to port {port}; remove `port`, or replace `like` with `client`", d.like))),
-None => Ok(()),
-}
+        if let Some(port) = stated.filter(|_| d.endpoints.is_empty()).find(is_unused) {
+            return Err(self.wrong(format!("`like` cannot use port {port}; remove `port`")));
+        }
+        Ok(())
     }
 
     /// The specification of a server to start: that of `like`, with the definition's own keys
@@ -216,7 +192,7 @@ None => Ok(()),
         let on = |node| self.known.filler(host.site(), node);
         if let Some(setup) = &hooks.setup
             && !self.is_set_up.swap(true, Ordering::Relaxed)
-            && let Err(reason) = on(0).run(host, setup).await
+            && let Err(reason) = on(0).run(host, "setup", setup).await
         {
             let (system, within) = (system.clone(), Duration::ZERO);
             return Err(SystemError::NotReady {
@@ -226,7 +202,7 @@ None => Ok(()),
             });
         }
         for (node, serves) in (0..self.known.size).zip(hooks.serves.iter().cycle()) {
-            until_ready(system, within, || on(node).run(host, serves)).await?;
+            until_ready(system, within, || on(node).run(host, "serves", serves)).await?;
         }
         Ok(())
     }
@@ -246,7 +222,8 @@ None => Ok(()),
         let Some(command) = &self.known.definition.version else {
             return Ok(String::new());
         };
-        let said = self.known.filler(host.site(), 0).run(host, command).await?;
+        let filler = self.known.filler(host.site(), 0);
+        let said = filler.run(host, "version", command).await?;
         version_in(&said).ok_or_else(|| format!("no version in {:?}", excerpt(&said)))
     }
 }
@@ -383,7 +360,7 @@ impl System for Described {
         match (own, &self.known.like) {
             (Some(hook), _) => {
                 let filler = self.known.filler(host.site(), node);
-                filler.run(host, hook).await.map(drop)
+                filler.run(host, name, hook).await.map(drop)
             }
             (None, Some(like)) => like.maintain(host, name, node).await,
             (None, None) => Err(unknown_maintenance(name)),

@@ -341,7 +341,7 @@ fn maintenance_hooks_are_added_to_the_inherited_ones() {
     let system = made(&file("compact = ['true']\nback-up.http = '/save'"), "{}").unwrap();
     assert_eq!(system.maintenance(), ["back-up", "compact", "defragment"]);
     for (hook, expected) in [
-        ("Back_up = ['true']", "3:1: a maintenance hook is named"),
+        ("Back_up = ['true']", "3:1: a hook is named"),
         ("save = ['{adr}']", "3:10: unknown placeholder"),
         ("save = []", "3:8: the command is empty"),
     ] {

@@ -2,4 +2,4 @@
         with:
           distribution: temurin
           # This must be a JDK that builds your project.
-          java-version: "@JDK@"
+          java-version: "21"

@@ -163,7 +163,6 @@ fn the_language_is_that_of_the_project() {
             read(WORKFLOW).contains("setup-java"),
             worker == "Worker.java"
         );
-        assert!(!read(WORKFLOW).contains("@JDK@"));
         let has_build = read("gate.toml").contains("\nbuild = ");
         assert_eq!(stdout(&out).contains("`Repeat:`"), has_build);
         assert_eq!(stdout(&out).contains("--lang"), names == "README.md");
