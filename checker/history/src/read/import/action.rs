@@ -339,7 +339,9 @@ impl<'s> Actions<'s> {
         let is_name = |word: &str| {
             let word = unquoted(word);
             let is_in = |name: &Arc<str>| {
-                **name == *word || name.contains(' ') && name.split(' ').any(|part| part == word)
+                **name == *word
+                    || word.contains(' ') && name.ends_with(word)
+                    || name.contains(' ') && name.split(' ').any(|part| part == word)
             };
             known.iter().any(is_in) && !phrase::is_known(word)
         };

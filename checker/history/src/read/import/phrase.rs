@@ -281,11 +281,13 @@ pub(super) fn unquoted(word: &str) -> &str {
 pub(super) fn units(text: &str) -> Vec<&str> {
     let (mut units, mut start) = (Vec::new(), 0);
     while start <= text.len() {
-        let before = units.last().copied().unwrap_or_default();
-        let name_end = enclosed_name_end(text, start, before).unwrap_or(start);
-        let end = text[name_end..]
-            .find(' ')
-            .map_or(text.len(), |n| name_end + n);
+        // In "lock for job [nightly report]", "job" is a part of the name.
+        let before = match units[..] {
+            [.., before @ "for", _] | [.., before] => before,
+            [] => "",
+        };
+        let end = enclosed_name_end(text, start, before).unwrap_or(start);
+        let end = text[end..].find(' ').map_or(text.len(), |n| end + n);
         units.push(&text[start..end]);
         start = end + 1;
     }
@@ -294,13 +296,15 @@ pub(super) fn units(text: &str) -> Vec<&str> {
 
 /// Where the quote or bracket closes that the word at `start` opens, if it encloses a name of
 /// several words. `before` is the previous word.
-fn enclosed_name_end(text: &str, start: usize, before: &str) -> Option<usize> {
+pub(super) fn enclosed_name_end(text: &str, start: usize, before: &str) -> Option<usize> {
     let word = text[start..].split(' ').next()?;
-    // As in `Lock('nightly report')`.
-    let in_call = word
-        .find('(')
-        .filter(|at| word[at + 1..].starts_with(['\'', '"']));
-    let mut chars = text[start + in_call.map_or(0, |at| at + 1)..].chars();
+    // As in `Lock('nightly report')` and `lock[nightly report]`.
+    let opening = word.find(['\'', '"', '[']);
+    let in_call = opening.filter(|at| {
+        word[..*at].ends_with('(') || has_noun(&word[..*at]) && word[*at..].starts_with('[')
+    });
+    let before = in_call.map_or(before, |at| &word[..at]);
+    let mut chars = text[start + in_call.unwrap_or(0)..].chars();
     let open = chars.next()?;
     let (_, close) = "'\"`“‘[(<{"
         .chars()
@@ -316,7 +320,7 @@ fn enclosed_name_end(text: &str, start: usize, before: &str) -> Option<usize> {
     let (first, _) = inside.split_once(' ')?;
     let follows_noun = lookup(unquoted(before)) == Some(Noun);
     // As in "(token 7)", "[not held]" and "release of lock: 'timed out'".
-    let is_detail = has_digit(inside) && (lookup(first).is_some() || has_digit(first));
+    let is_detail = has_digit(inside) && inside.split(' ').take(2).any(|w| lookup(w).is_some());
     let is_result = matches!(tense(inside), Some(Fail | Info)) || has_word(OTHERS, first);
     let is_name = match open {
         '(' => follows_noun && !is_detail && !is_result,
@@ -364,6 +368,11 @@ pub(super) fn values(text: &str) -> Vec<(&'static str, String)> {
         let follows_name = found.last().is_some_and(|(name, value)| {
             *name == "msg.lock" && value.eq_ignore_ascii_case(&before)
         });
+        // As in "lock for job 'nightly report'".
+        let completes_name = follows_name
+            && at(n.checked_sub(2)) == "for"
+            && !has_digit(&before)
+            && (written.starts_with(['\'', '"']) || word.contains(' '));
         let name = match (&*before, meaning(&before).role) {
             ("for" | "of" | "ttl" | "lease", _) if time.is_some() => "msg.ttl",
             _ if time.is_some() => continue,
@@ -389,7 +398,9 @@ pub(super) fn values(text: &str) -> Vec<(&'static str, String)> {
         match found.iter_mut().find(|(other, _)| *other == name) {
             Some((_, first)) if is_labelled || is_address(first) => *first = value,
             // Two plain words are more likely prose than a name.
-            Some((_, first)) if has_digit(word) => *first = format!("{first} {value}"),
+            Some((_, first)) if has_digit(word) || completes_name => {
+                *first = format!("{first} {value}")
+            }
             Some(_) => {}
             None => found.push((name, value)),
         }

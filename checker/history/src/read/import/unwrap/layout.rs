@@ -154,9 +154,16 @@ impl Layout {
                 return Err("this is a part of a JSON object".into());
             }
             in_prefix = in_prefix && !(is_known(unquoted(word)) && phrase::has_verb(word));
-            // A name in quotes may contain a date or a level.
+            // A name in quotes may contain a date, a level or a pair.
             let before = tokens.last().and_then(Token::word);
-            in_prefix &= !(word.starts_with(['\'', '"']) && before.is_some_and(is_known));
+            let before = before.filter(|w| word.starts_with(['\'', '"']) && is_known(w));
+            let name_end = before.and_then(|before| phrase::enclosed_name_end(rest, 0, before));
+            let end = |at: usize| {
+                rest[at..]
+                    .find(char::is_whitespace)
+                    .map_or(rest.len(), |n| at + n)
+            };
+            let word = name_end.map_or(word, |at| &rest[..end(at)]);
             tokens.push(Token::Word(word));
             rest = &rest[word.len()..];
         }
