@@ -101,6 +101,12 @@ async fn live(host: &Arc<dyn Host>, system: &dyn System, kind: HostKind) -> Resu
     );
     let mut did = vec![service.version.clone()];
     clocks(&service, nodes.len(), &mut did).await;
+    for task in system.maintenance() {
+        for node in 0..nodes.len() {
+            system.maintain(host, &task, node).await.unwrap();
+        }
+        did.push(task);
+    }
     leadership(&service, &mut did).await;
     if !nodes.is_empty() {
         let begun = Instant::now();

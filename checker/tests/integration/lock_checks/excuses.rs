@@ -202,8 +202,8 @@ fn a_health_check_excuses_a_lost_session_but_not_a_second_holder() {
     };
     let lost = |s: Script| s.t(300).lost_for(0, "a", 1, 300, "not-held");
     let fails = |s: Script| verdict(&s, &[Excuse::HealthCheck]).outcome == Outcome::Violated;
-    assert!(!fails(lost(brief(held(5000), "partition"))));
+    assert!(!fails(lost(brief(held(5000), "cut"))));
     assert!(fails(lost(held(5000))));
-    assert!(fails(lost(brief(held(100), "partition"))));
-    assert!(fails(lost(brief(held(5000), "partition").grant(1, "b", 2))));
+    assert!(fails(lost(brief(held(100), "cut"))));
+    assert!(fails(lost(brief(held(5000), "cut").grant(1, "b", 2))));
 }

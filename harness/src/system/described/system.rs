@@ -310,7 +310,10 @@ impl System for Described {
 
     fn parameters(&self) -> Vec<String> {
         let inherited = self.known.like.iter().flat_map(|like| like.parameters());
-        inherited.chain(self.known.params.keys().cloned()).collect()
+        let d = &self.known.definition;
+        let is_used = |name: &&String| !d.worker.is_empty() || params::is_used_by_file(d, name);
+        let own = d.params.keys().filter(is_used);
+        inherited.chain(own.cloned()).collect()
     }
 
     fn server_test_params(&self) -> Params {
