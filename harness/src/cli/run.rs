@@ -253,10 +253,15 @@ fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
 /// # Errors
 /// The error that `fencepost run` would print.
 pub(crate) fn check(command: &[String]) -> Result<(), String> {
-    let s = options(parse(command)?)?.scenario;
+    let options = options(parse(command)?)?;
+    let s = &options.scenario;
     stores::find(&s.store.kind).map_err(|e| e.to_string())?;
-    s.system.open(s.params).map_err(|e| e.to_string())?;
-    Ok(())
+    let system = s.system.open(s.params.clone()).map_err(|e| e.to_string())?;
+    // A batch skips a scenario that does not fit running servers, such as one with `disk`.
+    if system.running().is_some() {
+        return Ok(());
+    }
+    options.check_settings(&*system).map_err(|e| e.to_string())
 }
 
 fn valid(s: &Scenario, has_worker: bool) -> Result<(), String> {

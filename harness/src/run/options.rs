@@ -8,6 +8,7 @@ use fencepost_reports::terminal::Digest;
 
 use super::core::Figures;
 use crate::scenario::Scenario;
+use crate::system::{System, SystemError, Usage};
 
 /// The inputs of a run.
 #[derive(Clone, Debug)]
@@ -42,4 +43,16 @@ pub(crate) struct Report {
     pub failure: Option<String>,
     /// The machines, if the run used several.
     pub machines: Vec<fencepost_history::run::MachineFacts>,
+}
+
+impl Options {
+    pub(crate) fn check_settings(&self, system: &dyn System) -> Result<(), SystemError> {
+        let usage = Usage {
+            params: &self.scenario.params,
+            host: self.scenario.host,
+            has_image: self.image.is_some(),
+            has_worker: self.worker.is_some(),
+        };
+        usage.check(&self.scenario.system, system)
+    }
 }

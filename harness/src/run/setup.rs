@@ -62,6 +62,7 @@ impl Setup {
             fits::fits(s, promised.facts())?;
         }
         fits::may_touch(s, system.running().as_ref())?;
+        options.check_settings(&*system)?;
         let store_kind = stores::find(&s.store.kind).map_err(|e| RunError::Wrong(e.to_string()))?;
         let run_id = testbed::new_run_id();
         let folder = match &options.out {
@@ -271,7 +272,7 @@ impl Setup {
     ) -> Result<Sender<fencepost_history::Event>, RunError> {
         let own_log = self.store_kind.home == Home::Witness;
         let log = own_log.then(|| self.folder.file("store.jsonl"));
-        let excuses = self.scenario.allow.excuses.clone();
+        let excuses = self.scenario.excuses();
         fail_fast::observe(self.file.clone(), excuses, self.promised.clone(), log, core)
             .map_err(RunError::io("starting the thread of the checks"))
     }

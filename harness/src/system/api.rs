@@ -76,6 +76,12 @@ pub trait System: Send + Sync {
         None
     }
 
+    /// The names of the system's own parameters, without those of a built-in client and those that
+    /// every system has.
+    fn parameters(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The parameters that `fencepost test --servers` sets unless the user does, such as a lower
     /// snapshot threshold.
     fn server_test_params(&self) -> Params {
@@ -193,11 +199,20 @@ pub(crate) fn params<T: serde::de::DeserializeOwned>(
         if let Some((name, _)) = culprit.filter(|_| !reason.starts_with("unknown field")) {
             reason = format!("parameter `{name}`: {reason}");
         }
-        SystemError::Params {
-            system: system.into(),
-            reason,
-        }
+        wrong_params(system, reason)
     })
+}
+
+/// The names of the parameters that [`params`] has read into this struct.
+pub(super) fn field_names(settings: &impl serde::Serialize) -> Vec<String> {
+    let fields = serde_json::to_value(settings).unwrap_or_default();
+    let names = fields.as_object().into_iter().flat_map(Params::keys);
+    names.cloned().collect()
+}
+
+pub(super) fn wrong_params(system: &str, reason: impl Into<String>) -> SystemError {
+    let (system, reason) = (system.into(), reason.into());
+    SystemError::Params { system, reason }
 }
 
 /// Parses the parameters of a quorum-based cluster, and returns them with those for its clients.
@@ -231,10 +246,8 @@ pub(crate) fn odd(system: &str, nodes: usize) -> Result<(), SystemError> {
     if matches!(nodes, 1 | 3 | 5 | 7) {
         return Ok(());
     }
-    Err(SystemError::Params {
-        system: system.into(),
-        reason: format!("nodes = {nodes}: it must be 1, 3, 5 or 7"),
-    })
+    let reason = format!("nodes = {nodes}: it must be 1, 3, 5 or 7");
+    Err(wrong_params(system, reason))
 }
 
 /// Calls `probe` every 50 ms until it succeeds or `within` has passed.
@@ -264,6 +277,16 @@ where
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Gives a request to a server a timeout.
+pub(super) async fn bounded<T>(
+    node: SocketAddr,
+    within: Duration,
+    ask: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    let answer = tokio::time::timeout(within, ask).await;
+    answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
 }
 
 /// The root cause of a client library's error. The outer error only says that a request failed.

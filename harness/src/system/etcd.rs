@@ -9,10 +9,10 @@ use async_trait::async_trait;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{LeaderHint, Member, Membership, ServerVersion, TransferLeader};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::api::unknown_maintenance;
+use super::api::{bounded, unknown_maintenance};
 use super::cluster::Cluster;
 use super::{
     Facts, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry, SystemError,
@@ -26,7 +26,7 @@ const STATUS: &str = "/v3/maintenance/status";
 const ASK: Duration = Duration::from_secs(1);
 const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Etcd {
     nodes: usize,
@@ -121,6 +121,10 @@ impl System for Etcd {
         }
     }
 
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
+    }
+
     fn port(&self, _node: usize) -> Option<u16> {
         Some(PORT)
     }
@@ -143,9 +147,8 @@ impl System for Etcd {
             "defragment" => ("/v3/maintenance/defragment", json!({})),
             _ => return Err(unknown_maintenance(name)),
         };
-        let done = tokio::time::timeout(MAINTENANCE_TIMEOUT, http::json(node, path, Some(&body)));
-        let late = |_| format!("`{name}` did not end within {MAINTENANCE_TIMEOUT:?}");
-        done.await.map_err(late)?.map(drop)
+        let request = http::json(node, path, Some(&body));
+        bounded(node, MAINTENANCE_TIMEOUT, request).await.map(drop)
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
@@ -177,8 +180,7 @@ async fn status(node: SocketAddr) -> Result<Value, String> {
 }
 
 async fn post(node: SocketAddr, path: &str, body: Value) -> Result<Value, String> {
-    let answer = tokio::time::timeout(ASK, http::json(node, path, Some(&body))).await;
-    answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
+    bounded(node, ASK, http::json(node, path, Some(&body))).await
 }
 
 /// The gateway writes 64-bit numbers as text.
@@ -213,8 +215,11 @@ impl Control {
         let path = format!("/v3/cluster/member/{verb}");
         post(self.0.addr(via)?, &path, body).await.map(drop)
     }
+}
 
-    async fn transfer_to(&self, to: Option<ProcId>) -> Result<(), String> {
+#[async_trait]
+impl TransferLeader for Control {
+    async fn transfer(&self, to: Option<ProcId>) -> Result<(), String> {
         let (ids, leader) = self.ids().await;
         let from = ids.iter().position(|id| *id == Some(leader));
         let from = from.ok_or("no node leads now")?;
@@ -241,13 +246,6 @@ impl LeaderHint for Control {
         let (ids, leader) = self.ids().await;
         let index = ids.iter().position(|id| *id == Some(leader))?;
         Some(ProcId::Node(u32::try_from(index).ok()?))
-    }
-}
-
-#[async_trait]
-impl TransferLeader for Control {
-    async fn transfer(&self, to: Option<ProcId>) -> Result<(), String> {
-        self.transfer_to(to).await
     }
 }
 

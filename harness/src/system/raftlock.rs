@@ -9,10 +9,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{Admin, Format, LeaderHint, Member, Membership, TransferLeader};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::api::odd;
+use super::api::{bounded, odd};
 use super::cluster::Cluster;
 use super::{
     Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, addr, http, servers,
@@ -24,7 +24,7 @@ const PORT: u16 = 7420;
 const PEER_PORT: u16 = 7421;
 const ASK: Duration = Duration::from_secs(1);
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Raftlock {
     nodes: usize,
@@ -61,13 +61,17 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 
 fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
     let (made, client) = voting("raftlock", params, |s: &Raftlock| s.nodes)?;
+    if made.founders() > made.nodes {
+        let reason = "`founders` is larger than `nodes`; raise `nodes`";
+        return Err(super::api::wrong_params("raftlock", reason));
+    }
     odd("raftlock", made.founders())?;
     Ok(Box::new(Raftlock { client, ..made }))
 }
 
 impl Raftlock {
     fn founders(&self) -> usize {
-        self.founders.map_or(self.nodes, |n| n.min(self.nodes))
+        self.founders.unwrap_or(self.nodes)
     }
 }
 
@@ -129,6 +133,10 @@ impl System for Raftlock {
         Params::from_iter(settings.map(|(name, value)| (name.into(), value.into())))
     }
 
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
+    }
+
     fn port(&self, node: usize) -> Option<u16> {
         (node < self.nodes).then_some(PORT)
     }
@@ -157,7 +165,9 @@ impl System for Raftlock {
 async fn led(node: SocketAddr) -> Result<String, String> {
     let status = match status(node).await {
         // Older releases have no status endpoint, and are ready once they respond.
-        Err(e) if e.contains("404") => bounded(node, http::json(node, "/healthz", None)).await?,
+        Err(e) if e.contains("404") => {
+            bounded(node, ASK, http::json(node, "/healthz", None)).await?
+        }
         other => other?,
     };
     if leaders(&status).contains(&None) {
@@ -171,15 +181,7 @@ async fn led(node: SocketAddr) -> Result<String, String> {
 }
 
 async fn status(node: SocketAddr) -> Result<Value, String> {
-    bounded(node, http::json(node, "/v1/status", None)).await
-}
-
-async fn bounded(
-    node: SocketAddr,
-    ask: impl Future<Output = Result<Value, String>>,
-) -> Result<Value, String> {
-    let answer = tokio::time::timeout(ASK, ask).await;
-    answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
+    bounded(node, ASK, http::json(node, "/v1/status", None)).await
 }
 
 /// The leader of each group as a node sees it, by replica number.
@@ -214,8 +216,8 @@ impl Control {
     /// Checks that a node is ready, and then fetches `path` from it.
     async fn read(&self, via: ProcId, path: &str) -> Result<Value, String> {
         let node = self.cluster.addr(via)?;
-        bounded(node, async {
-            http::get(&format!("http://{node}/readyz"), None).await?;
+        bounded(node, ASK, async {
+            http::request("GET", &format!("http://{node}/readyz"), "", None).await?;
             http::json(node, path, None).await
         })
         .await
@@ -223,7 +225,7 @@ impl Control {
 
     async fn post(&self, via: ProcId, path: &str, body: Value) -> Result<(), String> {
         let node = self.cluster.addr(via)?;
-        bounded(node, http::json(node, path, Some(&body)))
+        bounded(node, ASK, http::json(node, path, Some(&body)))
             .await
             .map(drop)
     }
@@ -247,10 +249,9 @@ impl TransferLeader for Control {
     /// successor.
     async fn transfer(&self, _to: Option<ProcId>) -> Result<(), String> {
         let leader = self.leader_index().await.ok_or("no node leads now")?;
-        let node = self.cluster.addrs[leader];
-        let body = Value::Object(Params::new());
-        let ask = http::json(node, "/v1/admin/transfer-leader", Some(&body));
-        bounded(node, ask).await.map(|_| ())
+        let path = "/v1/admin/transfer-leader";
+        self.post(ProcId::Node(leader as u32), path, json!({}))
+            .await
     }
 }
 

@@ -11,9 +11,10 @@ use async_trait::async_trait;
 use fencepost_nemesis::ProcId;
 use fencepost_nemesis::env::{LeaderClaims, LeaderHint, Promote, TransferLeader};
 use futures_util::future::join_all;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
-use super::redis::{self, Aof, Clock, PORT};
+use super::cluster::Cluster;
+use super::redis::{self, Aof, PORT, Servers};
 use super::{
     Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
     until_ready,
@@ -38,7 +39,7 @@ const PACE: [&str; 6] = [
 /// The timeout for one command.
 const ASK: Duration = Duration::from_secs(1);
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Failover {
     aof: Aof,
@@ -69,6 +70,10 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let client = client_params(&mut params, "redis-failover");
     let made: Failover = super::params("redis-failover", params)?;
+    if client.get("master").is_some_and(|name| name != MASTER) {
+        let reason = format!("its primary is always named {MASTER}; remove `master`");
+        return Err(super::api::wrong_params("redis-failover", reason));
+    }
     Ok(Box::new(Failover { client, ..made }))
 }
 
@@ -151,6 +156,10 @@ impl System for Failover {
         }
     }
 
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
+    }
+
     fn port(&self, node: usize) -> Option<u16> {
         Some(if node < SERVERS { PORT } else { SENTINEL_PORT })
     }
@@ -182,7 +191,6 @@ impl System for Failover {
             down_after_ms: self.down_after_ms.to_string(),
             failover_timeout_ms: self.failover_timeout_ms.to_string(),
         });
-        let servers = (0..SERVERS).map(|i| site.node_addr(i)).collect();
         Ok(Service {
             version,
             leader_hint: Some(control.clone()),
@@ -190,7 +198,7 @@ impl System for Failover {
             // A promotion resets the sentinels' settings, so it is not offered for the user's own
             // servers.
             promote: ours.then_some(control as Arc<dyn Promote>),
-            server_clock: Some(Arc::new(Clock(servers, None))),
+            server_clock: Some(Arc::new(Servers(Cluster::new(host, SERVERS, PORT), None))),
             ..Service::default()
         })
     }
@@ -228,8 +236,7 @@ struct Control {
 }
 
 async fn ask(addr: SocketAddr, command: &[&str]) -> Result<Value, String> {
-    let answer = tokio::time::timeout(ASK, redis::ask(addr, &None, command)).await;
-    answer.unwrap_or_else(|_| Err(format!("{addr} does not respond")))
+    super::api::bounded(addr, ASK, redis::ask(addr, &None, command)).await
 }
 
 impl Control {

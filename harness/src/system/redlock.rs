@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
-use super::redis::{self, Aof, Clock, PORT, Versions};
+use super::redis::{self, Aof, PORT};
 use super::{Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Redlock {
     nodes: usize,
@@ -69,6 +69,10 @@ impl System for Redlock {
         }
     }
 
+    fn parameters(&self) -> Vec<String> {
+        super::api::field_names(self)
+    }
+
     fn port(&self, _node: usize) -> Option<u16> {
         Some(PORT)
     }
@@ -83,13 +87,7 @@ impl System for Redlock {
         for i in 0..self.nodes {
             version = redis::ready("redlock", redis::addr(site, i), within).await?;
         }
-        let servers = (0..self.nodes).map(|i| site.node_addr(i)).collect();
-        let versions = Versions(Cluster::new(host, self.nodes, PORT), None);
-        Ok(Service {
-            version,
-            server_version: Some(Arc::new(versions)),
-            server_clock: Some(Arc::new(Clock(servers, None))),
-            ..Service::default()
-        })
+        let cluster = Cluster::new(host, self.nodes, PORT);
+        Ok(redis::service(cluster, None, version))
     }
 }

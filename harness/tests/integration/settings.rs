@@ -212,3 +212,136 @@ fn toml_files_are_bounded_and_may_be_utf_16() {
         "line 2 is not UTF-8",
     );
 }
+
+fn plan(system: &str, options: &str) -> Output {
+    let line = format!("run healthy --system own.toml --plan {options}");
+    with_file("own.toml", system, line.trim())
+}
+
+#[test]
+fn a_setting_of_a_system_file_takes_effect_or_is_refused() {
+    let alone = plan("like = 'etcd'\nnodes = 1", "");
+    assert!(stdout(&alone).contains("node:0") && !stdout(&alone).contains("node:1"));
+    for (system, options, exit_code, wanted) in [
+        (
+            "'etcd'\nnodes = 1",
+            "--param nodes=3",
+            2,
+            "fixes the number",
+        ),
+        ("'consul'\nnodes = 1", "", 2, "cannot run with 1"),
+        ("'etcd'\nport = 9", "", 2, "port 9"),
+        ("'etcd'", "--image etcd:3", 2, "--on docker"),
+        ("'etcd'\ndebian = 'sid'", "", 2, "without `packages`"),
+        ("'etcd'\nhooks.kill = ['x']", "", 2, "without `endpoints`"),
+        (
+            "'etcd'\ncontainers = ['a']\nargs = ['x']",
+            "",
+            2,
+            "`args` has no",
+        ),
+        (
+            "'etcd'\ncontainers = ['a']",
+            "--param heartbeat_ms=5",
+            2,
+            "no effect",
+        ),
+        ("'etcd'\nworker = 'w {ip}'", "", 2, "cannot use `{ip}`"),
+        (
+            "'etcd'\nworker = 'A={addr} w {x}'\nparams.x = 'a b'",
+            "",
+            0,
+            "{addr}' w 'a b'",
+        ),
+        (
+            "'etcd'\nprogram = 'e-{release}'\nparams.release = 'a'",
+            "--param release=b",
+            0,
+            "e-b ",
+        ),
+        (
+            "'zookeeper'",
+            "--param jars=/zk:/a.jar",
+            0,
+            "/zk/lib/*:/zk/conf:/a.jar",
+        ),
+    ] {
+        assert_prints(
+            &plan(&format!("like = {system}"), options),
+            exit_code,
+            wanted,
+        );
+    }
+}
+
+#[test]
+fn a_failed_hook_is_named_and_its_output_is_shortened() {
+    let system = "like = 'raftlock'\nhooks.setup = { run = ['seq', '99999'], says = 'done' }";
+    let out = with_file("own.toml", system, "run healthy --system own.toml");
+    assert_prints(&out, 3, "`setup`");
+    assert!(told(&out).len() < 3000);
+}
+
+#[test]
+fn a_plan_hides_what_may_be_a_secret_but_not_the_arguments_of_a_jvm() {
+    let shown = "-XX:+UseSerialGC -cp lib/lock-3.8.jar Lock3Member com.shop.StartServer";
+    let args = Vec::from_iter(shown.split(' ').chain(["OpenSesame7"]));
+    assert_prints(
+        &plan(&format!("like = 'redis'\nargs = {args:?}"), ""),
+        0,
+        &format!("{shown} '***'"),
+    );
+}
+
+#[test]
+fn an_error_repeats_neither_a_password_nor_a_long_input() {
+    let list = ["A.acquire+A.release"; 500].join("+");
+    let systems = ["redis"; 500].join(",");
+    for (line, wanted) in [
+        (
+            &*format!("test --system redis --case {list}"),
+            "longer than 100",
+        ),
+        (&format!("run healthy --seed {list}"), "invalid value"),
+        (
+            &format!("matrix --review --systems {systems}"),
+            "at most 50",
+        ),
+        ("matrix --review --systems redis --rate 0", "--rate must"),
+        ("matrix --review --systems redis://:sesame@db", ":***@db"),
+        ("init --system redis://:sesame@db", ":***@db"),
+    ] {
+        let out = with_file("unused", "", line);
+        assert_prints(&out, 2, wanted);
+        assert!(stderr(&out).len() < 2000 && !stderr(&out).contains("sesame"));
+    }
+}
+
+#[test]
+fn independent_keys_are_suggested_and_not_reported_as_a_violation() {
+    let check = |asked: &str, options: &str| {
+        let operations = [
+            ("write", "[1 1]", "[1 1]"),
+            ("write", "[2 2]", "[2 2]"),
+            ("read", asked, "[1 1]"),
+        ];
+        let lines = operations.map(|(f, sent, result)| {
+            let event =
+                |kind, value| format!("{{:type :{kind} :f :{f} :value {value} :process 0}}\n");
+            event("invoke", sent) + &event("ok", result)
+        });
+        with_file("h.edn", lines.concat(), &format!("check h.edn{options}"))
+    };
+    assert_prints(&check("[1 nil]", ""), 2, "register --independent");
+    assert_prints(
+        &check("[1 nil]", " --model register"),
+        2,
+        "add --independent",
+    );
+    assert_eq!(
+        code(&check("[1 nil]", " --model register --independent")),
+        0
+    );
+    // This register holds pairs, and its read is stale.
+    assert_prints(&check("nil", " --model register"), 1, "violated");
+}

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use fencepost_nemesis::env::Deed;
 use fencepost_workloads::protocol::Promises;
 use serde::de::value::SeqAccessDeserializer;
-use serde::de::{self, MapAccess, SeqAccess, Unexpected, Visitor};
+use serde::de::{self, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
 
 use super::command::{Command, Place, Ready};
-use super::extended::{Extended, Extension};
 use crate::host::{Containers, Running};
 use crate::system::Params;
 
@@ -34,6 +35,7 @@ pub struct Definition {
     pub worker: String,
     /// The parameters that `--param` may set, with their defaults. Each is also a placeholder.
     pub params: Params,
+    #[serde(skip_serializing_if = "Nodes::is_unset")]
     pub nodes: Nodes,
     /// Existing containers to use as the servers, by name or id.
     pub containers: Vec<String>,
@@ -71,35 +73,34 @@ pub struct Definition {
     pub here: PathBuf,
 }
 
-/// A [`Definition`] that was read together with the keys for which it has no field.
-pub(crate) struct SystemFile(pub Definition);
-
-#[derive(Default)]
-struct AddedKeys {
-    maintenance: BTreeMap<String, Command>,
-}
-
-impl Extension for AddedKeys {
-    const KEYS: &'static [&'static str] = &["maintenance"];
-
-    fn read<'de, A: MapAccess<'de>>(&mut self, _key: &str, table: &mut A) -> Result<(), A::Error> {
-        self.maintenance = table.next_value()?;
-        Ok(())
+/// `Definition` and `Promises` are released, and cannot get another field. Their newer keys are
+/// therefore moved to `hooks` before a system file, or a scenario's `[system]`, is deserialized.
+pub(crate) fn move_added_keys(file: &mut DeTable<'_>) {
+    match file.get_mut("system").map(Spanned::get_mut) {
+        Some(DeValue::Table(inline)) => return move_added_keys(inline),
+        Some(_) => return,
+        None => {}
     }
-}
-
-impl<'de> Deserialize<'de> for SystemFile {
-    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        let Extended(mut definition, added) = Extended::<Definition, AddedKeys>::deserialize(d)?;
-        definition.hooks.maintenance = added.maintenance;
-        Ok(SystemFile(definition))
+    let mut moved = vec![file.remove_entry("maintenance")];
+    if let Some(DeValue::Table(promises)) = file.get_mut("promises").map(Spanned::get_mut) {
+        moved.extend(["health_checks", "expiry_factor"].map(|key| promises.remove_entry(key)));
+    }
+    for (key, value) in moved.into_iter().flatten() {
+        let empty = Spanned::new(key.span(), DeValue::Table(DeTable::new()));
+        let hooks = file.entry(Spanned::new(key.span(), "hooks".into()));
+        if let DeValue::Table(hooks) = hooks.or_insert(empty).get_mut() {
+            hooks.insert(key, value);
+        }
     }
 }
 
 /// The number of identical nodes, or a table for each node.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum Nodes {
+    /// As many as the `like` system has, or else one.
+    #[default]
+    Unset,
     Count(usize),
     Each(Vec<Node>),
 }
@@ -122,10 +123,7 @@ impl<'de> Deserialize<'de> for Nodes {
             }
 
             fn visit_u64<E: de::Error>(self, n: u64) -> Result<Nodes, E> {
-                let count = usize::try_from(n);
-                count
-                    .map(Nodes::Count)
-                    .map_err(|_| E::invalid_value(Unexpected::Unsigned(n), &self))
+                self.visit_i64(n.try_into().map_err(E::custom)?)
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, all: A) -> Result<Nodes, A::Error> {
@@ -206,21 +204,23 @@ pub struct Hooks {
     pub resume: Option<Command>,
     pub kill: Option<Command>,
     pub start: Option<Command>,
-    /// The file's `[maintenance]` table.
-    #[serde(skip)]
+    /// This and the following fields are filled by [`move_added_keys`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) maintenance: BTreeMap<String, Command>,
+    pub(crate) health_checks: Option<bool>,
+    pub(crate) expiry_factor: Option<u32>,
 }
 
 impl Hooks {
-    /// The hooks that are set, each with a description of its purpose.
+    /// The hooks that are set, each with its key.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Command)> {
         let all = [
-            ("set up", &self.setup),
-            ("does it serve", &self.serves),
-            ("who leads", &self.leader),
-            ("hand over the lead", &self.transfer),
+            ("setup", &self.setup),
+            ("serves", &self.serves),
+            ("leader", &self.leader),
+            ("transfer", &self.transfer),
             ("promote", &self.promote),
-            ("read the clock", &self.clock),
+            ("clock", &self.clock),
             ("pause", &self.pause),
             ("resume", &self.resume),
             ("kill", &self.kill),
@@ -241,9 +241,9 @@ impl Hooks {
     }
 }
 
-impl Default for Nodes {
-    fn default() -> Self {
-        Self::Count(1)
+impl Nodes {
+    pub(super) fn is_unset(&self) -> bool {
+        *self == Self::Unset
     }
 }
 
@@ -276,6 +276,7 @@ impl Definition {
         let run = self.containers.len() + self.services.len() + self.endpoints.len();
         match &self.nodes {
             _ if run > 0 => run,
+            Nodes::Unset => 1,
             Nodes::Count(n) => *n,
             Nodes::Each(each) => each.len(),
         }
@@ -308,7 +309,7 @@ impl Definition {
     /// The tables of `nodes`, if it is a list.
     pub(super) fn node_tables(&self) -> &[Node] {
         match &self.nodes {
-            Nodes::Count(_) => &[],
+            Nodes::Unset | Nodes::Count(_) => &[],
             Nodes::Each(each) => each,
         }
     }
@@ -356,7 +357,7 @@ impl Definition {
         self.hooks.of(deed).is_some()
     }
 
-    /// Every command that may run: its purpose, where it runs, and its words before placeholders
+    /// Every command that may run: its key, where it runs, and its words before placeholders
     /// are filled in.
     #[must_use]
     pub fn commands(&self) -> Vec<(&'static str, Place, &[String])> {
@@ -365,7 +366,7 @@ impl Definition {
             .chain(self.hooks.all())
             .map(|(what, c)| (what, c.on, &c.run[..]));
         let ready = self.ready_checks().filter(|ready| !ready.run.is_empty());
-        let ready = ready.map(|ready| ("is it ready", ready.on, &ready.run[..]));
+        let ready = ready.map(|ready| ("ready", ready.on, &ready.run[..]));
         ready.chain(named).collect()
     }
 
@@ -393,9 +394,6 @@ impl Definition {
         let mut own = serde_json::to_value(self).unwrap_or_default();
         if let Some(members) = own.as_object_mut() {
             members.retain(|key, value| default.get(key) != Some(value));
-        }
-        if !self.hooks.maintenance.is_empty() {
-            own["maintenance"] = serde_json::json!(self.hooks.maintenance);
         }
         own
     }

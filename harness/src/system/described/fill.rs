@@ -5,9 +5,10 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
+use super::command::{Command, Outcome, Place, is_url};
 use super::definition::Definition;
 use crate::certificates::authority;
-use crate::host::Site;
+use crate::host::{Host, Site};
 use crate::system::{Params, ServerInfo, System};
 
 /// The placeholders that every text may use.
@@ -84,6 +85,26 @@ impl Filler<'_> {
 
     pub(crate) fn all(&self, texts: &[String]) -> Vec<String> {
         texts.iter().map(|t| self.fill(t)).collect()
+    }
+
+    /// Fills in a URL. A path is completed with the node's scheme and address.
+    pub(super) fn url(&self, target: &str) -> String {
+        if is_url(target) {
+            return self.fill(target);
+        }
+        let tls = self.system.server_info(self.node).tls;
+        let scheme = if tls { "https" } else { "http" };
+        self.fill(&format!("{scheme}://{{addr}}{target}"))
+    }
+
+    /// Runs a command of the system file for this node. `key` is its key in that file.
+    pub(super) async fn run(self, host: &Arc<dyn Host>, key: &str, command: &Command) -> Outcome {
+        let mut filled = command.clone();
+        filled.run = self.all(&command.run);
+        if let (Place::Http, Some(target)) = (command.on, command.run.get(1)) {
+            filled.run[1] = self.url(target);
+        }
+        filled.execute(key, host.as_ref(), self.node).await
     }
 
     fn value(&self, name: &str) -> Option<String> {
@@ -198,6 +219,16 @@ pub(crate) fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String
     let filled = pieces(text).into_iter().map(|piece| match piece {
         Piece::Plain(text) => text.to_owned(),
         Piece::Name(name) => value(name).unwrap_or_default(),
+    });
+    filled.collect()
+}
+
+/// Fills in the placeholders that have a value, and keeps all else for a later [`fill`].
+pub(super) fn fill_known(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
+    let filled = pieces(text).into_iter().map(|piece| match piece {
+        Piece::Plain(escaped) if word(escaped).is_some() => format!("{{{escaped}}}"),
+        Piece::Plain(text) => text.to_owned(),
+        Piece::Name(name) => value(name).unwrap_or_else(|| format!("{{{name}}}")),
     });
     filled.collect()
 }

@@ -4,9 +4,9 @@
 pub(super) mod check;
 mod command;
 mod definition;
-mod extended;
 pub(super) mod fill;
 mod hooks;
+mod params;
 mod promises;
 mod ready;
 mod system;
@@ -14,5 +14,7 @@ mod system;
 pub use fencepost_workloads::protocol::Promises;
 
 pub use self::definition::Definition;
-pub(super) use self::definition::SystemFile;
+pub(crate) use self::definition::move_added_keys;
+pub(super) use self::params::split as split_params;
+pub(crate) use self::params::worker_line;
 pub(super) use self::system::open;

@@ -11,12 +11,12 @@ use async_trait::async_trait;
 use fencepost_workloads::locks;
 use serde_json::Value;
 
-use super::command::{Command, Runner};
-use super::definition::{Definition, Nodes, User};
+use super::command::excerpt;
+use super::definition::{Definition, User};
 use super::fill::Known;
-use super::{hooks, promises, ready};
+use super::{hooks, params, promises, ready};
 use crate::host::{Host, HostKind, NodeSpec, OwnImage, Prepare, RunAs, Running, Site};
-use crate::system::api::unknown_maintenance;
+use crate::system::api::{unknown_maintenance, wrong_params};
 use crate::system::{
     Endpoint, Facts, Params, ServerInfo, Service, System, SystemConf, SystemError, addr,
     client_params, files, until_ready,
@@ -28,6 +28,9 @@ pub(crate) struct Described {
     is_set_up: AtomicBool,
 }
 
+/// The parameter that sets the size of a cluster.
+const NODES: &str = "nodes";
+
 /// A function that opens a system by name.
 type Open = fn(&str, Params) -> Result<Box<dyn System>, SystemError>;
 
@@ -36,17 +39,13 @@ type Open = fn(&str, Params) -> Result<Box<dyn System>, SystemError>;
 /// # Errors
 /// If neither the definition nor its client knows a parameter.
 pub(crate) fn open(
-    definition: &Arc<Definition>,
+    d: &Arc<Definition>,
     mut given: Params,
     by_name: Open,
 ) -> Result<Box<dyn System>, SystemError> {
-    let d = definition;
-    let mut params = d.params.clone();
-    for (name, value) in &mut params {
-        if let Some(own) = given.get(name) {
-            *value = own.clone();
-        }
-    }
+    let all = Params::from_iter(d.params.clone().into_iter().chain(given.clone()));
+    let mut params = all.clone();
+    params.retain(|name, _| d.params.contains_key(name));
     let mut made = Described {
         is_set_up: AtomicBool::new(false),
         known: Known {
@@ -59,13 +58,7 @@ pub(crate) fn open(
     };
     if !d.worker.is_empty() || d.lacks_client() {
         // A user's worker gets all parameters, because only it knows which it accepts.
-        made.client = made
-            .known
-            .params
-            .clone()
-            .into_iter()
-            .chain(given.clone())
-            .collect();
+        made.client = all.clone();
         for (name, value) in &mut made.client {
             // `--param` keeps 0.50 as text, but the default shows that the worker expects a number.
             if d.params.get(name).is_some_and(Value::is_number)
@@ -76,25 +69,26 @@ pub(crate) fn open(
         }
         given = Params::new();
     }
-    given.retain(|name, _| !d.params.contains_key(name) || of_client(&d.client, name));
+    given.retain(|name, _| !params::is_used_by_file(d, name) || of_client(&d.client, name));
+    given.remove(NODES);
     if !d.client.is_empty() {
         made.client = client_params(&mut given, &d.client);
         crate::quantities::convert(&mut made.client);
     }
     if !d.like.is_empty() {
+        let like = by_name(&d.like, Params::new())?;
+        given.extend(params::inherited(d, &*like, all.clone()));
         made.take_after(std::mem::take(&mut given), by_name)?;
     }
-    match given.keys().next() {
-        None => Ok(Box::new(made)),
-        Some(name) => Err(made.wrong(format!(
-            "unknown parameter `{name}`; `params` declares [{}]",
-            d.params
-                .keys()
-                .map(String::as_str)
-                .collect::<Vec<_>>()
-                .join(", ")
-        ))),
-    }
+    let size = made.known.size;
+    let declared = Vec::from_iter(d.params.keys().map(String::as_str)).join(", ");
+    let reason = match given.keys().next() {
+        Some(name) if d.params.contains_key(name) => format!("nothing uses `params.{name}`"),
+        Some(name) => format!("unknown parameter `{name}`; `params` declares [{declared}]"),
+        None if all.get(NODES).is_none_or(|nodes| *nodes == size) => return Ok(Box::new(made)),
+        None => format!("its file fixes the number of servers at {size}; remove --param nodes"),
+    };
+    Err(made.wrong(reason))
 }
 
 fn of_client(client: &str, name: &str) -> bool {
@@ -103,10 +97,7 @@ fn of_client(client: &str, name: &str) -> bool {
 
 impl Described {
     fn wrong(&self, reason: String) -> SystemError {
-        SystemError::Params {
-            system: self.known.definition.name.clone(),
-            reason,
-        }
+        wrong_params(&self.known.definition.name, reason)
     }
 
     /// Opens the system that `like` names, with the number of servers that this one needs.
@@ -114,18 +105,17 @@ impl Described {
         let d = self.known.definition.clone();
         let count = |s: &dyn System| s.nodes(&Site::planned(HostKind::Local)).len();
         let mut like = by_name(&d.like, given.clone())?;
-        let wanted = match d.nodes {
-            Nodes::Count(1) if d.running().is_none() => count(like.as_ref()),
-            _ => d.size(),
-        };
+        let is_stated = !d.nodes.is_unset() || d.running().is_some();
+        let wanted = if is_stated { d.size() } else { count(&*like) };
         if count(like.as_ref()) != wanted {
             let why = format!("`{}` cannot run with {wanted} servers", d.like);
             let file = files::find(&d.like).and_then(Result::ok);
-            let alike = file.filter(|_| d.running().is_none());
-            like = match alike.and_then(|file| file.resized(wanted)) {
+            let can_differ = file.is_some() && (d.running().is_some() || wanted > count(&*like));
+            like = match file.and_then(|file| file.resized(wanted)) {
                 Some(resized) => open(&Arc::new(resized), given, by_name)?,
+                None if can_differ => like,
                 None => {
-                    given.insert("nodes".into(), wanted.into());
+                    given.insert(NODES.into(), wanted.into());
                     by_name(&d.like, given).map_err(|_| self.wrong(why.clone()))?
                 }
             };
@@ -137,6 +127,11 @@ impl Described {
         }
         self.known.size = wanted;
         self.known.like = Some(like.into());
+        let is_unused = |port: &u16| (0..wanted).all(|node| self.port(node) != Some(*port));
+        let stated = (0..wanted).filter_map(|node| d.port(node));
+        if let Some(port) = stated.filter(|_| d.endpoints.is_empty()).find(is_unused) {
+            return Err(self.wrong(format!("`like` cannot use port {port}; remove `port`")));
+        }
         Ok(())
     }
 
@@ -194,12 +189,10 @@ impl Described {
 
     async fn set_up(&self, host: &Arc<dyn Host>, within: Duration) -> Result<(), SystemError> {
         let (system, hooks) = (&self.known.definition.name, &self.known.definition.hooks);
-        let runner = Runner(host.clone());
-        let words =
-            |command: &Command, node| self.known.filler(host.site(), node).all(&command.run);
+        let on = |node| self.known.filler(host.site(), node);
         if let Some(setup) = &hooks.setup
             && !self.is_set_up.swap(true, Ordering::Relaxed)
-            && let Err(reason) = runner.run(setup, &words(setup, 0), 0).await
+            && let Err(reason) = on(0).run(host, "setup", setup).await
         {
             let (system, within) = (system.clone(), Duration::ZERO);
             return Err(SystemError::NotReady {
@@ -209,8 +202,7 @@ impl Described {
             });
         }
         for (node, serves) in (0..self.known.size).zip(hooks.serves.iter().cycle()) {
-            let words = words(serves, node);
-            until_ready(system, within, || runner.run(serves, &words, node)).await?;
+            until_ready(system, within, || on(node).run(host, "serves", serves)).await?;
         }
         Ok(())
     }
@@ -230,9 +222,9 @@ impl Described {
         let Some(command) = &self.known.definition.version else {
             return Ok(String::new());
         };
-        let words = self.known.filler(host.site(), 0).all(&command.run);
-        let said = Runner(host.clone()).run(command, &words, 0).await?;
-        version_in(&said).ok_or_else(|| format!("no version in {:?}", said.trim()))
+        let filler = self.known.filler(host.site(), 0);
+        let said = filler.run(host, "version", command).await?;
+        version_in(&said).ok_or_else(|| format!("no version in {:?}", excerpt(&said)))
     }
 }
 
@@ -283,6 +275,9 @@ impl System for Described {
         match like {
             Some(mut like) if d.client.is_empty() && d.worker.is_empty() => {
                 like.params.extend(self.worker_params(site));
+                if d.running().is_some() && files::find(&d.like).is_some() {
+                    like.endpoints = (0..self.known.size).filter_map(endpoint).collect();
+                }
                 return like;
             }
             // A worker that replaces the worker of a system file needs the same parameters.
@@ -313,6 +308,24 @@ impl System for Described {
         self.known.server_info(node)
     }
 
+    fn parameters(&self) -> Vec<String> {
+        let inherited = self.known.like.iter().flat_map(|like| like.parameters());
+        let d = &self.known.definition;
+        let is_used = |name: &&String| !d.worker.is_empty() || params::is_used_by_file(d, name);
+        let own = d.params.keys().filter(is_used);
+        inherited.chain(own.cloned()).collect()
+    }
+
+    fn server_test_params(&self) -> Params {
+        let d = &self.known.definition;
+        let like = self.known.like.iter().filter(|_| d.running().is_none());
+        let is_stated =
+            |name: &str| d.params.contains_key(name) || name == NODES && !d.nodes.is_unset();
+        like.flat_map(|like| like.server_test_params())
+            .filter(|(name, _)| !is_stated(name))
+            .collect()
+    }
+
     fn leads(&self) -> bool {
         let like = self.known.like.as_ref().is_none_or(|like| like.leads());
         let said = self.known.definition.promises.leaderless;
@@ -336,7 +349,7 @@ impl System for Described {
             here = std::path::absolute(dir)?;
             files::write_workers(&here)?;
         }
-        Ok(Some(with_here(&d.worker, &here.display().to_string())))
+        Ok(Some(params::worker_line(d, &self.known.params, &here)))
     }
 
     fn maintenance(&self) -> Vec<String> {
@@ -349,8 +362,8 @@ impl System for Described {
         let own = self.known.definition.hooks.maintenance.get(name);
         match (own, &self.known.like) {
             (Some(hook), _) => {
-                let words = self.known.filler(host.site(), node).all(&hook.run);
-                Runner(host.clone()).run(hook, &words, node).await.map(drop)
+                let filler = self.known.filler(host.site(), node);
+                filler.run(host, name, hook).await.map(drop)
             }
             (None, Some(like)) => like.maintain(host, name, node).await,
             (None, None) => Err(unknown_maintenance(name)),
@@ -378,17 +391,6 @@ impl System for Described {
         hooks::add(&self.known, host, &mut service);
         Ok(service)
     }
-}
-
-/// Fills in `{here}` word by word, so that spaces and quotes in the path stay part of their word. A
-/// line with an unclosed quote is returned as it is, and refused when the worker starts.
-fn with_here(line: &str, here: &str) -> String {
-    let words = shlex::split(line).filter(|_| line.contains("{here}"));
-    let filled = words.and_then(|words| {
-        let words: Vec<String> = words.iter().map(|w| w.replace("{here}", here)).collect();
-        shlex::try_join(words.iter().map(String::as_str)).ok()
-    });
-    filled.unwrap_or_else(|| line.into())
 }
 
 /// The first number with a dot in it.

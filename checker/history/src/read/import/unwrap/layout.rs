@@ -154,6 +154,16 @@ impl Layout {
                 return Err("this is a part of a JSON object".into());
             }
             in_prefix = in_prefix && !(is_known(unquoted(word)) && phrase::has_verb(word));
+            // A name in quotes may contain a date, a level or a pair.
+            let before = tokens.last().and_then(Token::word);
+            let before = before.filter(|w| word.starts_with(['\'', '"']) && is_known(w));
+            let name_end = before.and_then(|before| phrase::enclosed_name_end(rest, 0, before));
+            let end = |at: usize| {
+                rest[at..]
+                    .find(char::is_whitespace)
+                    .map_or(rest.len(), |n| at + n)
+            };
+            let word = name_end.map_or(word, |at| &rest[..end(at)]);
             tokens.push(Token::Word(word));
             rest = &rest[word.len()..];
         }
@@ -216,7 +226,11 @@ impl Layout {
     /// The value at the start of a text, and what follows it.
     fn value<'t>(&mut self, text: &'t str) -> Result<(Value, &'t str), String> {
         let Some(quote) = text.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
-            let word = text.split(char::is_whitespace).next().unwrap_or_default();
+            let group = group_end(text)
+                .filter(|end| !text[..*end].contains('='))
+                .unwrap_or(0);
+            let end = text[group..].find(char::is_whitespace);
+            let word = &text[..end.map_or(text.len(), |end| group + end)];
             let starts_pair = |at: &usize| {
                 word[at + 1..]
                     .split_once('=')

@@ -1,0 +1,70 @@
+//! Refuses the parameters that a system accepts, but that have no effect on the chosen host or with
+//! the chosen worker. A test would otherwise pass on a cluster that the user did not ask for.
+
+use fencepost_workloads::locks::{self, seeded};
+
+use super::api::wrong_params;
+use super::{Params, System, SystemError, Which, common};
+use crate::host::{HostKind, Site};
+
+/// The parameters that only change how a server is started. Others, such as `aof`, also describe a
+/// server that is already running.
+const OF_STARTING: &str = "image program disk disk_mb jars heartbeat_ms reconfig groups \
+    snapshot_kb down_after_ms failover_timeout_ms pool_mode";
+
+/// How a command uses a system.
+pub(crate) struct Usage<'a> {
+    pub params: &'a Params,
+    pub host: HostKind,
+    /// Whether the command line has `--image`.
+    pub has_image: bool,
+    /// Whether the command line names a worker.
+    pub has_worker: bool,
+}
+
+impl Usage<'_> {
+    /// `system` is `which`, opened with these parameters.
+    ///
+    /// # Errors
+    /// If a setting would have no effect.
+    pub(crate) fn check(&self, which: &Which, system: &dyn System) -> Result<(), SystemError> {
+        let params = which.settings(self.params);
+        let mut unused = self.unused_by_servers(system, &params);
+        // Only a user's worker may know further parameters.
+        if !self.has_worker && !matches!(which, Which::Described(file) if !file.worker.is_empty()) {
+            unused = unused.or_else(|| unused_by_client(system, params));
+        }
+        unused.map_or(Ok(()), |reason| Err(wrong_params(which.name(), reason)))
+    }
+
+    fn unused_by_servers(&self, system: &dyn System, params: &Params) -> Option<String> {
+        let is_set = |name: &&str| params.contains_key(*name) || *name == "image" && self.has_image;
+        if system.running().is_some() || system.nodes(&Site::planned(self.host)).is_empty() {
+            let name = OF_STARTING.split(' ').find(is_set)?;
+            Some(format!("`{name}` has no effect, as no server is started"))
+        } else if self.host == HostKind::Local && is_set(&"image") {
+            Some("an image has no effect on the local host; add --on docker".into())
+        } else if self.has_image && params.contains_key("image") {
+            Some("--image and the parameter `image` are both set; remove one of them".into())
+        } else {
+            None
+        }
+    }
+}
+
+fn unused_by_client(system: &dyn System, mut params: Params) -> Option<String> {
+    let client = system.client(&Site::planned(HostKind::Local));
+    let own = system.parameters();
+    let mut known = Vec::from_iter(own.iter().map(String::as_str).chain(common::NAMES));
+    if let Ok(kind) = locks::find(&client.name) {
+        params = client.params;
+        // The worker reports an unknown bug.
+        let bug = seeded::asked(kind.name, &params).ok()?;
+        known = [kind.params, &["bug"], bug.map_or(&[], |bug| bug.params)].concat();
+    } else {
+        known.extend(["retry_ms", "nodes", super::SNAPSHOT_WRITES]);
+    }
+    params.retain(|name, _| !locks::is_system_independent(name) && !name.starts_with("env."));
+    let name = params.keys().find(|name| !known.contains(&name.as_str()))?;
+    Some(format!("the parameter `{name}` has no effect; remove it"))
+}
