@@ -21,6 +21,8 @@ pub(crate) enum ErrorReply {
         writes: bool,
     },
     Postgres,
+    /// A PostgreSQL `COMMIT`, whose failure must also end the transaction.
+    PostgresCommit,
     /// A MySQL request. `has_attributes` is whether queries begin with their attributes.
     MySql {
         has_attributes: bool,
@@ -54,8 +56,9 @@ const READONLY: &str = "READONLY You can't write against a read only replica.";
 const MISCONF: &str = "MISCONF Errors writing to the AOF file: No space left on device";
 const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 const EXECABORT: &str = "EXECABORT Transaction discarded because of previous errors.";
-const SERIALIZATION_FAILURE: &str = "DO $$ BEGIN RAISE SQLSTATE '40001' \
-    USING MESSAGE = 'could not serialize access due to concurrent update'; END $$\0";
+const SERIALIZATION_FAILURE: &str = "could not serialize access due to concurrent update";
+/// Marks the error that stands for the failure of a `COMMIT`.
+const FAILED_COMMIT: &str = "fencepost-failed-commit";
 
 /// Commands that every Redis replica refuses.
 const REDIS_WRITES: &str = "set setnx setex psetex mset msetnx getset getdel getex append del \
@@ -110,11 +113,19 @@ impl ErrorReply {
                 (redis_transaction(commands, refused, &error), vec![])
             }
             Self::Postgres => {
-                let length = (SERIALIZATION_FAILURE.len() as u32 + 4).to_be_bytes();
+                let raise =
+                    format!("RAISE SQLSTATE '40001' USING MESSAGE = '{SERIALIZATION_FAILURE}'");
                 (
-                    [b"Q", &length[..], SERIALIZATION_FAILURE.as_bytes()].concat(),
+                    postgres(b'Q', &format!("DO $$ BEGIN {raise}; END $$")),
                     vec![],
                 )
+            }
+            // A raised error would leave the transaction open. An identifier of 200 bytes is too
+            // long, so this statement fails and rolls back with a single response, as a COMMIT
+            // does.
+            Self::PostgresCommit => {
+                let prepare = format!("PREPARE TRANSACTION '{FAILED_COMMIT:200}'");
+                (postgres(b'Q', &prepare), vec![])
             }
             Self::MySql { has_attributes } => (mysql(has_attributes), vec![]),
             Self::MongoDb { request, label } => (vec![], mongodb(request, label)),
@@ -176,6 +187,18 @@ fn redis(kind: &str, text: &str) -> Vec<u8> {
         script.len()
     )
     .into_bytes()
+}
+
+fn postgres(kind: u8, text: &str) -> Vec<u8> {
+    let length = (text.len() as u32 + 5).to_be_bytes();
+    [&[kind], &length[..], text.as_bytes(), b"\0"].concat()
+}
+
+/// The serialization failure that replaces this error, if [`ErrorReply::PostgresCommit`] caused it.
+pub(super) fn failed_commit(error: &[u8]) -> Option<Vec<u8>> {
+    let is_marked = String::from_utf8_lossy(error).contains(FAILED_COMMIT);
+    let fields = format!("SERROR\0VERROR\0C40001\0M{SERIALIZATION_FAILURE}\0");
+    is_marked.then(|| postgres(b'E', &fields))
 }
 
 /// A query that raises a lock wait timeout. This error ends only the statement, and not its

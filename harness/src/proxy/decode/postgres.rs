@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use super::error_reply::ErrorReply;
+use super::error_reply::{ErrorReply, failed_commit};
 use super::input::{Fields, Input, Stop, big_endian, require};
-use super::message::Purpose;
+use super::message::{Announces, Dialogue, Purpose, Redirect};
 use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::sql::Statement;
 use super::{postgres_types, text};
@@ -21,6 +21,9 @@ const MAX_TYPES: usize = 32;
 
 /// The type of the messages before startup, which have no type byte.
 const UNTYPED: u8 = 0;
+
+/// The length of a message's type byte and length field.
+const HEADER: usize = 5;
 
 #[derive(Default)]
 struct Parser {
@@ -102,7 +105,22 @@ pub(super) struct Postgres {
     pending: VecDeque<Pending>,
 }
 
+impl Dialogue for Postgres {
+    /// PostgreSQL announces no address, but the error of a refused `COMMIT` must be rewritten.
+    fn announces_addresses(&self) -> bool {
+        true
+    }
+
+    fn redirect(&self, response: &[u8], _: Announces, _: &Redirect) -> Option<Vec<u8>> {
+        failed_commit(response.strip_prefix(b"E")?)
+    }
+}
+
 impl Protocol for Postgres {
+    fn dialogue(&self) -> Option<&dyn Dialogue> {
+        Some(self)
+    }
+
     fn client(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
         let types: &[u8] = if self.started { b"BCDEFHPQSXcdfp" } else { b"" };
         let (kind, body) = self.requests.next(input, types)?;
@@ -161,6 +179,10 @@ impl Protocol for Postgres {
             (b'E', None) => output.response(None, &describe_error(fields, false)),
             // A fatal error is not followed by ReadyForQuery, so every error is reported at once.
             (b'E', Some(pending)) => {
+                let rewritten = failed_commit(&body);
+                let fields = rewritten
+                    .as_ref()
+                    .map_or(fields, |error| Fields(&error[HEADER..]));
                 output.response(pending.id.take(), &describe_error(fields, pending.secret))
             }
             (b'D', Some(pending)) if pending.first_row.is_none() => {
@@ -277,15 +299,8 @@ impl Postgres {
             text => (Purpose::Operation, &*batch.command, text),
         };
         let id = Some(output.request(batch.start, purpose, command, text));
-        // The end of a transaction takes effect even if it reports an error.
-        let first = command.split([' ', ';']).next().unwrap_or_default();
-        let is_control = [
-            "BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SYNC",
-        ]
-        .iter()
-        .any(|word| first.eq_ignore_ascii_case(word));
-        if purpose == Purpose::Operation && unanswered.is_none() && !is_control {
-            output.can_fail(ErrorReply::Postgres);
+        if purpose == Purpose::Operation && unanswered.is_none() {
+            output.can_fail(error_reply(command));
         }
         self.pending.push_back(Pending {
             id,
@@ -303,6 +318,21 @@ impl Postgres {
                 pending.first_row.or(pending.tag).as_deref().unwrap_or("OK"),
             );
         }
+    }
+}
+
+/// How this command can fail. Of those that begin or end a transaction, only a plain commit can.
+fn error_reply(command: &str) -> Option<ErrorReply> {
+    let command = command.to_ascii_uppercase();
+    match command.split([' ', ';']).collect::<Vec<_>>()[..] {
+        ["COMMIT" | "END"] | ["COMMIT" | "END", "WORK" | "TRANSACTION"] => {
+            Some(ErrorReply::PostgresCommit)
+        }
+        [
+            "BEGIN" | "START" | "COMMIT" | "END" | "ROLLBACK" | "ABORT" | "SYNC",
+            ..,
+        ] => None,
+        _ => Some(ErrorReply::Postgres),
     }
 }
 

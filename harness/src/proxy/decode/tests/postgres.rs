@@ -242,3 +242,27 @@ fn the_command_does_not_depend_on_values() {
         );
     }
 }
+
+#[test]
+fn a_refused_commit_reaches_the_client_as_one_serialization_failure() {
+    let startup = b"\0\0\0\x10\0\x03\0\0user\0a\0\0";
+    let reply = |sql: &str| {
+        let mut decoder = super::super::new();
+        decoder.requests(startup);
+        decoder.requests(&message('Q', format!("{sql}\0")))[0].error_reply
+    };
+    assert_eq!([reply("ROLLBACK"), reply("COMMIT; BEGIN")], [None, None]);
+    let query = reply("commit work").unwrap().substitute(false).to_server;
+    let identifier = query.split(|byte| *byte == b'\'').nth(1).unwrap();
+    let too_long = message(
+        'E',
+        [b"C22023\0M", identifier, b" is too long\0\0"].concat(),
+    );
+    let conflict =
+        "SERROR\0VERROR\0C40001\0Mcould not serialize access due to concurrent update\0\0";
+    let other = message('E', "C23505\0Mduplicate key\0\0");
+    assert_eq!(
+        super::redirected(startup, &ready(&[too_long, other.clone()]).bytes),
+        ready(&[message('E', conflict), other]).bytes
+    );
+}
