@@ -130,7 +130,8 @@ pub(in crate::suite) enum Action {
     Refuse {
         is_lasting: bool,
     },
-    /// The held request gets an error reply, or a reset if its protocol has none.
+    /// The held request gets an error reply, or a reset if its protocol has none. A held response
+    /// is lost in a reset.
     Fail,
     /// A's acquire is cancelled. The evidence is that its worker has read the cancellation.
     Cancel,

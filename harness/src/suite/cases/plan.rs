@@ -100,7 +100,11 @@ fn steps() -> impl Iterator<Item = &'static Sequence> {
 /// The words of which the names of cases consist, apart from modes and request numbers.
 pub(in crate::suite) fn words() -> impl Iterator<Item = &'static str> + Clone {
     (Operation::ALL.iter().map(|word| word.name()))
-        .chain(disturbances::ALL.iter().map(|d| d.about().name))
+        .chain(
+            disturbances::ALL
+                .iter()
+                .flat_map(|d| d.about().name.split('/')),
+        )
         .chain(sequences::all().flat_map(|sequence| sequence.name.split('/')))
 }
 

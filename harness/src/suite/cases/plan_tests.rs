@@ -31,7 +31,7 @@ fn a_case_that_leaves_the_same_state_as_another_is_a_duplicate() {
     );
     assert_eq!(
         duplicates(Operation::Acquire, &["create", "getChildren"]),
-        "acquire/2/kill-after acquire/2/drop-response"
+        "acquire/2/kill-after acquire/2/drop-response acquire/2/applied/retry"
     );
     assert_eq!(duplicates(Operation::Acquire, &["SETNX", "PEXPIRE"]), "");
     assert_eq!(duplicates(Operation::Acquire, &["SELECT", "GET /lock"]), "");

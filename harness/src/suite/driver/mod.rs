@@ -39,6 +39,8 @@ mod state;
 mod tests;
 mod trace;
 mod traffic;
+#[cfg(test)]
+mod trigger_tests;
 mod worker;
 mod writes;
 

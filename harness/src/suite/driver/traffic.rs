@@ -336,20 +336,23 @@ impl Driver {
     }
 
     pub(super) async fn fail(&mut self) -> Result<Proved, Stop> {
-        let exchange = self.held()?.exchange;
-        let request = self.exchange(exchange).request;
-        let has_reply = request.is_some_and(|request| request.error_reply.is_some());
-        self.begin_proxy_fault(if has_reply {
-            "error-reply"
+        let held = self.held()?;
+        let request = self.exchange(held.exchange).request;
+        let has_reply = held.stop_at == StopAt::Request
+            && request.is_some_and(|request| request.error_reply.is_some());
+        let (fault, is_held) = match held.stop_at {
+            StopAt::Request if has_reply => ("error-reply", self.await_hold(held.exchange)),
+            StopAt::Request => ("drop-request", self.await_hold(held.exchange)),
+            StopAt::Response => ("drop-response", self.await_response(held.exchange).await),
+        };
+        self.begin_proxy_fault(fault);
+        self.confirm(self.proxy_fault, is_held)?;
+        let Proved(_, text) = if has_reply {
+            self.refuse(false).await?
         } else {
-            "drop-request"
-        });
-        self.confirm(self.proxy_fault, self.await_hold(exchange))?;
-        if has_reply {
-            self.refuse(false).await
-        } else {
-            self.discard().await
-        }
+            self.discard().await?
+        };
+        Ok(Proved(ProofKind::Fault, text))
     }
 
     pub(super) async fn cancel(&mut self) -> Result<Proved, Stop> {

@@ -25,7 +25,11 @@ pub(crate) struct Row<'a> {
 /// The row and the column of a case. The name of a request case ends with `/NUMBER/DISTURBANCE`.
 fn place(case: &CaseResult) -> (&str, &str) {
     let has_number = |row: &str| row.ends_with(|c: char| c.is_ascii_digit());
-    let parts = case.id.rsplit_once('/').filter(|(row, _)| has_number(row));
+    let mut splits = case
+        .id
+        .rmatch_indices('/')
+        .map(|(at, _)| (&case.id[..at], &case.id[at + 1..]));
+    let parts = splits.find(|(row, _)| has_number(row));
     parts.unwrap_or((&case.id, NO_REQUEST))
 }
 

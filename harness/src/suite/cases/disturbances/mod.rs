@@ -38,7 +38,8 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
     &slow_response::SlowResponse,
     &slow_servers::SlowServers,
     &late_request::LateRequest,
-    &retry::Retry,
+    &retry::Retry(Request),
+    &retry::Retry(Response),
     &slow_handshake::SlowHandshake,
 ];
 

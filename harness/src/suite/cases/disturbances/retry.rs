@@ -1,16 +1,24 @@
 //! Fails a request of an acquire, and has the client try again before any rival uses the lock. A
 //! rival could repair what the failure has left, for example by inserting the row that A believes
-//! to exist.
+//! to exist. If only the response was lost, the retry meets the entry of the first attempt.
 
 use super::api::*;
 
-pub(super) struct Retry;
+pub(super) struct Retry(pub StopAt);
 
 impl Disturbance for Retry {
     fn about(&self) -> About {
+        let (name, description) = match self.0 {
+            StopAt::Request => ("retry", "fails, and A tries again before any rival does"),
+            StopAt::Response => (
+                "applied/retry",
+                "is applied but loses its response, and A tries again before any rival does",
+            ),
+        };
         About {
-            name: "retry",
-            description: "fails, and A tries again before any rival does",
+            name,
+            description,
+            stop_at: self.0,
             has_own_fault: true,
             ..About::default()
         }
@@ -18,6 +26,10 @@ impl Disturbance for Retry {
 
     fn applies(&self, at: &Position) -> bool {
         at.is_new && matches!(at.operation, Operation::Acquire | Operation::Takeover)
+    }
+
+    fn is_duplicate(&self, at: &Position) -> bool {
+        self.0 == StopAt::Response && at.is_read
     }
 
     fn actions(&self, _: Operation, _: &Lock) -> Vec<Action> {
