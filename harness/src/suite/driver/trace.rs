@@ -49,10 +49,16 @@ fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
             Some(request) => request.text.contains(&*driver.prefix),
             None => false,
         };
-        let exchanges: Vec<&Exchange> = capture.exchanges.iter().filter(concerns_case).collect();
-        let omitted = capture.omitted + exchanges.len().saturating_sub(MAX_REQUESTS);
+        let mut exchanges: Vec<&Exchange> =
+            capture.exchanges.iter().filter(concerns_case).collect();
+        let excess = exchanges.len().saturating_sub(MAX_REQUESTS);
+        if excess > 0 {
+            // The requests before a busy loop show its cause.
+            exchanges.drain(MAX_REQUESTS / 2..MAX_REQUESTS / 2 + excess);
+        }
+        let omitted = capture.omitted + excess;
         let numbered = worker.proxy().addresses().len() > 1;
-        for exchange in exchanges.into_iter().rev().take(MAX_REQUESTS).rev() {
+        for exchange in exchanges {
             lines.extend(of_exchange(driver, actor, exchange, numbered));
         }
         if omitted > 0 {

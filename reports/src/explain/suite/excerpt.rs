@@ -1,21 +1,21 @@
 //! Cuts the request trace of a failed `fencepost test` case down to the few rows that a report
-//! shows. It keeps what led to the failure, joins each result to its request, and merges retries.
+//! shows. It keeps what led to the failure, joins each result to its request, and folds loops.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use fencepost_history::printable;
 
 use super::aliases::Aliases;
-use crate::read::suite::{Failure, LineKind, TraceLine};
+use super::loops;
+use crate::read::suite::{Effect, Failure, LineKind, TraceLine};
 use crate::words::{fold, of};
 
-/// An excerpt is cut to about this many rows. Disturbed requests and faults are kept in any case.
+/// An excerpt is cut to about this many rows. Milestones and disturbed requests are kept too.
 const ROWS: usize = 12;
+/// The most results of calls that are kept. Only a case with hundreds of locks has more.
+const RESULTS: usize = 40;
 /// The number of rows that are kept after the first disturbance.
 const REACTION: usize = 5;
-/// The fewest retries that are merged. Two rows with different tokens may show the bug, as when a
-/// re-entry replaces its token.
-const LEAST_ATTEMPTS: usize = 3;
 
 /// A gap between two rows is shown if it is longer than this many nanoseconds.
 const LONG_GAP: i64 = 500_000_000;
@@ -47,6 +47,8 @@ pub(crate) struct Row {
     pub servers: Vec<Option<usize>>,
     /// The number of rows that were cut just before this one.
     pub cut_before: usize,
+    /// It shows a grant, a release, another result of a call, or an event such as a kill.
+    is_milestone: bool,
 }
 
 impl Row {
@@ -142,7 +144,7 @@ pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
         LineKind::Result | LineKind::Event | LineKind::Server | LineKind::Log => true,
     };
     let (mut rows, mut aliases) = (
-        shorten(merge_retries(&rows(trace.iter().filter(relevant)))),
+        shorten(fold_loops(rows(trace.iter().filter(relevant)))),
         Aliases::default(),
     );
     for row in rows.iter_mut().filter(|row| row.is_request()) {
@@ -204,11 +206,13 @@ fn rows<'a>(lines: impl Iterator<Item = &'a TraceLine>) -> Vec<Row> {
             line.kind,
             LineKind::Result | LineKind::Refusal | LineKind::Renewal
         );
+        let is_milestone = matches!(line.kind, LineKind::Result | LineKind::Event);
         let open = |row: &&mut Row| row.result.is_none() && same_process(&row.line, line);
         match rows.last_mut().filter(open) {
             Some(row) if ends_operation && concludes(line, &row.line) => {
                 row.result = Some(format!("{} {}", line.actor, line.text));
                 row.end = line.time;
+                row.is_milestone = is_milestone;
             }
             Some(row) if is_repeat(&row.line, line) => row.servers.push(line.server),
             _ => rows.push(Row {
@@ -217,6 +221,7 @@ fn rows<'a>(lines: impl Iterator<Item = &'a TraceLine>) -> Vec<Row> {
                 end: line.time,
                 servers: vec![line.server],
                 cut_before: 0,
+                is_milestone,
             }),
         }
     }
@@ -233,66 +238,57 @@ fn is_repeat(a: &TraceLine, b: &TraceLine) -> bool {
         == (&b.actor, &b.text, &b.response, b.disturbed.is_some())
 }
 
-/// Merges adjacent requests that differ only in tokens that no other row has.
-fn merge_retries(rows: &[Row]) -> Vec<Row> {
-    let texts = without_single_use_tokens(rows);
-    let rows: Vec<(&Row, String)> = rows.iter().zip(texts).collect();
-    let mut merged = Vec::new();
-    for attempts in rows.chunk_by(|a, b| a.1 == b.1 && end_alike(a.0, b.0)) {
-        let each = attempts.iter().map(|(row, _)| *row);
-        match attempts {
-            [(first, _), .., (last, _)] if attempts.len() >= LEAST_ATTEMPTS => merged.push(Row {
-                end: last.end,
-                servers: each.flat_map(|row| row.servers.clone()).collect(),
-                ..(*first).clone()
-            }),
-            _ => merged.extend(each.cloned()),
+/// Shows only the first round of each loop, with the number of its rounds.
+fn fold_loops(rows: Vec<Row>) -> Vec<Row> {
+    // In a short trace, a number that differs is worth its row.
+    let (is_long, mut aliases) = (rows.len() > ROWS, Aliases::default());
+    let entry = |row: &Row| {
+        let line = &row.line;
+        let response = line.response.as_deref().unwrap_or_default();
+        let mut text = aliases.apply(&format!("{} -> {response}", line.text));
+        if is_long && !row.is_milestone {
+            text = loops::without_numbers(&text);
         }
-    }
-    merged
-}
-
-fn end_alike(a: &Row, b: &Row) -> bool {
-    let is_undisturbed = |row: &Row| row.is_request() && row.line.disturbed.is_none();
-    is_undisturbed(a)
-        && is_undisturbed(b)
-        && (&a.line.actor, &a.line.response, &a.result)
-            == (&b.line.actor, &b.line.response, &b.result)
-}
-
-/// The text of each row, without the tokens that occur only in that row.
-fn without_single_use_tokens(rows: &[Row]) -> Vec<String> {
-    let mut aliases = Aliases::default();
-    let mut texts = Vec::new();
-    let mut rows_with: HashMap<String, usize> = HashMap::new();
-    for row in rows {
-        let text = aliases.apply(&row.line.text);
-        let response = aliases.apply(row.line.response.as_deref().unwrap_or_default());
-        for alias in Aliases::found_in(&format!("{text} {response}")) {
-            *rows_with.entry(alias.into()).or_default() += 1;
+        let context = (&line.actor, line.server, &line.disturbed, &row.result);
+        loops::Entry {
+            text: format!("{text} {context:?}"),
+            is_milestone: row.is_milestone,
         }
-        texts.push(text);
-    }
-    let without = |text: &String| {
-        let single = Aliases::found_in(text).into_iter();
-        single
-            .filter(|alias| rows_with.get(*alias) == Some(&1))
-            .fold(text.clone(), |text, alias| text.replace(alias, "<id>"))
     };
-    texts.iter().map(without).collect()
+    let firsts = loops::first_rounds(&rows.iter().map(entry).collect::<Vec<_>>());
+    let mut kept: BTreeMap<usize, Row> = BTreeMap::new();
+    for (position, row) in rows.into_iter().enumerate() {
+        let Some(first) = firsts[position].and_then(|first| kept.get_mut(&first)) else {
+            kept.insert(position, row);
+            continue;
+        };
+        first.servers.extend(row.servers);
+        if let Some(last) = kept.values_mut().next_back() {
+            last.end = row.end;
+        }
+    }
+    kept.into_values().collect()
 }
 
-/// Keeps the last rows, and the first few that show what was done to the client. The rows around
-/// the first of those show how the client reacted.
+/// Keeps the last rows, the milestones, and the rows that show what was done to the client. The
+/// rows around the first of those show how the client reacted.
 fn shorten(rows: Vec<Row>) -> Vec<Row> {
     let is_cause = |row: &Row| row.line.disturbed.is_some() || row.line.kind == LineKind::Event;
     let tail = rows.len().saturating_sub(ROWS);
     let first_cause = rows.iter().position(is_cause);
     let (mut kept, mut cut) = (Vec::new(), 0);
+    let (mut causes, mut results) = (0, 0);
     for (nth, row) in rows.into_iter().enumerate() {
         let is_near =
             first_cause.is_some_and(|cause| (cause..=cause + REACTION + 1).contains(&(nth + 1)));
-        if nth >= tail || is_near || (is_cause(&row) && kept.len() < ROWS) {
+        let is_needed = if is_cause(&row) {
+            causes += 1;
+            causes <= ROWS || row.line.effect == Some(Effect::Stops)
+        } else {
+            results += usize::from(row.is_milestone);
+            row.is_milestone && results <= RESULTS
+        };
+        if nth >= tail || is_near || is_needed {
             kept.push(Row {
                 cut_before: std::mem::take(&mut cut),
                 ..row
@@ -350,131 +346,5 @@ pub(crate) fn text(rows: &[Row], width: usize) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {
-        super::excerpt(
-            trace,
-            &Failure::new("double-holder", "", String::new(), end),
-        )
-    }
-
-    #[test]
-    fn a_refused_request_is_never_labelled_as_the_grant() {
-        for refusal in ["nil", "0", "200 false", "failed key"] {
-            let trace = [
-                request(2, "A", "SET k", refusal),
-                result(1, 3, "A", LineKind::Result, "acquires the lock"),
-            ];
-            assert_eq!(text(&excerpt(&trace, 3), 80)[1], "A  acquires the lock");
-        }
-    }
-
-    #[test]
-    fn a_stuck_lock_shows_the_refused_attempt_that_came_before() {
-        let trace = [
-            request(2, "B", "RPUSH line b", "1"),
-            result(1, 3, "B", LineKind::Refusal, "is refused the lock"),
-            result(4, 5, "A", LineKind::Result, "releases the lock"),
-            result(6, 7, "C", LineKind::Refusal, "is refused the lock"),
-        ];
-        let leak = Failure::new("freed-in-time.leak", "", String::new(), 7);
-        assert!(text(&super::excerpt(&trace, &leak), 80)[0].contains("RPUSH"));
-        assert_eq!(excerpt(&trace, 7).len(), 2);
-    }
-
-    #[test]
-    fn time_that_passes_without_a_fault_is_shown() {
-        let later = 1_300_000_000;
-        let trace = [
-            request(0, "A", "SET k", "OK"),
-            request(later, "B", "SET k", "OK"),
-        ];
-        let rows = rows(trace.iter());
-        assert_eq!(text(&rows, 80)[1].trim(), "(1.3 s pass)");
-    }
-
-    #[test]
-    fn a_long_request_is_folded_and_loses_nothing() {
-        let long = "é".repeat(100) + " and more";
-        let lines = text(&excerpt(&[request(1, "A", &long, "OK")], 1), 40);
-        assert!(lines.iter().all(|line| line.chars().count() <= 40));
-        assert_eq!(lines.concat().matches('é').count(), 100);
-    }
-
-    fn request(time: i64, actor: &str, text: &str, response: &str) -> TraceLine {
-        let mut line = TraceLine::new(time, actor.into(), LineKind::Request, text.into());
-        line.response = Some(response.into());
-        line
-    }
-
-    fn result(invoked: i64, time: i64, actor: &str, kind: LineKind, text: &str) -> TraceLine {
-        let mut line = TraceLine::new(time, actor.into(), kind, text.into());
-        line.invoked = Some(invoked);
-        line
-    }
-
-    #[test]
-    fn refused_attempts_of_rivals_and_later_lines_are_left_out() {
-        let mut delayed = TraceLine::new(2, "A".into(), LineKind::Request, "DEL k".into());
-        delayed.disturbed = Some("delayed 1.6 s".into());
-        let trace = [
-            request(1, "A", "GET k", "\"a\""),
-            delayed,
-            request(4, "B", "SET k b NX", "nil"),
-            result(3, 5, "B", LineKind::Refusal, "is refused the lock"),
-            request(7, "B", "SET k b NX", "OK"),
-            result(6, 8, "B", LineKind::Result, "acquires the lock"),
-            request(9, "A", "DEL k", "1"),
-            request(20, "A", "PING", "PONG"),
-        ];
-        let wanted = [
-            "A  GET k       -> \"a\"",
-            "A  DEL k       delayed 1.6 s",
-            "B  SET k b NX  -> OK  (B acquires the lock)",
-            "A  DEL k       -> 1",
-        ];
-        assert_eq!(text(&excerpt(&trace, 10), 80), wanted);
-    }
-
-    #[test]
-    fn a_long_trace_keeps_its_disturbance_and_its_end() {
-        let mut trace: Vec<_> = (0..100)
-            .map(|n| request(n, "A", &format!("GET {n}"), "nil"))
-            .collect();
-        trace[5].disturbed = Some("response lost".into());
-        let lines = text(&excerpt(&trace, 100), 80);
-        assert_eq!(lines[0].trim(), "(4 lines not shown)");
-        assert!(lines[1].contains("GET 4"), "{lines:?}");
-        assert!(lines[2].ends_with("response lost"), "{lines:?}");
-        assert!(lines[3].contains("GET 6"), "{lines:?}");
-        assert_eq!(lines.len(), ROWS + REACTION + 4);
-    }
-
-    #[test]
-    fn retries_with_new_tokens_are_one_row_unless_a_token_is_used_again() {
-        let attempt = |n| request(n, "A", &format!("SETNX k abcdef{n:04}"), "0");
-        let mut trace: Vec<_> = (1..=30).map(attempt).collect();
-        trace.push(request(31, "A", "GET k", "abcdef0030"));
-        let wanted = [
-            "A  SETNX k <id1>  -> 0  (29 times)",
-            "A  SETNX k <id2>  -> 0",
-            "A  GET k          -> <id2>",
-        ];
-        assert_eq!(text(&excerpt(&trace, 31), 80), wanted);
-        assert_eq!(excerpt(&trace, 2).len(), 2);
-    }
-
-    #[test]
-    fn only_the_last_attempt_of_a_refused_poller_is_shown() {
-        let mut trace = vec![request(1, "A", "SETNX k a", "1")];
-        trace.extend((10..40).map(|n| request(n, "C", &format!("SETNX k c{n}"), "0")));
-        trace.push(result(9, 40, "C", LineKind::Refusal, "is refused the lock"));
-        let wanted = [
-            "A  SETNX k a    -> 1",
-            "C  SETNX k c39  -> 0  (C is refused the lock)",
-        ];
-        assert_eq!(text(&excerpt(&trace, 40), 80), wanted);
-    }
-}
+#[path = "excerpt_tests.rs"]
+mod tests;

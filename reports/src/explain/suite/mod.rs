@@ -4,6 +4,7 @@ pub(crate) mod aliases;
 pub(crate) mod excerpt;
 pub(crate) mod findings;
 pub(crate) mod grid;
+mod loops;
 pub(crate) mod remarks;
 pub(crate) mod server_story;
 mod servers;
