@@ -1,4 +1,3 @@
-
 use super::*;
 
 fn excerpt(trace: &[TraceLine], end: i64) -> Vec<Row> {

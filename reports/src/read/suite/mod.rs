@@ -15,5 +15,5 @@ pub use self::results::{
     CLIENT_CRASH, CaseResult, CaseStatus, Failure, Known, RESULTS_FILE, Recorded, Repeats, Results,
     SERVICE, STALE_RESPONSE, ServerSummary,
 };
-pub use self::source::{Frame, Source};
+pub use self::source::{Frame, Hang, Source};
 pub use self::trace::{Effect, LineKind, TRACE_FILE, TraceLine, read_trace};

@@ -28,6 +28,19 @@ pub struct Source {
     pub lines: Vec<(u32, String)>,
 }
 
+/// What is known about a call that never returned.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Hang {
+    /// Where the call is stuck. It has no frames if the worker did not report them.
+    pub source: Source,
+    /// The call still moves, and the first frame is one line of its loop.
+    pub is_loop: bool,
+    /// It is an acquire that went on waiting after a release, although no request had failed.
+    pub missed_release: bool,
+}
+
 impl fmt::Display for Frame {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{} in {}", self.file, self.line, self.function)

@@ -5,6 +5,7 @@ use std::path::Path;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
+use super::source::Hang;
 use crate::error::ReportError;
 
 pub const TRACE_FILE: &str = "trace.jsonl";
@@ -75,6 +76,9 @@ pub struct TraceLine {
     /// In a server case, the server that was last seen to lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<usize>,
+    /// For a call that never returned, where it was stuck.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hang: Option<Hang>,
 }
 
 impl TraceLine {
@@ -91,6 +95,7 @@ impl TraceLine {
             effect: None,
             lock: None,
             leader: None,
+            hang: None,
         }
     }
 }
