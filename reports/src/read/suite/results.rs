@@ -9,7 +9,7 @@ use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
 use super::evidence::{Tally, Trigger};
-use super::source::Source;
+use super::source::{Hang, Source};
 use crate::error::ReportError;
 
 pub const RESULTS_FILE: &str = "test.json";
@@ -78,6 +78,9 @@ pub struct Failure {
     /// Completes "The service does not promise …", if such a promise would rule the failure out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unpromised: Option<String>,
+    /// Present if a call never returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hang: Option<Hang>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -218,6 +221,7 @@ impl Failure {
             fault: None,
             lock: None,
             unpromised: None,
+            hang: None,
         }
     }
 }
