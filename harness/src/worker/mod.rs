@@ -9,6 +9,7 @@ pub(crate) mod promises;
 mod session;
 #[cfg(test)]
 mod session_tests;
+pub(crate) mod source;
 pub(crate) mod stack;
 
 pub(crate) use self::error::WorkerError;

@@ -170,12 +170,15 @@ impl Session {
     }
 
     /// Stages a `stack` request. A response to an earlier one is then ignored.
-    pub(crate) fn ask_stacks(&mut self, stamp: Stamp) {
+    pub(crate) fn ask_stacks(&mut self, stamp: Stamp, with_clients: bool) {
         let id = self.new_id(stamp);
         self.abandoned.extend(self.stack_request.replace(id));
         self.stacks = None;
-        let line = format!("{}\n", serde_json::json!({ "id": id, "op": STACK }));
-        self.link.outbox().extend(line.bytes());
+        let mut request = serde_json::json!({ "id": id, "op": STACK });
+        if with_clients {
+            request["with_clients"] = true.into();
+        }
+        self.link.outbox().extend(format!("{request}\n").bytes());
     }
 
     fn new_id(&mut self, stamp: Stamp) -> u64 {

@@ -1,5 +1,5 @@
 //! Parses a worker's response to the optional `stack` request, which has the call stacks of its
-//! threads. `fencepost test` uses them to find the code that sent a request.
+//! threads. `fencepost test` uses them to find the code that sent a request, or that hangs.
 
 use fencepost_reports::suite::Frame;
 use serde::Deserialize;
@@ -7,6 +7,8 @@ use serde::Deserialize;
 /// A worker that supports the operation lists this among its `points`. Unlike a new field, that
 /// does not make an older controller reject the worker.
 pub(crate) const STACK: &str = "stack";
+/// A worker with this point can also name the client of each stack.
+pub(crate) const CLIENT_STACKS: &str = "client-stacks";
 
 /// One thread or task, without the frames of the kit and the standard library.
 #[derive(Clone, Debug, Deserialize)]
@@ -17,6 +19,8 @@ pub(crate) struct Stack {
     /// It is in the network code of the standard library.
     #[serde(default)]
     pub io: bool,
+    /// The client whose calls it runs, if the worker names one.
+    pub client: Option<u32>,
 }
 
 /// Reads the response to `stack`. A response without a value has no stacks.

@@ -129,6 +129,7 @@ type request struct {
 	Wait                        int    `json:"wait_ms"`
 	Work                        int    `json:"work_ms"`
 	Timeout                     int    `json:"timeout_ms"`
+	WithClients                 bool   `json:"with_clients"`
 	Protocol, Worker, Clients   int
 	Store                       struct{ Kind, Addr string }
 	System                      struct {
@@ -236,7 +237,7 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 	case r.Op == "ping":
 	case r.Op == "init":
 		err := w.init(r, open)
-		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point, "stack"}, "deadline": w.on("deadline_check")}
+		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point, "stack", "client-stacks"}, "deadline": w.on("deadline_check")}
 		if len(w.clients) > 0 {
 			if lock, ok := w.clients[0].lock.(Promiser); ok {
 				w.promises = lock.Promises()
@@ -245,7 +246,7 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 		}
 		w.answer(r.ID, hello, err)
 	case r.Op == "stack":
-		w.answer(r.ID, object{"stacks": stacks()}, nil)
+		w.answer(r.ID, object{"stacks": stacks(r.WithClients)}, nil)
 	case r.Op == "close":
 		go w.close(r.ID)
 	case r.Client >= len(w.clients):
@@ -296,8 +297,17 @@ func (w *worker) ping(id int, grants []*grant) {
 	}()
 }
 
+// The number of the client whose calls each goroutine runs, by goroutineName.
+var clientOf sync.Map
+
+// goroutineName returns the start of a goroutine's stack trace, such as "goroutine 7".
+func goroutineName(trace string) string {
+	name, _, _ := strings.Cut(trace, " [")
+	return name
+}
+
 // stacks reports where each goroutine is waiting, without the frames of the kit and the standard library.
-func stacks() []object {
+func stacks(withClients bool) []object {
 	dump := make([]byte, 512<<10)
 	dump = dump[:runtime.Stack(dump, true)]
 	_, kit, _, _ := runtime.Caller(0)
@@ -319,6 +329,9 @@ func stacks() []object {
 		}
 		if len(frames) > 0 {
 			all = append(all, object{"io": strings.Contains(goroutine, "[IO wait") || strings.Contains(goroutine, "net/http."), "frames": frames})
+			if number, ok := clientOf.Load(goroutineName(goroutine)); ok && withClients {
+				all[len(all)-1]["client"] = number
+			}
 		}
 	}
 	return all
@@ -626,6 +639,8 @@ func (c *client) identify(held *Held) holdID {
 }
 
 func (c *client) run() {
+	trace := make([]byte, 64)
+	clientOf.Store(goroutineName(string(trace[:runtime.Stack(trace, false)])), c.number)
 	for r := range c.todo {
 		value, err := c.operation(r)
 		if r.Op != "acquire" || err != nil { // a grant was told as it began

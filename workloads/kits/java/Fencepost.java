@@ -386,7 +386,7 @@ public final class Fencepost {
                     }
                 }
             }
-            case "stack" -> say("id", id, "type", "ok", "value", Json.map("stacks", stacks()));
+            case "stack" -> say("id", id, "type", "ok", "value", Json.map("stacks", stacks(r.containsKey("with_clients"))));
             case "close" -> new Thread(() -> close(id)).start();
             default -> {
                 var client = clients.get((int) number(r, "client"));
@@ -425,12 +425,12 @@ public final class Fencepost {
     }
 
     /** Where each thread is waiting, without the frames of the kit and the standard library. */
-    private static List<Object> stacks() {
+    private List<Object> stacks(boolean withClients) {
         var stacks = new ArrayList<Object>();
-        for (var calls : Thread.getAllStackTraces().values()) {
+        for (var thread : Thread.getAllStackTraces().entrySet()) {
             var frames = new ArrayList<Object>();
             boolean io = false;
-            for (var call : calls) {
+            for (var call : thread.getValue()) {
                 String type = call.getClassName(), module = String.valueOf(call.getModuleName());
                 if (module.startsWith("java.") || module.startsWith("jdk.")) {
                     io |= type.contains(".net.") || type.startsWith("sun.nio.ch.");
@@ -441,7 +441,13 @@ public final class Fencepost {
                 }
             }
             if (!frames.isEmpty()) {
-                stacks.add(Json.map("io", io, "frames", frames));
+                var stack = Json.map("io", io, "frames", frames);
+                for (var client : clients) {
+                    if (withClients && client.thread == thread.getKey()) {
+                        stack.put("client", client.setup.client());
+                    }
+                }
+                stacks.add(stack);
             }
         }
         return stacks;
@@ -482,7 +488,8 @@ public final class Fencepost {
         selfRenewing = Boolean.TRUE.equals(promises.get("self_renewing"));
         cancellable = Boolean.TRUE.equals(promises.get("cancellable"));
         reentrant = Boolean.TRUE.equals(promises.get("reentrant"));
-        say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", List.of(POINT, "stack"),
+        var points = new ArrayList<>(List.of(POINT, "stack", "client-stacks"));
+        say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", points,
                 "deadline", params.getOrDefault("deadline_check", true), "promises", promises));
     }
 
@@ -697,7 +704,8 @@ public final class Fencepost {
 
     /** What is asked of one client: its operations on the lock, and on the store under a grant. */
     private final class Client {
-        final ExecutorService calls = Executors.newSingleThreadExecutor();
+        volatile Thread thread; // which runs its calls
+        final ExecutorService calls = Executors.newSingleThreadExecutor(task -> thread = Executors.defaultThreadFactory().newThread(task));
         final Map<String, Grant> granted = new ConcurrentHashMap<>(); // the last of each key: released once more after its loss
         final Store store = new Store();
         final Queue<Runnable> handedOver = new ConcurrentLinkedQueue<>();

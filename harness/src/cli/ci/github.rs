@@ -73,7 +73,7 @@ fn at_lines(dir: &Path) -> Vec<String> {
         .unwrap_or(Path::new(""));
     let annotate = |case: &suite::CaseResult| {
         let failure = case.failure.as_ref().filter(|_| case.known.is_none())?;
-        let frame = case.source.as_ref()?.frames.iter().find(|f| f.in_project)?;
+        let frame = case.location()?.frames.iter().find(|f| f.in_project)?;
         let text = format!(
             "{}\nRepeat: {}",
             case.description,

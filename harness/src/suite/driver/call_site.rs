@@ -37,7 +37,7 @@ const STREAM_SENDER: &str = "sendKeepAliveLoop";
 /// The longest time for which a request is held while A reports its stack, in leases.
 const PATIENCE: f64 = 0.2;
 
-fn is_driver(frame: &Frame) -> bool {
+pub(super) fn is_driver(frame: &Frame) -> bool {
     let path = format!("/{}", frame.file);
     let name = path.rsplit('/').next().unwrap_or_default().to_lowercase();
     let name = OTHER_WORDS
@@ -103,13 +103,16 @@ impl Driver {
         self.observe(end, |driver| driver.victim().stacks().is_some())
             .await?;
         let stacks = self.victim().stacks().unwrap_or_default();
-        let mut frames = sender(stacks, operation.method());
+        Ok(self.without_helpers(sender(stacks, operation.method())))
+    }
+
+    pub(super) fn without_helpers(&self, mut frames: Vec<Frame>) -> Vec<Frame> {
         let helpers = frames
             .iter()
             .take_while(|f| self.lock.helpers.contains(f))
             .count();
         frames.drain(..helpers.min(frames.len().saturating_sub(1)));
-        Ok(frames)
+        frames
     }
 
     /// The innermost frames that an acquire and a release share. They send any request, as a driver

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::{Event, Mode};
 use fencepost_nemesis::Handle;
-use fencepost_reports::suite::{Evidence, Frame, ProofKind};
+use fencepost_reports::suite::{Evidence, Frame, Hang, ProofKind};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -132,6 +132,8 @@ pub(in crate::suite) struct Driver {
     pub was_silent: bool,
     /// The code that sent the last disturbed request.
     pub sent_from: Vec<Frame>,
+    /// Where each client is stuck whose call was given up.
+    pub(super) hangs: Vec<(Actor, Hang)>,
     /// When the warm-up ended, in nanoseconds.
     pub(super) trace_from: i64,
     /// A's proxy notifies this of its traffic.
@@ -182,6 +184,7 @@ impl Driver {
             requests: Vec::new(),
             was_silent: false,
             sent_from: Vec::new(),
+            hangs: Vec::new(),
             trace_from: 0,
             activity: Arc::default(),
             seats: Actor::ALL.map(|_| None).into(),

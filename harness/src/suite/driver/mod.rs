@@ -23,6 +23,7 @@ mod descendants;
 #[cfg(test)]
 mod fake;
 mod faults;
+mod hang;
 mod operation;
 #[cfg(test)]
 mod overload_tests;

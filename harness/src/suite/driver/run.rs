@@ -252,7 +252,9 @@ impl Driver {
     async fn abandon(&mut self, call: Call) {
         let (actor, invoked) = (self.state[call].actor, self.state[call].invoked);
         let is_responsive = self.synchronise(actor, now()).await.is_ok();
+        let mut hang = None;
         let why = if is_responsive && self.state.failure.is_none() {
+            hang = self.locate_hang(call).await;
             let ms = (now() - invoked).as_millis();
             format!("{}no response within {ms} ms", names::OVERDUE)
         } else {
@@ -262,6 +264,7 @@ impl Driver {
             && self.state[call].result.is_none()
         {
             seat.is_stuck = true;
+            self.hangs.extend(hang.map(|hang| (actor, hang)));
             seat.process.abandon(self.state[call].id);
             let unknown = Answer::Info(why.into());
             self.state.complete(call, unknown, None, now());

@@ -12,6 +12,7 @@ use super::core::{Driver, OTHER};
 use super::sender::name_second_clients;
 use crate::proxy::{Exchange, Purpose, Scope};
 use crate::suite::cases::{Actor, Operation};
+use crate::worker::source;
 
 /// Requests of one process that a trace keeps. The history is always complete.
 const MAX_REQUESTS: usize = 5000;
@@ -27,6 +28,18 @@ impl Driver {
 
 fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
     let mut lines = of_history(events);
+    for (actor, hang) in &driver.hangs {
+        let is_result =
+            |line: &&mut TraceLine| line.invoked.is_some() && line.actor == actor.to_string();
+        if let Some(overdue) = lines.iter_mut().rfind(is_result) {
+            overdue.hang = Some(hang.clone());
+        }
+    }
+    source::resolve(
+        lines
+            .iter_mut()
+            .filter_map(|line| Some(&mut line.hang.as_mut()?.source)),
+    );
     lines.extend(stale_claims(events));
     let current = [Actor::A, Actor::B, Actor::C, Actor::D].into_iter();
     let current = current.filter_map(|actor| Some((actor, driver.process(actor)?)));

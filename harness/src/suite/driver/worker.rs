@@ -25,7 +25,7 @@ use crate::host::log::last_words;
 use crate::proxy::Proxy;
 use crate::record::{events, trim_log};
 use crate::worker::promises::TestPromises;
-use crate::worker::stack::{STACK, Stack};
+use crate::worker::stack::{CLIENT_STACKS, STACK, Stack};
 use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
 /// How often a worker is asked for its claims.
@@ -159,6 +159,10 @@ impl Worker {
 
     pub(in crate::suite) fn test_promises(&self) -> TestPromises {
         self.state.lock().session.test_promises.clone()
+    }
+
+    fn offers(&self, point: &str) -> bool {
+        matches!(&*self.status.borrow(), Status::Ready(hello) if hello.points.contains(&point.into()))
     }
 
     /// Sends a line that is not a request, such as `go`.
@@ -348,9 +352,9 @@ impl Process for Worker {
     }
 
     fn ask_stacks(&self) -> bool {
-        let offers = matches!(&*self.status.borrow(), Status::Ready(hello) if hello.points.contains(&STACK.into()));
+        let (offers, with_clients) = (self.offers(STACK), self.offers(CLIENT_STACKS));
         if offers {
-            self.tell(|session| session.ask_stacks(self.stamp(Instant::now())));
+            self.tell(|session| session.ask_stacks(self.stamp(Instant::now()), with_clients));
         }
         offers
     }

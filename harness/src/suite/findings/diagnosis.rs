@@ -222,6 +222,14 @@ fn refine(
         }
         _ => {}
     }
+    if failure.check == checks::RETURNS_IN_TIME {
+        let trace = read_trace(dir).unwrap_or_default().into_iter();
+        let hang = trace
+            .filter(|line| line.time == failure.time)
+            .find_map(|line| line.hang);
+        failure.hang.insert(hang.unwrap_or_default()).missed_release =
+            past.has_missed_release(failure.time);
+    }
     let is_taken =
         failure.check.starts_with(checks::FREED_IN_TIME) || failure.symptom == Some(Symptom::Leak);
     if is_taken && let Some(evidence) = free_lock::evidence(dir, failure.time) {

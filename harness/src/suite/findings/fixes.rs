@@ -8,6 +8,7 @@ use fencepost_history::names;
 use fencepost_reports::suite::Key;
 
 use super::diagnosis::Diagnosis;
+use super::past::ERRORS;
 use crate::suite::cases::Operation::{self, Acquire, Release, Renew};
 
 pub(super) struct Fix {
@@ -17,15 +18,6 @@ pub(super) struct Fix {
     pub text: &'static str,
 }
 
-/// Faults after which a client sees an error.
-const ERRORS: &[&str] = &[
-    "drop-request",
-    "drop-response",
-    "error-reply",
-    "error-replies",
-    "outage",
-    "no-response",
-];
 /// Faults in which a response comes late.
 const LATE_RESPONSES: &[&str] = &["delay-response", "slow-response", "slow-servers"];
 /// Faults in which a rival acts between two requests.
@@ -235,7 +227,12 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "look-again",
-        fits: |d| (d.shows("missed-wakeup") || d.shows("refused")) && d.follows(&["interleave"]),
+        fits: |d| {
+            let hang = d.failure.hang.as_ref();
+            let sleeps_on = hang.is_some_and(|hang| hang.missed_release && !hang.is_loop);
+            (sleeps_on || d.shows("missed-wakeup") || d.shows("refused"))
+                && d.follows(&["interleave"])
+        },
         text: "Check the lock again after subscribing to its release, so that a release in between is not missed.",
     },
 ];

@@ -11,6 +11,16 @@ use fencepost_history::{Baseline, Event, EventType, F, Process, Reader, Refusal,
 
 use crate::suite::cases::{Actor, Operation};
 
+/// Faults after which a client sees an error.
+pub(super) const ERRORS: &[&str] = &[
+    "drop-request",
+    "drop-response",
+    "error-reply",
+    "error-replies",
+    "outage",
+    "no-response",
+];
+
 /// An acquire, renewal or release of the history.
 pub(super) struct Call {
     pub actor: Actor,
@@ -205,6 +215,27 @@ impl Past {
         earlier.any(|call| call.is(F::Acquire, EventType::Fail) && last.is_open_at(call.ended()))
     }
 
+    /// Whether the call that ended at `end` is an acquire during which the last holder released the
+    /// lock, and no error or crash can have left an entry that blocks it.
+    pub(super) fn has_missed_release(&self, end: i64) -> bool {
+        let Some(wait) = self.call_ending_at(end).filter(|call| call.f == F::Acquire) else {
+            return false;
+        };
+        let mut earlier = self
+            .calls
+            .iter()
+            .filter(|c| c.key == wait.key && c.ended() < end);
+        let has_error = earlier.clone().any(|call| call.is(call.f, EventType::Info))
+            || self
+                .faults
+                .iter()
+                .any(|(name, _)| ERRORS.contains(&&**name));
+        let last = earlier.rfind(|call| call.is(call.f, EventType::Ok));
+        let is_released =
+            last.is_some_and(|call| call.f == F::Release && wait.is_open_at(call.ended()));
+        is_released && !has_error && self.dead.is_empty()
+    }
+
     /// Whether another holder, such as a second reader, released the lock just before `end`.
     pub(super) fn follows_release(&self, grant: &GrantRecord, end: i64) -> bool {
         let shortest = self.calls.iter().filter_map(|call| call.ttl_ms).min();
@@ -394,5 +425,18 @@ mod tests {
         assert_eq!(past.suspect(Symptom::Leak, &grant, 7), Operation::Acquire);
         past.calls.remove(1);
         assert_eq!(past.suspect(Symptom::Leak, &grant, 7), Operation::Release);
+    }
+
+    #[test]
+    fn a_waiter_has_missed_a_release_only_if_nothing_else_can_block_it() {
+        let mut past = past_of(vec![
+            call(Actor::B, F::Acquire, 0..1, EventType::Ok),
+            call(Actor::A, F::Acquire, 2..9, EventType::Info),
+            call(Actor::B, F::Release, 3..4, EventType::Ok),
+        ]);
+        assert!(past.has_missed_release(9));
+        past.calls
+            .push(call(Actor::C, F::Acquire, 1..5, EventType::Info));
+        assert!(!past.has_missed_release(9));
     }
 }

@@ -48,19 +48,39 @@ impl<'a> Finding<'a> {
         format!("{}: {reason}.", self.failure.check)
     }
 
-    /// `sent from shop/locks.py:41 in release`, and then the callers.
+    /// `sent from shop/locks.py:41 in release`, and then the callers. A hang begins with where it
+    /// is stuck, and ends with the disturbed request, which may have left what blocks it.
     pub(crate) fn sent_from(&self) -> Vec<String> {
-        let frames = self.case.source.iter().flat_map(|source| &source.frames);
-        let verbs = ["sent", "called", "called"].iter();
-        (verbs
-            .zip(frames)
-            .map(|(verb, frame)| format!("{verb} from {frame}")))
-        .collect()
+        let hang = self
+            .failure
+            .hang
+            .as_ref()
+            .filter(|hang| !hang.source.frames.is_empty());
+        let first = match hang {
+            Some(hang) if hang.is_loop => "stuck in a loop at",
+            Some(_) => "stuck at",
+            None => "sent from",
+        };
+        let frames = self
+            .case
+            .location()
+            .into_iter()
+            .flat_map(|source| &source.frames);
+        let sender = hang
+            .and(self.case.source.as_ref())
+            .and_then(|source| source.frames.first());
+        let places = [first, "called from", "called from"]
+            .into_iter()
+            .zip(frames);
+        let places = places.chain(sender.map(|frame| ("after the disturbed request from", frame)));
+        places
+            .map(|(lead, frame)| format!("{lead} {frame}"))
+            .collect()
     }
 
     /// The source lines around that call, each as (whether it is the call, line number, text).
     pub(crate) fn source_lines(&self) -> Vec<(bool, u32, &'a str)> {
-        let Some(source) = &self.case.source else {
+        let Some(source) = self.case.location() else {
             return Vec::new();
         };
         let call = source.frames.first().map(|frame| frame.line);

@@ -3,7 +3,7 @@
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
-use crate::read::suite::{CLIENT_CRASH, CaseResult, Failure, STALE_RESPONSE};
+use crate::read::suite::{CLIENT_CRASH, CaseResult, Failure, Frame, Hang, STALE_RESPONSE, Source};
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
 /// and a lock that cannot be taken over stays taken after any fault.
@@ -111,19 +111,47 @@ impl Failure {
     }
 }
 
+impl Hang {
+    /// The one line at which the call stands, if that is known.
+    fn line(&self) -> Option<&Frame> {
+        self.source.frames.first().filter(|_| !self.is_loop)
+    }
+}
+
 impl CaseResult {
     /// Whether `other` belongs to the finding of this case: it has the same key, or it contains
-    /// this case and fails alike. A stall can hit any method, so after one only the symptom counts.
+    /// this case and fails alike. Calls that hang at different lines have different bugs.
     pub fn explains(&self, other: &CaseResult) -> bool {
         let Some((own_key, other_key)) = self.key().zip(other.key()) else {
             return false;
         };
         let is_basic = |case: &CaseResult| BASIC_CASES.contains(&&*case.id);
-        let follows_stall = other.failure.as_ref().is_some_and(|f| f.follows_stall);
-        let is_contained = is_basic(self) || self.id == TAKEOVER || follows_stall;
+        let is_contained = is_basic(self) || self.id == TAKEOVER;
+        if let Some((own, other)) = self.hang().zip(other.hang()) {
+            let is_elsewhere = own.line().zip(other.line()).is_some_and(|(a, b)| a != b);
+            // A lost wake-up and an entry that an error left behind block a waiter at the same
+            // line.
+            let has_other_cause = own.missed_release != other.missed_release && !is_contained;
+            if is_elsewhere || has_other_cause {
+                return false;
+            }
+        }
         let is_repeated =
             own_key.symptom == other_key.symptom || (is_basic(self) && is_basic(other));
         (own_key == other_key || (is_contained && is_repeated)) && self.known == other.known
+    }
+
+    /// The code that its failure points to: where a call hangs, or else what sent the disturbed
+    /// request.
+    pub fn location(&self) -> Option<&Source> {
+        let stuck = self.hang().map(|hang| &hang.source);
+        stuck
+            .filter(|source| !source.frames.is_empty())
+            .or(self.source.as_ref())
+    }
+
+    fn hang(&self) -> Option<&Hang> {
+        self.failure.as_ref()?.hang.as_ref()
     }
 
     fn key(&self) -> Option<Key<'_>> {
@@ -195,18 +223,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_violation_after_a_stall_joins_a_finding_with_its_symptom() {
-        let case = |check: &str, method: &str, follows_stall: bool| {
-            let mut failure = Failure::new(check, method, String::new(), 0);
-            failure.follows_stall = follows_stall;
-            let mut case = CaseResult::new("case", String::new(), method);
-            case.failure = Some(failure);
+    fn hangs_are_one_finding_only_at_one_line_and_with_one_cause() {
+        let case = |line: u32, is_loop, missed_release| {
+            let frame = Frame {
+                file: "lock.py".into(),
+                line,
+                function: "lock".into(),
+                in_project: true,
+            };
+            let mut hang = Hang {
+                is_loop,
+                missed_release,
+                ..Hang::default()
+            };
+            hang.source.frames.push(frame);
+            let mut case = CaseResult::new("case", String::new(), "acquire");
+            let failure = Failure::new(checks::RETURNS_IN_TIME, "acquire", String::new(), 0);
+            case.failure.insert(failure).hang = Some(hang);
             case
         };
-        let finding = case(checks::DOUBLE_HOLDER_SERVICE, "renew", false);
-        assert!(finding.explains(&case(checks::DOUBLE_HOLDER_SERVICE, "acquire", true)));
-        assert!(!finding.explains(&case(checks::DOUBLE_HOLDER_SERVICE, "acquire", false)));
-        assert!(!finding.explains(&case(checks::FENCE_MONOTONIC, "acquire", true)));
+        let finding = case(7, false, false);
+        assert!(finding.explains(&finding) && finding.explains(&case(8, true, false)));
+        assert!(!finding.explains(&case(8, false, false)));
+        assert!(!finding.explains(&case(7, false, true)));
     }
 
     #[test]

@@ -5,14 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from queue import SimpleQueue
+from threading import get_ident
 
 
 class HolderThread:
     def __init__(self, is_bound: bool | None) -> None:
-        self.executor = ThreadPoolExecutor(1)
+        self.ident: int | None = None
+        self.executor = ThreadPoolExecutor(1, initializer=self.started)
         self.is_bound = is_bound
         """Whether the lock's methods work only on this thread. It is None until that is known."""
         self.calls: SimpleQueue[tuple[Callable[[], bool], Future[bool]]] = SimpleQueue()
+
+    def started(self) -> None:
+        self.ident = get_ident()
 
     def call(self, method: Callable[[], bool]) -> bool:
         """Calls a method of the lock from another thread, on this one if the lock needs that."""

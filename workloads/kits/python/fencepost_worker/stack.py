@@ -15,11 +15,14 @@ STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 NETWORK_MODULES = ("socket.py", "ssl.py", "streams.py")
 
 
-def stacks() -> list[dict[str, Any]]:
-    """One entry for each thread or task that is in the code of the lock."""
-    threads = [list(callers(frame)) for frame in sys._current_frames().values()]
-    coroutines = [list(awaited(task.get_coro()))[::-1] for task in tasks()]
-    described = map(describe, threads + coroutines)
+def stacks(clients: dict[int | None, int]) -> list[dict[str, Any]]:
+    """One entry for each thread or task that is in the code of the lock. `clients` maps thread ids to client numbers."""
+    described = []
+    for thread, frame in sys._current_frames().items():
+        described.append(describe(list(callers(frame))))
+        if thread in clients:
+            described[-1]["client"] = clients[thread]
+    described += [describe(list(awaited(task.get_coro()))[::-1]) for task in tasks()]
     return [stack for stack in described if stack["frames"]]
 
 

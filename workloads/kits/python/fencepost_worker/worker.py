@@ -71,7 +71,8 @@ class Worker:
         elif r["op"] == "init":
             self.lines.say(id=r["id"], **self.init(r))
         elif r["op"] == "stack":
-            self.lines.say(id=r["id"], type="ok", value={"stacks": stacks()})
+            clients = {client.holder.ident: client.number for client in self.clients if r.get("with_clients")}
+            self.lines.say(id=r["id"], type="ok", value={"stacks": stacks(clients)})
         elif r["op"] == "close":
             Thread(target=self.close, args=(r["id"],), daemon=True).start()
         elif r.get("client") in range(len(self.clients)):
@@ -101,7 +102,8 @@ class Worker:
             traceback.print_exc()
             return {"type": "fail", "error": f"{self.make.__name__}: {type(e).__name__}: {e}"}
         name = getattr(self.make, "name", self.make.__name__)
-        hello = {"protocol": 1, "name": name, "clients": 256, "points": [POINT, "stack"], "deadline": rules.deadline_check}
+        points = [POINT, "stack", "client-stacks"]
+        hello = {"protocol": 1, "name": name, "clients": 256, "points": points, "deadline": rules.deadline_check}
         return {"type": "ok", "value": {**hello, "promises": dict(self.make.promises)}}
 
     def client(self, r: Request, rules: Rules, number: int) -> Client:
