@@ -10,8 +10,8 @@ use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, Verdic
 use fencepost_history::{EventType, F, Mode, Reader, RunFile};
 use fencepost_reports::suite::{CaseResult, Failure, LineKind, TraceLine, Trigger, read_trace};
 
-use super::free_lock;
 use super::past::Past;
+use super::{foreign_write, free_lock};
 use crate::suite::cases::{Actor, Operation, plan};
 
 /// A failure, and what had happened when it occurred.
@@ -50,6 +50,35 @@ pub(super) struct Diagnosis {
     pub uses_quorum: bool,
     /// The case cancels acquires without a fault.
     pub is_cancel_race: bool,
+    /// The server applied a renewal of A while a rival held the lock.
+    pub has_foreign_renewal: bool,
+}
+
+impl Diagnosis {
+    /// Corrects the suspect by what the server responded to A's requests.
+    fn with_requests(mut self, dir: &Path, past: &Past) -> Option<Diagnosis> {
+        let (run, failure) = (run_file(dir)?, &mut self.failure);
+        let mut trace = read_trace(dir).unwrap_or_default();
+        trace.retain(|line| line.time <= failure.time);
+        if foreign_write::is_release_rejected(&trace, past) {
+            self.role.take_if(|role| *role == Role::StaleRelease);
+        }
+        let has_one_owner =
+            run.mode == Mode::Exclusive && run.modes.is_empty() && !past.uses_quorum;
+        let may_be_renewal = run.system.self_renewing && has_one_owner && !past.faults.is_empty();
+        let is_taken_away = failure.is_loss() || failure.check == checks::DOUBLE_HOLDER_CLIENT;
+        if may_be_renewal
+            && is_taken_away
+            && let Some(renewal) = foreign_write::renewal(&trace, past)
+        {
+            let command = renewal.text.split(' ').next().unwrap_or_default();
+            failure.method = Operation::Renew.method().into();
+            failure.explanation +=
+                &format!("; before that, A's renewal ({command}) changed another client's lock");
+            self.has_foreign_renewal = true;
+        }
+        Some(self)
+    }
 }
 
 /// The diagnosis of the most telling violation in `dir`, which is the folder of `case`.
@@ -98,7 +127,7 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
     failure.trigger = failure.trigger.filter(|_| case.evidence.is_some());
     let fault = past.likeliest_fault(grant);
     let mut of_a = past.calls.iter().filter(|call| call.actor == Actor::A);
-    Some(Diagnosis {
+    let diagnosis = Diagnosis {
         counts_from_response: failure.holder_was_killed
             && grant.is_some_and(|grant| past.lasts_only_from_response(grant, time)),
         was_cut_off: case.id.ends_with("/kill-before"),
@@ -120,7 +149,9 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
         hit_acquire: fault
             .is_some_and(|(_, at)| of_a.any(|c| c.f == F::Acquire && c.is_open_at(*at))),
         outlived_waiter,
-    })
+        has_foreign_renewal: false,
+    };
+    diagnosis.with_requests(dir, &past)
 }
 
 /// Adds what depends on the kind of lock: whether a lease had expired, and whether it has permits.

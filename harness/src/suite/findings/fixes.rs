@@ -53,8 +53,21 @@ impl Diagnosis {
     }
 }
 
+const ATOMIC_RENEWAL: Fix = Fix {
+    name: "atomic-renewal",
+    fits: |d| {
+        d.breaks_exclusion(Renew)
+            && (d.role == Some(Role::StaleRenewal) || d.follows(&["delay-past-lease"]))
+    },
+    text: "Check that this client still holds the lock and extend the lease in one atomic step, and report success only if the server confirms both.",
+};
+
 /// The first row that fits applies.
 const FIXES: &[Fix] = &[
+    Fix {
+        fits: |d| d.has_foreign_renewal,
+        ..ATOMIC_RENEWAL
+    },
     Fix {
         name: "promise-ends-with-connection",
         fits: |d| d.failure.holder_was_killed && !d.counts_from_response,
@@ -156,14 +169,7 @@ const FIXES: &[Fix] = &[
         },
         text: "Report a renewal as successful only if the server has confirmed it. An error extends nothing.",
     },
-    Fix {
-        name: "atomic-renewal",
-        fits: |d| {
-            d.breaks_exclusion(Renew)
-                && (d.role == Some(Role::StaleRenewal) || d.follows(&["delay-past-lease"]))
-        },
-        text: "Check that this client still holds the lock and extend the lease in one atomic step, and report success only if the server confirms both.",
-    },
+    ATOMIC_RENEWAL,
     Fix {
         name: "atomic-acquire",
         fits: |d| d.breaks_exclusion(Acquire) && d.follows(INTERLEAVINGS),
@@ -262,6 +268,7 @@ mod tests {
             ends_in_late_grant: false,
             counts_from_response: false,
             is_cancel_race: false,
+            has_foreign_renewal: false,
             was_cut_off: false,
             was_silent: false,
             uses_quorum: false,

@@ -4,6 +4,7 @@
 
 mod diagnosis;
 mod fixes;
+mod foreign_write;
 mod free_lock;
 pub(crate) mod known;
 mod known_file;

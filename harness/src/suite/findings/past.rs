@@ -25,7 +25,7 @@ pub(super) const ERRORS: &[&str] = &[
 pub(super) struct Call {
     pub actor: Actor,
     pub f: F,
-    key: Option<String>,
+    pub key: Option<String>,
     pub invoked: i64,
     /// When and how it returned, if it did before the failure.
     result: Option<(i64, EventType)>,
