@@ -27,6 +27,9 @@ pub(in crate::suite) const SLACK: Duration = Duration::from_secs(1);
 /// then sends nothing for longer than a usual lease.
 pub(in crate::suite) const LONG_LEASE: u32 = 20;
 
+/// A wait of this many leases lets a client see a lock unchanged for one of them.
+pub(in crate::suite) const WATCHED_LEASES: u32 = 2;
+
 /// The permits of a semaphore. C2 holds one of them throughout a case.
 pub(in crate::suite) const PERMITS: u32 = 2;
 
@@ -60,6 +63,8 @@ pub(in crate::suite) struct Measured {
     pub baseline: SetOnce<Baseline>,
     /// For how many leases a crashed holder's lock stays taken, if it ever becomes free.
     pub expiry: SetOnce<Option<f64>>,
+    /// Whether that lock becomes free only for an acquire that watches it for a whole lease.
+    pub needs_watching: SetOnce<bool>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -83,6 +88,8 @@ pub(in crate::suite) struct Lock {
     /// The worker has promised that its acquire does not wait.
     pub cannot_wait: bool,
     pub renews: bool,
+    /// The lease may be the client's own work, so faults must await [`Measured::needs_watching`].
+    pub may_need_watching: bool,
     /// How long it takes to acquire a free lock or to release it, whichever is longer.
     pub latency: Duration,
     /// How long it takes to be refused a held lock. `None` if the client blocks instead.
@@ -161,6 +168,18 @@ impl Lock {
     /// Whether a client can keep the lock for as long as it likes.
     pub(in crate::suite) fn can_hold(&self) -> bool {
         self.renews || !self.facts.lease
+    }
+
+    /// How long an acquire must wait to take an abandoned lock over, if a try is not enough.
+    pub(in crate::suite) fn watching(&self) -> Option<Duration> {
+        (self.measured.needs_watching.get() == Some(&true)).then(|| self.lease * WATCHED_LEASES)
+    }
+
+    /// Whether rivals should try a dead holder's lock before its takeover. A client that blocks
+    /// until the lock is free must not, because its try would be the takeover.
+    pub(in crate::suite) fn may_need_inspection(&self) -> bool {
+        let can_try = self.refusal.is_some() && self.watching().is_none();
+        self.facts.lease && !self.facts.ends_with_connection && can_try
     }
 
     /// Whether its lease is so long that the machine's load cannot disturb a case.

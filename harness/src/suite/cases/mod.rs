@@ -35,7 +35,7 @@ pub(super) use self::actor::Actor;
 pub(super) use self::case::Case;
 pub(super) use self::list::List;
 pub(crate) use self::lock::NO_SYSTEM;
-pub(super) use self::lock::{LONG_LEASE, Lock, Need, PERMITS, SLACK};
+pub(super) use self::lock::{LONG_LEASE, Lock, Need, PERMITS, SLACK, WATCHED_LEASES};
 pub(super) use self::operation::Operation;
 pub(super) use self::sequences::{Lease, Waiver};
 pub(super) use self::servers::{

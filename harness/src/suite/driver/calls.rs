@@ -102,7 +102,7 @@ impl Driver {
         let wait = if self.lock.cannot_wait {
             Duration::ZERO
         } else {
-            wait.max(self.lock.least_wait)
+            wait.max(self.least_wait(key))
         };
         self.start(actor, |client| {
             Op::Acquire(Acquire {
@@ -114,6 +114,14 @@ impl Driver {
                 permits: (mode == Mode::Semaphore).then_some(PERMITS),
             })
         })
+    }
+
+    /// The shortest wait in which an acquire can get this lock, if no client holds it.
+    fn least_wait(&self, key: &str) -> Duration {
+        let follows_fault = !self.faults.is_empty() && !self.has_active_fault();
+        let may_be_abandoned = follows_fault && self.state.holders(key).next().is_none();
+        let watching = self.lock.watching().filter(|_| may_be_abandoned);
+        watching.unwrap_or(self.lock.least_wait)
     }
 
     /// Starts an operation under the client's last grant of this lock.

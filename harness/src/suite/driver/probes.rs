@@ -189,10 +189,8 @@ impl Driver {
         end: Instant,
     ) -> Result<Outcome, Stop> {
         loop {
-            let began = now();
-            let call = self
-                .acquiring(rival, &key, Terms::USUAL, Duration::ZERO)
-                .await?;
+            let (began, wait) = (now(), self.lock.watching().unwrap_or_default());
+            let call = self.acquiring(rival, &key, Terms::USUAL, wait).await?;
             let has_returned = |driver: &Driver| driver.state.answer(call).is_some();
             self.observe(end, has_returned).await?;
             let outcome = self.outcome(call, self.window(call)).await?;
@@ -321,7 +319,7 @@ impl Driver {
             .copied()
             .rfind(|rival| self.is_idle(*rival));
         if let Some(rival) =
-            rival.filter(|_| self.may_need_inspection() && self.mode != Mode::Semaphore)
+            rival.filter(|_| self.lock.may_need_inspection() && self.mode != Mode::Semaphore)
         {
             for key in &keys {
                 let call = self
@@ -419,15 +417,8 @@ impl Driver {
         Ok(Proved(ProofKind::Response, "A reported a renewal".into()))
     }
 
-    /// Whether rivals should try a dead holder's lock before its takeover. A client that blocks
-    /// until the lock is free must not, because its try would be the takeover.
-    fn may_need_inspection(&self) -> bool {
-        let facts = &self.lock.facts;
-        facts.lease && !facts.ends_with_connection && self.lock.refusal.is_some()
-    }
-
     pub(super) async fn inspect(&mut self, actor: Actor) -> Result<Proved, Stop> {
-        if !self.may_need_inspection() {
+        if !self.lock.may_need_inspection() {
             return Ok(already("this lock does not need to be seen to expire"));
         }
         let outcome = self.try_once(actor, Target::LOCK, Duration::ZERO).await?;

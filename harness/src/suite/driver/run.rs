@@ -44,6 +44,9 @@ impl Driver {
 
     /// Runs the actions up to the first one whose evidence is missing.
     pub(in crate::suite) async fn run(&mut self, actions: &[Action]) -> Result<(), Stop> {
+        if self.lock.may_need_watching && actions.iter().any(|action| action.trigger().is_some()) {
+            self.lock.measured.needs_watching.wait().await;
+        }
         let first = self.plan(actions.iter().map(Action::to_string));
         for (nth, action) in actions.iter().enumerate() {
             let mut later = actions[nth + 1..].iter();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use fencepost_history::Baseline;
 
 use crate::suite::cases::Actor::{A, B};
-use crate::suite::cases::{Action, Name, SLACK, Target};
+use crate::suite::cases::{Action, Name, SLACK, Target, WATCHED_LEASES};
 use crate::suite::driver::{Driver, Stop, now};
 
 /// How many handoffs are measured. Their median counts, because random polling can make one very
@@ -28,6 +28,8 @@ fn millis(time: Duration) -> u64 {
 /// If the client's lock-delay is longer than promised, so that every crash case would fail.
 pub(super) async fn calibrate(mut driver: Driver, may_be_delayed: bool) -> Result<(), String> {
     let (lock, mut baseline) = (driver.lock.clone(), Baseline::default());
+    // This driver makes the measurement for which the others wait.
+    driver.lock.may_need_watching = false;
     baseline.uses_quorum = lock.uses_quorum;
     baseline.refusal_ms = lock.refusal.map(millis);
     driver.name = driver.other_key(4);
@@ -47,10 +49,14 @@ pub(super) async fn calibrate(mut driver: Driver, may_be_delayed: bool) -> Resul
     } else {
         Duration::ZERO
     };
-    let mut lasted = None;
+    let (mut lasted, mut watched) = (None, None);
     if holds && lock.facts.lease && !lock.measured.expiry.initialized() {
         lasted = expiry(&mut driver, allowed + delay).await;
+        if lasted.is_none() && lock.may_need_inspection() {
+            watched = watch(&mut driver).await;
+        }
     }
+    let _ = lock.measured.needs_watching.set(watched.is_some());
     if let Some(lasted) = lasted.filter(|lasted| may_be_delayed && *lasted > allowed) {
         let delay = lasted.saturating_sub(lock.lease).as_secs() + 1;
         return Err(format!(
@@ -63,7 +69,9 @@ pub(super) async fn calibrate(mut driver: Driver, may_be_delayed: bool) -> Resul
         ));
     }
     // The time of the rival's own acquire is not part of the lease.
-    let lasted = lasted.map(|lasted| lasted.saturating_sub(lock.latency));
+    let lasted = lasted
+        .or(watched)
+        .map(|lasted| lasted.saturating_sub(lock.latency));
     let leases = lasted.map(|lasted| lasted.div_duration_f64(lock.lease));
     let _ = lock.measured.expiry.set(leases);
     driver.close().await;
@@ -87,6 +95,16 @@ async fn handoffs(driver: &mut Driver, baseline: &mut Baseline) -> Result<(), St
         driver.run(&[Action::ReleaseAll]).await?;
     }
     Ok(())
+}
+
+/// Returns how long B had to wait for a dead holder's lock that no try could get. Some locks, such
+/// as pglock, expire only for a waiter that has seen them unchanged for a whole lease.
+async fn watch(driver: &mut Driver) -> Option<Duration> {
+    let (began, lease) = (now(), driver.lock.lease);
+    let wait = Action::TryFor(B, Target::LOCK, lease * WATCHED_LEASES);
+    driver.run(&[wait]).await.ok()?;
+    let waited = now() - began;
+    (driver.holds(B) && waited >= lease).then_some(waited)
 }
 
 /// Kills A, and returns how long its lock stayed taken.

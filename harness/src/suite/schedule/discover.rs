@@ -182,6 +182,13 @@ impl Setting<'_> {
         if let Some(failure) = probe.driver.await_hung_worker().await {
             return Err(failure.into());
         }
+        let lock = &mut probe.driver.lock;
+        // With a service's long lease, a wait for the measurement would slow every test down.
+        let hides_short_lease =
+            lock.facts.self_renewing && !lock.shows_lease && lock.lease <= SLACK;
+        lock.may_need_watching = lock.may_need_inspection()
+            && !options.servers
+            && (!cluster.facts.lease || hides_short_lease);
         probe.needed_lease = times.needed_lease(&probe.driver.lock);
         Ok(probe)
     }
