@@ -209,6 +209,12 @@ impl Session {
         self.link.outbox().extend(line.bytes());
     }
 
+    /// Tells a worker with the point `throw` to fail this client's callback at its next release.
+    pub(crate) fn throw(&mut self, client: u32) {
+        let line = format!("{}\n", serde_json::json!({ "throw": client }));
+        self.link.outbox().extend(line.bytes());
+    }
+
     /// Resumes an operation that is suspended at a point.
     pub(crate) fn go(&mut self, id: u64) {
         ToWorker::Go(id).write_line(self.link.outbox());

@@ -149,6 +149,7 @@ public final class Fencepost {
     /** A lock that runs a callback while it is held. */
     public abstract static class CallbackLock implements Lock {
         private final Map<String, Section> sections = new ConcurrentHashMap<>();
+        private volatile boolean throwsNext; // whether the next release ends its work with an exception
 
         /**
          * Calls work under the lock, with a grant such as ask.held(null). work returns when the lock is to be released. If another
@@ -160,16 +161,25 @@ public final class Fencepost {
         public Held acquire(Ask ask) throws Exception {
             var granted = new CompletableFuture<Held>();
             var section = new Section();
+            var failure = new IllegalStateException("the work under the lock has failed");
             var thread = new Thread(() -> {
                 try {
                     withLock(ask, held -> {
                         sections.put(ask.key(), section);
                         granted.complete(held == null ? ask.held(null) : held);
                         section.leave.join();
+                        if (throwsNext) {
+                            throwsNext = false;
+                            throw failure;
+                        }
                     });
                     (granted.isDone() ? section.ended : granted).complete(null);
                 } catch (Throwable e) {
-                    (granted.isDone() ? section.ended : granted).completeExceptionally(e);
+                    if (e == failure) {
+                        section.ended.complete(null);
+                    } else {
+                        (granted.isDone() ? section.ended : granted).completeExceptionally(e);
+                    }
                 }
                 ask.lose().accept("withLock has ended");
             });
@@ -370,6 +380,10 @@ public final class Fencepost {
             clients.forEach(client -> client.cancel(number(r, "cancel")));
             return;
         }
+        if (r.containsKey("throw")) {
+            ((CallbackLock) clients.get((int) number(r, "throw")).lock).throwsNext = true;
+            return;
+        }
         long id = lastRead = number(r, "id");
         switch ((String) r.get("op")) {
             case "init" -> init(id, r, name, make);
@@ -489,6 +503,9 @@ public final class Fencepost {
         cancellable = Boolean.TRUE.equals(promises.get("cancellable"));
         reentrant = Boolean.TRUE.equals(promises.get("reentrant"));
         var points = new ArrayList<>(List.of(POINT, "stack", "client-stacks"));
+        if (clients.get(0).lock instanceof CallbackLock) {
+            points.add("throw");
+        }
         say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", points,
                 "deadline", params.getOrDefault("deadline_check", true), "promises", promises));
     }

@@ -33,6 +33,8 @@ const lastOwners = new Map();
 const shared = new Map();
 /** @type {Map<number, () => void>} What the line `go` or `cancel` does to each open request. */
 const signals = new Map();
+/** @type {WeakMap<object, () => void>} What the line `throw` does, by the `release` of each callback lock. */
+const throwers = new WeakMap();
 /** The id of the last request, which is the only clock that the controller trusts. */
 let lastRead = 0;
 
@@ -320,7 +322,8 @@ async function init(request, open) {
     if (number === 0 || request.clients <= 2) await makers[number]();
   }
   const deadline = system.params.deadline_check !== false;
-  return { protocol: 1, name: path.basename(process.argv[1] ?? "node"), clients: 256, points: [POINT], deadline, promises: clients[0].lock.promises ?? {} };
+  const points = throwers.has(clients[0].lock.release) ? [POINT, "throw"] : [POINT];
+  return { protocol: 1, name: path.basename(process.argv[1] ?? "node"), clients: 256, points, deadline, promises: clients[0].lock.promises ?? {} };
 }
 
 // Returns the value of the response, or undefined if it has been written already.
@@ -352,6 +355,7 @@ function run(open) {
   input.on("line", async (line) => {
     const request = parse(line);
     const { id } = request;
+    if ("throw" in request) return throwers.get(clients[request.throw].lock.release)?.();
     if (id === undefined) return signals.get(request.go ?? request.cancel)?.();
     lastRead = id;
     try {
@@ -370,21 +374,36 @@ function run(open) {
 function callbackLock({ withLock, ...rest }) {
   /** @type {Map<string, () => Promise<unknown>>} What ends the callback of each key. */
   const sections = new Map();
+  const failure = new Error("the work under the lock has failed");
+  let throwsNext = false;
+  /** @param {{ key: string }} held */
+  async function release({ key }) {
+    const end = sections.get(key);
+    sections.delete(key);
+    try {
+      await end?.();
+    } catch (error) {
+      if (error !== failure) throw error;
+    } finally {
+      throwsNext = false;
+    }
+  }
+  throwers.set(release, () => void (throwsNext = true));
   return {
     ...rest,
     acquire: (ask) =>
       new Promise((granted, failed) => {
         /** @param {any} grant @returns {Promise<void>} */
-        const work = (grant) => new Promise((leave) => (sections.set(ask.key, () => (leave(), ended)), granted(grant ?? {})));
+        const work = (grant) =>
+          new Promise((leave, fail) => {
+            sections.set(ask.key, () => (throwsNext ? fail(failure) : leave(), ended));
+            granted(grant ?? {});
+          });
         /** @type {Promise<unknown>} */
         const ended = Promise.resolve().then(() => withLock(ask, work));
         ended.then(() => granted(null), failed).then(() => ask.lose("withLock has ended"));
       }),
-    async release({ key }) {
-      const end = sections.get(key);
-      sections.delete(key);
-      await end?.();
-    },
+    release,
   };
 }
 

@@ -60,6 +60,11 @@ pub(in crate::suite) enum Action {
     Release(Actor, Name),
     /// A client releases a grant that it has released before.
     ReleaseAgain(Actor),
+    /// A acquires the lock that it holds, without the promise `reentrant`. If that succeeds, it
+    /// releases the inner hold.
+    Nest,
+    /// The work that A runs under the lock throws. The evidence is that the library's call ends.
+    Throw,
     /// All clients release the lock. A comes last.
     Free,
     /// The same for all locks.
@@ -183,7 +188,7 @@ impl Action {
                 Trigger::ExpiredLease
             }
             Skew(_) | Restart => Trigger::ClockOrRestart,
-            ReleaseAgain(_) => Trigger::Misuse,
+            ReleaseAgain(_) | Nest => Trigger::Misuse,
             _ => return None,
         })
     }

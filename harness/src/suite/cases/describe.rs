@@ -75,6 +75,8 @@ fn of_client(action: &Action) -> Option<String> {
         Action::Granted(actor) => format!("{actor} is granted the lock"),
         Action::Release(actor, name) => format!("{actor} releases {name}"),
         Action::ReleaseAgain(actor) => format!("{actor} releases the lock a second time"),
+        Action::Nest => "A tries the lock that it holds, and releases any inner hold".into(),
+        Action::Throw => "A's work throws an exception".into(),
         Action::Free => "All clients release the lock".into(),
         Action::ReleaseAll => "All clients release their locks".into(),
         Action::Renew => "A may renew its last grant".into(),

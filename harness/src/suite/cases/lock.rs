@@ -47,6 +47,8 @@ pub(in crate::suite) enum Need {
     OwnServers,
     Quorum,
     Reentrant,
+    NotReentrant,
+    Callback,
     Mode(Mode),
     Cancellation,
     TwoClients,
@@ -110,6 +112,8 @@ pub(in crate::suite) struct Lock {
     /// How many clients a worker can carry.
     pub clients: u32,
     pub stops_before_write: bool,
+    /// The lock runs a callback, and the worker can make that throw.
+    pub can_throw: bool,
     /// Like `facts`, but for a user's worker it has only the modes that the worker promises
     /// itself.
     pub promised: Facts,
@@ -148,6 +152,7 @@ impl Lock {
             fence_declared: hello.promises.fence == Some(true),
             clients: hello.clients,
             stops_before_write: hello.points.iter().any(|p| **p == *BEFORE_STORE_WRITE),
+            can_throw: hello.points.contains(&"throw".into()),
             ..Lock::of_service(facts, self.endpoints, ttl)
         }
     }
@@ -230,6 +235,8 @@ impl Lock {
                 self.promised.reentrant,
                 "the worker does not promise `reentrant`",
             ),
+            Need::NotReentrant => (!self.promised.reentrant, "the worker promises `reentrant`"),
+            Need::Callback => (self.can_throw, "the lock runs no callback that can throw"),
             Need::Mode(Mode::Exclusive) => return None,
             Need::Mode(Mode::Shared) => {
                 (self.promised.shared, "the worker does not promise `shared`")

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::{Event, Mode};
 use fencepost_nemesis::Handle;
-use fencepost_reports::suite::{Evidence, Frame, Hang, ProofKind};
+use fencepost_reports::suite::{Evidence, Frame, Hang, ProofKind, TraceLine};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -134,6 +134,8 @@ pub(in crate::suite) struct Driver {
     pub sent_from: Vec<Frame>,
     /// Where each client is stuck whose call was given up.
     pub(super) hangs: Vec<(Actor, Hang)>,
+    /// The results of nested calls, which the history does not have.
+    pub(super) nested_results: Vec<TraceLine>,
     /// When the warm-up ended, in nanoseconds.
     pub(super) trace_from: i64,
     /// A's proxy notifies this of its traffic.
@@ -185,6 +187,7 @@ impl Driver {
             was_silent: false,
             sent_from: Vec::new(),
             hangs: Vec::new(),
+            nested_results: Vec::new(),
             trace_from: 0,
             activity: Arc::default(),
             seats: Actor::ALL.map(|_| None).into(),

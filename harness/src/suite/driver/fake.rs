@@ -183,6 +183,8 @@ impl Process for Fake {
 
     fn cancel(&self, _: u64) {}
 
+    fn throw(&self, _: u32) {}
+
     fn go(&self, _: u64) {}
 
     fn ping(&self) {

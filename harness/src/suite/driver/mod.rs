@@ -7,7 +7,7 @@
 //!
 //! | file | actions |
 //! |---|---|
-//! | `clients`, `releases`, `writes` | acquire, wait, release and write |
+//! | `clients`, `nested`, `releases`, `writes` | acquire, wait, release and write |
 //! | `probes` | other clients try for a held lock or take it over, and leases run out |
 //! | `operation`, `traffic` | the operation under test, and what the proxy does to its requests |
 //! | `faults` | kills, pauses, clocks and restarts |
@@ -24,6 +24,7 @@ mod descendants;
 mod fake;
 mod faults;
 mod hang;
+mod nested;
 mod operation;
 #[cfg(test)]
 mod overload_tests;

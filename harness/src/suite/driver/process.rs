@@ -88,6 +88,9 @@ pub(in crate::suite) trait Process: Send + Sync {
 
     fn cancel(&self, id: u64);
 
+    /// Makes this client's next release end its callback with an exception.
+    fn throw(&self, client: u32);
+
     /// Lets a write continue from its point.
     fn go(&self, id: u64);
 

@@ -64,6 +64,13 @@ impl Driver {
         Ok(())
     }
 
+    pub(super) async fn throw(&mut self) -> Result<Proved, Stop> {
+        if let Some(seat) = &self.seats[A.slot()] {
+            seat.process.throw(seat.client);
+        }
+        self.release(A, &self.name.clone()).await
+    }
+
     pub(super) async fn release_again(&mut self, actor: Actor) -> Result<Proved, Stop> {
         let call = self.start_under_grant(actor, &self.name.clone(), Op::Release)?;
         let outcome = Outcome::Returned(self.response(call).await?);

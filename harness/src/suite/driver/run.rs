@@ -145,6 +145,8 @@ impl Driver {
             Action::Granted(actor) => self.granted(*actor).await,
             Action::Release(actor, name) => self.release(*actor, &self.key(*name)).await,
             Action::ReleaseAgain(actor) => self.release_again(*actor).await,
+            Action::Nest => self.nest().await,
+            Action::Throw => self.throw().await,
             Action::Free => self.release_all(Some(self.name.clone())).await,
             Action::ReleaseAll => self.release_all(None).await,
             Action::Renew => self.renew().await,

@@ -41,6 +41,7 @@ fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
             .filter_map(|line| Some(&mut line.hang.as_mut()?.source)),
     );
     lines.extend(stale_claims(events));
+    lines.extend(driver.nested_results.iter().cloned());
     let current = [Actor::A, Actor::B, Actor::C, Actor::D].into_iter();
     let current = current.filter_map(|actor| Some((actor, driver.process(actor)?)));
     let predecessors = driver.predecessors.iter().map(|worker| (Actor::A, worker));

@@ -341,6 +341,10 @@ impl Process for Worker {
         self.tell(|session| session.cancel(id));
     }
 
+    fn throw(&self, client: u32) {
+        self.tell(|session| session.throw(client));
+    }
+
     fn go(&self, id: u64) {
         self.tell(|session| session.go(id));
     }

@@ -50,6 +50,7 @@ pub(super) struct Diagnosis {
     pub uses_quorum: bool,
     /// The case cancels acquires without a fault.
     pub is_cancel_race: bool,
+    pub case: String,
     /// The server applied a renewal of A while a rival held the lock.
     pub has_foreign_renewal: bool,
 }
@@ -149,6 +150,7 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
         hit_acquire: fault
             .is_some_and(|(_, at)| of_a.any(|c| c.f == F::Acquire && c.is_open_at(*at))),
         outlived_waiter,
+        case: case.id.clone(),
         has_foreign_renewal: false,
     };
     diagnosis.with_requests(dir, &past)

@@ -74,6 +74,16 @@ const FIXES: &[Fix] = &[
         text: "If the lock is meant to end with its holder's process or connection, promise `ends_with_connection`. Otherwise the worker reports a longer lease than the lock has.",
     },
     Fix {
+        name: "refuse-or-count-nesting",
+        fits: |d| d.case == "nested-acquire" && d.shows("two-holders") && d.fault.is_none(),
+        text: "Refuse an acquire by the holder, and leave its hold as it is. Or count the holds, free the lock at the last release, and promise `reentrant`.",
+    },
+    Fix {
+        name: "release-after-exception",
+        fits: |d| d.case == "work-throws" && (d.blocks(Release) || d.shows("hang")),
+        text: "If the work throws, stop renewing and release the lock, for example in a `finally` block.",
+    },
+    Fix {
         name: "owner-per-caller",
         fits: |d| d.is_within_process && d.breaks_exclusion(Acquire) && d.fault.is_none(),
         text: "The lock does not tell two callers in one process apart. Give each its own owner, connection or open file. If they are meant to share a hold, promise `reentrant`.",
@@ -268,6 +278,7 @@ mod tests {
             ends_in_late_grant: false,
             counts_from_response: false,
             is_cancel_race: false,
+            case: String::new(),
             has_foreign_renewal: false,
             was_cut_off: false,
             was_silent: false,

@@ -77,6 +77,15 @@ class Shape(unittest.TestCase):
         self.assertEqual(self.release("fails-late", bad)["type"], "info")
         self.assertEqual((self.claims(), self.events), ([], []))
 
+    @unittest.skipUnless({"java", "node", "python3"} & set(COMMAND), "its language has no exceptions")
+    def test_the_work_of_a_callback_throws_once(self):
+        self.assertIn("throw", self.start("callback")["points"])
+        grant = self.acquire("fails-late")
+        print(json.dumps({"throw": 0}), file=self.process.stdin, flush=True)
+        # The exception skips the code after the work, which would fail the release.
+        self.assertEqual(self.release("fails-late", grant)["type"], "ok")
+        self.assertEqual(self.release("fails-late", self.acquire("fails-late"))["type"], "info")
+
     def test_an_elector_is_refused_only_if_it_saw_another_leader(self):
         self.assertTrue(self.start("elector")["promises"]["self_renewing"])
         self.assertEqual(self.acquire("busy")["error"], "busy")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
+from contextlib import suppress
 from threading import Event, Thread
 from time import monotonic
 from typing import Any, ClassVar, Protocol
@@ -14,6 +15,10 @@ SETTLING = 0.03
 """Seconds after a refusal in which an elector may still follow it with a takeover."""
 
 
+class WorkError(Exception):
+    """What `work` raises in the case `work-throws`."""
+
+
 class Work(Protocol):
     def __call__(self, held: Held | None = None) -> None:
         """Reports the grant, and returns when it is to be released. The default grant has the requested lease."""
@@ -21,6 +26,9 @@ class Work(Protocol):
 
 class CallbackLock(Lock):
     """A lock that runs a callback or a block while it is held."""
+
+    _throws = False
+    """Whether the next release ends its work with an exception."""
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
@@ -40,6 +48,9 @@ class CallbackLock(Lock):
             self._sections[ask.key] = (leave, ended)
             granted.set_result(held or Held(ttl=ask.ttl))
             leave.wait()
+            if self._throws:
+                self._throws = False
+                raise WorkError("the work under the lock has failed")
 
         def run() -> None:
             try:
@@ -56,7 +67,8 @@ class CallbackLock(Lock):
         if held.key in self._sections:
             leave, ended = self._sections.pop(held.key)
             leave.set()
-            ended.result()
+            with suppress(WorkError):
+                ended.result()
 
 
 class Campaign:

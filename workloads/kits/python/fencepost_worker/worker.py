@@ -11,6 +11,7 @@ from concurrent.futures import wait
 from threading import Event, RLock, Thread
 from typing import Any, NoReturn, Union
 
+from .adapters import CallbackLock
 from .client import Client
 from .grants import Grant, Grants, Rules
 from .lines import Lines
@@ -55,6 +56,11 @@ class Worker:
             if "cancel" in r:
                 for client in self.clients:
                     client.cancel(r["cancel"])
+                continue
+            if "throw" in r:
+                lock = self.clients[r["throw"]].lock
+                if isinstance(lock, CallbackLock):
+                    lock._throws = True
                 continue
             self.lines.last_read = r["id"]
             self.handle(r)
@@ -103,6 +109,8 @@ class Worker:
             return {"type": "fail", "error": f"{self.make.__name__}: {type(e).__name__}: {e}"}
         name = getattr(self.make, "name", self.make.__name__)
         points = [POINT, "stack", "client-stacks"]
+        if issubclass(self.make, CallbackLock):
+            points.append("throw")
         hello = {"protocol": 1, "name": name, "clients": 256, "points": points, "deadline": rules.deadline_check}
         return {"type": "ok", "value": {**hello, "promises": dict(self.make.promises)}}
 

@@ -2,6 +2,8 @@
 //! than a lease. They expose state that a client wrongly shares between lock names, between callers
 //! in one process, or between one hold and the next.
 
+use fencepost_checker::checks;
+
 use super::api::*;
 
 /// More than the 256 slots of a typical table of local locks.
@@ -9,6 +11,17 @@ const MANY_NAMES: usize = 300;
 
 /// One probe tries this many other locks.
 const OTHER_NAMES: usize = 4;
+
+/// The lock of a session or an elector is meant to be granted to its own holder again.
+const IDEMPOTENT: Waiver = Waiver {
+    checks: &[
+        checks::DOUBLE_HOLDER_SERVICE,
+        checks::DOUBLE_HOLDER_CLIENT,
+        checks::LINEARIZABLE,
+        checks::USABLE,
+    ],
+    note: "A nested acquire and its release ended the outer hold. That is usual for the lock of a session or an elector, so do not nest it.",
+};
 
 pub(super) const ALL: &[Sequence] = &[
     Sequence {
@@ -54,6 +67,23 @@ pub(super) const ALL: &[Sequence] = &[
         needs: &[Need::Reentrant],
         is_step: true,
         list: Some("A.acquire+A.acquire+A.release"),
+        ..PLAIN
+    },
+    Sequence {
+        name: "nested-acquire",
+        description: "A tries the lock that it holds, although the lock is not reentrant",
+        needs: &[Need::NotReentrant, Need::Refusal],
+        waiver: |lock| lock.facts.self_renewing.then_some(IDEMPOTENT),
+        // A worker keeps one grant of such a lock, so it may be unable to release the outer one.
+        actions: |_| vec![Acquire(A, LOCK), Nest, Probe, Kill(A), Rename],
+        ..PLAIN
+    },
+    Sequence {
+        name: "work-throws",
+        description: "The work that A runs under the lock throws an exception",
+        needs: &[Need::Callback],
+        method: Operation::Release,
+        actions: |_| vec![Acquire(A, LOCK), Throw],
         ..PLAIN
     },
     Sequence {
