@@ -95,3 +95,49 @@ fn a_refused_login_names_the_user_that_the_server_expects() {
     let names_user = stderr(&out).contains("expects the user \"postgres\"");
     assert!(code(&out) == 3 && names_user, "{}", told(&out));
 }
+
+fn assert_passes(lock: &str, cases: &str) {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let options = format!("--system redis --case {cases}");
+    let out = test_command(dir.path(), &options, lock).output().unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_lost_wake_up_shows_the_stuck_line_and_gets_its_fix() {
+    let case = "wait/2/interleave";
+    for words in ["# the release has been missed", "Check the lock again"] {
+        assert_one_finding("misses-wake-up", case, case, words);
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_nested_acquire_must_be_refused_or_counted() {
+    let case = "nested-acquire";
+    assert_one_finding("grants-its-holder", case, case, "count the holds");
+    assert_passes("counts-nesting", case);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_lock_must_be_released_if_its_work_throws() {
+    let case = "work-throws";
+    assert_one_finding("leaks-after-exception", case, case, "If the work throws");
+    assert_passes("frees-after-exception", case);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_renewal_that_overwrites_the_next_owner_is_blamed_instead_of_the_release() {
+    let (case, fix) = ("stale-release", "extend the lease in one atomic step");
+    assert_one_finding("renewal-overwrites", case, case, fix);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_lock_may_expire_only_for_a_waiter_that_watches_it() {
+    assert_passes("expires-when-watched", "takeover acquire/1/drop-response");
+}

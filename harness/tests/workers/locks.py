@@ -8,9 +8,10 @@ import socket
 import sys
 import threading
 from contextlib import suppress
+from time import monotonic
 from typing import ClassVar
 
-from fencepost_worker import Held, Lock, NoEffect, run
+from fencepost_worker import CallbackLock, Held, Lock, NoEffect, run
 
 BUG = sys.argv[1]
 IF_OWNER = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call({}) end return 0"
@@ -317,6 +318,105 @@ class SleepsUntilRelease(Redis):
         return released
 
 
+class MissesWakeUp(Redis):
+    """A waiter subscribes to the release only after its attempt."""
+
+    def acquire(self, ask):
+        while not (held := super().acquire(ask)) and ask.wait > 1:
+            if self.call("EXISTS", ask.key):
+                while self.call("GET", ask.key):
+                    threading.Event().wait(0.02)
+            else:
+                threading.Event().wait()  # the release has been missed
+            ask.stamp()
+        return held
+
+
+class GrantsItsHolder(Redis):
+    """A nested acquire succeeds. Only the correct version counts it."""
+
+    def __init__(self, setup):
+        super().__init__(setup)
+        self.holds = {}
+
+    def acquire(self, ask):
+        holds = self.holds.setdefault(ask.key, [])
+        held = holds[0] if holds else super().acquire(ask)
+        if held:
+            holds.append(held)
+        return held and Held(ttl=held.ttl, handle=held.owner)
+
+    def renew(self, held):
+        return super().renew(self.named(held))
+
+    def release(self, held):
+        self.holds[held.key].pop()
+        return bool(BUG == "counts-nesting" and self.holds[held.key]) or super().release(self.named(held))
+
+    def named(self, held):
+        named = Held(held.handle, ttl=held.ttl)
+        named.key = held.key
+        return named
+
+
+class RunsCallback(CallbackLock):
+    def with_lock(self, ask, work):
+        redis = Redis(self.setup)
+        if held := redis.acquire(ask):
+            with suppress(Exception if BUG == "frees-after-exception" else ()):
+                work(held)
+            redis.release(held)
+
+
+class RenewalOverwrites(Redis):
+    promises: ClassVar = {"self_renewing": True, "waits": False}
+
+    def acquire(self, ask):
+        held = super().acquire(ask)
+        if held:
+            held.handle = threading.Event()
+            threading.Thread(target=self.watchdog, args=(ask, held), daemon=True).start()
+        return held
+
+    def watchdog(self, ask, held):
+        while not held.handle.wait(ask.ttl / 4):
+            self.call("SET", ask.key, held.owner, "XX", "PX", self.lease_ms(ask.ttl))
+
+    def release(self, held):
+        held.handle.set()
+        return super().release(held)
+
+
+class ExpiresWhenWatched(Redis):
+    """A lock without an expiry. A waiter takes it over if it stays unchanged for a lease."""
+
+    promises: ClassVar = {"self_renewing": True}
+    SWAP = IF_OWNER.format("'set',KEYS[1],ARGV[2]")
+
+    def acquire(self, ask):
+        held, began = Held(secrets.token_hex(8), ttl=self.setup.ttl, handle=threading.Event()), monotonic()
+        seen, since = None, began
+        while not self.call("SETNX", ask.key, held.owner):
+            state = self.call("GET", ask.key), self.call("GET", f"{ask.key}:beats")
+            if state != seen:
+                seen, since = state, monotonic()
+            elif monotonic() - since > held.ttl and self.call("EVAL", self.SWAP, 1, ask.key, seen[0], held.owner):
+                break
+            if monotonic() - began >= ask.wait:
+                return None
+            threading.Event().wait(0.02)
+        threading.Thread(target=self.heartbeat, args=(ask.key, held), daemon=True).start()
+        return held
+
+    def heartbeat(self, key, held):
+        while not held.handle.wait(held.ttl / 4):
+            self.call("INCR", f"{key}:beats")
+
+    def release(self, held):
+        held.handle.set()
+        return super().release(held)
+
+
 class RaisesAfterRelease(Redis):
     def release(self, held):
         super().release(held)
@@ -401,6 +501,13 @@ OTHERS = {
     "reader-clears-all": ReaderClearsAll,
     "sleeps-until-release": SleepsUntilRelease,
     "raises-after-release": RaisesAfterRelease,
+    "misses-wake-up": MissesWakeUp,
+    "grants-its-holder": GrantsItsHolder,
+    "counts-nesting": GrantsItsHolder,
+    "leaks-after-exception": RunsCallback,
+    "frees-after-exception": RunsCallback,
+    "renewal-overwrites": RenewalOverwrites,
+    "expires-when-watched": ExpiresWhenWatched,
     "wrong-login": WrongLogin,
     "flock": Flock,
     "lock-file": LockFile,
