@@ -65,7 +65,7 @@ impl Diagnosis {
             self.role.take_if(|role| *role == Role::StaleRelease);
         }
         let has_one_owner =
-            run.mode == Mode::Exclusive && run.modes.is_empty() && !past.uses_quorum;
+            run.mode == Mode::Exclusive && !run.modes.contains(&Mode::Shared) && !past.uses_quorum;
         let may_be_renewal = run.system.self_renewing && has_one_owner && !past.faults.is_empty();
         let is_taken_away = failure.is_loss() || failure.check == checks::DOUBLE_HOLDER_CLIENT;
         if may_be_renewal
