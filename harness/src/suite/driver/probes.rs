@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fencepost_history::{FaultKind, Mode};
+use fencepost_history::{F, FaultKind, Mode};
 use fencepost_reports::suite::ProofKind;
 
 use super::calls::{Outcome, proved};
@@ -188,6 +188,16 @@ impl Driver {
         key: Arc<str>,
         end: Instant,
     ) -> Result<Outcome, Stop> {
+        // An open transaction of A can block the rival's release for as long as the fault lasts.
+        if let Some(call) = self.state.open_call(rival)
+            && self.state[call].f == F::Release
+        {
+            self.observe(end, |driver| driver.state.answer(call).is_some())
+                .await?;
+            if let blocked @ Outcome::Waiting(_) = self.outcome(call, self.window(call)).await? {
+                return Ok(blocked);
+            }
+        }
         loop {
             let (began, wait) = (now(), self.lock.watching().unwrap_or_default());
             let call = self.acquiring(rival, &key, Terms::USUAL, wait).await?;
