@@ -53,11 +53,15 @@ impl Aliases {
     pub(super) fn apply(&mut self, text: &str) -> String {
         let alias = |found: &Captures<'_>| {
             let token = found[0].trim_start_matches("0x");
-            let is_cut = found
-                .get(0)
-                .is_some_and(|all| text[all.end()..].starts_with('…'));
+            let rest = found.get(0).map_or("", |all| &text[all.end()..]);
+            let is_cut = rest
+                .trim_start_matches(|c: char| c == '-' || c.is_ascii_hexdigit())
+                .starts_with('…');
             if found.get(1).is_some() {
                 return LOCK.into();
+            }
+            if is_cut && let Some(known) = self.starting_like(token) {
+                return known;
             }
             // A long number is more likely a time or a sequence number.
             let is_number = token.bytes().all(|b| b.is_ascii_digit() || b == b'-');
@@ -80,6 +84,18 @@ impl Aliases {
     /// The aliases of tokens in a result of [`Self::apply`].
     pub(super) fn found_in(text: &str) -> BTreeSet<&str> {
         ALIAS.find_iter(text).map(|found| found.as_str()).collect()
+    }
+
+    /// The alias of a token whose end the proxy has cut off, if the whole token was seen before.
+    fn starting_like(&self, token: &str) -> Option<String> {
+        let known = self
+            .numbers
+            .iter()
+            .filter(|(ends, _)| ends[..6] == token[..6]);
+        match known.collect::<Vec<_>>()[..] {
+            [(_, number)] => Some(format!("<id{number}>")),
+            _ => None,
+        }
     }
 
     fn alias(&mut self, token: &str) -> String {
@@ -116,6 +132,7 @@ mod tests {
                 "id=<id3> k/<id3>",
             ),
             ("k 1.999992549000126e0", "k 1.999992549000126e0"),
+            ("0123abcd-0000-11…", "<id2>-11…"),
             ("leaseDurationSeconds=1", "leaseDurationSeconds=1"),
             ("a=Sv9CWrCJJSr0WtcN76N132== b", "a=<id4> b"),
             ("SET k XL53OZN3rVCMNkKv7Twm/4t/ NX", "SET k <id5> NX"),
