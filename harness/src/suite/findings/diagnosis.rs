@@ -127,7 +127,6 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
     // The cases of earlier releases have no evidence, and so no trigger.
     failure.trigger = failure.trigger.filter(|_| case.evidence.is_some());
     let fault = past.likeliest_fault(grant);
-    let mut of_a = past.calls.iter().filter(|call| call.actor == Actor::A);
     let diagnosis = Diagnosis {
         counts_from_response: failure.holder_was_killed
             && grant.is_some_and(|grant| past.lasts_only_from_response(grant, time)),
@@ -144,11 +143,8 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
             && (past.call_ending_at(time)).is_some_and(|c| c.is(F::Acquire, EventType::Ok)),
         is_within_process: is_within_process(&details.grants) && !past.was_kept_waiting(time),
         fault: fault.map(|(name, _)| name.clone()),
-        has_error: of_a
-            .clone()
-            .any(|call| call.is(F::Release, EventType::Info)),
-        hit_acquire: fault
-            .is_some_and(|(_, at)| of_a.any(|c| c.f == F::Acquire && c.is_open_at(*at))),
+        has_error: past.calls_of_a().any(|c| c.is(F::Release, EventType::Info)),
+        hit_acquire: fault.is_some_and(|(_, at)| past.was_acquiring(*at)),
         outlived_waiter,
         case: case.id.clone(),
         has_foreign_renewal: false,

@@ -66,10 +66,7 @@ pub(super) fn renewal<'a>(trace: &'a [TraceLine], past: &Past) -> Option<&'a Tra
 
 /// Whether the server rejected every request since A began its last release.
 pub(super) fn is_release_rejected(trace: &[TraceLine], past: &Past) -> bool {
-    let release = past
-        .calls
-        .iter()
-        .rfind(|call| call.actor == Actor::A && call.f == F::Release);
+    let release = past.calls_of_a().rfind(|call| call.f == F::Release);
     let since = release.map_or(i64::MAX, |call| call.invoked);
     let mut requests = requests_of_a(trace)
         .filter(|line| line.time >= since)

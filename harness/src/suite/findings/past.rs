@@ -196,6 +196,16 @@ impl Past {
         calls.any(|call| call.is(F::Acquire, EventType::Info))
     }
 
+    pub(super) fn calls_of_a(&self) -> impl DoubleEndedIterator<Item = &Call> {
+        self.calls.iter().filter(|call| call.actor == Actor::A)
+    }
+
+    /// Whether A was inside an acquire at `time`.
+    pub(super) fn was_acquiring(&self, time: i64) -> bool {
+        self.calls_of_a()
+            .any(|call| call.f == F::Acquire && call.is_open_at(time))
+    }
+
     pub(super) fn call_ending_at(&self, time: i64) -> Option<&Call> {
         self.calls.iter().rfind(|call| call.ended() == time)
     }
