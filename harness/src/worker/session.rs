@@ -170,12 +170,15 @@ impl Session {
     }
 
     /// Stages a `stack` request. A response to an earlier one is then ignored.
-    pub(crate) fn ask_stacks(&mut self, stamp: Stamp) {
+    pub(crate) fn ask_stacks(&mut self, stamp: Stamp, with_clients: bool) {
         let id = self.new_id(stamp);
         self.abandoned.extend(self.stack_request.replace(id));
         self.stacks = None;
-        let line = format!("{}\n", serde_json::json!({ "id": id, "op": STACK }));
-        self.link.outbox().extend(line.bytes());
+        let mut request = serde_json::json!({ "id": id, "op": STACK });
+        if with_clients {
+            request["with_clients"] = true.into();
+        }
+        self.link.outbox().extend(format!("{request}\n").bytes());
     }
 
     fn new_id(&mut self, stamp: Stamp) -> u64 {
@@ -203,6 +206,12 @@ impl Session {
     /// Asks a worker that declares `cancellable` to cancel an acquire.
     pub(crate) fn cancel(&mut self, id: u64) {
         let line = format!("{}\n", serde_json::json!({ "cancel": id }));
+        self.link.outbox().extend(line.bytes());
+    }
+
+    /// Tells a worker with the point `throw` to fail this client's callback at its next release.
+    pub(crate) fn throw(&mut self, client: u32) {
+        let line = format!("{}\n", serde_json::json!({ "throw": client }));
         self.link.outbox().extend(line.bytes());
     }
 

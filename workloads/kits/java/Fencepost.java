@@ -149,6 +149,7 @@ public final class Fencepost {
     /** A lock that runs a callback while it is held. */
     public abstract static class CallbackLock implements Lock {
         private final Map<String, Section> sections = new ConcurrentHashMap<>();
+        private volatile boolean throwsNext; // whether the next release ends its work with an exception
 
         /**
          * Calls work under the lock, with a grant such as ask.held(null). work returns when the lock is to be released. If another
@@ -160,16 +161,25 @@ public final class Fencepost {
         public Held acquire(Ask ask) throws Exception {
             var granted = new CompletableFuture<Held>();
             var section = new Section();
+            var failure = new IllegalStateException("the work under the lock has failed");
             var thread = new Thread(() -> {
                 try {
                     withLock(ask, held -> {
                         sections.put(ask.key(), section);
                         granted.complete(held == null ? ask.held(null) : held);
                         section.leave.join();
+                        if (throwsNext) {
+                            throwsNext = false;
+                            throw failure;
+                        }
                     });
                     (granted.isDone() ? section.ended : granted).complete(null);
                 } catch (Throwable e) {
-                    (granted.isDone() ? section.ended : granted).completeExceptionally(e);
+                    if (e == failure) {
+                        section.ended.complete(null);
+                    } else {
+                        (granted.isDone() ? section.ended : granted).completeExceptionally(e);
+                    }
                 }
                 ask.lose().accept("withLock has ended");
             });
@@ -370,6 +380,10 @@ public final class Fencepost {
             clients.forEach(client -> client.cancel(number(r, "cancel")));
             return;
         }
+        if (r.containsKey("throw")) {
+            ((CallbackLock) clients.get((int) number(r, "throw")).lock).throwsNext = true;
+            return;
+        }
         long id = lastRead = number(r, "id");
         switch ((String) r.get("op")) {
             case "init" -> init(id, r, name, make);
@@ -386,7 +400,7 @@ public final class Fencepost {
                     }
                 }
             }
-            case "stack" -> say("id", id, "type", "ok", "value", Json.map("stacks", stacks()));
+            case "stack" -> say("id", id, "type", "ok", "value", Json.map("stacks", stacks(r.containsKey("with_clients"))));
             case "close" -> new Thread(() -> close(id)).start();
             default -> {
                 var client = clients.get((int) number(r, "client"));
@@ -425,12 +439,12 @@ public final class Fencepost {
     }
 
     /** Where each thread is waiting, without the frames of the kit and the standard library. */
-    private static List<Object> stacks() {
+    private List<Object> stacks(boolean withClients) {
         var stacks = new ArrayList<Object>();
-        for (var calls : Thread.getAllStackTraces().values()) {
+        for (var thread : Thread.getAllStackTraces().entrySet()) {
             var frames = new ArrayList<Object>();
             boolean io = false;
-            for (var call : calls) {
+            for (var call : thread.getValue()) {
                 String type = call.getClassName(), module = String.valueOf(call.getModuleName());
                 if (module.startsWith("java.") || module.startsWith("jdk.")) {
                     io |= type.contains(".net.") || type.startsWith("sun.nio.ch.");
@@ -441,7 +455,13 @@ public final class Fencepost {
                 }
             }
             if (!frames.isEmpty()) {
-                stacks.add(Json.map("io", io, "frames", frames));
+                var stack = Json.map("io", io, "frames", frames);
+                for (var client : clients) {
+                    if (withClients && client.thread == thread.getKey()) {
+                        stack.put("client", client.setup.client());
+                    }
+                }
+                stacks.add(stack);
             }
         }
         return stacks;
@@ -482,7 +502,11 @@ public final class Fencepost {
         selfRenewing = Boolean.TRUE.equals(promises.get("self_renewing"));
         cancellable = Boolean.TRUE.equals(promises.get("cancellable"));
         reentrant = Boolean.TRUE.equals(promises.get("reentrant"));
-        say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", List.of(POINT, "stack"),
+        var points = new ArrayList<>(List.of(POINT, "stack", "client-stacks"));
+        if (clients.get(0).lock instanceof CallbackLock) {
+            points.add("throw");
+        }
+        say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", points,
                 "deadline", params.getOrDefault("deadline_check", true), "promises", promises));
     }
 
@@ -697,7 +721,8 @@ public final class Fencepost {
 
     /** What is asked of one client: its operations on the lock, and on the store under a grant. */
     private final class Client {
-        final ExecutorService calls = Executors.newSingleThreadExecutor();
+        volatile Thread thread; // which runs its calls
+        final ExecutorService calls = Executors.newSingleThreadExecutor(task -> thread = Executors.defaultThreadFactory().newThread(task));
         final Map<String, Grant> granted = new ConcurrentHashMap<>(); // the last of each key: released once more after its loss
         final Store store = new Store();
         final Queue<Runnable> handedOver = new ConcurrentLinkedQueue<>();

@@ -7,7 +7,7 @@
 //!
 //! | file | actions |
 //! |---|---|
-//! | `clients`, `releases`, `writes` | acquire, wait, release and write |
+//! | `clients`, `nested`, `releases`, `writes` | acquire, wait, release and write |
 //! | `probes` | other clients try for a held lock or take it over, and leases run out |
 //! | `operation`, `traffic` | the operation under test, and what the proxy does to its requests |
 //! | `faults` | kills, pauses, clocks and restarts |
@@ -23,8 +23,10 @@ mod descendants;
 #[cfg(test)]
 mod fake;
 mod faults;
+mod hang;
 mod journal;
 mod meter;
+mod nested;
 mod operation;
 #[cfg(test)]
 mod overload_tests;
@@ -41,6 +43,8 @@ mod state;
 mod tests;
 mod trace;
 mod traffic;
+#[cfg(test)]
+mod trigger_tests;
 mod worker;
 mod writes;
 

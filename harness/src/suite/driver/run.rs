@@ -44,6 +44,9 @@ impl Driver {
 
     /// Runs the actions up to the first one whose evidence is missing.
     pub(in crate::suite) async fn run(&mut self, actions: &[Action]) -> Result<(), Stop> {
+        if self.lock.may_need_watching && actions.iter().any(|action| action.trigger().is_some()) {
+            self.lock.measured.needs_watching.wait().await;
+        }
         let first = self.plan(actions.iter().map(Action::to_string));
         for (nth, action) in actions.iter().enumerate() {
             let mut later = actions[nth + 1..].iter();
@@ -145,6 +148,8 @@ impl Driver {
             Action::Granted(actor) => self.granted(*actor).await,
             Action::Release(actor, name) => self.release(*actor, &self.key(*name)).await,
             Action::ReleaseAgain(actor) => self.release_again(*actor).await,
+            Action::Nest => self.nest().await,
+            Action::Throw => self.throw().await,
             Action::Free => self.release_all(Some(self.name.clone())).await,
             Action::ReleaseAll => self.release_all(None).await,
             Action::Renew => self.renew().await,
@@ -264,7 +269,9 @@ impl Driver {
     async fn abandon(&mut self, call: Call) {
         let (actor, invoked) = (self.state[call].actor, self.state[call].invoked);
         let is_responsive = self.synchronise(actor, now()).await.is_ok();
+        let mut hang = None;
         let why = if is_responsive && self.state.failure.is_none() {
+            hang = self.locate_hang(call).await;
             let ms = (now() - invoked).as_millis();
             format!("{}no response within {ms} ms", names::OVERDUE)
         } else {
@@ -274,6 +281,7 @@ impl Driver {
             && self.state[call].result.is_none()
         {
             seat.is_stuck = true;
+            self.hangs.extend(hang.map(|hang| (actor, hang)));
             seat.process.abandon(self.state[call].id);
             let unknown = Answer::Info(why.into());
             self.state.complete(call, unknown, None, now());

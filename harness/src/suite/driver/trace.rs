@@ -12,6 +12,7 @@ use super::core::{Driver, OTHER};
 use super::sender::name_second_clients;
 use crate::proxy::{Exchange, Purpose, Scope};
 use crate::suite::cases::{Actor, Operation};
+use crate::worker::source;
 
 /// Requests of one process that a trace keeps. The history is always complete.
 const MAX_REQUESTS: usize = 5000;
@@ -27,7 +28,20 @@ impl Driver {
 
 fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
     let mut lines = of_history(events);
+    for (actor, hang) in &driver.hangs {
+        let is_result =
+            |line: &&mut TraceLine| line.invoked.is_some() && line.actor == actor.to_string();
+        if let Some(overdue) = lines.iter_mut().rfind(is_result) {
+            overdue.hang = Some(hang.clone());
+        }
+    }
+    source::resolve(
+        lines
+            .iter_mut()
+            .filter_map(|line| Some(&mut line.hang.as_mut()?.source)),
+    );
     lines.extend(stale_claims(events));
+    lines.extend(driver.nested_results.iter().cloned());
     let current = [Actor::A, Actor::B, Actor::C, Actor::D].into_iter();
     let current = current.filter_map(|actor| Some((actor, driver.process(actor)?)));
     let predecessors = driver.predecessors.iter().map(|worker| (Actor::A, worker));
@@ -49,10 +63,16 @@ fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
             Some(request) => request.text.contains(&*driver.prefix),
             None => false,
         };
-        let exchanges: Vec<&Exchange> = capture.exchanges.iter().filter(concerns_case).collect();
-        let omitted = capture.omitted + exchanges.len().saturating_sub(MAX_REQUESTS);
+        let mut exchanges: Vec<&Exchange> =
+            capture.exchanges.iter().filter(concerns_case).collect();
+        let excess = exchanges.len().saturating_sub(MAX_REQUESTS);
+        if excess > 0 {
+            // The requests before a busy loop show its cause.
+            exchanges.drain(MAX_REQUESTS / 2..MAX_REQUESTS / 2 + excess);
+        }
+        let omitted = capture.omitted + excess;
         let numbered = worker.proxy().addresses().len() > 1;
-        for exchange in exchanges.into_iter().rev().take(MAX_REQUESTS).rev() {
+        for exchange in exchanges {
             lines.extend(of_exchange(driver, actor, exchange, numbered));
         }
         if omitted > 0 {

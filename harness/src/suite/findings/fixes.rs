@@ -8,6 +8,7 @@ use fencepost_history::names;
 use fencepost_reports::suite::Key;
 
 use super::diagnosis::Diagnosis;
+use super::past::ERRORS;
 use crate::suite::cases::Operation::{self, Acquire, Release, Renew};
 
 pub(super) struct Fix {
@@ -17,15 +18,6 @@ pub(super) struct Fix {
     pub text: &'static str,
 }
 
-/// Faults after which a client sees an error.
-const ERRORS: &[&str] = &[
-    "drop-request",
-    "drop-response",
-    "error-reply",
-    "error-replies",
-    "outage",
-    "no-response",
-];
 /// Faults in which a response comes late.
 const LATE_RESPONSES: &[&str] = &["delay-response", "slow-response", "slow-servers"];
 /// Faults in which a rival acts between two requests.
@@ -61,12 +53,35 @@ impl Diagnosis {
     }
 }
 
+const ATOMIC_RENEWAL: Fix = Fix {
+    name: "atomic-renewal",
+    fits: |d| {
+        d.breaks_exclusion(Renew)
+            && (d.role == Some(Role::StaleRenewal) || d.follows(&["delay-past-lease"]))
+    },
+    text: "Check that this client still holds the lock and extend the lease in one atomic step, and report success only if the server confirms both.",
+};
+
 /// The first row that fits applies.
 const FIXES: &[Fix] = &[
+    Fix {
+        fits: |d| d.has_foreign_renewal,
+        ..ATOMIC_RENEWAL
+    },
     Fix {
         name: "promise-ends-with-connection",
         fits: |d| d.failure.holder_was_killed && !d.counts_from_response,
         text: "If the lock is meant to end with its holder's process or connection, promise `ends_with_connection`. Otherwise the worker reports a longer lease than the lock has.",
+    },
+    Fix {
+        name: "refuse-or-count-nesting",
+        fits: |d| d.case == "nested-acquire" && d.shows("two-holders") && d.fault.is_none(),
+        text: "Refuse an acquire by the holder, and leave its hold as it is. Or count the holds, free the lock at the last release, and promise `reentrant`.",
+    },
+    Fix {
+        name: "release-after-exception",
+        fits: |d| d.case == "work-throws" && (d.blocks(Release) || d.shows("hang")),
+        text: "If the work throws, stop renewing and release the lock, for example in a `finally` block.",
     },
     Fix {
         name: "owner-per-caller",
@@ -164,14 +179,7 @@ const FIXES: &[Fix] = &[
         },
         text: "Report a renewal as successful only if the server has confirmed it. An error extends nothing.",
     },
-    Fix {
-        name: "atomic-renewal",
-        fits: |d| {
-            d.breaks_exclusion(Renew)
-                && (d.role == Some(Role::StaleRenewal) || d.follows(&["delay-past-lease"]))
-        },
-        text: "Check that this client still holds the lock and extend the lease in one atomic step, and report success only if the server confirms both.",
-    },
+    ATOMIC_RENEWAL,
     Fix {
         name: "atomic-acquire",
         fits: |d| d.breaks_exclusion(Acquire) && d.follows(INTERLEAVINGS),
@@ -235,7 +243,12 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "look-again",
-        fits: |d| (d.shows("missed-wakeup") || d.shows("refused")) && d.follows(&["interleave"]),
+        fits: |d| {
+            let hang = d.failure.hang.as_ref();
+            let sleeps_on = hang.is_some_and(|hang| hang.missed_release && !hang.is_loop);
+            (sleeps_on || d.shows("missed-wakeup") || d.shows("refused"))
+                && d.follows(&["interleave"])
+        },
         text: "Check the lock again after subscribing to its release, so that a release in between is not missed.",
     },
 ];
@@ -265,6 +278,8 @@ mod tests {
             ends_in_late_grant: false,
             counts_from_response: false,
             is_cancel_race: false,
+            case: String::new(),
+            has_foreign_renewal: false,
             was_cut_off: false,
             was_silent: false,
             uses_quorum: false,

@@ -5,6 +5,7 @@
 mod diagnosis;
 mod excuses;
 mod fixes;
+mod foreign_write;
 mod free_lock;
 pub(crate) mod known;
 mod known_file;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::crash_points::{CrashPoint, Reached};
 use super::evidence::{Tally, Trigger};
-use super::source::Source;
+use super::source::{Hang, Source};
 use crate::error::ReportError;
 
 pub const RESULTS_FILE: &str = "test.json";
@@ -85,6 +85,9 @@ pub struct Failure {
     /// Completes "The service does not promise …", if such a promise would rule the failure out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unpromised: Option<String>,
+    /// Present if a call never returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hang: Option<Hang>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -232,6 +235,7 @@ impl Failure {
             crash_point: None,
             lock: None,
             unpromised: None,
+            hang: None,
         }
     }
 }
