@@ -35,6 +35,7 @@ mod settings;
 mod setup;
 mod swarm;
 mod systems;
+mod test_attempts;
 mod test_command;
 mod test_diagnosis;
 mod test_evidence;

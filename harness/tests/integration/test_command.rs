@@ -73,7 +73,7 @@ fn the_restart_finds_its_bug_on_servers_that_no_other_case_uses() {
         "{}",
         told(&out)
     );
-    let first = dir.path().join("out/cases/server-restart-first");
+    let first = dir.path().join("out/cases/server-restart");
     assert_eq!(code(&fencepost(&first, "check .")), 1);
     let log = std::fs::read_to_string(first.join("logs/node-0.log")).unwrap();
     assert_eq!(log.matches("Ready to accept connections").count(), 2);

@@ -90,7 +90,7 @@ fn a_release_that_raises_but_frees_the_lock_is_tested_and_gets_a_note() {
     assert_prints(&out.unwrap(), 0, "although nothing disturbs it");
     // Only a longer lease can decide, so there is no second attempt with the usual one.
     let has_folder = |name| dir.path().join("out/cases").join(name).exists();
-    assert!(has_folder("release-first") && !has_folder("release-attempt-2"));
+    assert!(has_folder("release-attempt-2") && !has_folder("release-attempt-3"));
 }
 
 #[test]

@@ -31,6 +31,7 @@ fn a_wrong_command_line_is_refused_before_any_server_starts() {
             "--servers --system raftlock --case kill.leader+wait",
             r#"action 2, "wait", is unknown"#,
         ),
+        ("--system raftlock --budget 1m", "--servers"),
         ("--system raftlock --case restart.all", "add --servers"),
         (
             "--servers --system none -- true",
@@ -195,7 +196,7 @@ fn a_server_that_never_serves_again_is_a_finding_with_its_log() {
 
 #[test]
 #[ignore = "needs redis-server, and waits for half a minute"]
-fn a_server_that_stalls_only_beside_other_cases_is_not_a_finding() {
+fn a_server_that_stalls_once_without_an_overload_is_a_finding() {
     require(&["redis-server"]);
     let dir = tempfile::tempdir().unwrap();
     let script = "if [ -e {data}/started ] && mkdir {here}/stalled; then exec sleep 300; fi; touch {data}/started; exec redis-server --bind {ip} --protected-mode no --dir {data} --appendonly yes --appendfsync always";
@@ -207,7 +208,40 @@ fn a_server_that_stalls_only_beside_other_cases_is_not_a_finding() {
         dir.path(),
         "test --servers --system slow.toml --jobs 2 --case restart.all --case pause.all+heal",
     );
-    assert_eq!(code(&out), 0, "{}", told(&out));
-    let note = "did not recover beside other cases";
-    assert!(unwrapped(&out).contains(note), "{}", told(&out));
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(
+        unwrapped(&out).contains("never served again"),
+        "{}",
+        told(&out)
+    );
+}
+
+#[test]
+#[ignore = "needs redis-server and FUSE"]
+fn a_crash_point_finds_a_file_that_is_replaced_in_two_steps() {
+    require(&["redis-server"]);
+    let test = |save: &str, case: &str| {
+        let dir = tempfile::tempdir().unwrap();
+        let script = format!(
+            "cd {{data}}; if [ -e term -a ! -s term ]; then echo term is empty; exit 1; fi; {save}; exec redis-server --bind {{ip}} --protected-mode no --appendonly yes --appendfsync always"
+        );
+        let system = format!(
+            "client = 'redis'\nport = 6379\nprogram = 'sh'\nargs = ['-c', '{script}']\n[promises]\nlease = true\n"
+        );
+        std::fs::write(dir.path().join("own.toml"), system).unwrap();
+        fencepost(
+            dir.path(),
+            &format!("test --servers --system own.toml --case {case}"),
+        )
+    };
+    let torn = test("echo 1 >term", "kill.node0@start.2");
+    assert_eq!(code(&torn), 1, "{}", told(&torn));
+    for expected in ["A server crashed", "term is empty", "before `write term`"] {
+        assert!(unwrapped(&torn).contains(expected), "{}", told(&torn));
+    }
+    let atomic = test("echo 1 >new; mv new term", "kill.node0@start");
+    assert_eq!(code(&atomic), 0, "{}", told(&atomic));
+    let absent = test("true", "kill.node0@start.999");
+    assert_eq!(code(&absent), 2, "{}", told(&absent));
+    assert!(stderr(&absent).contains("999"), "{}", told(&absent));
 }

@@ -17,6 +17,13 @@ BUG = sys.argv[1]
 IF_OWNER = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call({}) end return 0"
 
 
+def is_first_time():
+    """Whether no process in this folder has asked before."""
+    with suppress(FileExistsError), open("has-happened", "x"):
+        return True
+    return False
+
+
 class Redis(Lock):
     def __init__(self, setup):
         super().__init__(setup)
@@ -60,6 +67,9 @@ class Redis(Lock):
             return self.call("SETNX", key, value) and self.call("PEXPIRE", key, ms)
         if BUG == "whole-seconds":
             return self.call("SET", key, value, "NX", "EX", ms // 1000)
+        is_due = "GRANTS_ONCE" in os.environ and os.environ["GRANTS_ONCE"] in key
+        if is_due and self.call("EXISTS", key) and is_first_time():
+            return self.call("SET", key, value, "PX", ms)
         return self.call("SET", key, value, "NX", "PX", ms)
 
     def acquire(self, ask):

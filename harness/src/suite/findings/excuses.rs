@@ -6,7 +6,9 @@ use std::ops::Range;
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Symptom};
 use fencepost_history::{FaultKind, RunFile};
-use fencepost_reports::suite::{CaseResult, CaseStatus, ClockStep, Evidence, Failure, Trigger};
+use fencepost_reports::suite::{
+    CaseResult, CaseStatus, ClockStep, Evidence, Failure, GapKind, Trigger,
+};
 
 use super::ledger::{is_proof, is_safety};
 
@@ -57,14 +59,31 @@ pub(super) fn of_violation(
     if noise.stale_connections && failure.symptom == Some(Symptom::Lost) {
         return Some("A's renewals failed on pooled connections that a case had reset".into());
     }
-    // These checks prove that nothing happened throughout the period. The others are violated by
-    // a delay of about half a lease.
-    let lasting = [checks::RETURNS_IN_TIME, checks::SERVERS_RUN_ON];
-    let mut delay = period.end.saturating_sub(period.start);
-    if !lasting.contains(&&*failure.check) {
-        delay = delay.min(lease(evidence) / 2);
+    // A slow service frees a lock late, but it does not go on refusing that lock to the end.
+    let is_stuck = evidence
+        .gap
+        .as_ref()
+        .is_some_and(|gap| gap.kind == GapKind::Stuck);
+    if is_stuck && failure.check.starts_with(checks::FREED_IN_TIME) {
+        return None;
     }
-    overload(evidence, period, delay)
+    // These checks prove that nothing happened throughout the period. The others can be violated
+    // by a recent delay of about half a lease.
+    if [checks::RETURNS_IN_TIME, checks::SERVERS_RUN_ON].contains(&&*failure.check) {
+        return overload(
+            evidence,
+            period.clone(),
+            period.end.saturating_sub(period.start),
+        );
+    }
+    let start = period
+        .start
+        .max(period.end.saturating_sub(lease(evidence).saturating_mul(2)));
+    overload(
+        evidence,
+        start..period.end,
+        period.end.saturating_sub(start).min(lease(evidence) / 2),
+    )
 }
 
 /// The clause for an overload in `period` that is about as long as `delay`.

@@ -4,8 +4,8 @@ use fencepost_checker::verdict::{CheckResult, Expected, Step, Verdict};
 use fencepost_checker::{checks, exit};
 use fencepost_history::run::Facts;
 use fencepost_reports::suite::{
-    CLIENT_CRASH, CaseResult, CaseStatus, ClockStep, Delay, Evidence, Failure, Results, Tally,
-    Trigger,
+    CLIENT_CRASH, CaseResult, CaseStatus, ClockStep, Delay, Evidence, Failure, Gap, GapKind,
+    Results, Tally, Trigger,
 };
 
 use super::excuses;
@@ -219,4 +219,13 @@ fn a_clock_step_explains_only_what_it_can_cause() {
             "{check} {time} {size}"
         );
     }
+}
+
+#[test]
+fn an_overload_explains_a_lock_that_is_freed_late_but_not_one_that_never_is() {
+    let mut evidence = Evidence::default();
+    evidence.noise.delays = vec![Delay::new(0..10 * SECOND, 6 * SECOND)];
+    assert!(is_excused(checks::FREED_IN_TIME, &evidence));
+    evidence.gap = Some(Gap::new(GapKind::Stuck, String::new()));
+    assert!(!is_excused(checks::FREED_IN_TIME, &evidence));
 }

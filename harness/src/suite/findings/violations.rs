@@ -169,3 +169,102 @@ pub(super) fn failed(
     result.failure = Some(failure);
     result
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use fencepost_checker::judge::judge;
+    use fencepost_history::run::Facts;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::record;
+    use crate::scenario::Scenario;
+
+    /// A call of `client` that begins at this second, and succeeds at once.
+    fn call(second: i64, client: u32, f: &str, key: &str, values: [Value; 2]) -> Vec<Value> {
+        let event = |(kind, value)| json!({"time": second * 1_000_000_000, "process": client, "type": kind, "f": f, "key": key, "value": value});
+        ["invoke", "ok"]
+            .into_iter()
+            .zip(values)
+            .map(event)
+            .collect()
+    }
+
+    fn acquire(second: i64, client: u32, key: &str, fence: u64) -> Vec<Value> {
+        let granted = json!({"owner": client.to_string(), "fence": fence, "ttl_ms": 10_000});
+        call(
+            second,
+            client,
+            "acquire",
+            key,
+            [json!({"ttl_ms": 10_000}), granted],
+        )
+    }
+
+    /// Overwrites the first value of lock "a". The client's token equals its number.
+    fn write(second: i64, client: u32) -> Vec<Value> {
+        let update =
+            json!({"owner": client.to_string(), "fence": client, "value": second, "prev": null});
+        call(second, client, "write", "a", [update, Value::Null])
+    }
+
+    fn failed_checks(calls: &[Vec<Value>]) -> Vec<String> {
+        let (dir, mut scenario) = (tempfile::tempdir().unwrap(), Scenario::default());
+        for waived in [
+            checks::LOST_UPDATE,
+            checks::LEASE_OVERRUN,
+            checks::DOUBLE_HOLDER_CLIENT,
+        ] {
+            scenario.expect.insert(waived.into(), Expected::Any);
+        }
+        let facts = Facts {
+            fence: true,
+            ..Facts::leased("test")
+        };
+        let run = record::describe(&scenario, facts, "id", 0, Vec::new());
+        record::write(dir.path(), &run, &scenario).unwrap();
+        let mut history = String::new();
+        for (index, mut event) in calls.concat().into_iter().enumerate() {
+            event["index"] = index.into();
+            history += &format!("{event}\n");
+        }
+        std::fs::write(dir.path().join("history.jsonl"), history).unwrap();
+        let mut outcome = CaseResult::new("no-fault", String::new(), SERVICE);
+        outcome.evidence = Some(Default::default());
+        let found = find(
+            dir.path(),
+            judge(dir.path()).unwrap(),
+            &Evidence::default(),
+            &outcome,
+        );
+        found
+            .into_iter()
+            .map(|v| v.result.failure.unwrap().check)
+            .collect()
+    }
+
+    #[test]
+    fn two_holders_hide_a_falling_token_only_on_their_own_lock() {
+        let both = [acquire(0, 1, "a", 2), acquire(1, 2, "a", 1)];
+        assert_eq!(failed_checks(&both), [checks::DOUBLE_HOLDER_SERVICE]);
+        let falls = [acquire(2, 3, "b", 9), acquire(20, 4, "b", 8)];
+        assert_eq!(
+            failed_checks(&[both, falls].concat()),
+            [checks::DOUBLE_HOLDER_SERVICE, checks::FENCE_MONOTONIC]
+        );
+    }
+
+    #[test]
+    fn a_lost_update_fails_a_case_unless_a_lease_had_expired() {
+        let in_time = [acquire(0, 1, "a", 1), write(1, 1), write(2, 1)];
+        assert_eq!(failed_checks(&in_time), [checks::LOST_UPDATE]);
+        let late = [
+            acquire(0, 1, "a", 1),
+            acquire(11, 2, "a", 2),
+            write(12, 2),
+            write(13, 1),
+        ];
+        assert!(failed_checks(&late).is_empty());
+    }
+}

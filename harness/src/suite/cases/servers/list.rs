@@ -121,10 +121,16 @@ impl ServerList {
             steps.push(ServerStep::Heal);
         }
         let (mut actions, mut dead_holders) = (vec![ServerAction::Populate], 0);
+        let mut previous = None;
         for step in steps {
+            // The step after `lapse` must begin before that lease ends.
+            if previous.replace(step) == Some(ServerStep::Lapse) {
+                actions.push(ServerAction::Step(step));
+                continue;
+            }
             let meets_dead_holder = match step {
                 ServerStep::Fault(_, role) => role != Role::Same,
-                ServerStep::Failover | ServerStep::At(..) => true,
+                ServerStep::Failover | ServerStep::At(..) | ServerStep::Lapse => true,
                 // The end of a skew is a jump in the other direction.
                 ServerStep::Heal => self.has(ServerFault::is_of_clock),
                 ServerStep::Outlast | ServerStep::Fill | ServerStep::HealOne(_) => false,

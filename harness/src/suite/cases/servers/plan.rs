@@ -9,7 +9,7 @@ use super::list::ServerList;
 use super::moment::{Moment, Phase};
 use super::service::Servers;
 use super::step::Role::{self, All, Follower, Followers, Leader, Majority, Minority, Same};
-use super::step::ServerStep::{self, At, Failover, Fault, Fill, Heal, HealOne, Outlast};
+use super::step::ServerStep::{self, At, Failover, Fault, Fill, Heal, HealOne, Lapse, Outlast};
 
 /// What follows a fault.
 #[derive(Clone, Copy)]
@@ -141,6 +141,7 @@ fn with_staggered_recovery(servers: &Servers) -> Vec<Vec<ServerStep>> {
     let list = |(first, second)| {
         vec![
             Fault(Kill, one),
+            Lapse,
             Fault(Isolate, other),
             Outlast,
             HealOne(first),

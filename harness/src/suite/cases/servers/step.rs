@@ -99,10 +99,11 @@ pub(in crate::suite) enum ServerStep {
     Failover,
     Outlast,
     Fill,
+    Lapse,
     Heal,
 }
 
-const PLAIN_STEPS: [(ServerStep, &str, &str); 4] = [
+const PLAIN_STEPS: [(ServerStep, &str, &str); 5] = [
     (
         ServerStep::Failover,
         FAILOVER,
@@ -110,6 +111,11 @@ const PLAIN_STEPS: [(ServerStep, &str, &str); 4] = [
     ),
     (ServerStep::Outlast, "outlast", "More than a lease passes"),
     (ServerStep::Fill, "fill", "Enough is written for a snapshot"),
+    (
+        ServerStep::Lapse,
+        "lapse",
+        "A dead holder's lease almost runs out",
+    ),
     (ServerStep::Heal, "heal", "The faults end"),
 ];
 

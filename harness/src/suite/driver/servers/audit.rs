@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_reports::suite::ProofKind;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -31,6 +31,8 @@ impl Stage {
         self.locks.lock().is_audited = true;
         self.find_leader().await;
         let freed = self.audit_released().await?;
+        let abandoned = self.locks.lock().abandoned.clone();
+        try_join_all(abandoned.iter().map(|key| self.compare_servers(key))).await?;
         self.locks.lock().is_quiet = false;
         let mut refusals = self.audit_held().await;
         // A lock that ends with its connection may not have survived the faults.
@@ -73,6 +75,31 @@ impl Stage {
         results
             .into_iter()
             .try_fold(0, |count, result| result.map(|_| count + 1))
+    }
+
+    /// Tries a lock that may have expired through each server. If one grants it, all must. A server
+    /// that has missed an expiry may repeat it once it leads, so this cannot wait for the last
+    /// audit.
+    async fn compare_servers(&self, key: &Arc<str>) -> Result<(), Stop> {
+        if !self.serves_anywhere() || self.lock.refusal.is_none() {
+            return Ok(());
+        }
+        let (mut refused, mut is_free) = (Vec::new(), false);
+        for worker in self.served_workers() {
+            match timeout(
+                self.refusal_limit(),
+                self.try_lock(worker, key, Lease::Ordinary),
+            )
+            .await
+            {
+                Ok(Attempt::Granted(held)) => is_free = self.remote.release(&held).await,
+                _ => refused.push(worker),
+            }
+        }
+        for worker in refused.into_iter().filter(|_| is_free) {
+            self.retake(worker, key).await?;
+        }
+        Ok(())
     }
 
     /// Acquires and releases a lock that should be free, and returns whether it then provably is.

@@ -12,7 +12,7 @@ use tokio::time::sleep_until;
 
 use super::stage::{Active, Stage, named};
 use crate::record::events;
-use crate::suite::cases::{FAILOVER, Role, ServerFault};
+use crate::suite::cases::{FAILOVER, Role, SLACK, ServerFault};
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
 
@@ -337,6 +337,17 @@ impl Stage {
         let since = self.faults.lock().changed_at.unwrap_or_else(now);
         let time = self.lock.expiry() + self.lock.lease / 2;
         sleep_until((since + time).into()).await;
+        Proved(
+            ProofKind::Time,
+            format!("{:.1} s passed", time.as_secs_f64()),
+        )
+    }
+
+    /// Waits until the holder that has just been killed has little of its lease left. Its expiry
+    /// is then one of the last writes that the next fault interrupts.
+    pub(super) async fn lapse(&self) -> Proved {
+        let time = self.lock.lease.saturating_sub(SLACK / 2);
+        tokio::time::sleep(time).await;
         Proved(
             ProofKind::Time,
             format!("{:.1} s passed", time.as_secs_f64()),

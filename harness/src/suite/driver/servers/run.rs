@@ -266,6 +266,7 @@ impl Stage {
             ServerAction::Step(ServerStep::At(fault, role, moment)) => {
                 self.strike_at(fault, role, moment).await?
             }
+            ServerAction::Step(ServerStep::Lapse) => self.lapse().await,
             ServerAction::Step(ServerStep::Fill) => self.fill().await?,
             // In other cases, the writes of the races would bring a snapshot at the wrong time.
             ServerAction::Populate => {
