@@ -119,6 +119,7 @@ fn a_nested_acquire_must_be_refused_or_counted() {
     let case = "nested-acquire";
     assert_one_finding("grants-its-holder", case, case, "count the holds");
     assert_passes("counts-nesting", case);
+    assert_passes("lock-of-session", case);
 }
 
 #[test]

@@ -359,6 +359,14 @@ class GrantsItsHolder(Redis):
         return named
 
 
+class LockOfSession(GrantsItsHolder):
+    promises: ClassVar = {"self_renewing": True, "waits": False}
+
+    def release(self, held):
+        self.setup.lose("the session has released its lock")
+        return super().release(held)
+
+
 class RunsCallback(CallbackLock):
     def with_lock(self, ask, work):
         redis = Redis(self.setup)
@@ -503,6 +511,7 @@ OTHERS = {
     "raises-after-release": RaisesAfterRelease,
     "misses-wake-up": MissesWakeUp,
     "grants-its-holder": GrantsItsHolder,
+    "lock-of-session": LockOfSession,
     "counts-nesting": GrantsItsHolder,
     "leaks-after-exception": RunsCallback,
     "frees-after-exception": RunsCallback,

@@ -21,6 +21,10 @@ impl Driver {
             .grant(A, &self.name)
             .map(|grant| grant.hold.clone());
         let outer = outer.ok_or_else(|| Stop::Missing("A was never granted the lock".into()))?;
+        // A library that watches its lock may report the loss before a rival can probe the hold.
+        for grant in &mut self.state.grants {
+            grant.is_lapsing |= self.lock.facts.self_renewing;
+        }
         let acquire = Op::Acquire(Acquire {
             client: outer.client,
             key: outer.key.clone(),
