@@ -332,6 +332,14 @@ pub(super) fn enclosed_name_end(text: &str, start: usize, before: &str) -> Optio
     (is_name && (in_call.is_some() || !is_message)).then_some(text.len() - after.len())
 }
 
+/// The duration that a word spells, alone or with the word `after` it as its unit.
+fn time_span(word: &str, after: &str) -> Option<String> {
+    let has_unit =
+        |text: &String| matches!(duration(&Value::Str((**text).into())), Some((_, Some(_))));
+    let spellings = has_digit(word).then(|| [format!("{word}{after}"), word.into()]);
+    spellings.into_iter().flatten().find(has_unit)
+}
+
 /// The values in a message, as fields. "web-0 acquired lock orders with token 7" has `msg.host`,
 /// `msg.lock` and `msg.token`. A number that nothing explains is `msg.other`.
 pub(super) fn values(text: &str) -> Vec<(&'static str, String)> {
@@ -361,10 +369,7 @@ pub(super) fn values(text: &str) -> Vec<(&'static str, String)> {
         {
             continue;
         }
-        let has_unit =
-            |text: &String| matches!(duration(&Value::Str((**text).into())), Some((_, Some(_))));
-        let spellings = has_digit(word).then(|| [format!("{word}{after}"), word.into()]);
-        let time = spellings.into_iter().flatten().find(has_unit);
+        let time = time_span(word, after);
         let follows_name = found.last().is_some_and(|(name, value)| {
             *name == "msg.lock" && value.eq_ignore_ascii_case(&before)
         });
