@@ -361,7 +361,22 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         out: args.out.clone(),
         flags: flags(args),
     };
+    check_usage(&options, system.as_deref())?;
     Ok((options, system))
+}
+
+/// Refuses a setting that would have no effect on this test.
+fn check_usage(options: &Options, system: Option<&dyn System>) -> Result<(), String> {
+    let Some((which, system)) = options.system.as_ref().zip(system) else {
+        return Ok(());
+    };
+    let usage = crate::system::Usage {
+        params: &options.params,
+        host: options.host,
+        has_image: options.image.is_some(),
+        has_worker: !options.worker.is_empty(),
+    };
+    usage.check(which, system).map_err(|e| e.to_string())
 }
 
 /// A bar on standard error, if that is a terminal.

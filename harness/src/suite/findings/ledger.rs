@@ -327,7 +327,7 @@ impl Ledger {
 /// Whether neither a report nor a known finding would tell two failures apart.
 fn is_same_failure(one: &CaseResult, other: &CaseResult) -> bool {
     let failures = one.failure.as_ref().zip(other.failure.as_ref());
-    one.known == other.known
+    one.explains(other)
         && failures.is_some_and(|(a, b)| a.key() == b.key() && a.trigger == b.trigger)
 }
 

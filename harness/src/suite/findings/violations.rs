@@ -26,6 +26,8 @@ struct Search<'a> {
     events: &'a [Event],
     evidence: &'a Evidence,
     outcome: &'a CaseResult,
+    /// The verdict of the whole history, which alone applies the excuses that a system promises.
+    whole: &'a VerdictFile,
     failed_locks: Vec<String>,
     found: Vec<Violation>,
 }
@@ -59,10 +61,11 @@ pub(super) fn find(
         events: &events,
         evidence,
         outcome,
+        whole: &verdict,
         failed_locks: Vec::new(),
         found: Vec::new(),
     };
-    search.add(verdict);
+    search.add(verdict.clone());
     for _ in 0..PASSES {
         let failed = search.failed_locks.clone();
         search.add_part(|event| !failed.iter().any(|lock| event.key.as_deref() == Some(lock)));
@@ -88,9 +91,14 @@ impl Search<'_> {
     /// Adds the safety violations that a part of the history proves by itself.
     fn add_part(&mut self, is_kept: impl Fn(&Event) -> bool) {
         let mut verdict = judge_events(&self.run, self.events.iter().filter(|e| is_kept(e)));
-        verdict
-            .checks
-            .retain(|name, check| is_safety(name) && !check.details.assumes_token_order);
+        verdict.checks.retain(|name, check| {
+            let has_failed = self
+                .whole
+                .checks
+                .get(name)
+                .is_some_and(|c| !c.as_expected());
+            has_failed && is_safety(name) && !check.details.assumes_token_order
+        });
         self.add(verdict);
     }
 

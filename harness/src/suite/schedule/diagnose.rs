@@ -17,6 +17,9 @@ const NEEDS_TLS: &str =
 const USE_ENDPOINTS: &str = "It must connect to the endpoints in `init` (`setup.address()` in the \
     Python kit), not to a fixed address";
 
+const REWRITTEN: &str = "The proxy replaced a server's address in a response, which breaks a \
+    client that encodes or checksums that address";
+
 /// Parts of the errors with which servers refuse a login, in lower case.
 const REFUSED_LOGIN: [&str; 6] = [
     "access denied",
@@ -50,6 +53,7 @@ pub(super) struct FirstGrant {
     /// Why it was not granted, if it was not.
     failure: Option<String>,
     pub has_connected: bool,
+    has_rewritten_address: bool,
     tls_error: Option<String>,
 }
 
@@ -59,6 +63,7 @@ impl FirstGrant {
         FirstGrant {
             failure,
             has_connected: capture.accepted > 0,
+            has_rewritten_address: capture.has_rewritten_address,
             tls_error: capture.tls_error.clone(),
         }
     }
@@ -88,6 +93,9 @@ impl FirstGrant {
         }
         let mut sentences =
             Vec::from_iter(failure.map(|why| format!("does not work on {name} ({why})")));
+        if self.has_rewritten_address {
+            sentences.push(REWRITTEN.into());
+        }
         if self.has_connected {
             sentences.push(
                 "Check that --system names the service that the worker was written for".into(),

@@ -179,7 +179,11 @@ impl<'a> Folder<'a> {
 
     /// Whether the history so far has a safety violation.
     pub(super) fn is_violated(&self, driver: &Driver) -> bool {
-        let verdict = judge_events(&self.run_file(driver), &driver.state.events);
+        let mut verdict = judge_events(&self.run_file(driver), &driver.state.events);
+        // Only the check of the saved folder applies the excuse for a health check.
+        if !self.scenario.excuses().is_empty() {
+            verdict.checks.remove(checks::REVOKED_EARLY);
+        }
         (verdict.checks.iter()).any(|(name, check)| is_safety(name) && !check.as_expected())
     }
 

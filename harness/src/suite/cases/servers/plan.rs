@@ -115,7 +115,7 @@ fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
         aims = vec![
             (Kill, follower, Phase::Install),
             (Kill, follower, Phase::CatchUp),
-            (Isolate, follower, Phase::Takeover),
+            (Pause, follower, Phase::Takeover),
             (PowerCut, leader, Phase::Load),
             (Kill, follower, Phase::Start),
         ];
@@ -138,19 +138,26 @@ fn with_staggered_recovery(servers: &Servers) -> Vec<Vec<ServerStep>> {
         return Vec::new();
     }
     let [leader, one, other] = single_roles(servers);
-    let list = |(first, second)| {
-        vec![
-            Fault(Kill, one),
-            Lapse,
-            Fault(Isolate, other),
-            Outlast,
-            HealOne(first),
-            Fault(Kill, leader),
-            HealOne(second),
-            Heal,
-        ]
-    };
-    [(Same, one), (one, other)].map(list).into()
+    // The isolated server returns first, because a partition does not cover a server that was down
+    // when it began.
+    let rest = [Fault(Kill, leader), HealOne(one), Heal];
+    let later_first = [
+        Fault(Kill, one),
+        Lapse,
+        Fault(Isolate, other),
+        Outlast,
+        HealOne(Same),
+    ];
+    let earlier_first = [
+        Fault(Isolate, other),
+        Lapse,
+        Fault(Kill, one),
+        Outlast,
+        HealOne(other),
+    ];
+    [later_first, earlier_first]
+        .map(|start| [&start[..], &rest].concat())
+        .into()
 }
 
 /// The lists for independent servers, of which a client needs a majority.

@@ -46,6 +46,10 @@ pub(in crate::suite) struct Servers {
     pub maintenance: Vec<Phase>,
     /// It promises that no crash or failover loses an acknowledged write.
     pub keeps_writes: bool,
+    /// How many times its TTL a lease may last.
+    pub expiry_factor: u32,
+    /// A failed health check ends a session, after which only the lock-delay keeps rivals out.
+    pub has_health_checks: bool,
     pub routing: Routing,
     /// How long the service took to replace an isolated server, if it did.
     pub failover: Option<Duration>,

@@ -57,8 +57,11 @@ impl Cast {
         let first_doomed = KEEPER + 2 + pinned.len();
         let clients = lock.clients.min(Actor::CLIENTS);
         let is_truthful = lock.shows_lease || !cluster.foreign_worker;
+        // Such a lock is safe only if its holder notices a lost session within the lock-delay.
+        let relies_on_delay = servers.has_health_checks
+            && Duration::from_millis(lock.facts.lock_delay_ms) > lock.lease;
         let long = |ttl: Duration| {
-            if lock.has_fixed_lease {
+            if lock.has_fixed_lease || relies_on_delay {
                 ttl
             } else {
                 ttl.max(LONG_LEASE)

@@ -335,7 +335,8 @@ impl Stage {
     /// started it again, and until rivals have tried those locks.
     pub(super) async fn outlast(&self) -> Proved {
         let since = self.faults.lock().changed_at.unwrap_or_else(now);
-        let time = self.lock.expiry() + self.lock.lease / 2;
+        let grace = self.lock.lease * self.servers.expiry_factor.saturating_sub(1);
+        let time = self.lock.expiry() + grace + self.lock.lease / 2;
         sleep_until((since + time).into()).await;
         Proved(
             ProofKind::Time,
@@ -346,7 +347,7 @@ impl Stage {
     /// Waits until the holder that has just been killed has little of its lease left. Its expiry
     /// is then one of the last writes that the next fault interrupts.
     pub(super) async fn lapse(&self) -> Proved {
-        let time = self.lock.lease.saturating_sub(SLACK / 2);
+        let time = (self.lock.lease * self.servers.expiry_factor).saturating_sub(SLACK / 2);
         tokio::time::sleep(time).await;
         Proved(
             ProofKind::Time,

@@ -115,7 +115,11 @@ impl Stage {
                     // The recording shows whether the server reacted.
                     let _ = hook.transfer(Some(ProcId::Node(node as u32))).await;
                 }
-                self.await_recovery().await?;
+                // The phase ends with the election, so that routine writes do not dilute its
+                // points.
+                self.await_leader(self.servers.recovery).await;
+                sleep(LINGER / 5).await;
+                return Ok(());
             }
             Phase::Maintenance(name) => {
                 self.announce(&[node], &format!("asked to run `{name}`"));

@@ -165,6 +165,11 @@ fn describe(
         replicas,
         has_leader: is_replicated && env.service.leader_hint.is_some(),
         keeps_writes: lock.facts.durable && !lock.facts.asynchronous,
+        expiry_factor: options.system.as_ref().map_or(1, Which::expiry_factor),
+        has_health_checks: options
+            .system
+            .as_ref()
+            .is_some_and(Which::has_health_checks),
         is_quorum: lock.uses_quorum,
         can_transfer: env.service.transfer_leader.is_some(),
         can_promote: env.service.promote.is_some(),
