@@ -194,9 +194,14 @@ impl Stat {
         }
     }
 
-    /// Whether it runs or could run again: zombies are dead.
+    /// Whether it runs or could run again: zombies are dead. A process whose main thread has ended
+    /// keeps its ports and files while another thread is left, such as one that waits for a disk.
     pub fn is_alive(&self) -> bool {
-        !matches!(self.state, 'Z' | 'X')
+        let has_ended = |state: char| matches!(state, 'Z' | 'X');
+        !has_ended(self.state)
+            || thread_states(self.pid)
+                .iter()
+                .any(|(_, state)| !has_ended(*state))
     }
 
     /// Stopped by a signal.
@@ -265,6 +270,19 @@ fn cgroup(dir: &Path) -> Result<BTreeSet<i32>, ProcError> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    #[ignore = "needs python3"]
+    fn a_process_lives_until_its_last_thread_has_ended() {
+        let script = "import ctypes, threading, time; threading.Thread(target=time.sleep, args=[60]).start(); ctypes.CDLL(None).pthread_exit(0)";
+        let mut python = std::process::Command::new("python3");
+        let mut child = python.args(["-c", script]).spawn().unwrap();
+        let mut stats = std::iter::repeat_with(|| Stat::of(child.id() as i32).unwrap());
+        let is_alive = stats.find(|stat| stat.state == 'Z').unwrap().is_alive();
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(is_alive);
+    }
 
     #[test]
     fn ids_go_there_and_back() {
