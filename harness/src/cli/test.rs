@@ -303,7 +303,7 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
     }
     if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(thorough::PREFIX)) {
         return Err(format!(
-            "a server case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
+            "this case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
         ));
     }
     let (mut params, worker) = (parameters(&args.params)?, worker(args)?);

@@ -74,6 +74,16 @@ impl ServerList {
             || self.0.iter().any(|step| matches!(step, ServerStep::At(..)))
     }
 
+    /// Whether it restarts a server to test the log that the server has repaired. A snapshot would
+    /// replace that log.
+    pub(in crate::suite) fn replays_log(&self) -> bool {
+        let needs_snapshots =
+            |step: &ServerStep| matches!(step, ServerStep::Fill | ServerStep::At(..));
+        self.0
+            .contains(&ServerStep::Fault(ServerFault::Restart, Role::Same))
+            && !self.0.iter().any(needs_snapshots)
+    }
+
     /// The faults that are active after the last step.
     fn active(&self) -> Vec<(ServerFault, Role)> {
         let mut active = Vec::new();

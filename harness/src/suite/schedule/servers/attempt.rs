@@ -90,8 +90,7 @@ async fn attempt(cx: &Context, job: &Job, stop: &CancellationToken) -> Option<At
     }
     let mut planned = planned(cx, job);
     let dir = folder::assign(&cx.dir, &mut planned);
-    let is_layered = job.list.needs_fuse();
-    let played = match Deployment::start(&cx.site, is_layered, &dir).await {
+    let played = match Deployment::start(&cx.site, &job.list, &dir).await {
         Ok(deployment) => {
             let played = play(cx, (job, &planned), &deployment, &dir, turn, stop).await;
             deployment.stop().await;
@@ -102,7 +101,7 @@ async fn attempt(cx: &Context, job: &Job, stop: &CancellationToken) -> Option<At
             return None;
         }
         // The same servers have started on a plain disk.
-        Err(RunError::Host(e)) if is_layered => {
+        Err(RunError::Host(e)) if job.list.needs_fuse() => {
             (planned.status, planned.folder) = (CaseStatus::NotApplicable, None);
             planned.reason = format!("a disk fault needs a FUSE mount, but {e}");
             return Some(Attempt::of(planned));

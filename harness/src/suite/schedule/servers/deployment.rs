@@ -8,10 +8,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::host::HostOptions;
 use crate::images::Say;
+use crate::suite::cases::ServerList;
 use crate::suite::driver::Cluster;
 use crate::suite::options::Options;
-use crate::system::System;
+use crate::system::{SNAPSHOT_WRITES, System, Which};
 use crate::testbed::{self, RunError, Testbed};
+
+/// An interval between snapshots that no case reaches.
+const RARE_SNAPSHOT_WRITES: u64 = 100_000;
 
 /// What all clusters of one test share.
 pub(super) struct Site {
@@ -29,15 +33,28 @@ pub(super) struct Deployment {
 }
 
 impl Deployment {
-    /// Starts the servers, whose logs go to `dir`. Disk faults need the disk to be layered.
-    pub(super) async fn start(site: &Site, is_layered: bool, dir: &Path) -> Result<Self, RunError> {
+    /// Starts the servers for a list. Their logs go to `dir`.
+    pub(super) async fn start(
+        site: &Site,
+        list: &ServerList,
+        dir: &Path,
+    ) -> Result<Self, RunError> {
         let options = &site.options;
         let which = options.system.as_ref();
         let which = which.ok_or(RunError::Wrong(
             "--servers needs a system with servers".into(),
         ))?;
         let mut params = options.params.clone();
-        params.extend(is_layered.then(|| ("disk".into(), "layered".into())));
+        params.extend(list.needs_fuse().then(|| ("disk".into(), "layered".into())));
+        let is_in_file =
+            matches!(which, Which::Described(file) if file.params.contains_key(SNAPSHOT_WRITES));
+        let is_given = options
+            .flags
+            .iter()
+            .any(|word| word.starts_with(SNAPSHOT_WRITES));
+        if list.replays_log() && !is_given && (is_in_file || params.contains_key(SNAPSHOT_WRITES)) {
+            params.insert(SNAPSHOT_WRITES.into(), RARE_SNAPSHOT_WRITES.into());
+        }
         // A system remembers whether its servers are set up, so each cluster needs a new one.
         let system: Arc<dyn System> = which.open(params)?.into();
         let logs = dir.join("logs");

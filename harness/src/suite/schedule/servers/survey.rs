@@ -43,7 +43,7 @@ pub(super) struct Survey {
 pub(super) async fn survey(site: &Site, dir: &Path) -> Result<Survey, RunError> {
     let started = Instant::now();
     site.bar.set_message("starting the servers");
-    let deployment = Deployment::start(site, false, dir).await?;
+    let deployment = Deployment::start(site, &Default::default(), dir).await?;
     let surveyed = examine(site, &deployment, started.elapsed(), dir).await;
     deployment.stop().await;
     surveyed
