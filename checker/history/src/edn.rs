@@ -187,7 +187,7 @@ impl<T: AsRef<str>> Edn<T> {
             items.push(v);
         }
         if self.peek() != Some(close) {
-            return self.bad("a list does not end, or with the wrong bracket");
+            return self.bad("a list is not closed, or is closed with the wrong bracket");
         }
         self.step();
         Ok(Value::List(items))
@@ -202,7 +202,7 @@ impl<T: AsRef<str>> Edn<T> {
             members.push((k.into_name(), v));
         }
         if self.peek() != Some(b'}') {
-            return self.bad("a map does not end, or with the wrong bracket");
+            return self.bad("a map is not closed, or is closed with the wrong bracket");
         }
         self.step();
         Ok(Value::Map(members))
@@ -255,14 +255,14 @@ impl<T: AsRef<str>> Edn<T> {
         let mut s: Vec<u8> = Vec::new();
         loop {
             let Some(b) = self.peek() else {
-                return self.bad("a string does not end");
+                return self.bad("a string has no closing quote");
             };
             self.step();
             match b {
                 b'"' => break,
                 b'\\' => {
                     let Some(e) = self.peek() else {
-                        return self.bad("a string does not end");
+                        return self.bad("a string has no closing quote");
                     };
                     self.step();
                     self.escape(e, &mut s);
@@ -349,7 +349,7 @@ impl<T: AsRef<str>> Edn<T> {
             "false" => Value::Bool(false),
             _ => match number(word) {
                 Some(v) => v,
-                None if beyond(word) => return self.bad("a whole number beyond 128 bits"),
+                None if beyond(word) => return self.bad("an integer does not fit in 128 bits"),
                 None => Value::Str(interner.get(word)),
             },
         })

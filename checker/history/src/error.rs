@@ -12,7 +12,7 @@ pub enum ReadError {
     Malformed { line: u64, what: String },
     /// An event is out of order. Only streaming readers return this, because reading a whole file
     /// sorts it.
-    #[error("line {line}: it comes before the one above it; read the whole file to sort it")]
+    #[error("line {line}: this event is out of order; read the whole file to sort it")]
     OutOfOrder { line: u64 },
 }
 
@@ -56,7 +56,7 @@ impl std::fmt::Display for Warning {
 pub(crate) const TORN: &str = "the last line is torn and was left out";
 pub(crate) const STEPS_BACK: &str = "time steps back";
 pub(crate) const UNINDEXED: &str =
-    "bytes behind the last block are in no index: the last events may not have been saved";
+    "the bytes after the last block are not indexed: the last events may not have been saved";
 pub(crate) const UNENDED: &str =
     "the last line does not end with a newline: its value may have been cut";
 pub(crate) const OVERLAPPING: &str = "clients whose calls overlap are taken for several processes";

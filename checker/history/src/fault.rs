@@ -22,7 +22,7 @@ words! {
 
 /// The error for a `kind` that is not a known [`FaultKind`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no kind of fault is named `{0}`: it is one of {known}", known = FaultKind::known())]
+#[error("unknown fault kind `{0}`: use one of {known}", known = FaultKind::known())]
 pub struct UnknownKind(pub String);
 
 impl FaultKind {

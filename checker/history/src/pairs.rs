@@ -49,7 +49,8 @@ impl<T> Pairs<T> {
     pub fn invoke(&mut self, process: u64, f: &Arc<str>, at: u64, kept: T) -> Result<(), String> {
         if self.retired.contains(&process) {
             return Err(format!(
-                "process {process} invokes {f} after its info retired it"
+                "process {process} invokes {f} after an info result retired it; use a new process \
+                 number after an unknown outcome"
             ));
         }
         match self.open.entry(process) {
@@ -79,8 +80,8 @@ impl<T> Pairs<T> {
     ) -> Result<Open<T>, String> {
         let Entry::Occupied(open) = self.open.entry(process) else {
             return Err(format!(
-                "process {process} completes {f} without an invocation: it was answered before, or the history begins in \
-                 the middle"
+                "process {process} completes {f} without an invocation: the operation has already \
+                 completed, or the history begins in the middle"
             ));
         };
         if open.get().f != *f {

@@ -325,7 +325,8 @@ fn ms<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
     let given = serde_json::Number::deserialize(from)?;
     let up = |ms: f64| (ms >= 0.0).then(|| ms.ceil() as u64);
     let whole = given.as_u64().or_else(|| given.as_f64().and_then(up));
-    whole.ok_or_else(|| serde::de::Error::custom(format!("{given} is no number of milliseconds")))
+    whole
+        .ok_or_else(|| serde::de::Error::custom(format!("{given} is not a number of milliseconds")))
 }
 
 fn some_ms<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {

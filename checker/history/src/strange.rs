@@ -118,8 +118,8 @@ impl Strange {
             let known = self.names.get(bit)?;
             let name = crate::printable(name);
             let what = format!(
-                "member `{name}` is not read, and `{known}`, which others like it have, never comes beside it: \
-                 one name too many, or misspelt"
+                "field `{name}` is not read, and never appears together with `{known}`, which \
+                 similar events have: check whether it is misspelt"
             );
             Some((seen.first, what))
         })

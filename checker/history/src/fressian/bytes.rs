@@ -95,6 +95,9 @@ impl Bytes {
     }
 
     fn short<T>(&self) -> Parsed<T> {
-        Err(Bad::at(self.at, "a value goes on behind its block's end"))
+        Err(Bad::at(
+            self.at,
+            "a value extends past the end of its block",
+        ))
     }
 }

@@ -249,14 +249,14 @@ impl Fressian {
 
     fn count(&mut self) -> Parsed<u64> {
         let at = self.bytes.at();
-        u64::try_from(self.int()?).map_err(|_| Bad::at(at, "a count below 0"))
+        u64::try_from(self.int()?).map_err(|_| Bad::at(at, "a count is negative"))
     }
 
     /// Appends the next `n` bytes to `into`.
     fn run(&mut self, n: u64, into: &mut Vec<u8>) -> Parsed<()> {
         let at = self.bytes.at();
         if n > self.bytes.left() {
-            return Err(Bad::at(at, "a text is longer than its block"));
+            return Err(Bad::at(at, "a string is longer than its block"));
         }
         let n = n as usize;
         self.charge(n)?;
@@ -273,7 +273,7 @@ impl Fressian {
             let n = match code {
                 0xDA..=0xE1 => (code - 0xDA).into(),
                 0xE2 | 0xE3 => self.count()?,
-                _ => return Err(Bad::at(at, "a text in pieces does not end")),
+                _ => return Err(Bad::at(at, "a chunked string has no final chunk")),
             };
             self.run(n, &mut all)?;
             if code != 0xE2 {
@@ -281,7 +281,7 @@ impl Fressian {
             }
             code = self.bytes.byte()?;
         }
-        text::decoded(all).ok_or_else(|| Bad::at(at, "a text that is not UTF-8"))
+        text::decoded(all).ok_or_else(|| Bad::at(at, "a string is not UTF-8"))
     }
 
     fn octets(&mut self, code: u8) -> Parsed<Vec<u8>> {
@@ -293,7 +293,7 @@ impl Fressian {
             let n = match code {
                 0xD0..=0xD7 if !pieces => (code - 0xD0).into(),
                 0xD8 | 0xD9 => self.count()?,
-                _ => return Err(Bad::at(at, "bytes in pieces do not end")),
+                _ => return Err(Bad::at(at, "a chunked byte array has no final chunk")),
             };
             self.run(n, &mut all)?;
             if code != 0xD8 {
@@ -339,7 +339,7 @@ impl Fressian {
         let n = match code {
             STRUCTTYPE => {
                 let Value::Str(tag) = self.value()? else {
-                    return Err(Bad::at(at, "a tag that is no text"));
+                    return Err(Bad::at(at, "a tag is not a string"));
                 };
                 let known = (tag, self.count()?);
                 let took = size_of_val(&known) + known.0.len();

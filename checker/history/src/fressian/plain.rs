@@ -66,7 +66,7 @@ pub(super) fn pairs(items: Vec<Value>, at: u64) -> Parsed<Vec<(Arc<str>, Value)>
     let mut items = items.into_iter();
     while let Some(name) = items.next() {
         let Some(v) = items.next() else {
-            return Err(Bad::at(at, "a map with a name and no value"));
+            return Err(Bad::at(at, "a map has a key with no value"));
         };
         members.push((text_of(name), v));
     }

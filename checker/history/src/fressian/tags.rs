@@ -24,12 +24,17 @@ impl Fressian {
                 Value::List(items) => Value::Map(pairs(items, at)?),
                 // A multiset is a map from each element to its count.
                 map @ Value::Map(_) if tag == "multiset" => map,
-                _ => return Err(Bad::at(at, "a map that is no list of names and values")),
+                _ => {
+                    return Err(Bad::at(
+                        at,
+                        "a map is not encoded as a list of keys and values",
+                    ));
+                }
             },
             "set" | "persistent-hash-set" | "persistent-sorted-set" => match self.value()? {
                 Value::List(items) => Value::Set(items),
                 Value::Null => Value::Set(Vec::new()),
-                _ => return Err(Bad::at(at, "a set that is no list")),
+                _ => return Err(Bad::at(at, "a set is not encoded as a list")),
             },
             "key" | "sym" => {
                 let space = self.value()?;
@@ -38,7 +43,7 @@ impl Fressian {
                     (Value::Str(space), Value::Str(name)) => {
                         Value::Str(self.interner.get(&format!("{space}/{name}")))
                     }
-                    _ => return Err(Bad::at(at, "a keyword that is no text")),
+                    _ => return Err(Bad::at(at, "a keyword's name is not a string")),
                 }
             }
             "vec" | "atom" | "throwable" | "date-time" | "instant" | "uri" | "regex" => {
@@ -81,7 +86,7 @@ impl Fressian {
             }
             "bigint" => match whole(&self.plain_octets()?) {
                 Some(i) => Value::Int(i),
-                None => self.strange(at, "a whole number beyond 128 bits")?,
+                None => self.strange(at, "an integer does not fit in 128 bits")?,
             },
             "bigdec" => {
                 let digits = whole(&self.plain_octets()?);
@@ -89,7 +94,7 @@ impl Fressian {
                 let told = digits.map(|d| format!("{d}e{}", -scale));
                 match told.and_then(|t| t.parse().ok()) {
                     Some(x) => Value::Float(x),
-                    None => self.strange(at, "a decimal number beyond 128 bits")?,
+                    None => self.strange(at, "a decimal number does not fit in 128 bits")?,
                 }
             }
             "uuid" => {
@@ -99,7 +104,7 @@ impl Fressian {
                     [Some(a), Some(b), Some(c), Some(d), Some(e)] if hex.len() == 34 => {
                         Value::Str(format!("{a}-{b}-{c}-{d}-{e}").into())
                     }
-                    _ => return Err(Bad::at(at, "a uuid is not of 16 bytes")),
+                    _ => return Err(Bad::at(at, "a uuid is not 16 bytes long")),
                 }
             }
             "inst" => Value::Str(format!("inst {}", self.int()?).into()),
@@ -127,7 +132,7 @@ impl Fressian {
             _ => {
                 return Err(Bad::at(
                     at,
-                    "further members of an operation that are no map",
+                    "the extra fields of an operation are not a map",
                 ));
             }
         }

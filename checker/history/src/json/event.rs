@@ -24,14 +24,14 @@ impl EventParser {
         let mut c = Cursor::new(text);
         let mut e = RawEvent::default();
         let mut seen = 0u8;
-        c.expect(b'{', "expected an object, one event a line")?;
+        c.expect(b'{', "expected an object, one event per line")?;
         if !c.take(b'}') {
             loop {
                 let name = c.string()?;
                 c.expect(b':', "expected ':'")?;
                 c.space();
                 match member(&name) {
-                    Some(bit) if seen & bit != 0 => return c.bad("a member is there twice"),
+                    Some(bit) if seen & bit != 0 => return c.bad("a field appears twice"),
                     Some(bit) => seen |= bit,
                     None => {
                         let value = c.value(&mut self.interner, 0)?;

@@ -98,7 +98,7 @@ impl<'a> Cursor<'a> {
         if self.at == self.bytes.len() {
             Ok(())
         } else {
-            self.bad("something follows the end of the object")
+            self.bad("unexpected text after the end of the object")
         }
     }
 
@@ -150,7 +150,7 @@ impl<'a> Cursor<'a> {
                     return Ok(Cow::Borrowed(s));
                 }
                 b'\\' => return self.escaped(from).map(Cow::Owned),
-                0..=0x1f => return self.bad("the string does not end"),
+                0..=0x1f => return self.bad("the string has no closing quote"),
                 _ => self.at += 1,
             }
         }
@@ -194,7 +194,7 @@ impl<'a> Cursor<'a> {
                     s.push(self.escape()?);
                     plain = self.at;
                 }
-                0..=0x1f => return self.bad("the string does not end"),
+                0..=0x1f => return self.bad("the string has no closing quote"),
                 _ => self.at += 1,
             }
         }
@@ -295,7 +295,7 @@ impl<'a> Cursor<'a> {
         }
         match self.text[from..self.at].parse::<i128>() {
             Ok(i) => Ok(Value::Int(i)),
-            Err(_) => self.bad("a whole number beyond 128 bits"),
+            Err(_) => self.bad("an integer does not fit in 128 bits"),
         }
     }
 

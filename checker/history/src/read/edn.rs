@@ -169,7 +169,7 @@ impl EdnEvents {
         let line = self.edn.line;
         match self.edn.form(&mut self.interner, 0) {
             Ok(Some(Value::Map(members))) => Ok(NextMap::Map(members, line)),
-            Ok(Some(_)) => Err(ReadError::malformed(line, "expected a map, one an event")),
+            Ok(Some(_)) => Err(ReadError::malformed(line, "expected a map for each event")),
             Ok(None) => self.end(line),
             Err(EdnBad { torn: true, .. }) => Ok(NextMap::Torn(line)),
             Err(bad) => Err(ReadError::malformed(bad.line, bad.what)),
@@ -196,11 +196,11 @@ impl EdnEvents {
                     None => Ok(NextMap::End),
                     Some(_) => Err(ReadError::malformed(
                         self.edn.line,
-                        "something follows the end of the history",
+                        "unexpected data after the end of the history",
                     )),
                 }
             }
-            _ => Err(ReadError::malformed(line, "a closing bracket too many")),
+            _ => Err(ReadError::malformed(line, "unmatched closing bracket")),
         }
     }
 }
@@ -230,7 +230,7 @@ pub(super) fn event(members: Members, line: u64) -> Result<RawEvent, ReadError> 
         members[..i].iter().any(|(other, _)| other == name)
     };
     if members.iter().enumerate().any(twice) {
-        return bad("a member is there twice");
+        return bad("a field appears twice");
     }
     for (name, v) in members {
         e.members |= member(&name).unwrap_or(0);

@@ -88,7 +88,7 @@ fn collect(reader: Reader) -> Result<History, ReadError> {
         if let Some(w) = twice {
             return Err(ReadError::malformed(
                 w[0].line.max(w[1].line),
-                format!("index {} is there twice", w[0].event.index),
+                format!("index {} appears twice", w[0].event.index),
             ));
         }
     }

@@ -177,7 +177,7 @@ impl Operations {
         }
         all.sort_by_key(|o: &Operation| o.call);
         if let Some((first, second)) = twice(&all) {
-            let what = format!("the operation of line {first} is there twice");
+            let what = format!("the operation of line {first} appears twice");
             return Err(Stop::Read(ReadError::malformed(second, what)));
         }
         Ok(Operations {

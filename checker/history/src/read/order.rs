@@ -96,8 +96,9 @@ fn missing(member: &str, line: u64, others: &[Arc<str>]) -> ReadError {
         true => String::new(),
         false => format!(" beside {}", others.join(", ")),
     };
-    let what =
-        format!("{member} is missing{others}; if it has another name here, --fields {member}=NAME");
+    let what = format!(
+        "{member} is missing{others}; if it has another name here, use --fields {member}=NAME"
+    );
     ReadError::malformed(line, what)
 }
 
@@ -137,7 +138,7 @@ impl Orderer {
         };
         let indexed = *self.indexed.get_or_insert(raw.index.is_some());
         if indexed != raw.index.is_some() {
-            let what = "some events have an index and some have none; --fields index=- goes by the file and its times";
+            let what = "some events have an index and some have none; use --fields index=- to order them by their times and lines";
             return Err(ReadError::malformed(line, what));
         }
         let index = raw.index.unwrap_or(self.next_index);

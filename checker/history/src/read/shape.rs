@@ -35,7 +35,8 @@ impl std::str::FromStr for Shape {
                 Ok((ours.to_owned(), theirs.to_owned()))
             }
             _ => Err(format!(
-                "`{pair}`: write it as process=client,time=ts,…; the first may be {}, or of a type {}",
+                "`{pair}`: write it as process=client,time=ts,…; the name before = must be a \
+                 field ({}) or an event type ({})",
                 MEMBERS.join(", "),
                 TYPES.join(", ")
             )),

@@ -97,7 +97,8 @@ fn streamed(source: Source, longest: usize) -> io::Result<Opened> {
     source.take(longest as u64 + 1).read_to_end(&mut all)?;
     if all.len() > longest {
         let what = format!(
-            "it has more than {longest} bytes when unpacked: unpack it into a file and read that"
+            "it has more than {longest} bytes when decompressed: decompress it into a file and \
+             read that"
         );
         return Err(io::Error::new(io::ErrorKind::InvalidData, what));
     }
@@ -116,7 +117,8 @@ fn decompressed(source: Source) -> io::Result<Source> {
     }
     if let Some((_, name)) = PACKED.iter().find(|(magic, _)| head == *magic) {
         let what = format!(
-            "it is packed with {name}: unpack it first (gzip and zstd are read as they are)"
+            "it is compressed with {name}: decompress it first (only gzip and zstd are read \
+             directly)"
         );
         return Err(io::Error::new(io::ErrorKind::InvalidData, what));
     }
@@ -153,7 +155,7 @@ impl<R: Read> Read for Unpacked<R> {
                 let (name, bytes) = (self.name, self.bytes);
                 let what = match e.kind() {
                     UnexpectedEof => {
-                        format!("the {name} stream is cut after {bytes} bytes of text")
+                        format!("the {name} stream is truncated after {bytes} bytes of text")
                     }
                     _ => format!("the {name} stream is damaged after {bytes} bytes of text: {e}"),
                 };

@@ -142,7 +142,9 @@ impl StoreEvents {
         bytes.go(STORE.len() as u64, size.min(FIRST_BLOCK))?;
         let version = bytes.number(4)?;
         if version > 1 {
-            let what = format!("version {version} of this format is not known; 0 and 1 are");
+            let what = format!(
+                "version {version} of this format is not supported; only versions 0 and 1 are"
+            );
             return Err(Bad::at(6, what));
         }
         let offset = bytes.number(8)?;
@@ -161,7 +163,10 @@ impl StoreEvents {
         let bytes = &mut self.fressian.bytes;
         let fits = |length: u64| at.checked_add(length).filter(|end| *end <= self.size);
         let (true, Some(data)) = (at >= FIRST_BLOCK, fits(HEADER)) else {
-            return Err(Bad::at(at, "a block should be here, and the file has none"));
+            return Err(Bad::at(
+                at,
+                "expected a block at this offset, but the file has none",
+            ));
         };
         let mut header = [0; HEADER as usize];
         bytes.go(at, data)?;
@@ -170,8 +175,10 @@ impl StoreEvents {
             |r: std::ops::Range<usize>| header[r].iter().fold(0, |n, b| n << 8 | u64::from(*b));
         let (length, told, kind) = (number(0..8), number(8..12), number(12..14));
         let Some(end) = fits(length).filter(|_| length >= HEADER) else {
-            let what =
-                format!("a block of {length} bytes does not fit the file: it is cut or damaged");
+            let what = format!(
+                "a block of {length} bytes does not fit the file: the file is truncated or \
+                     damaged"
+            );
             return Err(Bad::at(at, what));
         };
         let mut sum = crc32fast::Hasher::new();
@@ -212,7 +219,7 @@ impl StoreEvents {
             return Err(Bad::at(block.at, "expected the index of the blocks"));
         }
         if length > longest as u64 {
-            let what = format!("an index of {length} bytes: more than one value may have");
+            let what = format!("an index of {length} bytes exceeds the size limit for one value");
             return Err(Bad::at(block.at, what));
         }
         let bytes = &mut self.fressian.bytes;
@@ -249,13 +256,16 @@ impl StoreEvents {
             id = match block.kind {
                 FRESSIAN => 0,
                 MAP => self.fressian.bytes.number(4)? as u32,
-                _ => return Err(Bad::at(block.at, "the test is no map")),
+                _ => return Err(Bad::at(block.at, "the test is not a map")),
             };
             if let Some(found) = self.in_map()? {
                 return Ok(found);
             }
         }
-        Err(Bad::at(FIRST_BLOCK, "the test is a map in too many parts"))
+        Err(Bad::at(
+            FIRST_BLOCK,
+            "the test's map is split into too many blocks",
+        ))
     }
 
     /// Looks for the key `history` in the current map. Its value is a block id, or 0 for null.
@@ -265,7 +275,7 @@ impl StoreEvents {
         while f.more(&mut list)? {
             let name = f.next()?;
             if !f.more(&mut list)? {
-                return Err(Bad::at(f.bytes.at(), "a map with a name and no value"));
+                return Err(Bad::at(f.bytes.at(), "a map has a key with no value"));
             }
             if name.as_str() != Some("history") {
                 f.next()?;
@@ -324,12 +334,12 @@ impl StoreEvents {
                 if more {
                     return match f.next()? {
                         Value::Map(members) => Ok(Some((members, at))),
-                        _ => Err(Bad::at(at, "expected a map, one an event")),
+                        _ => Err(Bad::at(at, "expected a map for each event")),
                     };
                 }
                 self.elements = None;
                 if f.bytes.left() > 0 {
-                    return Err(Bad::at(at, "something follows the end of the history"));
+                    return Err(Bad::at(at, "unexpected data after the end of the history"));
                 }
             }
             let Some(vector) = self.vectors.last_mut() else {
@@ -338,7 +348,10 @@ impl StoreEvents {
             let (at, had) = (vector.next, self.read - vector.before);
             if at == vector.end {
                 if vector.count != had {
-                    let what = format!("{} events were announced, {had} are there", vector.count);
+                    let what = format!(
+                        "the history declares {} events, but contains {had}",
+                        vector.count
+                    );
                     return Err(Bad::at(at, what));
                 }
                 self.vectors.pop();
@@ -350,11 +363,12 @@ impl StoreEvents {
             let first = bytes.number(8)?;
             let id = bytes.number(4)? as u32;
             if first != had {
-                let what = format!("a part begins at event {first}, and {had} came before it");
+                let what =
+                    format!("a chunk begins at event {first}, but {had} events came before it");
                 return Err(Bad::at(at, what));
             }
             if id == 0 {
-                return Err(Bad::at(at, "block 0 is none"));
+                return Err(Bad::at(at, "0 is not a valid block id"));
             }
             self.begin_block(id)?;
         }

@@ -159,7 +159,7 @@ impl Reader {
         match self.previous.replace(index) {
             Some(previous) if index == previous => Err(ReadError::malformed(
                 r.line,
-                format!("index {index} is there twice"),
+                format!("index {index} appears twice"),
             )),
             Some(previous) if index < previous => Err(ReadError::OutOfOrder { line: r.line }),
             _ => Ok(()),

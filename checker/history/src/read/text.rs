@@ -23,7 +23,8 @@ pub(super) const FORMAT: Format = Format {
     begins: |head, _| syntax_of(head) == Syntax::Text,
     open: |source, reading, _| {
         if !reading.shape.is_plain() {
-            let what = "--fields is for maps, and this is a text log with columns";
+            let what =
+                "--fields needs named fields, but this is a text log with columns; remove --fields";
             return Err(Stop::Read(ReadError::malformed(1, what)));
         }
         Ok(Box::new(TextLog {
@@ -125,7 +126,7 @@ impl TextParser {
             // structure.
             let broken = |v: &str| v.starts_with(['{', '[', '(', '"']) || v.starts_with("#{");
             if matches!((&process, &value), (Process::Client(_), Bare::Text(t)) if broken(t)) {
-                return Seen::Bad("a value that does not end, or that is not EDN");
+                return Seen::Bad("a value is incomplete or is not EDN");
             }
             let value = match value {
                 Bare::Form(v) => v,
@@ -141,7 +142,10 @@ impl TextParser {
             });
         }
         match begun(line) {
-            true => Seen::Bad("begins as an event and is none: is it cut?"),
+            true => Seen::Bad(
+                "this line starts like an event but cannot be parsed; check whether it is \
+                 truncated",
+            ),
             false => Seen::Other,
         }
     }

@@ -177,7 +177,7 @@ fn what_is_not_known_or_damaged_is_refused_where_it_stands() {
     for (bytes, says) in [
         (
             good().out[..12].to_vec(),
-            "byte 10: a value goes on behind its block's end",
+            "byte 10: a value extends past the end of its block",
         ),
         (with(&|s| s.out[9] = 2), "version 2"),
         (with(&|s| s.out[10..18].fill(0)), "no index was written"),
@@ -203,12 +203,12 @@ fn what_is_not_known_or_damaged_is_refused_where_it_stands() {
         ),
         (with(&|s| s.index(90, 66)), "block 66 is not in the index"),
         (with(&twice), "in the index twice"),
-        (vector(30, &[(0, 3)]), "30 events were announced"),
-        (vector(5, &[(0, 3), (4, 5)]), "a part begins at event 4"),
+        (vector(30, &[(0, 3)]), "declares 30 events"),
+        (vector(5, &[(0, 3), (4, 5)]), "a chunk begins at event 4"),
         (vector(5, &[(0, 44)]), "block 44 is not in the index"),
         (vector(0, &[(0, 1)]), "vectors nested too deeply"),
         (of_stream(&[0xE4]).out, "expected a map"),
-        (of_stream(&[0xC0]).out, "goes on behind its block's end"),
+        (of_stream(&[0xC0]).out, "extends past the end of its block"),
         (value(&[0xCE]), "unknown code 0xce"),
         (value(&[0xC2]), "unknown code 0xc2"),
         (value(&[0x95]), "no shared value has number 21"),
@@ -226,9 +226,9 @@ fn what_is_not_known_or_damaged_is_refused_where_it_stands() {
             value(&[
                 0xC6, 0xD9, 20, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
             ]),
-            "beyond 128 bits",
+            "does not fit in 128 bits",
         ),
-        (value(&[0xC0, 0xE5, 0x01]), "a name and no value"),
+        (value(&[0xC0, 0xE5, 0x01]), "a key with no value"),
     ] {
         let why = read(bytes).unwrap_err();
         assert!(
@@ -244,7 +244,11 @@ fn what_is_not_known_or_damaged_is_refused_where_it_stands() {
     assert_eq!(read(empty.out.clone()), Ok(Vec::new()));
     empty.out.extend([0; 40]);
     let h = read_bytes(empty.out).unwrap();
-    assert!(h.warnings[0].what.contains("no index"), "{:?}", h.warnings);
+    assert!(
+        h.warnings[0].what.contains("are not indexed"),
+        "{:?}",
+        h.warnings
+    );
 }
 
 /// A value that expands greatly in memory is rejected at the size limit of one value.
@@ -273,7 +277,7 @@ fn memory_is_bounded() {
     packed.write_all(&vec![0; 2 << 20]).unwrap();
     for (bytes, says) in [
         (bomb, "takes more than 1048576 bytes"),
-        (packed.finish().unwrap(), "unpack it into a file"),
+        (packed.finish().unwrap(), "decompress it into a file"),
     ] {
         let read = Reader::of_file(file(&bytes), "f", &reading)
             .and_then(|r| r.collect::<Result<Vec<_>, _>>())

@@ -411,7 +411,7 @@ impl<'s> Actions<'s> {
                 return Err(format!(
                     "`{word}` in the field `{name}` is not a known result: say what it means with \
                      --fields ok={word}, or likewise with invoke, fail (no effect) or info \
-                     (unknown); if the field is no result, use --fields {option}=-"
+                     (unknown); if the field is not a result, use --fields {option}=-"
                 ));
             }
         }

@@ -108,7 +108,7 @@ pub(super) fn settle_types(entries: &mut [Entry], settings: &Settings) -> Result
     for entry in entries.iter_mut().filter(|e| e.action.kind.is_none()) {
         let whole = entry.extent != Extent::Event;
         if !whole && (paired || !settings.locks) {
-            let what = "type is missing; if it has another name here, --fields type=NAME";
+            let what = "type is missing; if it has another name here, use --fields type=NAME";
             return Err(entry.place.error(what));
         }
         entry.action.kind = Some(match (whole, entry.get("error")) {

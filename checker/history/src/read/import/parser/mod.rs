@@ -131,7 +131,7 @@ impl<'s> Parser<'s> {
         entry.lock.has_thread = has_thread;
         self.add_values(fields, untyped, written.time, &mut entry)?;
         if let Some(column) = fields.repeated.take() {
-            return Err(format!("the field `{}` is there twice", printable(&column.path)).into());
+            return Err(format!("the field `{}` appears twice", printable(&column.path)).into());
         }
         let mut release = None;
         if is_hold {

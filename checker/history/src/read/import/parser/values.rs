@@ -172,8 +172,8 @@ impl Parser<'_> {
         if let Some(field) = flag.filter(|f| *f.value != Value::Null && truth(&f.value).is_none()) {
             let (name, text) = (field.shown(), printable(&field.text()).into_owned());
             return Err(format!(
-                "`{text}` in the field `{name}` is neither true nor false: if the field is no result, \
-                 use --fields held=-"
+                "`{text}` in the field `{name}` is neither true nor false: if the field is not a \
+                 result, use --fields held=-"
             ));
         }
         let words = fields.either(Role::Outcome, Role::Output);

@@ -255,7 +255,7 @@ impl Layout {
                 Some('\\') => value.extend(chars.next()),
                 Some(c) if c == quote => break,
                 Some(c) => value.push(c),
-                None => return Err("a quoted value does not end".into()),
+                None => return Err("a quoted value has no closing quote".into()),
             }
         }
         let after = chars.as_str().trim_start_matches([')', ']', '}', ':']);
