@@ -18,7 +18,7 @@ pub enum CheckError {
     Full,
     #[error("no model named `{0}`: use one of {names}", names = crate::vocabulary::names())]
     UnknownModel(String),
-    #[error("initial value {0} is not one that model {1} can start from")]
+    #[error("initial value {0} is not valid for model {1}")]
     BadInitial(String, String),
     #[error(
         "internal error: engines disagree about key {key}: fast says {fast}, search says {search}; please report this history"

@@ -160,7 +160,7 @@ fn split(event: &mut Cow<Event>) -> Result<(), CheckError> {
     }
     if event.key.is_some() {
         return bad(
-            "an event with a key of its own has no independent key: leave --independent out",
+            "this event already has a key, so --independent does not apply: remove that option",
         );
     }
     let (key, value) = match (pair(&event.value), event.value.items()) {
@@ -168,7 +168,11 @@ fn split(event: &mut Cow<Event>) -> Result<(), CheckError> {
         (_, Some([key, change @ ..])) if change.len() == 2 && &*event.f == "cas" => {
             (key, Value::List(change.to_vec()))
         }
-        _ => return bad("an independent value is [key, value], or [key, expected, new] for cas"),
+        _ => {
+            return bad(
+                "an independent value must be [key, value], or [key, expected, new] for cas",
+            );
+        }
     };
     let key = key.clone().into_name();
     let e = event.to_mut();

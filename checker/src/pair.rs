@@ -216,7 +216,7 @@ impl<F: Family> Pairing<F> {
             return bad(
                 event.index,
                 format!(
-                    "completion names key {}, its invocation at index {} names {}",
+                    "completion names key {}, but its invocation at index {} names {}",
                     name(&event.key),
                     call,
                     name(asked)

@@ -127,7 +127,7 @@ fn parse(parser: &mut ValueParser, line: &[u8], last: Option<u64>) -> Result<Sto
     let text = std::str::from_utf8(line).map_err(|_| "not UTF-8".to_owned())?;
     let op = StoreOp::from_value(&parser.parse(text.trim())?)?;
     if last.is_some_and(|l| op.seq <= l) {
-        return Err(format!("seq {} does not rise", op.seq));
+        return Err(format!("seq {} does not increase", op.seq));
     }
     Ok(op)
 }

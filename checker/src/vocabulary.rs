@@ -208,7 +208,7 @@ pub(crate) fn refusal(f: &str, model: &str, known: &'static [&'static str]) -> S
             format!("--ignore {shown} leaves it out, --map {shown}=NAME reads it as one of these")
         }
     };
-    let mut what = format!("`{shown}` is no operation of {model} ({all}): {advice}");
+    let mut what = format!("`{shown}` is not an operation of {model} ({all}): {advice}");
     let models = knowing(f);
     if !models.is_empty() {
         what += &format!("; known to model {}", models.join(", "));

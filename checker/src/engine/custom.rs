@@ -71,7 +71,7 @@ fn renumber<O>(ops: &mut [Timed<O>]) -> Result<Vec<u64>, String> {
     if let Some(op) = ops.iter().find(|op| op.call > op.ret || op.call == NEVER) {
         let (call, ret) = (op.call, op.ret);
         return Err(format!(
-            "malformed: an operation returns at {ret} and is called at {call}"
+            "malformed: an operation returns at {ret} but is called later, at {call}"
         ));
     }
     ops.sort_by_key(|op| op.call);

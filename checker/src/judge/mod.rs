@@ -124,7 +124,7 @@ where
     for (position, event) in (1..).zip(events) {
         let event: &Event = event.borrow();
         let checked = if judging.last >= Some(event.index) {
-            let what = "the index does not rise; sort the events by index";
+            let what = "the index does not increase; sort the events by index";
             Err(ReadError::malformed(position, what))
         } else {
             judging.event(event, position, &mut ())

@@ -214,7 +214,7 @@ impl Family for SetFamily {
             (EventType::Ok, SetOp::Read(all)) => {
                 let Some(l) = event.value.get("set").unwrap_or(&event.value).items() else {
                     return Err(format!(
-                        "a read of a set answers a list, not {}",
+                        "a read of a set must return a list, not {}",
                         show(&event.value)
                     ));
                 };

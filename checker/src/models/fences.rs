@@ -50,7 +50,7 @@ impl Fences {
 /// The error message for a value that is not a valid token.
 fn no_fence(value: &Value) -> String {
     format!(
-        "fence {} is no fence: 0 to 2^64-1, a number or decimal text",
+        "fence {} is not a valid fencing token: use 0 to 2^64-1, as a number or a decimal string",
         show(value)
     )
 }

@@ -296,7 +296,7 @@ impl LockFamily {
             Some(mode) => match mode.as_str().map(|m| m.trim_start_matches(':')) {
                 Some("exclusive" | "write") => Ok(v.exclusive),
                 _ => Err(format!(
-                    "mode {} is none: shared or read, exclusive or write",
+                    "mode {} is unknown: use shared, read, exclusive or write",
                     show(mode)
                 )),
             },
@@ -323,7 +323,10 @@ fn flag(answer: &Value, names: &[&str]) -> Result<Option<Option<bool>>, String> 
             Some(Value::Null) => said = Some(None),
             Some(Value::Bool(b)) => return Ok(Some(Some(*b))),
             Some(other) => {
-                return Err(format!("{name} is {}, neither true nor false", show(other)));
+                return Err(format!(
+                    "{name} is {}, but must be true or false",
+                    show(other)
+                ));
             }
         }
     }

@@ -101,7 +101,7 @@ impl MultiFamily {
     fn micro(&mut self, value: &Value, answered: bool) -> Result<Micro, String> {
         let wrong = || {
             format!(
-                "a micro-operation is [read|write, register, value], not {}",
+                "a micro-operation must be [read|write, register, value], not {}",
                 show(value)
             )
         };
@@ -134,7 +134,7 @@ impl MultiFamily {
         match value {
             Value::List(l) => l.iter().map(|m| self.micro(m, answered)).collect(),
             other => Err(format!(
-                "a transaction is a list of micro-operations, not {}",
+                "a transaction must be a list of micro-operations, not {}",
                 show(other)
             )),
         }
@@ -164,7 +164,8 @@ impl Family for MultiFamily {
             };
             if op.len() != done.len() || !op.iter().zip(&done).all(same) {
                 return Err(format!(
-                    "a completion of {} micro-operations that are not the {} of its invocation",
+                    "the {} micro-operations of this completion do not match the {} of its \
+                     invocation",
                     done.len(),
                     op.len()
                 ));

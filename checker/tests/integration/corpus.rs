@@ -240,7 +240,7 @@ fn b21_b22_b27_accepted() {
 fn b36_a_model_that_does_not_fit_is_refused() {
     let e = check("b36-no-lock-in-it", "mutex").unwrap_err();
     assert!(matches!(e, CheckError::Malformed { .. }), "{e}");
-    assert!(e.to_string().contains("is no operation of "), "{e}");
+    assert!(e.to_string().contains("is not an operation of "), "{e}");
 }
 
 #[test]

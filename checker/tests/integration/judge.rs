@@ -461,7 +461,7 @@ fn a_fault_of_an_unknown_kind_accuses_nobody() {
     assert!(
         strange
             .reason
-            .contains("line 9: no kind of fault is named `freeze`"),
+            .contains("line 9: unknown fault kind `freeze`"),
         "{}",
         strange.reason
     );
