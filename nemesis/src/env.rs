@@ -201,7 +201,7 @@ impl LeaderClaims {
             (2, _) => format!("{} both claim to lead", names.join(" and ")),
             (3.., _) => format!("{} all claim to lead", names.join(", ")),
             (_, Some(error)) => error.clone(),
-            (_, None) => "no node leads now".into(),
+            (_, None) => "no node is currently the leader".into(),
         }
     }
 }

@@ -40,7 +40,7 @@ impl FromStr for ProcId {
     type Err = String;
 
     fn from_str(s: &str) -> Result<Self, String> {
-        let wrong = || format!("{s:?} is no process: write node:N or worker:N");
+        let wrong = || format!("{s:?} is not a process: write node:N or worker:N");
         let (word, n) = s.split_once(':').ok_or_else(wrong)?;
         let n = n.parse().map_err(|_| wrong())?;
         match word {
@@ -101,7 +101,7 @@ pub enum ProcError {
     },
     #[error("process {0} is gone")]
     Gone(i32),
-    #[error("process {0} shares our own pid namespace: name its group or tree instead")]
+    #[error("process {0} shares the harness's pid namespace: name its group or tree instead")]
     OwnNamespace(i32),
     #[error("{0} is on another machine")]
     Far(ProcId),

@@ -49,7 +49,9 @@ pub(crate) async fn resolve(env: &dyn Env, order: &Order) -> Result<Vec<Proc>, R
             }
             Target::Trigger => {
                 let w = order.trigger.ok_or_else(|| {
-                    Reason::new("target \"trigger\" needs a fault with `on`: no event here")
+                    Reason::new(
+                        "target \"trigger\" needs a triggering event: set `on` in the fault",
+                    )
                 })?;
                 chosen.insert(ProcId::Worker(w));
             }
@@ -67,7 +69,7 @@ pub(crate) async fn resolve(env: &dyn Env, order: &Order) -> Result<Vec<Proc>, R
         }
     }
     if chosen.is_empty() {
-        return Err(Reason::new("the targets name nobody here"));
+        return Err(Reason::new("the targets match no process in this run"));
     }
     chosen
         .into_iter()
@@ -123,9 +125,9 @@ fn draw(nodes: &[ProcId], n: usize, order: &Order) -> Result<Vec<ProcId>, Reason
 }
 
 async fn leader(env: &dyn Env) -> Result<ProcId, Reason> {
-    let hint = env
-        .leader_hint()
-        .ok_or_else(|| Reason::new("this system does not say which node leads: name node:N"))?;
+    let hint = env.leader_hint().ok_or_else(|| {
+        Reason::new("this system does not report its leader: target node:N instead")
+    })?;
     let claims = hint.claims().await;
     claims.leader.ok_or_else(|| Reason(claims.why_none()))
 }

@@ -153,7 +153,7 @@ impl Agent {
         let mut given_up = self.given_up.subscribe();
         let done = tokio::select! {
             biased;
-            _ = given_up.wait_for(|is| *is) => Err(Reason::new("its agent is lost")),
+            _ = given_up.wait_for(|is| *is) => Err(Reason::new("the connection to its agent was lost")),
             done = work => done,
         };
         done.map_err(|r| Reason(format!("{self:?}: {r}")))

@@ -183,11 +183,11 @@ async fn talk(
             }
             Said::Start(id, data) => match env.restart() {
                 Some(restart) => restart.start(id, data).await.and(GO),
-                None => Err("nothing here starts a process again".into()),
+                None => Err("this host cannot restart processes".into()),
             },
             Said::ServerTime(id) => match env.server_clock() {
                 Some(clock) => clock.server_time(id).await,
-                None => Err("this system does not tell its time".into()),
+                None => Err("this system does not report its servers' time".into()),
             },
             Said::Done {
                 receipt,

@@ -187,7 +187,9 @@ impl ShareEnv<'_> {
     async fn ask(&self, said: Said) -> Reply {
         let (reply, replied) = oneshot::channel();
         let _ = self.controller.send((said, reply));
-        replied.await.map_err(|_| "the controller is gone")?
+        replied
+            .await
+            .map_err(|_| "the connection to the controller was lost")?
     }
 }
 
@@ -236,7 +238,7 @@ impl Restart for ShareEnv<'_> {
     fn expect_exit(&self, _id: ProcId) {}
 
     async fn snapshot(&self, _id: ProcId) -> Result<(), String> {
-        Err("the controller takes snapshots".into())
+        Err("only the controller can take snapshots".into())
     }
 
     async fn start(&self, id: ProcId, data: Data) -> Result<Proc, String> {

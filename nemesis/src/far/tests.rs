@@ -114,7 +114,10 @@ fn a_lost_agent_proves_no_healing_and_heals_by_itself() {
         agents[1].give_up();
         let healed = nemesis.heal("f1").await.unwrap();
         assert_eq!(healed.status.name(), "indeterminate");
-        assert_eq!(healed.reason.unwrap().0, "engine:1: its agent is lost");
+        assert_eq!(
+            healed.reason.unwrap().0,
+            "engine:1: the connection to its agent was lost"
+        );
         let continued = async {
             while stopped(&procs) != [false; 2] {
                 tokio::time::sleep(Duration::from_millis(1)).await;

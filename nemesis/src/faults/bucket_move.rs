@@ -34,11 +34,11 @@ impl Request for BucketMove {
 async fn shift(env: &dyn Env, drawn: usize, end: Instant) -> Result<[Vec<u64>; 2], Reason> {
     let admin = admin(env)?;
     let kept = |n| admin.buckets(via(env, n));
-    let was = until(end, "nobody tells where the buckets are", kept).await?;
+    let was = until(end, "no server reports the bucket map", kept).await?;
     let to: Vec<usize> = match was.len() {
         0 | 1 => {
             return Err(Reason::new(
-                "there is one group only: start the service with more",
+                "the service has only one group: raise its `groups` parameter",
             ));
         }
         groups if was.contains(&0) => (0..groups).collect(),
@@ -48,11 +48,12 @@ async fn shift(env: &dyn Env, drawn: usize, end: Instant) -> Result<[Vec<u64>; 2
         admin.spread(via(env, n), &to)
     })
     .await?;
-    let is = until(end, "the buckets did not arrive", kept).await?;
+    let is = until(end, "the buckets did not finish moving", kept).await?;
     match (0..is.len()).filter(|group| is[*group] > 0).eq(to) {
         true => Ok([was, is]),
         false => Err(Reason(format!(
-            "the groups keep {is:?} buckets, which was not asked for"
+            "after the move, the groups have {is:?} buckets, which is not the requested \
+             distribution"
         ))),
     }
 }
@@ -66,6 +67,6 @@ mod tests {
     fn buckets_that_stay_are_not_called_moved() {
         let (_running, env) = TestEnv::unmoved();
         let seen = block_on(shift(&env, 0, Instant::now()));
-        assert!(seen.is_err_and(|r| r.0.contains("keep [2, 2]")));
+        assert!(seen.is_err_and(|r| r.0.contains("have [2, 2]")));
     }
 }

@@ -173,7 +173,7 @@ async fn bend(env: &dyn Env, targets: &[Proc], bends: Bends, install: Install) -
             let mut receipt = Receipt::installed();
             for (id, offset) in &servers {
                 if !bent.agrees(*offset) {
-                    let r = Reason(format!("the server {id} itself tells another time"));
+                    let r = Reason(format!("the server {id} does not report the expected time"));
                     receipt = Receipt::indeterminate(r);
                 }
             }
@@ -274,7 +274,7 @@ impl Bent {
             if Instant::now() > deadline {
                 let off = format!("wall {wall} ms, monotonic {mono} ms off");
                 return Err(Reason(format!(
-                    "process {pid} reads another time than asked: {off}"
+                    "the clock of process {pid} does not show the requested time: {off}"
                 )));
             }
             std::thread::sleep(Duration::from_millis(5));

@@ -83,7 +83,7 @@ fn every_shape_shows_and_heals_to_the_same_bytes() {
             assert_eq!(
                 again.receipt.status,
                 FaultStatus::Indeterminate,
-                "bent already"
+                "already skewed"
             );
             let neighbour = Started::shell("sleep 600");
             std::thread::sleep(Duration::from_millis(30));

@@ -103,7 +103,7 @@ impl TryFrom<Params> for ConnectionClose {
             (How::Reset, None) => Duration::ZERO,
             (How::HalfOpen, None) => Duration::MAX,
             (How::Slow, Some(ms)) => time("delay_ms", ms)?,
-            _ => return Err("how = \"slow\" and delay_ms go together".into()),
+            _ => return Err("how = \"slow\" and delay_ms must be set together".into()),
         };
         let rule = Rule { when, lag };
         Ok(ConnectionClose { from: p.from, rule })
@@ -123,9 +123,9 @@ impl ConnectionClose {
         let ids = cuts::others(self.from, &Proc::ids(&peers), &Proc::ids(targets))?;
         peers.retain(|p| ids.contains(&p.id));
         let addrs: Vec<IpAddr> = peers.iter().filter_map(|p| p.addr).collect();
-        let peer = peers
-            .first()
-            .ok_or_else(|| Reason::new("nobody is at the other end"))?;
+        let peer = peers.first().ok_or_else(|| {
+            Reason::new("there is no process at the other end of the connections; check `from`")
+        })?;
         let mut sites = Vec::new();
         for p in targets {
             let (probe, link) = (Probe::open(&[p, peer]).await?, (p.id, peer.id));
@@ -284,7 +284,7 @@ impl Site {
         let count = self.count.load(Ordering::Relaxed);
         let half_open = rule.lag == Duration::MAX && count > 0;
         if half_open && reset(&mut self.own.near, PATIENCE).await.is_none() {
-            return Err(Reason::new("our connection is still half-open"));
+            return Err(Reason::new("the probe connection is still half-open"));
         }
         let mut new = Own::open(&self.probe, self.link).await?;
         let (bytes, way) = match rule.when {
@@ -298,7 +298,9 @@ impl Site {
             return Err(Reason::new("a new connection is still closed"));
         }
         if !self.divert.left_no_trace().await {
-            return Err(Reason::new("firewall rules differ from those before"));
+            return Err(Reason::new(
+                "firewall rules differ from those before the fault",
+            ));
         }
         // Do not count the probe connection.
         let closed = count.saturating_sub(1);
@@ -316,7 +318,7 @@ impl Own {
     async fn open(probe: &Probe, link: Link) -> Result<Own, Reason> {
         let none = || {
             Reason(format!(
-                "no connection comes about from {} to {}",
+                "cannot open a connection from {} to {}",
                 link.0, link.1
             ))
         };
@@ -360,9 +362,11 @@ impl Own {
             When::Now => {}
             When::After(time) => due = time,
             When::Bytes(limit, way) if self.carries(limit, 1, way).await => carried = limit,
-            When::Bytes(..) => return Err(Reason::new("our connection carried too few bytes")),
+            When::Bytes(..) => {
+                return Err(Reason::new("the probe connection carried too few bytes"));
+            }
         }
-        let wrong = |what: &str| Err(Reason(format!("our connection {what}")));
+        let wrong = |what: &str| Err(Reason(format!("the probe connection {what}")));
         let Some(far) = reset(&mut self.far, due + patience).await else {
             return wrong("was not reset at the other end");
         };

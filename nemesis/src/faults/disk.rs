@@ -120,7 +120,8 @@ impl Full {
         leave: u64,
         allocate: fn(&File, u64, u64) -> i32,
     ) -> Result<u64, Reason> {
-        writable(dir).map_err(|e| Reason(format!("{id}: no write possible before: {e}")))?;
+        writable(dir)
+            .map_err(|e| Reason(format!("{id}: writes already failed before the fault: {e}")))?;
         let path = dir.join(FILL);
         let file = File::create(&path)?;
         // Keep the file open, so that it is still reachable after the node has restarted.
@@ -137,10 +138,12 @@ impl Full {
         match writable(dir) {
             Err(e) if e.raw_os_error() == Some(libc::ENOSPC) => Ok(filled),
             Err(e) => Err(Reason(format!(
-                "{id}: writes fail, but not for want of room: {e}"
+                "{id}: writes fail, but not because the disk is full: {e}"
             ))),
             Ok(()) if leave >= 8192 => Ok(filled),
-            Ok(()) => Err(Reason(format!("{id}: there is still room to write"))),
+            Ok(()) => Err(Reason(format!(
+                "{id}: writes still succeed after filling the disk"
+            ))),
         }
     }
 
@@ -278,7 +281,7 @@ mod tests {
         let dir = place(&n, &n.0).unwrap();
         let mut full = Full { files: Vec::new() };
         let nothing = full.fill_with(ProcId::Node(0), &dir, 0, |_, _, _| libc::EIO);
-        assert!(nothing.unwrap_err().0.contains("still room"));
+        assert!(nothing.unwrap_err().0.contains("still succeed"));
         drop(full);
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
     }

@@ -154,7 +154,7 @@ impl DiskCorrupt {
         let mut all = Vec::new();
         for _ in 0..self.bits {
             let path = files.choose(rng);
-            let path = path.ok_or_else(|| Reason::new("no file with anything in it to flip"))?;
+            let path = path.ok_or_else(|| Reason::new("there is no non-empty file to corrupt"))?;
             let file = File::options()
                 .read(true)
                 .write(true)
@@ -166,7 +166,10 @@ impl DiskCorrupt {
             write(&file, wanted, offset)?;
             let after = byte(&File::open(dir.join(path))?, offset)?;
             if after != wanted {
-                return Err(Reason(format!("{} is as it was", path.display())));
+                return Err(Reason(format!(
+                    "{} is unchanged after its bits were flipped",
+                    path.display()
+                )));
             }
             all.push(Flipped {
                 file: path.clone(),
@@ -243,7 +246,7 @@ fn blocks(file: &File) -> io::Result<Vec<u64>> {
 /// Picks the offset of a random nonzero byte. If `last` is given, only that many of the last
 /// nonzero blocks are considered.
 fn written_byte(file: &File, last: Option<usize>, rng: &mut impl Rng) -> Result<u64, Reason> {
-    let emptied = || Reason::new("a file was emptied meanwhile");
+    let emptied = || Reason::new("a file was emptied while it was being corrupted");
     let mut blocks = blocks(file)?;
     if let Some(last) = last {
         blocks.drain(..blocks.len().saturating_sub(last));
@@ -376,7 +379,7 @@ mod tests {
         assert!(s.proc(N).alive() && done.handle.is_none());
         let none = corrupt(json!({ "files": "wal/e*", "live": true }));
         let done = block_on(none.install(&node, &o, &[s.proc(N)]));
-        assert!(done.receipt.reason.unwrap().0.contains("no file"));
+        assert!(done.receipt.reason.unwrap().0.contains("no non-empty file"));
     }
 
     #[test]
@@ -387,6 +390,6 @@ mod tests {
         let nothing: Write = |_, _, _| Ok(());
         let done = block_on(install(&fault, &node, &o, &[s.proc(N)], nothing));
         assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
-        assert!(done.receipt.reason.unwrap().0.contains("as it was"));
+        assert!(done.receipt.reason.unwrap().0.contains("is unchanged"));
     }
 }

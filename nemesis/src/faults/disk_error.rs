@@ -143,7 +143,7 @@ impl Failing {
                     let words: Vec<&str> = self.ops.iter().map(|op| op.name()).collect();
                     let what = words.join(" or ");
                     return Err(Reason(format!(
-                        "{}: no {what} came within {SOON:?}",
+                        "{}: no {what} occurred within {SOON:?}",
                         disk.id
                     )));
                 }
@@ -285,7 +285,7 @@ mod tests {
                 .met_one(long_ago)
                 .unwrap_err()
                 .0
-                .contains("no fsync came")
+                .contains("no fsync occurred")
         );
     }
 

@@ -100,8 +100,8 @@ impl Lying {
             let seen = json!({ "synced": word(kept.synced), "not_synced": word(kept.not_synced) });
             if kept.not_synced || kept.synced != honest {
                 let why = match kept.synced {
-                    true => "what was written and synced is safe",
-                    false => "what was synced is lost",
+                    true => "synced writes would survive a power loss",
+                    false => "synced writes would be lost in a power loss",
                 };
                 return Err(Reason(format!("{}: {why}", disk.id)));
             }
@@ -262,6 +262,6 @@ mod tests {
         let targets = [node.proc.clone()];
         let done = block_on(install(&lying(false), &node, &o, &targets, |_, _| Ok(())));
         assert_eq!(done.receipt.status, FaultStatus::Indeterminate);
-        assert!(done.receipt.reason.unwrap().0.contains("is safe"));
+        assert!(done.receipt.reason.unwrap().0.contains("would survive"));
     }
 }

@@ -63,7 +63,8 @@ impl DiskSlow {
             return Ok(Latency { median_ms, p99_ms });
         }
         Err(Reason(format!(
-            "no latency: write ms, or median_ms with a p99_ms above it, more than 0 and at most {}",
+            "the latency is missing or invalid: set ms, or median_ms with a higher p99_ms; values \
+             must be above 0 and at most {}",
             Latency::MOST_MS
         )))
     }

@@ -48,7 +48,7 @@ pub(crate) fn among(procs: &[Proc], targets: &[Proc]) -> Result<Vec<Proc>, Reaso
     let same = |t: &Proc| procs.iter().find(|p| p.id == t.id).cloned();
     let found: Vec<Proc> = targets.iter().filter_map(same).collect();
     match found.is_empty() {
-        true => Err(Reason::new("none of the targets runs")),
+        true => Err(Reason::new("none of the targets is running")),
         false => Ok(found),
     }
 }

@@ -41,7 +41,7 @@ struct Asked {
     deeds: (Deed, Deed),
 }
 
-const NOBODY: &str = "nothing here reaches servers elsewhere";
+const NOBODY: &str = "this host cannot control remote servers";
 
 #[async_trait]
 impl Fault for Asked {

@@ -75,7 +75,7 @@ impl Fault for Failover {
 
     async fn install(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Installed {
         let Some(hint) = env.leader_hint() else {
-            return Installed::nothing(Receipt::skipped(Reason::new("nobody says who leads")));
+            return Installed::nothing(Receipt::skipped(Reason::new("no server reports a leader")));
         };
         let claims = hint.claims().await;
         let before = claims.leader;
@@ -137,7 +137,7 @@ struct Moved;
 impl Handle for Moved {
     async fn heal(&mut self, env: &dyn Env) -> Receipt {
         let Some(hint) = env.leader_hint() else {
-            return Receipt::indeterminate(Reason::new("nobody says who leads"));
+            return Receipt::indeterminate(Reason::new("no server reports a leader"));
         };
         let began = Instant::now();
         while began.elapsed() < WAIT {
@@ -146,7 +146,7 @@ impl Handle for Moved {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        Receipt::indeterminate(Reason(format!("no node leads within {WAIT:?}")))
+        Receipt::indeterminate(Reason(format!("no node became the leader within {WAIT:?}")))
     }
 }
 

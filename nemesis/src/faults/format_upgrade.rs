@@ -86,7 +86,7 @@ async fn raise(env: &dyn Env, end: Instant) -> Result<(), Reason> {
             return Ok(());
         }
     }
-    until(end, "the format was not raised", |n| {
+    until(end, "the data format was not upgraded", |n| {
         admin.raise_format(via(env, n))
     })
     .await?;
@@ -121,7 +121,9 @@ impl Change for FormatUpgrade {
         let is = until(end, "does not serve again", format).await?;
         match is.newest > was.newest {
             true => Ok((was.to_string(), is.to_string())),
-            false => Err(Reason(format!("came back as it was: {is}"))),
+            false => Err(Reason(format!(
+                "restarted without support for a newer format: {is}"
+            ))),
         }
     }
 
@@ -141,6 +143,6 @@ mod tests {
         let raised = block_on(raise(&env, Instant::now()));
         assert!(raised.is_err_and(|r| r.0.contains("stays behind")));
         let made = block_on(FormatUpgrade {}.make(&env, &env.procs()[0], Instant::now()));
-        assert!(made.is_err_and(|r| r.0.contains("as it was")));
+        assert!(made.is_err_and(|r| r.0.contains("without support for")));
     }
 }

@@ -67,7 +67,7 @@ impl Fault for Kill {
     fn available(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Result<(), Reason> {
         if !self.stay_down && env.restart().is_none() {
             return Err(Reason::new(
-                "nothing here starts a process again: set stay_down = true",
+                "this host cannot restart processes: set stay_down = true",
             ));
         }
         match targets.iter().find(|p| !p.alive()) {
@@ -128,7 +128,7 @@ async fn end_within(targets: &[Proc], send: impl Fn(i32), wait: Duration) -> Rec
             return Receipt::installed().proof("gone", gone);
         }
         if Instant::now() >= deadline {
-            let r = Reason::new(format!("still runs {wait:?} after the signal"));
+            let r = Reason::new(format!("is still running {wait:?} after the signal"));
             return Receipt::indeterminate(r).proof("left", left);
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -149,7 +149,7 @@ impl Handle for Down {
             return Receipt::skipped(Reason::new("stays down, as the scenario says"));
         };
         let Some(restart) = env.restart() else {
-            return Receipt::indeterminate(Reason::new("nothing here starts a process again"));
+            return Receipt::indeterminate(Reason::new("this host cannot restart processes"));
         };
         let mut evidence = Map::new();
         let mut failed = None;

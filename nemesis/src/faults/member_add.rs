@@ -29,12 +29,14 @@ impl Request for MemberAdd {
 }
 
 async fn voters(env: &dyn Env, via: ProcId) -> Result<Vec<ProcId>, String> {
-    let cluster = env.membership().ok_or("this system lists no members")?;
+    let cluster = env
+        .membership()
+        .ok_or("this system does not report its cluster members")?;
     let members = cluster.members(via).await?.into_iter();
     let voter = |m: Member| {
         m.votes
             .then_some(m.node)
-            .ok_or_else(|| format!("{via} lists {} without a vote", m.node))
+            .ok_or_else(|| format!("{via} lists {} as a non-voting member", m.node))
     };
     members.map(voter).collect()
 }
@@ -42,23 +44,26 @@ async fn voters(env: &dyn Env, via: ProcId) -> Result<Vec<ProcId>, String> {
 /// Adds the members, and returns the number of voters before and after.
 async fn add(env: &dyn Env, new: &[ProcId], end: Instant) -> Result<[usize; 2], Reason> {
     let admin = admin(env)?;
-    let was = until(end, "nobody lists the members", |n| {
+    let was = until(end, "no server reports the cluster's members", |n| {
         voters(env, via(env, n))
     })
     .await?;
     if let Some(id) = new.iter().find(|id| was.contains(id)) {
         return Err(Reason(format!(
-            "{id} is a member already: aim at servers that wait"
+            "{id} is already a member: target standby servers instead"
         )));
     }
-    until(end, "they were not added", |n| admin.add(via(env, n), new)).await?;
+    until(end, "the new members were not added", |n| {
+        admin.add(via(env, n), new)
+    })
+    .await?;
     let mut is = 0;
     for id in new {
         let votes = |_| async move {
             let all = voters(env, *id).await?;
             all.contains(id)
                 .then_some(all.len())
-                .ok_or_else(|| "it does not list itself".to_owned())
+                .ok_or_else(|| "the new server does not list itself as a member".to_owned())
         };
         is = until(end, &format!("{id} has no vote"), votes).await?;
     }
@@ -73,7 +78,7 @@ mod tests {
     #[test]
     fn who_has_no_vote_afterwards_or_had_one_before_is_not_called_added() {
         let (_running, env) = TestEnv::unmoved();
-        for (node, why) in [(1, "has no vote"), (0, "a member already")] {
+        for (node, why) in [(1, "has no vote"), (0, "already a member")] {
             let seen = block_on(add(&env, &[ProcId::Node(node)], Instant::now()));
             assert!(seen.is_err_and(|r| r.0.contains(why)), "{why}");
         }

@@ -94,13 +94,13 @@ impl Change for MemberReplace {
         let mut others = Proc::ids(&env.procs());
         others.retain(|other| matches!(other, ProcId::Node(_)) && *other != id);
         if others.is_empty() {
-            return Err(Reason::new("no other server runs"));
+            return Err(Reason::new("no other server is running"));
         }
         // Try the servers in turn, because some services accept membership changes only at the
         // leader.
         let via = |n: usize| others[n % others.len()];
 
-        let old = until(end, "is no member", |n| voter(cluster, via(n), id)).await?;
+        let old = until(end, "is not a member", |n| voter(cluster, via(n), id)).await?;
         rolling::stop(env, node, How::Kill).await?;
         until(end, "was not removed", |n| cluster.make_room(via(n), old)).await?;
         rolling::start(env, id, Data::Wiped).await?;
@@ -127,7 +127,10 @@ async fn voter(cluster: &dyn Membership, via: ProcId, node: ProcId) -> Result<Me
     there.retain(|m| m.node == node);
     match there[..] {
         [one] if one.votes => Ok(one),
-        [one] => Err(format!("{via} lists member {} without a vote", one.id)),
+        [one] => Err(format!(
+            "{via} lists member {} as a non-voting member",
+            one.id
+        )),
         _ => Err(format!("{via} lists {} members there", there.len())),
     }
 }
@@ -226,12 +229,7 @@ mod tests {
                 FaultStatus::Indeterminate,
             ),
             (true, None, "lists 0 members", FaultStatus::Indeterminate),
-            (
-                true,
-                Some(false),
-                "without a vote",
-                FaultStatus::Indeterminate,
-            ),
+            (true, Some(false), "non-voting", FaultStatus::Indeterminate),
         ] {
             let (done, healed, data) = replace_all(removes, adds);
             assert_eq!(

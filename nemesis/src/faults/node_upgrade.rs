@@ -58,7 +58,7 @@ impl<const NEWER: bool> OtherRelease<NEWER> {
             let is = until(end, &what, |_| self.read(env, *id)).await?;
             if compare(&self.release, &is) != way {
                 return Err(Reason(format!(
-                    "{id} is {is}: name {word} release, not {}",
+                    "{id} runs release {is}: name {word} release, not {}",
                     self.release
                 )));
             }
@@ -127,21 +127,24 @@ impl<const NEWER: bool> Change for OtherRelease<NEWER> {
         let is = until(end, "does not serve again", version).await?;
         match is_release(&is, &self.release) {
             true => Ok((was, is)),
-            false => Err(Reason(format!("came back as {is}, not {}", self.release))),
+            false => Err(Reason(format!(
+                "restarted as release {is}, not {}",
+                self.release
+            ))),
         }
     }
 
     async fn read(&self, env: &dyn Env, node: ProcId) -> Result<String, String> {
         let server = env
             .server_version()
-            .ok_or("this system tells no versions")?;
+            .ok_or("this system does not report its servers' versions")?;
         server.version(node).await
     }
 }
 
 fn releases(env: &dyn Env) -> Result<&dyn Releases, Reason> {
     env.releases()
-        .ok_or_else(|| Reason::new("nothing here has another release: use kill instead"))
+        .ok_or_else(|| Reason::new("this host cannot switch releases: use kill instead"))
 }
 
 #[cfg(test)]
@@ -186,7 +189,12 @@ mod tests {
             let (_running, env) = TestEnv::with_nodes(2);
             let (done, _) = run(&env, fault, to);
             assert_eq!(done.status, FaultStatus::Indeterminate);
-            assert!(done.reason.unwrap().0.contains("came back as 1.9.0"));
+            assert!(
+                done.reason
+                    .unwrap()
+                    .0
+                    .contains("restarted as release 1.9.0")
+            );
             assert_eq!(env.started_with().len(), 1, "the other is left alone");
         }
     }

@@ -264,7 +264,7 @@ impl Bent {
                 json!({ "before": was, "during": is, "queue": tally, "over": site.link.1 }),
             );
             // A busy machine can mimic the fault, so also require that our queue saw the packets.
-            let idle = (tally.seen == 0).then_some("no packet came to our queue");
+            let idle = (tally.seen == 0).then_some("no packet reached the fault's netfilter queue");
             let lacks = idle.or_else(|| is.lacks(was, &self.fault.shape));
             fails.extend(lacks.map(|f| format!("{}: {f}", site.link.0)));
         }
@@ -287,7 +287,7 @@ impl Bent {
                 let what = if same {
                     "packets are still affected"
                 } else {
-                    "rules differ from before"
+                    "firewall rules differ from those before the fault"
                 };
                 receipt = Receipt::indeterminate(Reason(format!("{}: {what}", site.link.0)));
             }

@@ -273,11 +273,11 @@ impl Held {
             .map(|(l, _)| *l)
             .collect();
         let why = if !through.is_empty() || !connected.is_empty() {
-            Some("packets still pass over links that should be cut")
+            Some("packets still pass over links that should be blocked")
         } else if !unseen.is_empty() {
-            Some("links did not pass packets before the fault: their loss proves nothing")
+            Some("links did not pass packets before the fault, so the partition cannot be verified")
         } else if !lost.is_empty() {
-            Some("links that should be whole lose packets too")
+            Some("links outside the partition lose packets too")
         } else {
             None
         };
@@ -332,7 +332,9 @@ impl Handle for Held {
         let receipt = if !dead.is_empty() {
             Receipt::indeterminate(Reason::new("links do not pass packets after healing"))
         } else if !changed.is_empty() {
-            Receipt::indeterminate(Reason::new("firewall rules differ from those before"))
+            Receipt::indeterminate(Reason::new(
+                "firewall rules differ from those before the fault",
+            ))
         } else {
             Receipt::healed()
         };

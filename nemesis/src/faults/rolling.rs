@@ -103,7 +103,7 @@ pub(crate) async fn stop(env: &dyn Env, node: &Proc, how: How) -> Result<(), Rea
 }
 
 pub(crate) async fn start(env: &dyn Env, node: ProcId, data: Data) -> Result<(), Reason> {
-    let nobody = || Reason::new("nothing here starts a process again");
+    let nobody = || Reason::new("this host cannot restart processes");
     let started = env.restart().ok_or_else(nobody)?.start(node, data).await;
     started
         .map(drop)

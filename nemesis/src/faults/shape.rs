@@ -66,7 +66,7 @@ impl Shape {
             return Err("jitter_ms is more than delay_ms: packets cannot be early".into());
         }
         if (self.reorder > 0.0) != (self.reorder_by_ms > 0.0) {
-            return Err("reorder and reorder_by_ms go together".into());
+            return Err("reorder and reorder_by_ms must be set together".into());
         }
         if *self == Shape::default() {
             return Err(

@@ -60,20 +60,20 @@ impl Shown {
             return None;
         }
         if shape.delay_ms > 0.0 && !self.is_late(before, shape) {
-            return Some("round trips take no longer");
+            return Some("the round-trip time did not increase");
         }
         if shape.loss > 0.0 && self.udp.loss() <= before.udp.loss() {
             return Some("no packet was lost");
         }
         if shape.duplicate > 0.0 && self.udp.copies == 0 {
-            return Some("no packet came twice");
+            return Some("no packet was duplicated");
         }
         if shape.reorder > 0.0 && self.udp.overtaken == 0 {
-            return Some("no packet was overtaken");
+            return Some("no packet was reordered");
         }
         let needs_ms = |rate: u64| f64::from(self.udp.back) * SIZE as f64 / rate as f64 * 1e3;
         if shape.rate > 0 && self.udp.spread_ms < 0.5 * needs_ms(shape.rate) {
-            return Some("packets come faster than the rate");
+            return Some("packets arrive faster than the rate limit");
         }
         None
     }

@@ -33,12 +33,12 @@ impl Fault for Snapshot {
     fn available(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Result<(), Reason> {
         env.restart()
             .map(|_| ())
-            .ok_or_else(|| Reason::new("nothing here copies a node's data"))
+            .ok_or_else(|| Reason::new("this host cannot copy a node's data"))
     }
 
     async fn install(&self, env: &dyn Env, _order: &Order, targets: &[Proc]) -> Installed {
         let Some(restart) = env.restart() else {
-            let r = Reason::new("nothing here copies a node's data");
+            let r = Reason::new("this host cannot copy a node's data");
             return Installed::nothing(Receipt::skipped(r));
         };
         for p in targets {

@@ -85,9 +85,11 @@ impl End {
                 near.send(datagram).await;
                 Ok(())
             }
-            Sockets::Far { agent, to_send, .. } => to_send
-                .send(datagram)
-                .map_err(|_| Reason(format!("{agent:?}: its probe is gone"))),
+            Sockets::Far { agent, to_send, .. } => to_send.send(datagram).map_err(|_| {
+                Reason(format!(
+                    "{agent:?}: its network probe is no longer available"
+                ))
+            }),
         }
     }
 
@@ -132,7 +134,9 @@ impl End {
         wait: Duration,
     ) -> Result<Option<(TcpStream, TcpStream)>, Reason> {
         let Sockets::Near(near) = &self.sockets else {
-            return Err(Reason::new("a connection is probed from its own machine"));
+            return Err(Reason::new(
+                "a connection can only be probed from the machine that opens it",
+            ));
         };
         let socket = tcp_socket(&near.ns, self.tcp.ip()).await?;
         match &other.sockets {

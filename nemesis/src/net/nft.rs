@@ -125,7 +125,10 @@ pub(crate) fn run(tool: &str, args: &[&str], input: &str) -> Result<String, Reas
     }
     let said = String::from_utf8_lossy(&out.stderr).into_owned();
     Err(failed(
-        &said.lines().next().unwrap_or("failed without a word"),
+        &said
+            .lines()
+            .next()
+            .unwrap_or("failed without an error message"),
     ))
 }
 

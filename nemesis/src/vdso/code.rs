@@ -14,7 +14,7 @@ pub(crate) fn native() -> Result<Processor, Reason> {
         "x86_64" => Ok(super::x86_64::processor()),
         "aarch64" => Ok(super::aarch64::processor()),
         arch => Err(Reason(format!(
-            "clock faults rewrite code of x86-64 or aarch64: not possible on {arch}"
+            "clock faults support only x86-64 and aarch64, not {arch}"
         ))),
     }
 }

@@ -59,7 +59,7 @@ impl Frozen {
             }
             if !ours || Instant::now() > deadline {
                 return Err(Reason(format!(
-                    "a thread of process {pid} stays in the vDSO"
+                    "a thread of process {pid} did not leave the vDSO"
                 )));
             }
             drop(frozen);
@@ -114,7 +114,7 @@ pub fn install(pid: i32, bends: &Bends) -> Result<Patched, Reason> {
     let original = Image::of(pid)?;
     if is_ours(&original) {
         return Err(Reason(format!(
-            "the clock of process {pid} is bent already"
+            "the clock of process {pid} is already skewed"
         )));
     }
     let patched = Patched::planned(pid, original)?;
@@ -172,7 +172,7 @@ impl Patched {
         let len = HEAD + processor.instructions.len();
         let at = original
             .room(len)
-            .ok_or_else(|| lacks("room for our code"))?;
+            .ok_or_else(|| lacks("room for the clock patch"))?;
         let mut jumps = Vec::new();
         for (name, entry) in &processor.functions {
             let from = original.symbol(name).ok_or_else(|| lacks(name))?;
@@ -257,7 +257,7 @@ impl Patched {
                 return Ok(());
             }
             Err(Reason(format!(
-                "the vDSO of process {} differs from before",
+                "the vDSO of process {} was not restored to its original contents",
                 self.pid
             )))
         };
