@@ -83,7 +83,7 @@ fn parts(owner: &str) -> Result<(&str, i64), CallError> {
     owner
         .rsplit_once('#')
         .and_then(|(key, rev)| Some((key, rev.parse().ok()?)))
-        .ok_or_else(|| CallError::definite(format!("not an owner of etcd: {owner}")))
+        .ok_or_else(|| CallError::definite(format!("not a valid etcd lock owner: {owner}")))
 }
 
 impl Etcd {
@@ -186,7 +186,9 @@ impl Etcd {
         match self.created(&key).await {
             Ok(Some(revision)) => Ok(revision),
             Ok(None) if self.mistake == Some("no-second-look") => Ok(0),
-            Ok(None) => Err(CallError::definite("the lease ended in the queue")),
+            Ok(None) => Err(CallError::definite(
+                "the lease ended while waiting in the queue",
+            )),
             Err(e) => Err(CallError::unknown(format!(
                 "locked, but its fence is unknown: {e}"
             ))),
@@ -236,7 +238,9 @@ impl Etcd {
                     Err(e)
                         if e == CallError::not_held() && self.mistake != Some("no-second-look") =>
                     {
-                        return Err(CallError::definite("the lease ended in the queue"));
+                        return Err(CallError::definite(
+                            "the lease ended while waiting in the queue",
+                        ));
                     }
                     Err(_) => {}
                 }
@@ -288,7 +292,9 @@ impl Etcd {
 impl LockClient for Etcd {
     async fn acquire(&self, want: &Want) -> Result<Grant, CallError> {
         if want.mode != Mode::Exclusive {
-            return Err(CallError::definite("this lock has the exclusive mode only"));
+            return Err(CallError::definite(
+                "this lock supports only the exclusive mode",
+            ));
         }
         let ttl = want
             .ttl

@@ -106,7 +106,7 @@ fn parts(owner: &str) -> Result<(&str, u64), CallError> {
     owner
         .rsplit_once('#')
         .and_then(|(s, t)| Some((s, t.parse().ok()?)))
-        .ok_or_else(|| CallError::definite(format!("not an owner of raftlock: {owner}")))
+        .ok_or_else(|| CallError::definite(format!("not a valid raftlock owner: {owner}")))
 }
 
 /// Returns the part of a lock's name before the first `/`.

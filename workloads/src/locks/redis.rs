@@ -67,7 +67,9 @@ pub(crate) fn random_owner() -> String {
 /// Returns a definite error if the TTL is missing or zero, or if another mode is requested.
 pub(crate) fn exclusive_ttl(want: &Want) -> Result<Duration, CallError> {
     if want.mode != Mode::Exclusive {
-        return Err(CallError::definite("this lock has the exclusive mode only"));
+        return Err(CallError::definite(
+            "this lock supports only the exclusive mode",
+        ));
     }
     want.ttl
         .filter(|t| !t.is_zero())

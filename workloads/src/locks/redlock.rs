@@ -226,7 +226,7 @@ impl LockClient for Redlock {
         let sent = Instant::now();
         match Count::of(&self.on_all(RENEW, grant, &[&ms(ttl)]).await).majority()? {
             true if self.validity(ttl, sent.elapsed()).is_zero() => Err(CallError::unknown(
-                "the renewal took longer than it prolongs",
+                "the renewal took so long that the new lease may already have expired",
             )),
             true => Ok(ttl),
             false => Err(CallError::not_held()),

@@ -237,8 +237,9 @@ impl ZooKeeper {
         let mut told = false;
         loop {
             let children = self.bounded(session.client.list_children(dir)).await?;
-            let before = predecessor(&children, own)
-                .map_err(|()| CallError::definite("the session ended in the queue"))?;
+            let before = predecessor(&children, own).map_err(|()| {
+                CallError::definite("the session ended while waiting in the queue")
+            })?;
             let Some(before) = before else {
                 return Ok(true);
             };
@@ -270,7 +271,8 @@ impl ZooKeeper {
     async fn claim(&self, session: &Session, path: &str) -> Result<Fence, CallError> {
         session.refresh().await?;
         let stat = self.bounded(session.client.check_stat(path)).await?;
-        let stat = stat.ok_or_else(|| CallError::definite("the session ended in the queue"))?;
+        let stat = stat
+            .ok_or_else(|| CallError::definite("the session ended while waiting in the queue"))?;
         Ok(Fence(stat.czxid.unsigned_abs()))
     }
 

@@ -161,7 +161,7 @@ impl Reply {
                 read(line, |_: Option<Nothing>| Some(Answer::Done))
             }
         };
-        read.map_err(|e| ProtocolError(format!("in the answer to {op}: {e}")))
+        read.map_err(|e| ProtocolError(format!("in the response to {op}: {e}")))
     }
 
     /// Appends the line and its newline.
@@ -190,7 +190,9 @@ fn read<T: DeserializeOwned>(
     let wrong = |text: &str| Err(ProtocolError(text.into()));
     let answer = match (line.kind, line.error) {
         (Kind::Ok, Some(_)) => {
-            return wrong("an ok carries an `error`: answer fail or info instead");
+            return wrong(
+                "an ok response must not have an `error`: respond with fail or info instead",
+            );
         }
         (Kind::Ok, None) => match ok(line.value) {
             Some(answer) => answer,

@@ -108,7 +108,7 @@ fn what_is_wrong_is_named() {
         (
             OpName::Write,
             r#"{"id":7,"type":"ok","error":"x"}"#,
-            "an ok carries",
+            "an ok response must not",
         ),
         (
             OpName::Write,
@@ -118,7 +118,7 @@ fn what_is_wrong_is_named() {
         (
             OpName::Release,
             r#"{"id":7,"type":"ok"}"#,
-            "in the answer to release: missing field `value`",
+            "in the response to release: missing field `value`",
         ),
         (
             OpName::Acquire,

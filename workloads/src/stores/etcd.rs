@@ -268,8 +268,9 @@ struct Replay {
 
 impl Replay {
     fn line(&mut self, raw: &[u8], revision: i64) -> Result<String, CallError> {
-        let mut line: Json = serde_json::from_slice(raw)
-            .map_err(|e| CallError::definite(format!("the log holds rubbish: {e}")))?;
+        let mut line: Json = serde_json::from_slice(raw).map_err(|e| {
+            CallError::definite(format!("the store's log has an invalid entry: {e}"))
+        })?;
         self.seq += 1;
         let key = line["key"].as_str().unwrap_or_default().to_owned();
         let (value, highest) = self.slots.entry(key).or_insert((Json::Null, None));

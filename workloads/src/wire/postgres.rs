@@ -130,7 +130,7 @@ impl PgConn {
         let rows = self.bounded(self.timeout + extra, call).await?;
         rows.into_iter()
             .next()
-            .ok_or_else(|| CallError::unknown("no row came back"))
+            .ok_or_else(|| CallError::unknown("the query returned no row"))
     }
 
     /// Runs one statement and returns all rows.

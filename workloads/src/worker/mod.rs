@@ -91,7 +91,7 @@ fn take_lines(input: &mut Input, session: &mut Session) -> Result<(), ProtocolEr
 
 fn quote(line: &[u8], e: &ProtocolError) -> ProtocolError {
     let start: String = String::from_utf8_lossy(line).chars().take(200).collect();
-    ProtocolError(format!("not a line of the protocol: {e}, in {start:?}"))
+    ProtocolError(format!("not a valid protocol message: {e}, in {start:?}"))
 }
 
 #[cfg(test)]

@@ -88,7 +88,7 @@ impl Session {
         }
         if init.clients > MAX_CLIENTS {
             return Err(ConfError(format!(
-                "{} clients asked for; at most {MAX_CLIENTS}",
+                "{} clients were requested; this worker supports at most {MAX_CLIENTS}",
                 init.clients
             )));
         }

@@ -48,7 +48,9 @@ impl Steps for CountThenAdd {
         let ttl = want
             .ttl
             .filter(|t| !t.is_zero() && want.mode == Mode::Semaphore)
-            .ok_or_else(|| CallError::definite("this client has semaphores with leases only"))?;
+            .ok_or_else(|| {
+                CallError::definite("this client supports only semaphores with leases")
+            })?;
         Ok(Ask::new(want, ttl, random_owner()))
     }
 

@@ -82,7 +82,7 @@ impl LockClient for PooledSession {
     async fn acquire(&self, want: &Want) -> Result<Grant, CallError> {
         if want.mode != Mode::Exclusive {
             return Err(CallError::definite(
-                "this client has the exclusive mode only",
+                "this client supports only the exclusive mode",
             ));
         }
         let (conn, sent) = (self.borrow().await?, Instant::now());
