@@ -95,7 +95,8 @@ pub(crate) async fn output_of(
     stderr: Stdio,
     stop: impl Future<Output = ()>,
 ) -> Result<Output, String> {
-    let program = std::env::current_exe().map_err(|e| format!("this program's own path: {e}"))?;
+    let program = std::env::current_exe()
+        .map_err(|e| format!("cannot find the path of this executable: {e}"))?;
     let mut command = std::process::Command::new(program);
     command.args(args).stdin(Stdio::null());
     command.envs(crate::passwords::variables());

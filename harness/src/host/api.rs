@@ -77,7 +77,7 @@ pub trait Host: Send + Sync {
     async fn amend_node(&self, index: usize, _change: Amend<'_>) -> Result<(), HostError> {
         Err(HostError::Unavailable {
             what: format!("changing node:{index}"),
-            reason: "somebody else started it".into(),
+            reason: "Fencepost did not start this server".into(),
             hint: "let the run start its servers".into(),
         })
     }

@@ -193,7 +193,7 @@ async fn names(engine: &Engine, wanted: &Containers) -> Result<Vec<String>, Host
             None => {
                 return Err(refused(
                     service,
-                    "no container of this compose service runs",
+                    "no container of this compose service is running",
                 ));
             }
         }
@@ -207,13 +207,13 @@ fn node(
     seen: &ContainerInspectResponse,
     addr: std::net::Ipv4Addr,
 ) -> Result<Node, HostError> {
-    let pid = main_pid(seen).ok_or_else(|| refused(name, "it does not run"))?;
+    let pid = main_pid(seen).ok_or_else(|| refused(name, "it is not running"))?;
     if seen.state.as_ref().and_then(|s| s.paused) == Some(true) {
         return Err(refused(name, "it is paused"));
     }
     let stopped = |pid: &i32| Stat::of(*pid).is_some_and(|s| s.is_stopped());
     if proc::tree(pid).iter().any(stopped) {
-        return Err(refused(name, "processes of it are stopped already"));
+        return Err(refused(name, "some of its processes are already stopped"));
     }
     let own = seen.name.as_deref().unwrap_or(name).trim_start_matches('/');
     let unit = Unit::new(UnitId::Node(index), own.into(), addr, None);
@@ -306,22 +306,26 @@ impl Host for Attached {
         let node = self.node(index)?;
         let name = node.unit.name();
         if data != DataFate::Kept {
-            return Err(refused(name, "its data is not ours to wipe or set back"));
+            return Err(refused(
+                name,
+                "Fencepost does not manage its data, so cannot wipe it or roll it back",
+            ));
         }
         self.kill_node(index).await?;
         let seen = self.start_in_its_place(node).await?;
-        let pid = main_pid(&seen).ok_or_else(|| refused(name, "it ended again at once"))?;
+        let pid = main_pid(&seen)
+            .ok_or_else(|| refused(name, "it exited immediately after the restart"))?;
         node.unit.set_pid(Some(pid));
         node.unit.set_netns(format!("/proc/{pid}/ns/net").into());
         let addrs = running::networks(&seen);
         if addrs.iter().any(|(_, addr)| *addr == node.unit.addr()) {
             return Ok(());
         }
-        let reason = format!("it came back without its address {}", node.unit.addr());
+        let reason = format!("it restarted without its address {}", node.unit.addr());
         Err(HostError::Unavailable {
             what: format!("container {name}"),
             reason,
-            hint: "give it a fixed one (ipv4_address in the compose file)".into(),
+            hint: "give it a fixed address (ipv4_address in the compose file)".into(),
         })
     }
 
@@ -337,7 +341,7 @@ impl Host for Attached {
     async fn snapshot_node(&self, index: usize, _label: &str) -> Result<(), HostError> {
         Err(refused(
             self.node(index)?.unit.name(),
-            "its data is not ours to copy",
+            "Fencepost does not manage its data, so cannot copy it",
         ))
     }
 

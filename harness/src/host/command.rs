@@ -71,6 +71,6 @@ fn program(name: &str) -> Result<PathBuf, HostError> {
     spawn::find_program(name).ok_or_else(|| HostError::Unavailable {
         what: format!("command {name}"),
         reason: "it is not on PATH".into(),
-        hint: "install it, or write its whole path".into(),
+        hint: "install it, or give its full path".into(),
     })
 }

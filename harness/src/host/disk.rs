@@ -41,9 +41,9 @@ impl Disk {
         }
         if let Some(reason) = machine.site.no_network_faults() {
             return Err(HostError::Unavailable {
-                what: format!("a disk of its own for {id}"),
+                what: format!("a separate disk for {id}"),
                 reason: format!("no mount namespace: {reason}"),
-                hint: "run as root, or on docker".into(),
+                hint: "run as root, or use --on docker".into(),
             });
         }
         let below = match spec.layered {
@@ -146,7 +146,7 @@ impl Disk {
     pub(crate) fn lost(id: UnitId, logs: &Path) -> HostError {
         HostError::Unavailable {
             what: format!("the layered disk of {id}"),
-            reason: "its process ended while the run went on".into(),
+            reason: "its process exited during the run".into(),
             hint: format!("see its log in {}", logs.display()),
         }
     }

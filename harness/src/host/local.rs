@@ -322,7 +322,7 @@ fn loopback_reason() -> Option<String> {
     match namespace::mode() {
         Some(Isolation::Root | Isolation::User) => None,
         Some(Isolation::Loopback { reason }) => Some(reason.clone()),
-        None => Some("this process entered no namespace of its own".into()),
+        None => Some("this process has not entered a private namespace".into()),
     }
 }
 

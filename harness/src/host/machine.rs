@@ -158,7 +158,7 @@ impl Machine {
         Err(HostError::Unavailable {
             what: "stopping the run".into(),
             reason: format!("processes {left:?} ignore SIGKILL"),
-            hint: "they wait for a device; see their state in /proc".into(),
+            hint: "they may be blocked on a device; check their state in /proc".into(),
         })
     }
 }

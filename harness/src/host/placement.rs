@@ -42,7 +42,10 @@ impl Placement {
         found.ok_or_else(|| HostError::Unavailable {
             what: format!("placement of {id}"),
             reason: format!("no engine {name} is ready"),
-            hint: format!("from 0 on there are {}", engines.join(", ")),
+            hint: format!(
+                "use one of these engines, by name or by number from 0: {}",
+                engines.join(", ")
+            ),
         })
     }
 }
@@ -60,7 +63,7 @@ mod tests {
         assert_eq!([0, 1, 2, 3].map(UnitId::Worker).map(of), [0, 1, 2, 0]);
         for node in [0, 1] {
             let why = placement.of(UnitId::Node(node), &["a", "c"]).unwrap_err();
-            assert!(why.to_string().ends_with("there are a, c"), "{why}");
+            assert!(why.to_string().ends_with("from 0: a, c"), "{why}");
         }
     }
 }

@@ -204,7 +204,7 @@ pub fn directory() -> Result<PathBuf, HostError> {
     if !meta.is_dir() || meta.uid() != nix::unistd::getuid().as_raw() || meta.mode() & 0o077 != 0 {
         return Err(HostError::Unavailable {
             what: dir.display().to_string(),
-            reason: "not a directory of this user's own with mode 0700".into(),
+            reason: "it must be a directory that this user owns, with mode 0700".into(),
             hint: "remove it, or set XDG_RUNTIME_DIR to a directory of your own".into(),
         });
     }

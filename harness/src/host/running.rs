@@ -45,7 +45,7 @@ impl Network {
         let wrong = |reason: &str| unusable(&name, reason);
         if seen.driver.as_deref() != Some("bridge") {
             return Err(wrong(
-                "workers can be plugged into networks of the driver `bridge` only",
+                "workers can only join networks that use the `bridge` driver",
             ));
         }
         let configs = seen.ipam.iter().flat_map(|i| i.config.iter().flatten());
@@ -109,9 +109,12 @@ impl Network {
         } else {
             starts.into_iter().find(free)
         };
-        found
-            .map(Ipv4Addr::from)
-            .ok_or_else(|| unusable(&self.name, "it has no room for workers"))
+        found.map(Ipv4Addr::from).ok_or_else(|| {
+            unusable(
+                &self.name,
+                "its subnet has too few free addresses for workers",
+            )
+        })
     }
 }
 
@@ -119,7 +122,7 @@ fn unusable(name: &str, reason: &str) -> HostError {
     HostError::Unavailable {
         what: format!("network {name}"),
         reason: reason.into(),
-        hint: "say `endpoints` instead of containers: faults then act on workers".into(),
+        hint: "set `endpoints` instead of containers: faults then act on workers".into(),
     }
 }
 
@@ -166,8 +169,11 @@ pub(super) fn shared(
         None => common.next(),
     };
     found.cloned().ok_or_else(|| match wanted {
-        Some(name) => unusable(name, "not all containers are in it"),
-        None => unusable("of the containers", "there is none that all of them are in"),
+        Some(name) => unusable(name, "not all containers are connected to it"),
+        None => unusable(
+            "of the containers",
+            "the containers have no network in common",
+        ),
     })
 }
 

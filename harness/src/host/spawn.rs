@@ -144,7 +144,7 @@ impl Inside {
         // This must follow the last change of credentials, which would reset it.
         nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
         if nix::unistd::getppid().as_raw() != self.parent {
-            return Err(io::Error::other("the harness is gone"));
+            return Err(io::Error::other("the harness has exited"));
         }
         Ok(())
     }
@@ -171,10 +171,10 @@ async fn keeper_spawn(mut command: Command) -> io::Result<Child> {
     });
     keeper
         .send(job)
-        .map_err(|_| io::Error::other("the thread that starts processes is gone"))?;
+        .map_err(|_| io::Error::other("the thread that starts processes has exited"))?;
     result
         .await
-        .map_err(|_| io::Error::other("the thread that starts processes is gone"))?
+        .map_err(|_| io::Error::other("the thread that starts processes has exited"))?
 }
 
 /// Waits for a child in the background. Its unit has a pid until the child exits.

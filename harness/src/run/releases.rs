@@ -26,10 +26,14 @@ pub(crate) fn nodes(
 ) -> Result<Vec<NodeSpec>, String> {
     let mut all = Vec::new();
     for release in wanted {
-        let cannot = |why: &str| format!("cannot come back as release {}: {why}", release.number);
+        let cannot = |why: &str| format!("cannot restart as release {}: {why}", release.number);
         match host {
             None => return Err(cannot("its servers are external; let the run start them")),
-            Some(HostKind::Local) => return Err(cannot("PATH has only one, use --on docker")),
+            Some(HostKind::Local) => {
+                return Err(cannot(
+                    "the local host has only the release on PATH; use --on docker",
+                ));
+            }
             Some(HostKind::Docker | HostKind::Swarm) => {}
         }
         if service.server_version.is_none() {
@@ -42,16 +46,16 @@ pub(crate) fn nodes(
             .all(|r| is_release(&service.version, &r.number))
         {
             return Err(cannot(
-                "it is that already, begin with another `params.release`",
+                "the servers already run that release; start from another `params.release`",
             ));
         }
         for node in nodes {
             if node.layered || node.tmpfs_bytes.is_some() {
                 return Err(cannot(
-                    "its disk is in one container only, leave out `disk` and `disk_mb`",
+                    "its disk cannot move to another container; remove `disk` and `disk_mb`",
                 ));
             }
-            let none = || cannot("no image of ours has it, give the fault an `image`");
+            let none = || cannot("no built-in image has that release; give the fault an `image`");
             all.push(node_in(node, release).ok_or_else(none)?);
         }
     }
@@ -112,8 +116,11 @@ mod tests {
         );
         for (refused, why) in [
             (recipes(etcd, etcd, "3.4.23", Local), "use --on docker"),
-            (recipes(etcd, redis, "7.0.15", Docker), "no image of ours"),
-            (recipes(redis, redis, "8.0.2", Docker), "that already"),
+            (recipes(etcd, redis, "7.0.15", Docker), "no built-in image"),
+            (
+                recipes(redis, redis, "8.0.2", Docker),
+                "already run that release",
+            ),
             (recipes(redis, "disk-full", "0.1.0", Docker), "its disk"),
         ] {
             assert!(refused.unwrap_err().contains(why), "{why}");

@@ -222,7 +222,7 @@ impl TransferLeader for Control {
     async fn transfer(&self, to: Option<ProcId>) -> Result<(), String> {
         let (ids, leader) = self.ids().await;
         let from = ids.iter().position(|id| *id == Some(leader));
-        let from = from.ok_or("no node leads now")?;
+        let from = from.ok_or("no node is currently the leader")?;
         let target = match to {
             Some(ProcId::Node(n)) => ids.get(n as usize).copied().flatten(),
             Some(other) => return Err(format!("{other} is not an etcd node")),

@@ -248,7 +248,10 @@ impl TransferLeader for Control {
     /// Transfers the leadership. `_to` is ignored, because the current leader chooses its
     /// successor.
     async fn transfer(&self, _to: Option<ProcId>) -> Result<(), String> {
-        let leader = self.leader_index().await.ok_or("no node leads now")?;
+        let leader = self
+            .leader_index()
+            .await
+            .ok_or("no node is currently the leader")?;
         let path = "/v1/admin/transfer-leader";
         self.post(ProcId::Node(leader as u32), path, json!({}))
             .await
@@ -274,7 +277,7 @@ impl Membership for Control {
 
     async fn make_room(&self, via: ProcId, old: Member) -> Result<(), String> {
         let next = self.read(via, "/v1/members").await?["next"].as_u64();
-        let next = next.ok_or("its members name no next number")?;
+        let next = next.ok_or("the response from /v1/members has no `next` replica id")?;
         let peer = self.peer(old.node)?;
         self.replicas[self.cluster.index(old.node)?].store(next, Relaxed);
         let joins = |spec: &mut NodeSpec| {
@@ -318,7 +321,7 @@ impl Admin for Control {
     async fn buckets(&self, via: ProcId) -> Result<Vec<u64>, String> {
         let told = self.read(via, "/v1/buckets").await?;
         if told["moving"] != 0 {
-            return Err(format!("{} are still to move", told["moving"]));
+            return Err(format!("{} buckets are still moving", told["moving"]));
         }
         Vec::deserialize(&told["kept"]).map_err(|e| e.to_string())
     }

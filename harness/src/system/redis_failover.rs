@@ -372,7 +372,7 @@ impl Promote for Control {
             return Ok(());
         }
         Err(format!(
-            "{told} of {} sentinels could be told",
+            "only {told} of {} sentinels could be pointed at the new primary",
             self.sentinels.len()
         ))
     }

@@ -19,7 +19,9 @@ pub(crate) fn enter(running: Option<Running>, host: HostKind) -> Result<(), Stri
         _ => Vec::new(),
     };
     for server in &external {
-        reach(server).map_err(|e| format!("{server}: {e}: is it up, and is this its port?"))?;
+        reach(server).map_err(|e| {
+            format!("{server}: {e}; check that the server is running and that the port is correct")
+        })?;
         host::external::resolve(server);
     }
     if !external.is_empty() || heal::owes() {

@@ -11,7 +11,9 @@ use crate::worker::launch;
 pub(crate) fn own(subcommand: &str) -> Result<Vec<String>, RunError> {
     let path = match std::env::var_os("FENCEPOST_PROGRAM") {
         Some(path) => path.into(),
-        None => std::env::current_exe().map_err(RunError::io("this program's own path"))?,
+        None => {
+            std::env::current_exe().map_err(RunError::io("finding the path of this executable"))?
+        }
     };
     Ok(vec![path.display().to_string(), subcommand.into()])
 }

@@ -11,7 +11,8 @@ const SHOWN: usize = 160;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum WorkerError {
     #[error(
-        "worker:{worker} printed line {line}, which is no line of the protocol ({why}): `{text}`; see `fencepost explain worker-protocol`"
+        "worker:{worker} printed line {line}, which is not a valid protocol message ({why}): \
+         `{text}`; see `fencepost explain worker-protocol`"
     )]
     Rubbish {
         worker: usize,
@@ -19,9 +20,7 @@ pub(crate) enum WorkerError {
         why: String,
         text: String,
     },
-    #[error(
-        "worker:{worker} answered request {id} once more at line {line}, after its answer was read: `{text}`"
-    )]
+    #[error("worker:{worker} sent a second response to request {id} at line {line}: `{text}`")]
     Twice {
         worker: usize,
         line: u64,
@@ -29,7 +28,8 @@ pub(crate) enum WorkerError {
         text: String,
     },
     #[error(
-        "worker:{worker} speaks of request {id} at line {line}, but was never sent one: `{text}`"
+        "worker:{worker} refers to request {id} at line {line}, but no such request was sent: \
+         `{text}`"
     )]
     NotAsked {
         worker: usize,
@@ -38,7 +38,8 @@ pub(crate) enum WorkerError {
         text: String,
     },
     #[error(
-        "worker:{worker} did not answer request {id} ({op}) within {ms} ms, and nothing paused it"
+        "worker:{worker} did not answer request {id} ({op}) within {ms} ms, although no fault had \
+         paused it"
     )]
     Hung {
         worker: usize,
@@ -71,9 +72,9 @@ pub(crate) enum WorkerError {
 /// What is wrong with a response to `init`. The subject of each message is the worker.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum BadGreeting {
-    #[error("speaks protocol {0}, this harness {VERSION}")]
+    #[error("speaks protocol {0}, but this harness requires protocol {VERSION}")]
     Version(u32),
-    #[error("carries at most 0 clients, but needs at least one")]
+    #[error("declares a maximum of 0 clients, but must support at least one")]
     NoClients,
     #[error("refused to start: {0}")]
     Refused(Arc<str>),
@@ -89,7 +90,7 @@ pub(super) fn greeting(answer: Answer) -> Result<Hello, BadGreeting> {
         Answer::Hello(hello) => Ok(hello),
         Answer::Fail(why) | Answer::Info(why) => Err(BadGreeting::Refused(why)),
         _ => Err(BadGreeting::Refused(
-            "its response is not a greeting".into(),
+            "its response is not a valid response to `init`".into(),
         )),
     }
 }

@@ -330,8 +330,9 @@ impl Session {
             FromWorker::Unasked(id) if self.abandoned.remove(&id) => Ok(Heard::Late),
             FromWorker::Unasked(id) if self.stack_request.take_if(|open| *open == id).is_some() => {
                 let stacks = stack::parse(self.link.last_line());
-                self.stacks =
-                    Some(stacks.map_err(|e| self.rubbish(format!("in the answer to stack: {e}")))?);
+                self.stacks = Some(
+                    stacks.map_err(|e| self.rubbish(format!("in the response to stack: {e}")))?,
+                );
                 Ok(Heard::Late)
             }
             FromWorker::Unasked(id) => Err(self.unasked(id)),

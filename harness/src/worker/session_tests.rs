@@ -138,23 +138,23 @@ fn every_misbehaviour_names_its_line() {
     let cases = [
         (
             claims.to_owned() + claims,
-            "worker:3 answered request 1 once more at line 2, after",
+            "worker:3 sent a second response to request 1 at line 2:",
         ),
         (
             "{\"id\":9,\"type\":\"ok\"}\n".into(),
-            "worker:3 speaks of request 9 at line 1, but was never sent one",
+            "worker:3 refers to request 9 at line 1, but no such request was sent",
         ),
         (
             claims.to_owned() + "hello\n",
-            "worker:3 printed line 2, which is no line of the protocol (expected a JSON object",
+            "worker:3 printed line 2, which is not a valid protocol message (expected a JSON object",
         ),
         (
             "{\"id\":1,\"type\":\"ok\",\"value\":{}}\n".into(),
-            "in the answer to ping: missing field `claims`",
+            "in the response to ping: missing field `claims`",
         ),
         (
             "{\"event\":\"lost\",\"key\":\"k\",\"owner\":\"o\",\"after\":5}\n".into(),
-            "speaks of request 5 at line 1",
+            "refers to request 5 at line 1",
         ),
         ("{\"event\":\"queued\",\"id\":1}\n".into(), "request 1"),
         ("\u{1}\u{2}\n".into(), "`··`"),

@@ -72,7 +72,7 @@ fn a_wrong_address_is_named_before_anything_starts() {
     assert_eq!(code(&out), 3, "{}", told(&out));
     let said = stderr(&out);
     assert!(said.contains(&addr), "{said}");
-    assert!(said.contains("is this its port?"), "{said}");
+    assert!(said.contains("the port is correct"), "{said}");
     assert_eq!(said.lines().count(), 1, "{said}");
     assert!(!dir.path().join("run").exists());
 }

@@ -74,7 +74,7 @@ const RUBBISH: &[Case] = &[
         "acquire",
         "says",
         r#"{"id":@,"type":"ok"}"#,
-        "in the answer to acquire: missing field `value`",
+        "in the response to acquire: missing field `value`",
     ),
     (
         "acquire",
@@ -110,7 +110,7 @@ const RUBBISH: &[Case] = &[
         "acquire",
         "says",
         r#"{"id":@,"type":"ok","error":"busy"}"#,
-        "an ok carries an `error`",
+        "an ok response must not have an `error`",
     ),
     (
         "acquire",
@@ -129,19 +129,19 @@ const RUBBISH: &[Case] = &[
         "ping",
         "says",
         r#"{"id":@,"type":"ok","value":{}}"#,
-        "in the answer to ping: missing field `claims`",
+        "in the response to ping: missing field `claims`",
     ),
     (
         "release",
         "says",
         r#"{"id":@,"type":"ok","value":{"held":"yes"}}"#,
-        "in the answer to release",
+        "in the response to release",
     ),
     (
         "read",
         "says",
         r#"{"id":@,"type":"ok","value":{"value":1.5}}"#,
-        "in the answer to read",
+        "in the response to read",
     ),
 ];
 
@@ -150,43 +150,43 @@ const FOREIGN: &[Case] = &[
         "acquire",
         "says",
         r#"{"id":0,"type":"fail"}"#,
-        "speaks of request 0 at line",
+        "refers to request 0 at line",
     ),
     (
         "acquire",
         "says",
         r#"{"id":99@,"type":"fail"}"#,
-        "speaks of request 99",
+        "refers to request 99",
     ),
     (
         "acquire",
         "says",
         r#"{"id":1,"type":"fail"}"#,
-        "answered request 1 once more at line",
+        "sent a second response to request 1 at line",
     ),
     (
         "acquire",
         "says",
         r#"{"id":@,"type":"fail"}\n{"id":@,"type":"fail"}"#,
-        "once more at line",
+        "sent a second response to request",
     ),
     (
         "acquire",
         "says",
         r#"{"id":@,"type":"ok","value":{"owner":"o","after":99@}}"#,
-        "speaks of request 99",
+        "refers to request 99",
     ),
     (
         "acquire",
         "says",
         r#"{"event":"queued","id":99@}"#,
-        "speaks of request 99",
+        "refers to request 99",
     ),
     (
         "acquire",
         "says",
         r#"{"event":"lost","key":"L0","owner":"o","after":99@}"#,
-        "speaks of request 99",
+        "refers to request 99",
     ),
 ];
 
@@ -233,19 +233,19 @@ const BEGINS: &[Case] = &[
         "init",
         "says",
         r#"{"id":@,"type":"ok","value":{"protocol":2,"name":"x","clients":1}}"#,
-        "speaks protocol 2, this harness 1",
+        "speaks protocol 2, but this harness requires protocol 1",
     ),
     (
         "init",
         "says",
         r#"{"id":@,"type":"ok","value":{"protocol":1,"name":"x","clients":0}}"#,
-        "carries at most 0 clients",
+        "declares a maximum of 0 clients",
     ),
     (
         "init",
         "says",
         r#"{"id":@,"type":"ok","value":{"protocol":1}}"#,
-        "in the answer to init: missing field `name`",
+        "in the response to init: missing field `name`",
     ),
 ];
 

@@ -54,12 +54,12 @@ fn rubbish() {
 
 #[test]
 fn an_answer_given_twice() {
-    misbehaves("twice", "worker:0 answered request");
+    misbehaves("twice", "worker:0 sent a second response to request");
 }
 
 #[test]
 fn an_answer_to_nothing() {
-    misbehaves("unasked", "worker:0 speaks of request 999999 at line");
+    misbehaves("unasked", "worker:0 refers to request 999999 at line");
 }
 
 #[test]

@@ -86,7 +86,7 @@ impl Outcome {
 
     /// What went wrong, if anything did.
     pub(crate) fn trouble(&self) -> Option<String> {
-        let short = || "no cycle was over within the turn; give it more --seconds".to_owned();
+        let short = || "no lock cycle completed during the measurement; raise --seconds".to_owned();
         let none = self.cycles == 0 && self.failures == 0;
         self.why.clone().or_else(|| none.then(short))
     }

@@ -69,7 +69,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Err(e) => {
             return fail(
                 exit::HARNESS,
-                format!("no directory for the servers' logs: {e}"),
+                format!("cannot create a directory for the servers' logs: {e}"),
             );
         }
     };

@@ -370,7 +370,7 @@ fn keep(origin: &Origin, here: &Path) -> Result<PathBuf, Box<dyn std::error::Err
             Err(e) if e.kind() == ErrorKind::AlreadyExists => None,
             made => Some(made.map(|f| (p, f))),
         })
-        .ok_or("no name is free")??;
+        .ok_or("all candidate file names are taken; remove old disagreement-*.jsonl files")??;
     let mut out = Writer::new(BufWriter::new(file));
     out.write_all(&history.events)?;
     out.flush()?;

@@ -111,8 +111,9 @@ impl Seen {
                  (`fencepost list models` has the others)"
             ),
             None => format!(
-                "a history needs --model, and none knows all of this one's operations ({held}): `fencepost list \
-                 models` says what each knows, --map and --ignore do the rest"
+                "a history needs --model, and no model supports all of its operations ({held}): \
+                 see `fencepost list models`, then rename operations with --map or skip them with \
+                 --ignore"
             ),
         }
     }

@@ -141,7 +141,7 @@ impl Runs {
             .map(|(name, value)| launch::assignment(&format!("{name}={value}")));
         let env: Vec<String> = env
             .collect::<Result<_, _>>()
-            .map_err(|e| format!("`env` has a wrong name: {e}"))?;
+            .map_err(|e| format!("`env` has an invalid name: {e}"))?;
         let workers: Vec<String> = workers
             .iter()
             .map(|line| with_variables(&env, line))
@@ -216,7 +216,7 @@ impl Runs {
             } else {
                 Selection::new
             };
-            select(&self.cases).map_err(|e| format!("`cases` has a wrong entry: {e}"))?;
+            select(&self.cases).map_err(|e| format!("`cases` has an invalid entry: {e}"))?;
             test.case = Some(self.cases.join(","));
         }
         Ok(planned)

@@ -290,7 +290,7 @@ fn baseline(path: &Path, planned: &[Planned]) -> Result<Vec<Row>, String> {
     let shown = path.display();
     let names: BTreeSet<String> = changed.into_iter().map(|r| r.planned.scenario).collect();
     for name in &names {
-        eprintln!("warning: {shown}: `{name}` has changed since, and is not compared");
+        eprintln!("warning: {shown}: `{name}` has changed since the baseline, and is not compared");
     }
     match noise::can_tell(&same, planned) {
         Err(e) if names.is_empty() => Err(format!("--baseline {shown}: {e}")),

@@ -84,7 +84,7 @@ impl Exec<'_> {
             }
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
-        Err(failed("the engine shows no process of it".into()))
+        Err(failed("Docker reports no process for it".into()))
     }
 
     /// The program's arguments, with [`IMAGE_WORKDIR`] filled in.
@@ -180,7 +180,7 @@ impl Exec<'_> {
             StartExecResults::Attached { output, .. } => Ok(output),
             StartExecResults::Detached => Err(HostError::Docker {
                 what: self.spec.program.clone(),
-                reason: "the engine attached no output".into(),
+                reason: "Docker did not attach to the command's output".into(),
             }),
         }
     }

@@ -407,7 +407,9 @@ pub(super) fn can_plug() -> Result<(), HostError> {
             .into(),
     };
     if namespace::mode().is_some_and(|m| !matches!(m, namespace::Isolation::Loopback { .. })) {
-        return Err(refused("this process is in a namespace of its own".into()));
+        return Err(refused(
+            "this process has already entered a private namespace".into(),
+        ));
     }
     NetNs::create().map(|_| ()).map_err(|e| {
         refused(format!(

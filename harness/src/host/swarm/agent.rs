@@ -99,7 +99,7 @@ pub async fn serve(brief: &Brief, base: Ipv4Addr, index: usize) -> Result<(), Ho
     tokio::select! {
         () = agent.dismissed.notified() => {}
         () = accept => eprintln!("the agent accepts no more connections"),
-        () = silence => eprintln!("the agent hears nothing of its controller"),
+        () = silence => eprintln!("the agent has lost contact with its controller"),
         _ = engine_gone.next() => {}
         _ = task.fill_buf() => {}
     }

@@ -147,8 +147,8 @@ async fn sweep(docker: &Docker, brief: &Brief, engines: &[String]) -> Result<(),
     }
     Err(HostError::Unavailable {
         what: "cleaning the swarm".into(),
-        reason: format!("nobody knows what is left on {}", failed.join(", ")),
-        hint: "run `fencepost heal` on any manager when it is back".into(),
+        reason: format!("cannot confirm the cleanup on {}", failed.join(", ")),
+        hint: "run `fencepost heal` on any manager when those engines are reachable again".into(),
     })
 }
 

@@ -96,7 +96,7 @@ async fn meet(
     };
     if version != super::call::build() {
         return Err(failed(format!(
-            "it is another build of this program, {version}"
+            "it runs a different build of Fencepost, {version}"
         )));
     }
     let peer = Peer::new(agent, stay, run_dir.join("logs"));

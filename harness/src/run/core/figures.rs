@@ -140,8 +140,8 @@ impl Figures {
         let (_, asked) = self.acquires();
         let (error, n) = self.most_frequent_error().unwrap_or(("", 0));
         format!(
-            "no acquire was granted before any fault: {asked} failed, the most frequent error of the worker ({n} times): {error}; \
-             is it made for this service?"
+            "no acquire was granted before any fault: {asked} failed; the worker's most frequent \
+             error ({n} times) was: {error}; check that the worker is written for this service"
         )
     }
 

@@ -288,7 +288,7 @@ fn misbehaviour_ends_the_run_keeps_the_history_and_names_the_line() {
         ("exit", "worker:0 died: exit status: 0; it had printed"),
         (
             "{\"id\":1,\"type\":\"ok\"}\n",
-            "worker:0 answered request 1 once more at line",
+            "worker:0 sent a second response to request 1 at line",
         ),
     ] {
         let odd = move |worker: usize, id: u64, op: &Op| {

@@ -152,7 +152,7 @@ impl TransferLeader for Hooks {
     async fn transfer(&self, to: Option<ProcId>) -> Result<(), String> {
         let leads = self.leading().await;
         let taker = self.taker(to, leads).await?;
-        let at = leads.ok_or("no server leads now")?;
+        let at = leads.ok_or("no server is currently the leader")?;
         self.run("transfer", at, Some(taker)).await.map(|_| ())
     }
 }
@@ -171,7 +171,7 @@ impl ServerClock for Hooks {
     async fn server_time(&self, id: ProcId) -> Result<Duration, String> {
         let node = self.taker(Some(id), None).await?;
         let said = self.run("clock", node, None).await?;
-        time(&said).ok_or_else(|| format!("no time in {:?}", excerpt(&said)))
+        time(&said).ok_or_else(|| format!("cannot find a time in the output {:?}", excerpt(&said)))
     }
 }
 

@@ -224,7 +224,8 @@ impl Described {
         };
         let filler = self.known.filler(host.site(), 0);
         let said = filler.run(host, "version", command).await?;
-        version_in(&said).ok_or_else(|| format!("no version in {:?}", excerpt(&said)))
+        version_in(&said)
+            .ok_or_else(|| format!("cannot find a version in the output {:?}", excerpt(&said)))
     }
 }
 

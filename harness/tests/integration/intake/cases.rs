@@ -184,7 +184,7 @@ pub fn cases() -> Vec<Case> {
             events("0 invoke acquire {}\n0 ok acquire {\"owner\":\"a\",\"fence\":-1}"),
             &["--model", "fenced-mutex"],
             6,
-            &["fence -1 is no fence"],
+            &["fence -1 is not a valid fencing token"],
         ),
         case(
             "leases ran out",

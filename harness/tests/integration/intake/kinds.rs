@@ -130,7 +130,7 @@ pub fn values() -> Vec<Case> {
             events("0 invoke acquire\n0 ok acquire {\"fence\":\"+7\"}"),
             &["--model", "fenced-mutex"],
             6,
-            &["\"+7\" is no fence"],
+            &["\"+7\" is not a valid fencing token"],
         ),
     ]
 }
@@ -230,7 +230,7 @@ pub fn names() -> Vec<Case> {
             events(gone),
             REGISTER,
             6,
-            &["line 3", "a invokes write after its info"],
+            &["line 3", "a invokes write after an info"],
         ),
         case(
             "a log line without its process",
@@ -282,7 +282,7 @@ pub fn names() -> Vec<Case> {
             "PK\u{3}\u{4}\0\0\0",
             REGISTER,
             6,
-            &["packed with zip"],
+            &["compressed with zip"],
         ),
     ]
 }

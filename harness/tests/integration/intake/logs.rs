@@ -284,7 +284,12 @@ fn tables_as_spreadsheets_save_them() {
         6,
         "check its quotes",
     );
-    expect(TABLE.replace(",8", ",1.2E+15"), FENCED, 6, "is no fence");
+    expect(
+        TABLE.replace(",8", ",1.2E+15"),
+        FENCED,
+        6,
+        "is not a valid fencing token",
+    );
     let operations = "who,op,value,from,to\na,write,1,1,2\na,write,2,3,4\nb,read,1,5,6\n";
     expect(
         operations,

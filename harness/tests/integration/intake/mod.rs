@@ -207,8 +207,8 @@ fn damaged_compression_says_where_and_judges_the_rest() {
     for (packed, says) in [
         (&ended[..], "the gzip stream is damaged"),
         (&changed[..], "the gzip stream is damaged"),
-        (&good[..middle], "the gzip stream is cut"),
-        (&good[..good.len() - 4], "the gzip stream is cut"),
+        (&good[..middle], "the gzip stream is truncated"),
+        (&good[..good.len() - 4], "the gzip stream is truncated"),
     ] {
         let (code, text) = through_pipe(packed, &["--model", "register"]);
         assert_eq!(code, 6, "{text}");

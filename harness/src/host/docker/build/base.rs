@@ -27,7 +27,9 @@ pub(super) async fn ensure(docker: &Docker, suite: &str, say: &Say) -> Result<St
     say.line(&format!("pulling {theirs}"));
     match pull(docker, &theirs, say).await {
         Ok(()) => return Ok(theirs),
-        Err(reason) => say.line(&format!("no registry ({reason}): debootstrap instead")),
+        Err(reason) => say.line(&format!(
+            "cannot pull from the registry ({reason}); using debootstrap instead"
+        )),
     }
     debootstrap(docker, suite, &ours, say).await?;
     Ok(ours)
@@ -65,8 +67,8 @@ async fn debootstrap(docker: &Docker, suite: &str, name: &str, say: &Say) -> Res
     let last = tell_lines(child.stdout.take(), say).await;
     let status = child.wait().await.map_err(HostError::io("debootstrap"))?;
     if !status.success() {
-        let hint =
-            "see whether a Debian mirror is reachable; FENCEPOST_DEBIAN_MIRROR names another";
+        let hint = "check that a Debian mirror is reachable, or set FENCEPOST_DEBIAN_MIRROR to another \
+             one";
         return Err(unavailable(format!("debootstrap {status}: {last}"), hint));
     }
     import(docker, &root, name, say).await

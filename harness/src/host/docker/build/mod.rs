@@ -61,7 +61,8 @@ pub async fn ensure(docker: &Docker, recipe: &Recipe<'_>, say: &Say) -> Result<I
 /// # Errors
 /// The same as for [`ensure`].
 pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
-    let own = std::env::current_exe().map_err(HostError::io("this program's own path"))?;
+    let own =
+        std::env::current_exe().map_err(HostError::io("finding the path of this executable"))?;
     let bytes = std::fs::read(&own).map_err(HostError::io(own.display()))?;
     let hash = fnv(ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref());
     // A swarm tries to pull an image before starting it. This one runs with privileges, so its name
@@ -93,7 +94,7 @@ pub async fn named(docker: &Docker, name: &str, say: &Say) -> Result<Image, Host
             .await
             .map_err(|reason| HostError::Unavailable {
                 what: format!("image {name}"),
-                reason: format!("not here, and the pull failed: {reason}"),
+                reason: format!("not found locally, and the pull failed: {reason}"),
                 hint: "check its name, run `docker login` if it is private, or leave out --image to use one built from Debian packages".into(),
             })?;
     }
@@ -221,7 +222,7 @@ async fn remove(docker: &Docker, id: &str) {
         .v(true)
         .build();
     if let Err(e) = docker.remove_container(id, Some(options)).await {
-        tracing::warn!("container {id} of a build is left: {e}");
+        tracing::warn!("cannot remove build container {id}: {e}");
     }
 }
 
