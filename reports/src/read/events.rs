@@ -24,7 +24,9 @@ pub(crate) fn events(path: &Path, mut each: impl FnMut(Event) -> bool) -> Vec<St
                     return odd;
                 }
             }
-            Err(e) => odd.push(format!("The history is read only as far as this: {e}.")),
+            Err(e) => odd.push(format!(
+                "The history could only be read up to this error: {e}."
+            )),
         }
     }
     odd.extend(
