@@ -309,7 +309,7 @@ impl Api {
             }
             Outcome::DefiniteFail(CallError::local(
                 "no_leader",
-                "the nodes send each other away",
+                "the nodes keep redirecting to each other; no leader was found",
                 Retry::Later,
             ))
         };
@@ -439,7 +439,7 @@ pub(crate) fn acquire_body(session: &str, options: &AcquireOptions) -> Value {
 /// another lock.
 fn path_of(name: &str, verb: &str) -> Result<String, CallError> {
     if name.split('/').any(|part| matches!(part, "." | "..")) {
-        let why = "lock name: must not have . or .. as a part";
+        let why = "lock name: must not have . or .. as a path segment";
         return Err(CallError::local("bad_request", why, Retry::No));
     }
     Ok(format!("/v1/locks/{}{verb}", percent_encode(name)))

@@ -384,7 +384,7 @@ fn is_verdict(error: &CallError) -> bool {
 }
 
 fn lost() -> Failed {
-    let why = "the session was lost before the lock was had";
+    let why = "the session was lost before the lock was acquired";
     Failed {
         error: CallError::local("session_unknown", why, Retry::NewSession),
         decided: true,

@@ -143,7 +143,7 @@ fn watch() {
         }
     });
     if let Err(error) = started {
-        tracing::warn!(%error, "nobody looks whether the clock is set back; a lease may then be believed for too long");
+        tracing::warn!(%error, "cannot start the clock monitor; if the clock is set back, an expired lease may appear valid");
     }
 }
 

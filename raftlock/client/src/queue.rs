@@ -54,7 +54,7 @@ impl Api {
                     None => sent.store(false, Ordering::Relaxed),
                 }
             }
-            let why = "the nodes send each other away";
+            let why = "the nodes keep redirecting to each other; no leader was found";
             Outcome::DefiniteFail(CallError::local("no_leader", why, Retry::Later))
         };
         if let Some(outcome) = clock::timeout(limit, attempts).await {

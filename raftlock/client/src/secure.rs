@@ -44,8 +44,9 @@ impl Security {
         let Some(token) = &self.token else {
             return Ok(None);
         };
-        let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| refused("the bearer token has characters that no header may have"))?;
+        let mut value = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
+            refused("the bearer token has characters that are not allowed in an HTTP header")
+        })?;
         value.set_sensitive(true);
         Ok(Some(value))
     }
@@ -78,7 +79,8 @@ impl Security {
         match is_base(&url) {
             true => Ok(url),
             false => Err(refused(format!(
-                "endpoint {endpoint:?} is none: write host:port, http://host:port or https://host:port"
+                "endpoint {endpoint:?} is invalid: write host:port, http://host:port or \
+                 https://host:port"
             ))),
         }
     }

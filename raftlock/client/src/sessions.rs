@@ -107,7 +107,7 @@ fn open(api: &Api, options: &ClientOptions, name: &str) -> Opening {
             async move { LiveSession::open(&api, options.ttl, &options.label, &name).await },
         );
     let ended = |_| {
-        let why = "the runtime ended that opened the session";
+        let why = "the async runtime that opened the session has shut down";
         CallError::local("transport", why, Retry::OtherNode)
     };
     let opened = opening.map(move |opened| opened.map_err(ended).flatten());

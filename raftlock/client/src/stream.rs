@@ -174,7 +174,7 @@ impl Stream {
     async fn numbered(&self, id: u64, fields: &str) -> Outcome<Line> {
         // 64 bytes are enough for the id and the surrounding JSON.
         if fields.len() + 64 > MESSAGE_LIMIT {
-            let why = "the request is longer than a message may be, 256 KiB";
+            let why = "the request exceeds the message limit of 256 KiB";
             return Outcome::DefiniteFail(CallError::local("too_large", why, Retry::No));
         }
         outcome(self.send(id, fields).await.ok())
@@ -400,7 +400,7 @@ fn messages(lines: impl Iterator<Item = String>) -> Vec<String> {
 
 fn take(inner: &Inner, events: &mpsc::UnboundedSender<Event>, text: &str) {
     let Ok(line) = serde_json::from_str::<Line>(text) else {
-        tracing::warn!(text, "the server sent a line that is no JSON");
+        tracing::warn!(text, "the server sent a line that is not JSON");
         return;
     };
     let event = if let Some(ahead) = line.queued {

@@ -24,33 +24,35 @@ pub fn explain(error: &(dyn Error + 'static)) -> String {
 
 /// Suggests a cause if an error's text is about TLS.
 pub(crate) fn tls_hint(text: &str) -> Option<&'static str> {
-    const WHOSE: &str = "is --ca the authority that signed the node's certificate?";
+    const WHOSE: &str = "check that --ca is the authority that signed the node's certificate";
     const HINTS: [(&str, &str); 7] = [
         // A plain request to a TLS node gets a TLS alert, which is not valid HTTP.
         (
             "invalid HTTP version",
-            "it is not HTTP: does the node want TLS? then name the authority of its certificate, --ca",
+            "the response is not HTTP: if the node uses TLS, pass its CA certificate with --ca",
         ),
         ("UnknownIssuer", WHOSE),
         // The certificate was signed by a different authority with the same name.
         ("BadSignature", WHOSE),
         (
             "NotValidForName",
-            "the node's certificate is for other hosts: reach it by a name that it holds",
+            "the node's certificate is for other hosts: connect with a host name that the \
+             certificate lists",
         ),
         (
             "not valid for name",
-            "the node's certificate is for other hosts: reach it by a name that it holds",
+            "the node's certificate is for other hosts: connect with a host name that the \
+             certificate lists",
         ),
         ("certificate expired", "the node needs a new certificate"),
         (
             "received corrupt message of type",
-            "it is not TLS: does the node have no certificate? then leave out --ca",
+            "the response is not TLS: if the node has no certificate, leave out --ca",
         ),
     ];
     let fitting = HINTS.iter().find(|(word, _)| text.contains(word));
     let other = text
         .contains("invalid peer certificate")
-        .then_some("are --ca and the node's certificate right?");
+        .then_some("check --ca and the node's certificate");
     fitting.map(|(_, hint)| *hint).or(other)
 }
