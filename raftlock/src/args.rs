@@ -85,7 +85,7 @@ pub fn parse_peer(text: &str) -> Result<(u64, String), String> {
     let (id, addr) = text.split_once('=').ok_or("write it as ID=HOST:PORT")?;
     let id = id
         .parse()
-        .map_err(|_| format!("{id:?} is no replica number"))?;
+        .map_err(|_| format!("{id:?} is not a replica number"))?;
     if !addr.contains(':') {
         return Err(format!("{addr:?} has no port"));
     }
@@ -102,9 +102,10 @@ impl TryFrom<ServeArgs> for Config {
             None => ConfigFile::default(),
         };
         let listen = args.listen.or(file.listen);
-        let listen = listen.ok_or("where to listen is not said: --listen 127.0.0.1:7400")?;
+        let listen =
+            listen.ok_or("no listen address is set; pass one, such as --listen 127.0.0.1:7400")?;
         let data = args.data.or(file.data);
-        let data = data.ok_or("where to keep the state is not said: --data DIR")?;
+        let data = data.ok_or("no data directory is set; pass --data DIR")?;
         let mut peers = args.peers;
         if peers.is_empty() {
             let one = |(id, addr): (&String, &String)| parse_peer(&format!("{id}={addr}"));
@@ -221,7 +222,7 @@ mod tests {
         assert_eq!(config.listen, local);
         let why = from_file("listen = \"localhost\"\ndata = \"d\"\n").unwrap_err();
         assert!(
-            why.contains("node.toml:1:10: listen \"localhost\": it names no port"),
+            why.contains("node.toml:1:10: listen \"localhost\": the address has no port"),
             "{why}"
         );
     }

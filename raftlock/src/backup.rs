@@ -52,7 +52,9 @@ impl Backup {
 
     /// Decodes a backup file, and returns it with its checksum.
     pub fn from_bytes(bytes: &[u8]) -> io::Result<(Self, u32)> {
-        let bad = || io::Error::other("it is no backup of this version, or damaged");
+        let bad = || {
+            io::Error::other("the file is damaged, or is not a backup that this version can read")
+        };
         let head = bytes.get(..HEAD).ok_or_else(bad)?;
         let crc = u32::from_le_bytes([head[8], head[9], head[10], head[11]]);
         if head[..8] != *MAGIC || crc32fast::hash(&bytes[HEAD..]) != crc {
@@ -96,7 +98,8 @@ impl Backup {
             let before = machine.restore_epoch();
             if restore_epoch <= before {
                 return Err(io::Error::other(format!(
-                    "its restore epoch is {before} already; name one above that of every earlier restore"
+                    "its restore epoch is already {before}; choose an epoch higher than that of \
+                     every earlier restore"
                 )));
             }
             machine.settle_moves(&map, group);

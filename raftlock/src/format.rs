@@ -53,7 +53,8 @@ fn oldest() -> u32 {
 pub(crate) fn check_known(what: &str, format: u32) -> io::Result<()> {
     match newest() {
         newest if format > newest => Err(io::Error::other(format!(
-            "{what} is of format {format}, and this release knows none above {newest}; use a later release"
+            "{what} has format {format}, but this release only supports formats up to {newest}; \
+             use a later release"
         ))),
         _ => Ok(()),
     }
@@ -133,7 +134,8 @@ impl Formats {
     pub(crate) fn objection(&self, speaks: u32, knows: u32) -> Option<&'static str> {
         if knows == 0 {
             return Some(
-                "its release is from before format 4 and has other Raft messages; stop all replicas, then start this release on each",
+                "its release is from before format 4 and uses incompatible Raft messages; stop \
+                 all replicas, then start this release on each",
             );
         }
         if speaks > newest() {
@@ -141,7 +143,7 @@ impl Formats {
         }
         let knows = knows.max(speaks);
         if knows < self.in_force() {
-            return Some("its release is too old for the format in force; start a later one there");
+            return Some("its release is too old for the active format; upgrade that replica");
         }
         (knows < oldest()).then_some(
             "its release is more than one format older than this one; stop all replicas, then start this release on each",

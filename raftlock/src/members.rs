@@ -83,8 +83,8 @@ impl Members {
         for id in remove {
             match next.list.get_mut(id) {
                 Some(member) if !member.leaving => member.leaving = true,
-                Some(_) => return Err(format!("replica {id} is on its way out already")),
-                None => return Err(format!("replica {id} is no member")),
+                Some(_) => return Err(format!("replica {id} is already being removed")),
+                None => return Err(format!("replica {id} is not a member")),
             }
         }
         for (id, member) in add {
@@ -93,10 +93,11 @@ impl Members {
             next.list.insert(id, member);
         }
         match next.voters().len() {
-            0 => Err("nobody would be left".to_owned()),
+            0 => Err("the change would remove every replica; keep at least one".to_owned()),
             count if count > MOST => Err(format!("{count} replicas are too many; use 1, 3 or 5")),
             count if count.is_multiple_of(2) => Err(format!(
-                "{count} replicas bear no more failures than {}; use 1, 3 or 5: several can be added or removed at once",
+                "{count} replicas tolerate no more failures than {}; use 1, 3 or 5: several can \
+                 be added or removed at once",
                 count - 1
             )),
             _ if flaw::active(Flaw::LeaveAtOnce) => Ok(next.without(remove)),
@@ -112,7 +113,8 @@ impl Members {
         match id > self.highest {
             true => Ok(()),
             false => Err(format!(
-                "number {id} is spent: the next replica is {}, also on the machine of an old one",
+                "replica number {id} cannot be reused: use {}, even on the machine of an old \
+                 replica",
                 self.highest + 1
             )),
         }
@@ -121,7 +123,9 @@ impl Members {
     fn check_new(&self, id: u64, new: &Member) -> Result<(), String> {
         self.is_free(id)?;
         if new.peer.len() > TEXT || new.url.len() > TEXT {
-            return Err(format!("replica {id} has an address above {TEXT} bytes"));
+            return Err(format!(
+                "replica {id} has an address longer than {TEXT} bytes"
+            ));
         }
         let same = |(_, other): &(&u64, &Member)| !other.leaving && other.peer == new.peer;
         match self.list.iter().find(same) {
@@ -185,7 +189,7 @@ mod tests {
         assert!(settled.follow(&next) && settled.is_spent(2) && settled.is_spent(4));
         for id in [2, 4, 5] {
             let why = change(&settled, &[(id, "x:1")], &[3]).unwrap_err();
-            assert!(why.contains("the next replica is 6"), "{why}");
+            assert!(why.contains("be reused: use 6"), "{why}");
         }
         let mut again = settled.clone();
         again.list.insert(2, member("2:1"));
@@ -196,13 +200,17 @@ mod tests {
     fn what_would_leave_the_cluster_worse_off_is_refused() {
         let three = three();
         let why = |add: &[(u64, &str)], remove: &[u64]| change(&three, add, remove).unwrap_err();
-        assert!(why(&[(4, "4:1")], &[]).contains("4 replicas bear no more failures than 3"));
+        assert!(why(&[(4, "4:1")], &[]).contains("4 replicas tolerate no more failures than 3"));
         assert!(why(&[], &[3]).contains("several can be"));
-        assert!(why(&[], &[1, 2, 3]).contains("nobody"));
-        assert!(why(&[], &[4]).contains("no member"));
+        assert!(why(&[], &[1, 2, 3]).contains("every replica"));
+        assert!(why(&[], &[4]).contains("not a member"));
         assert!(why(&[(4, "1:1")], &[2]).contains("same address"));
         let gone = change(&three, &[(4, "4:1")], &[2]).unwrap();
-        assert!(change(&gone, &[], &[2]).unwrap_err().contains("on its way"));
+        assert!(
+            change(&gone, &[], &[2])
+                .unwrap_err()
+                .contains("being removed")
+        );
         assert_eq!(change(&three, &[], &[2, 3]).unwrap().voters(), [1].into());
     }
 }

@@ -51,7 +51,7 @@ pub enum ServeError {
     #[error("configuration: {0}")]
     Config(String),
     /// The node cannot continue.
-    #[error("this node cannot go on: {0}")]
+    #[error("this node cannot continue: {0}")]
     Failed(String),
 }
 
@@ -109,7 +109,9 @@ impl Handle {
             .map_err(ServeError::Config)?;
         if self.app.would_open(config) {
             return Err(ServeError::Config(
-                "it takes all tokens away, and everybody could do everything; keep one, or set trust_network = true".to_owned(),
+                "the new configuration removes all tokens, which would give everyone full access; \
+                 keep one, or set trust_network = true"
+                    .to_owned(),
             ));
         }
         let acceptor = config.tls.as_ref().map(transport::acceptor).transpose();
@@ -343,7 +345,7 @@ async fn write_down(book: Arc<PeerBook>) {
 
 fn note(written: std::io::Result<()>) {
     if let Err(error) = written {
-        tracing::warn!(%error, "cannot write down how far the peers are");
+        tracing::warn!(%error, "cannot save the peers' progress to disk");
     }
 }
 
@@ -354,7 +356,8 @@ fn check_log(dir: &dyn Dir) -> std::io::Result<()> {
     let has = |fits: fn(&str) -> bool| names.iter().any(|name| fits(name));
     match has(|name| name == "peers.json") && !has(|name| name.starts_with("log-")) {
         true => Err(std::io::Error::other(
-            "its log is gone: it cannot go on from nothing; use a new directory, or restore a backup",
+            "its log is missing, so the replica cannot recover its state; use a new directory, or \
+             restore a backup",
         )),
         false => Ok(()),
     }
@@ -382,7 +385,7 @@ async fn until_signal(args: ServeArgs) -> Result<(), ServeError> {
             _ = term.recv() => break,
             _ = hangup.recv() => {
                 if let Err(error) = read().and_then(|config| handle.reload(&config)) {
-                    tracing::error!(%error, "nothing was read anew");
+                    tracing::error!(%error, "the configuration was not reloaded");
                 }
             }
         }

@@ -63,7 +63,7 @@ pub async fn snapshot(args: SnapshotArgs) -> anyhow::Result<()> {
     if !status.is_success() {
         bail!("{url}: {status}: {}", String::from_utf8_lossy(&bytes));
     }
-    let (backup, _) = Backup::from_bytes(&bytes).context("what the node sent")?;
+    let (backup, _) = Backup::from_bytes(&bytes).context("the node sent an invalid backup")?;
     keep(&out, &bytes).with_context(|| format!("cannot write {}", out.display()))?;
     println!(
         "{} groups, {} bytes in {}",

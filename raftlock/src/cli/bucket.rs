@@ -71,7 +71,10 @@ fn range(text: &str) -> Result<RangeInclusive<Bucket>, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (first.parse::<Bucket>(), last.parse::<Bucket>()) {
         (Ok(first), Ok(last)) if first <= last && usize::from(last) < BUCKETS => Ok(first..=last),
-        _ => Err(format!("write N or FIRST-LAST, of 0 to {}", BUCKETS - 1)),
+        _ => Err(format!(
+            "write N or FIRST-LAST, with buckets from 0 to {}",
+            BUCKETS - 1
+        )),
     }
 }
 
@@ -101,7 +104,8 @@ pub async fn run(args: BucketArgs) -> anyhow::Result<ExitCode> {
     let code = told(seen, print)?;
     ensure!(
         !late,
-        "agreed, but not all buckets have arrived; it goes on, see `raftlock bucket list`"
+        "the move was accepted, but not all buckets have arrived; it continues in the background \
+         (see `raftlock bucket list`)"
     );
     Ok(code)
 }

@@ -79,7 +79,7 @@ pub async fn run(args: LockArgs) -> anyhow::Result<ExitCode> {
     let guard = match guard {
         Ok(guard) => guard,
         Err(error) => {
-            eprintln!("raftlock: no lock on {}: {error}", args.name);
+            eprintln!("raftlock: cannot acquire lock {}: {error}", args.name);
             client.close().await;
             return Ok(ExitCode::from(code_of_refusal(&error)));
         }

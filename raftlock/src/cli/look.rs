@@ -111,7 +111,7 @@ async fn all_nodes(
         }
     }
     if !useful {
-        bail!("no node answered as it should; are --endpoints, --token and --ca right?");
+        bail!("no node returned a valid response; check --endpoints, --token and --ca");
     }
     Ok(code)
 }
@@ -183,7 +183,7 @@ pub async fn locks(args: LocksArgs) -> anyhow::Result<ExitCode> {
 /// Revokes a lock or ends a session.
 pub async fn break_it(args: BreakArgs) -> anyhow::Result<ExitCode> {
     let what = args.session.as_ref().or(args.name.as_ref());
-    let what = what.context("say a lock's name or --session")?;
+    let what = what.context("give a lock name or --session")?;
     let call = async |api: &Api| match args.session {
         Some(_) => api.break_session(what, &args.by).await,
         None => api.break_lock(what, args.fence, &args.by).await,
@@ -217,7 +217,8 @@ pub async fn admin(args: NodeArgs, verb: &str) -> anyhow::Result<()> {
     println!("{said}");
     match said["still_leading"].as_u64() {
         Some(left) if left > 0 => bail!(
-            "{}: it still leads {left} groups; is another replica up that could take over?",
+            "{}: it still leads {left} groups; check that another replica is running and can take \
+             over",
             args.node
         ),
         _ => Ok(()),

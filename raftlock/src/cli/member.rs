@@ -116,7 +116,8 @@ pub async fn run(args: MemberArgs) -> anyhow::Result<ExitCode> {
             let code = told(seen, print)?;
             if !over && rest.wait > 0 {
                 bail!(
-                    "agreed, but not all groups have followed; it goes on, see `raftlock member list`"
+                    "the change was accepted, but not all groups have applied it; it continues in \
+                     the background (see `raftlock member list`)"
                 );
             }
             return Ok(code);

@@ -72,7 +72,7 @@ pub fn resolve(text: &str) -> Result<SocketAddr, String> {
     }
     let port = text.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     if !matches!(port, Some(Ok(_))) {
-        return Err("it names no port; write HOST:PORT".to_owned());
+        return Err("the address has no port; write HOST:PORT".to_owned());
     }
     let all = text.to_socket_addrs();
     let all: Vec<SocketAddr> = all

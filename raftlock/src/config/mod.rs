@@ -123,12 +123,12 @@ impl Config {
         if self.join && count == 0 {
             let id = self.id;
             return Err(format!(
-                "who is to join needs a peer address: --peers {id}=HOST:PORT"
+                "a joining replica needs a peer address; pass --peers {id}=HOST:PORT"
             ));
         }
         if count > 1 && count.is_multiple_of(2) && !self.join {
             return Err(format!(
-                "{count} replicas bear no more failures than {}; use 1, 3 or 5",
+                "{count} replicas tolerate no more failures than {}; use 1, 3 or 5",
                 count - 1
             ));
         }
@@ -164,13 +164,14 @@ impl Config {
         let url = &self.client_url;
         if !(url.is_empty() || url.starts_with("http://") || url.starts_with("https://")) {
             return Err(format!(
-                "client_url {url:?} is no URL; write http://HOST:PORT"
+                "client_url {url:?} is not a URL; write http://HOST:PORT"
             ));
         }
         if count > 0 && self.listen.ip().is_unspecified() && self.client_url.is_empty() {
             let listen = self.listen;
             return Err(format!(
-                "{listen} is no address that clients could be sent to: say client_url, the base URL under which they reach this node"
+                "clients cannot be redirected to {listen}: set client_url to the base URL at \
+                 which they reach this node"
             ));
         }
         self.check_exposure()
@@ -240,14 +241,16 @@ impl Config {
         let known = self.has_tokens() && self.tls.is_some();
         if !listen.ip().is_loopback() && !known {
             return Err(format!(
-                "{listen} is reached from other machines: set bearer tokens and [tls] in --config, \
-                 or say --trust-network if everyone who reaches it may do everything"
+                "{listen} is reachable from other machines: set bearer tokens and [tls] in \
+                 --config, or pass --trust-network to give full access to everyone who can \
+                 connect"
             ));
         }
         match self.peers.get(&self.id) {
             Some(addr) if self.peer_tls.is_none() && !is_loopback(addr) => Err(format!(
-                "the peer address {addr} is reached from other machines: set [peer_tls] in --config, \
-                 or say --trust-network if everyone who reaches it may do everything"
+                "the peer address {addr} is reachable from other machines: set [peer_tls] in \
+                 --config, or pass --trust-network to give full access to everyone who can \
+                 connect"
             )),
             _ => Ok(()),
         }
@@ -311,7 +314,8 @@ fn check_tokens(tokens: &[String], whose: &str) -> Result<(), String> {
         .all(|byte| byte.is_ascii_graphic())
     {
         return Err(format!(
-            "a bearer token of {whose} has a character that no client can show; use ASCII letters, digits and signs"
+            "a bearer token of {whose} has a character that clients cannot send in an HTTP \
+             header; use ASCII letters, digits and punctuation"
         ));
     }
     Ok(())
@@ -382,7 +386,7 @@ mod tests {
         for unshown in ["0123456789abcdef\n", " 0123456789abcdef", "0123456789äöüß"] {
             config.admin_tokens = vec![unshown.to_owned()];
             let why = config.check().expect_err(unshown);
-            assert!(why.contains("no client can show"), "{why}");
+            assert!(why.contains("clients cannot send"), "{why}");
         }
         config.admin_tokens.clear();
         let jobs = Namespace {

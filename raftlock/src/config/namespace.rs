@@ -52,14 +52,17 @@ impl Namespace {
     /// Validates the namespace's name and required settings.
     pub(super) fn check(&self, name: &str) -> Result<(), String> {
         if name.is_empty() || name.contains('/') || name.len() > 128 {
-            return Err(format!("namespace {name:?}: 1 to 128 bytes without /"));
+            return Err(format!(
+                "namespace {name:?}: the name must have 1 to 128 bytes without /"
+            ));
         }
         let said =
             |text: &Option<String>| text.as_deref().is_some_and(|text| !text.trim().is_empty());
         if self.safety == Safety::Correctness && !(said(&self.fenced_resource) && said(&self.check))
         {
             return Err(format!(
-                "namespace {name} is of class correctness: name its fenced_resource and how that checks the token (check)"
+                "namespace {name} has class correctness: set fenced_resource to the protected \
+                 resource, and check to how that resource verifies the token"
             ));
         }
         if self.ops_per_s == Some(0) {

@@ -79,7 +79,7 @@ impl Raft {
     fn truncate(&mut self, from: u64) -> bool {
         if from < self.commit {
             self.broken = Some(format!(
-                "the leader has another entry {from} than was committed"
+                "the leader's entry {from} differs from the committed entry"
             ));
             return false;
         }

@@ -42,7 +42,8 @@ impl Log {
         let (first, covered) = (length(purged), length(last));
         if first > covered {
             return Err(format!(
-                "the log begins at entry {first}, and the snapshot covers {covered}"
+                "the log begins at entry {first}, but the snapshot only covers entries up to \
+                 {covered}"
             ));
         }
         // The process may have received a snapshot and exited before purging the log to it. Later

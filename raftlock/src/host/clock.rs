@@ -43,7 +43,7 @@ impl Clock {
         if set {
             tracing::warn!(
                 ahead_ms = self.steady.ahead().as_millis() as u64,
-                "the system's monotonic clock was set; time goes on from where it was"
+                "the system's monotonic clock jumped; continuing from the time before the jump"
             );
             // Each test has its own clock, which its timers follow.
             if cfg!(not(test)) {

@@ -61,7 +61,7 @@ fn start() -> Option<&'static Waiting> {
         }
     });
     if let Err(error) = &started {
-        tracing::warn!(%error, "nobody looks whether the monotonic clock is set back");
+        tracing::warn!(%error, "cannot start the clock monitor; backward jumps of the monotonic clock may go undetected");
     }
     started.is_ok().then_some(waiting)
 }

@@ -79,7 +79,7 @@ pub(crate) fn sleep(duration: Duration) -> Sleep {
 
 /// The error of a timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no end within its time")]
+#[error("the operation timed out")]
 pub struct Elapsed;
 
 impl From<Elapsed> for io::Error {

@@ -25,7 +25,7 @@ impl Caller {
             Caller::Any => Ok(()),
             Caller::Of(namespaces) if namespaces.contains(namespace) => Ok(()),
             Caller::Of(_) => Err(forbidden(format!(
-                "this token is not for namespace {namespace}"
+                "this token is not valid for namespace {namespace}"
             ))),
         }
     }
@@ -34,7 +34,9 @@ impl Caller {
     pub(super) fn may_tend(&self) -> Result<(), ApiError> {
         match self {
             Caller::Any => Ok(()),
-            Caller::Of(_) => Err(forbidden("this takes an administrator's token".to_owned())),
+            Caller::Of(_) => Err(forbidden(
+                "this request requires an administrator's token".to_owned(),
+            )),
         }
     }
 

@@ -212,9 +212,11 @@ impl App {
     /// A group by its number.
     pub(super) fn group(&self, number: u32) -> Result<&Group, ApiError> {
         let last = self.groups.len() - 1;
-        self.groups
-            .get(number as usize)
-            .ok_or_else(|| ApiError::bad_request(format!("there are groups 0 to {last}")))
+        self.groups.get(number as usize).ok_or_else(|| {
+            ApiError::bad_request(format!(
+                "no such group; this cluster has groups 0 to {last}"
+            ))
+        })
     }
 
     /// Counts a failed keepalive, unless it was only redirected to the leader.

@@ -54,7 +54,7 @@ impl ApiError {
             Answer::Overloaded => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "overloaded",
-                "too many requests wait on this node",
+                "too many requests are waiting on this node",
             )
             .later(100),
             Answer::Stopped => Self::new(

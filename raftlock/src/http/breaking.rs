@@ -61,7 +61,8 @@ pub(super) async fn break_it(
             (what, group, Op::BreakSession { session, by })
         }
         _ => {
-            let message = "say what to break: {\"lock\":\"name\"}, with \"token\" one of its grants, or {\"session\":\"…\"}";
+            let message = "specify what to break: {\"lock\":\"name\"}, optionally with the \"token\" of one \
+                 grant, or {\"session\":\"…\"}";
             return Err(ApiError::bad_request(message));
         }
     };

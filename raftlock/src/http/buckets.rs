@@ -61,13 +61,13 @@ pub(crate) async fn spread(app: &App, ask: Spread) -> Result<(), ApiError> {
     let last = ask
         .to
         .last()
-        .ok_or_else(|| ApiError::bad_request("to names no group"))?;
+        .ok_or_else(|| ApiError::bad_request("`to` must name at least one group"))?;
     app.group(*last)?;
     let all = 0..BUCKETS as Bucket;
     let buckets = ask.buckets.unwrap_or_else(|| all.clone().collect());
     if !buckets.last().is_some_and(|last| all.contains(last)) {
         return Err(ApiError::bad_request(format!(
-            "name some of the buckets 0 to {}",
+            "specify one or more buckets from 0 to {}",
             BUCKETS - 1
         )));
     }
@@ -76,7 +76,8 @@ pub(crate) async fn spread(app: &App, ask: Spread) -> Result<(), ApiError> {
     let format = app.map_group.shared.machine().format();
     if format < MOVES {
         return Err(ApiError::old_format(format!(
-            "buckets move from format {MOVES} on, and {format} is in force; run `raftlock upgrade` first"
+            "moving buckets requires format {MOVES}, but format {format} is active; run `raftlock \
+             upgrade` first"
         )));
     }
     app.agree(Op::Move(Box::new(Step::Plan(wanted)))).await?;

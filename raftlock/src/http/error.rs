@@ -123,7 +123,7 @@ impl ApiError {
                 more => format!(" and {more} more"),
             };
             let said = format!(
-                "{}: held by {client:?}{owner}{others} for {for_ms} ms; {ahead} wait",
+                "{}: held by {client:?}{owner}{others} for {for_ms} ms; {ahead} waiting",
                 self.message
             );
             self.message = cut(said);
@@ -153,20 +153,21 @@ impl ApiError {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "no_map",
-            "this node does not know yet which group keeps which name",
+            "this node has not loaded the bucket map yet",
         )
         .later(50)
     }
 
     /// The session belongs to a different group than the lock.
     fn wrong_group() -> Self {
-        let message = "this lock is kept by another group than the session; open one for this lock";
+        let message =
+            "the lock and the session belong to different groups; open a session for this lock";
         Self::new(StatusCode::CONFLICT, "wrong_group", message).advise(Retry::NewSession)
     }
 
     /// The lock's bucket is moving between two groups.
     pub(super) fn moving() -> Self {
-        let message = "the lock is on its way to another group; ask again";
+        let message = "the lock is moving to another group; retry the request";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "moving", message).later(20)
     }
 
@@ -187,7 +188,7 @@ impl ApiError {
 
     /// A request was not received completely in time.
     pub(super) fn late() -> Self {
-        let message = "the request was not all there in time; nothing was done";
+        let message = "the complete request did not arrive in time; it had no effect";
         Self::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", message).later(0)
     }
 
@@ -249,9 +250,11 @@ impl ApiError {
             Refusal::SessionUnknown => Self::no_session(),
             Refusal::Moving => Self::moving(),
             Refusal::Guest => Self::wrong_group(),
-            Refusal::SessionTaken => {
-                conflict("session_taken", "drew a session id that exists; ask again").later(0)
-            }
+            Refusal::SessionTaken => conflict(
+                "session_taken",
+                "the generated session id is already in use; retry the request",
+            )
+            .later(0),
             Refusal::StaleEpoch { current } => ApiError {
                 epoch: Some(current),
                 ..conflict(
@@ -263,26 +266,30 @@ impl ApiError {
             Refusal::TooManySessions => Self::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 "too_many_sessions",
-                "the namespace has as many sessions as it may in this group",
+                "the namespace has reached its session limit in this group",
             )
             .later(1000),
             Refusal::Busy => conflict("busy", "the lock is held or awaited by others").later(100),
             Refusal::QueueFull => Self::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 "queue_full",
-                "too many wait for this lock",
+                "too many clients are waiting for this lock",
             )
             .later(1000),
-            Refusal::Delayed => {
-                conflict("delayed", "the lock is kept back after its holder failed").later(500)
-            }
+            Refusal::Delayed => conflict(
+                "delayed",
+                "the lock is unavailable during the lock-delay that follows its holder's \
+                     failure",
+            )
+            .later(500),
             Refusal::NotHeld => conflict(
                 "not_held",
                 "this session does not hold the lock under that token",
             ),
             Refusal::OtherNamespace => conflict(
                 "other_namespace",
-                "the session is of another namespace than the lock; open one for this lock",
+                "the lock and the session belong to different namespaces; open a session for this \
+                 lock",
             ),
             Refusal::RequestReused => conflict(
                 "request_reused",
@@ -291,12 +298,15 @@ impl ApiError {
             Refusal::Withdrawn => conflict("withdrawn", "this session withdrew the acquire"),
             Refusal::Broken => conflict(
                 "broken",
-                "an administrator took the lock that this acquire had been granted; ask under another request_id",
+                "an administrator revoked the grant of this acquire; retry with a new request_id",
             ),
             // Clients should not see this, because a node only proposes changes to its own map.
             Refusal::StaleMap { current } => ApiError {
                 map: Some(current),
-                ..conflict("stale_map", "the bucket map has another version")
+                ..conflict(
+                    "stale_map",
+                    "the version of the bucket map does not match the request",
+                )
             },
             Refusal::ModeMismatch => conflict(
                 "mode_mismatch",

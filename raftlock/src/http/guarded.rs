@@ -184,16 +184,18 @@ impl<T> Guarded<T> {
             return None;
         }
         match line.get(2..5)? {
-            b"400" => Some(ApiError::bad_request("this is no HTTP/1.1 request")),
+            b"400" => Some(ApiError::bad_request(
+                "this is not a valid HTTP/1.1 request",
+            )),
             b"414" => Some(ApiError::new(
                 StatusCode::URI_TOO_LONG,
                 "uri_too_long",
-                "the address is longer than 65,534 bytes",
+                "the request URI is longer than 65,534 bytes",
             )),
             b"431" => Some(ApiError::new(
                 StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
                 "headers_too_large",
-                "the headers are more than 100, or longer than 400 kB",
+                "the request has more than 100 headers, or more than 400 kB of them",
             )),
             _ => None,
         }

@@ -17,5 +17,7 @@ pub(super) fn parse_session(text: &str) -> Result<SessionId, ApiError> {
     let sane = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     sane.then(|| u64::from_str_radix(text, 16).ok())
         .flatten()
-        .ok_or_else(|| ApiError::bad_request("a session is 16 hexadecimal digits".to_owned()))
+        .ok_or_else(|| {
+            ApiError::bad_request("a session id must be 16 hexadecimal digits".to_owned())
+        })
 }

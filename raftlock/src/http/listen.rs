@@ -39,7 +39,7 @@ pub(crate) async fn serve_clients<L: Listener>(mut listener: L, app: Arc<App>) {
             Some(_) = connections.join_next() => continue,
         };
         let Some((place, seat)) = places.enter().await else {
-            tracing::debug!("too many connections with requests; closed one more");
+            tracing::debug!("too many connections, and all are busy; closed the new connection");
             continue;
         };
         let phase = Arc::new(Phase::new(Arc::clone(&app.refusals)));
@@ -95,7 +95,7 @@ where
     let ended = tokio::select! {
         ended = http.as_mut() => ended,
         () = gated(seat.give_way().cancelled()) => {
-            tracing::debug!("too many connections; closed the one without a request for the longest time");
+            tracing::debug!("too many connections; closed the one that was idle longest");
             return;
         }
         () = gated(app.stopping.cancelled()) => {

@@ -80,7 +80,9 @@ pub(super) async fn act(
     body: Bytes,
 ) -> Result<Json<Done>, ApiError> {
     let (name, verb) = rest.rsplit_once(':').ok_or_else(|| {
-        ApiError::bad_request("the path is /v1/locks/{name}:acquire, :release, :withdraw or :check")
+        ApiError::bad_request(
+            "the path must be /v1/locks/{name}:acquire, :release, :withdraw or :check",
+        )
     })?;
     let done = act_on(&app, &caller, name, verb, &body).await;
     done.map_err(|error| app.refused(Some(namespace_of(name)), error))
@@ -105,7 +107,7 @@ async fn act_on(
         }
         "check" => check(app, app.enter(caller, name)?, name, parse(body)?).await,
         other => Err(ApiError::bad_request(format!(
-            "no operation {other:?}; there are acquire, release, withdraw and check"
+            "unknown operation {other:?}; use acquire, release, withdraw or check"
         ))),
     }
 }
@@ -118,11 +120,11 @@ fn mode_of(mode: Option<&str>, permits: Option<u32>) -> Result<Mode, ApiError> {
         ("semaphore", _) => Err(ApiError::bad_request(
             "mode semaphore needs permits of at least 1",
         )),
-        ("exclusive" | "shared", _) => {
-            Err(ApiError::bad_request("permits go with mode semaphore only"))
-        }
+        ("exclusive" | "shared", _) => Err(ApiError::bad_request(
+            "permits can only be set with mode semaphore",
+        )),
         (other, _) => Err(ApiError::bad_request(format!(
-            "no mode {other:?}; there are exclusive, shared and semaphore"
+            "unknown mode {other:?}; use exclusive, shared or semaphore"
         ))),
     }
 }
@@ -146,7 +148,9 @@ pub(super) fn acquire_op(
     }
     let longest = app.config.max_wait.as_millis() as u64;
     if body.wait_ms > longest {
-        return Err(ApiError::bad_request(format!("wait_ms is above {longest}")));
+        return Err(ApiError::bad_request(format!(
+            "wait_ms must be at most {longest}"
+        )));
     }
     let limits = app.policy().spaces.limits(namespace_of(name))?;
     Ok(Acquire {

@@ -71,8 +71,8 @@ fn refused(message: String) -> ApiError {
 pub(crate) async fn change(app: &App, ask: Change) -> Result<Members, ApiError> {
     app.confirm(&app.map_group).await?;
     if ask.add.is_empty() && ask.remove.is_empty() {
-        let message =
-            "say whom to add, {\"add\":{\"4\":\"HOST:PORT\"}}, or to remove, {\"remove\":[2]}";
+        let message = "specify the replicas to add, {\"add\":{\"4\":\"HOST:PORT\"}}, or to remove, \
+             {\"remove\":[2]}";
         return Err(ApiError::bad_request(message));
     }
     if let Some((id, addr)) = ask.add.iter().find(|(_, addr)| !addr.contains(':')) {
@@ -87,7 +87,7 @@ pub(crate) async fn change(app: &App, ask: Change) -> Result<Members, ApiError> 
     if members.list.values().any(|member| member.peer.is_empty()) {
         let id = app.config.id;
         return Err(refused(format!(
-            "this replica has no address for others; start it with --join --peers {id}=HOST:PORT first"
+            "this replica has no peer address; start it with --join --peers {id}=HOST:PORT first"
         )));
     }
     let mut add = BTreeMap::new();
@@ -129,7 +129,7 @@ async fn propose(app: &App, before: &StoredMap, members: &Members) -> Result<(),
             Ok(())
         }
         Answer::Reply(Reply::Refused(Refusal::StaleMap { .. })) => Err(refused(
-            "another change came first; look at the members, and ask again".to_owned(),
+            "another membership change was applied first; check the members and retry".to_owned(),
         )),
         other => Err(ApiError::of(&other, app)),
     }

@@ -22,12 +22,12 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
         }
         if part.trim() != part {
             return bad(&format!(
-                "no part may begin or end with a blank, as {part:?} does"
+                "no path segment may begin or end with whitespace, as {part:?} does"
             ));
         }
         // In a URL, such a name would resolve to another lock.
         if matches!(part, "." | "..") {
-            return bad("must not have . or .. as a part");
+            return bad("must not have . or .. as a path segment");
         }
     }
     Ok(())
@@ -66,7 +66,7 @@ fn unseen(text: &str) -> Option<String> {
         '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}' | '\u{61c}' => {
             "characters that change the direction of writing"
         }
-        _ => "characters that are not seen",
+        _ => "invisible characters",
     };
     let point = u32::from(found);
     Some(format!(
@@ -119,16 +119,16 @@ mod tests {
             ("/a", "begin or end with /"),
             ("a//b", "begin or end with /"),
             ("a/../b", ". or .."),
-            (" a", "a blank, as \" a\""),
-            ("a\u{a0}", "a blank"),
-            ("a /b", "a blank"),
+            (" a", "whitespace, as \" a\""),
+            ("a\u{a0}", "whitespace"),
+            ("a /b", "whitespace"),
             ("a\tb", "control characters (U+0009 at byte 1)"),
             ("a\u{85}", "control"),
             ("ab\u{202e}c", "direction of writing (U+202E at byte 2)"),
-            ("a\u{200b}", "not seen (U+200B at byte 1)"),
-            ("a\u{feff}b", "not seen"),
-            ("a\u{2028}b", "not seen"),
-            ("a\u{e0041}", "not seen"),
+            ("a\u{200b}", "invisible (U+200B at byte 1)"),
+            ("a\u{feff}b", "invisible"),
+            ("a\u{2028}b", "invisible"),
+            ("a\u{e0041}", "invisible"),
         ];
         for (name, why) in bad {
             let said = check_name(name).unwrap_err().message;

@@ -109,7 +109,9 @@ pub(super) fn open_op<'a>(
         (None, None) => DEFAULT_NAMESPACE,
         (Some(lock), Some(named)) if namespace_of(lock) == named => named,
         (Some(_), Some(_)) => {
-            return Err(ApiError::bad_request("lock is of another namespace"));
+            return Err(ApiError::bad_request(
+                "the lock belongs to another namespace",
+            ));
         }
     };
     caller.may_use(namespace)?;
@@ -122,7 +124,9 @@ pub(super) fn open_op<'a>(
             let group = app.group_of_name(lock)?;
             if wanted.group.is_some_and(|wanted| wanted != group.id) {
                 let id = group.id;
-                return Err(ApiError::bad_request(format!("lock is of group {id}")));
+                return Err(ApiError::bad_request(format!(
+                    "the lock belongs to group {id}, not to the requested group"
+                )));
             }
             group
         }
@@ -163,7 +167,7 @@ pub(super) async fn act(
     says_nothing(&body)?;
     let Some((id, "keepalive")) = rest.rsplit_once(':') else {
         return Err(ApiError::bad_request(
-            "the path is /v1/sessions/{id}:keepalive",
+            "the path must be /v1/sessions/{id}:keepalive",
         ));
     };
     let session = parse_session(id)?;

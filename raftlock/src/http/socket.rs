@@ -263,7 +263,7 @@ impl Talk {
             2 | 3 => self.send(Message::Ping(Bytes::new())).await,
             _ => Err(End::Told(
                 close_code::POLICY,
-                "silent: nothing came, and no pong".to_owned(),
+                "silent: the client sent no message and did not respond to pings".to_owned(),
             )),
         }
     }
@@ -289,7 +289,7 @@ impl Talk {
             Err(_) => {
                 self.app.slow_readers.inc();
                 let ms = self.app.config.slow_reader.as_millis();
-                let why = format!("slow_reader: what was answered was not read for {ms} ms");
+                let why = format!("slow_reader: the client did not read its responses for {ms} ms");
                 tracing::warn!("dropped a stream: {why}");
                 Err(End::Told(close_code::POLICY, why))
             }
@@ -341,7 +341,10 @@ mod tests {
         let [Seen::Ping(_), Seen::Ping(_), Seen::Close(Some(end))] = &told[..] else {
             panic!("{told:?}");
         };
-        assert_eq!(end.reason.as_str(), "silent: nothing came, and no pong");
+        assert_eq!(
+            end.reason.as_str(),
+            "silent: the client sent no message and did not respond to pings"
+        );
 
         idle.send(Seen::text("nonsense")).await.unwrap();
         let answered = timeout(Duration::from_secs(5), async {

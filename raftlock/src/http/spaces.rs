@@ -67,7 +67,7 @@ impl Spaces {
         let Some(wait_ms) = rate.and_then(|rate| rate.take(host::now())) else {
             return Ok(());
         };
-        let message = format!("namespace {namespace} is over its operations a second");
+        let message = format!("namespace {namespace} exceeded its rate limit (ops_per_s)");
         Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", message).later(wait_ms))
     }
 }

@@ -63,7 +63,10 @@ async fn typed(response: Response) -> Response {
         return response;
     }
     let (code, own) = match status {
-        StatusCode::METHOD_NOT_ALLOWED => ("method_not_allowed", "this path has other methods"),
+        StatusCode::METHOD_NOT_ALLOWED => (
+            "method_not_allowed",
+            "this method is not allowed for this path",
+        ),
         StatusCode::PAYLOAD_TOO_LARGE => ("too_large", "the body is longer than 64 KiB"),
         _ => ("bad_request", "the request is malformed"),
     };

@@ -48,7 +48,8 @@ pub(crate) async fn upgrade(app: &App) -> Result<u32, ApiError> {
         && !flaw::active(Flaw::UpgradeWithoutAll)
     {
         return Err(ApiError::old_format(format!(
-            "replica {id} has not said that it knows format {newest}; start the new release there, or replace it"
+            "replica {id} has not reported that it supports format {newest}; start the new \
+             release there, or replace it"
         )));
     }
     if app.map_group.shared.machine().format() < newest {

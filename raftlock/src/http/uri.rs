@@ -25,13 +25,13 @@ pub(super) fn check(uri: &Uri) -> Result<(), ApiError> {
         if !known.contains(&key.as_str()) {
             let there_is = match known {
                 [] => "this path takes none".to_owned(),
-                names => format!("there is {}", names.join(", ")),
+                names => format!("use one of {}", names.join(", ")),
             };
-            let message = format!("no query parameter {key:?}: {there_is}");
+            let message = format!("unknown query parameter {key:?}: {there_is}");
             return Err(ApiError::bad_request(message));
         }
         if seen.contains(&key) {
-            let message = format!("query parameter {key:?} is there twice");
+            let message = format!("query parameter {key:?} appears twice");
             return Err(ApiError::bad_request(message));
         }
         seen.push(key);
@@ -48,14 +48,17 @@ fn decoded(what: &str, text: &str) -> Result<String, ApiError> {
             return Err(no_escape(what, after));
         }
     }
-    String::from_utf8(percent_decode_str(text).collect())
-        .map_err(|_| ApiError::bad_request(format!("{what}: it is no UTF-8 without its escapes")))
+    String::from_utf8(percent_decode_str(text).collect()).map_err(|_| {
+        ApiError::bad_request(format!(
+            "{what}: it is not valid UTF-8 after percent-decoding"
+        ))
+    })
 }
 
 fn no_escape(what: &str, after: &[u8]) -> ApiError {
     let after = String::from_utf8_lossy(after);
     ApiError::bad_request(format!(
-        "{what}: %{after} is no escape; write % itself as %25"
+        "{what}: %{after} is not a valid escape; write % itself as %25"
     ))
 }
 
@@ -78,15 +81,15 @@ mod tests {
             check(fine).unwrap();
         }
         for (bad, why) in [
-            ("/v1/locks/a%zz:acquire", "path: %zz is no escape"),
-            ("/v1/locks/a%2", "path: %2 is no escape"),
-            ("/v1/locks/a%ff", "path: it is no UTF-8"),
-            ("/v1/locks?prefix=%g0", "query: %g0 is no escape"),
+            ("/v1/locks/a%zz:acquire", "path: %zz is not a valid escape"),
+            ("/v1/locks/a%2", "path: %2 is not a valid escape"),
+            ("/v1/locks/a%ff", "path: it is not valid UTF-8"),
+            ("/v1/locks?prefix=%g0", "query: %g0 is not a valid escape"),
             (
                 "/v1/locks?prefx=a",
-                "no query parameter \"prefx\": there is prefix",
+                "unknown query parameter \"prefx\": use one of prefix",
             ),
-            ("/v1/locks?prefix=a&prefix=b", "is there twice"),
+            ("/v1/locks?prefix=a&prefix=b", "appears twice"),
             ("/v1/sessions?ttl_ms=5", "\"ttl_ms\": this path takes none"),
         ] {
             let said = check(bad).unwrap_err().message;

@@ -212,8 +212,9 @@ impl Engine {
             let (link, group) = (self.links.to(to), self.parts.group);
             self.chores.spawn(host::scoped(async move {
                 let snapshot = file.beside(|file| file.load()).await?;
-                let snapshot = snapshot
-                    .ok_or_else(|| io::Error::other(format!("its snapshot is gone; {RESTORE}")))?;
+                let snapshot = snapshot.ok_or_else(|| {
+                    io::Error::other(format!("its snapshot is missing; {RESTORE}"))
+                })?;
                 let covered = length(snapshot.meta.last_log_id);
                 let sent = link.send_snapshot(group, term, snapshot).await;
                 replica.act(|raft| raft.snapshot_sent(to, term, sent.map(|()| covered)));

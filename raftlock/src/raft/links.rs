@@ -220,15 +220,17 @@ async fn greet(
         let answer = wire::read_greeting(&mut stream).await?;
         if answer.from != target {
             return Err(io::Error::other(format!(
-                "replica {} answered at {addr}",
+                "a different replica, {}, responded at {addr}",
                 answer.from
             )));
         }
         Ok((stream, answer))
     };
-    timeout(HELLO_TIME, greet)
-        .await
-        .unwrap_or_else(|_| Err(io::Error::other("no answer to the greeting")))
+    timeout(HELLO_TIME, greet).await.unwrap_or_else(|_| {
+        Err(io::Error::other(
+            "the peer did not respond to the handshake",
+        ))
+    })
 }
 
 /// All links of this node: one to each other member.
@@ -333,14 +335,14 @@ impl Links {
             .await
             .map_err(|error| {
                 format!(
-                    "replica {id} is not to be had at {addr}: {error}; start it with --join first"
+                    "replica {id} is not reachable at {addr}: {error}; start it with --join first"
                 )
             })?;
         self.book
             .is_of_cluster(&hello)
             .map_err(|error| error.to_string())?;
         if let Some(why) = hello.refused {
-            return Err(format!("replica {id} refuses this one: {why}"));
+            return Err(format!("replica {id} refuses this replica: {why}"));
         }
         if !hello.more.joined || hello.more.members.is_some() {
             return Err(format!(

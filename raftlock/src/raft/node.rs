@@ -47,8 +47,9 @@ pub enum NodeError {
     },
     /// The configured peers differ from the replicas that formed the cluster.
     #[error(
-        "the configured peers are replicas {configured:?}, and this directory's cluster was formed of {formed:?}; name the same ones \
-         (addresses may change), or restore a backup for a new cluster"
+        "the configured peers are replicas {configured:?}, but this directory's cluster was \
+         formed of {formed:?}; list the same replicas (addresses may change), or restore a backup \
+         for a new cluster"
     )]
     Members {
         /// The replica numbers in the configuration.

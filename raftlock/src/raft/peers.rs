@@ -54,7 +54,7 @@ impl Saved {
             _ => return Ok(()),
         };
         Err(io::Error::other(format!(
-            "{other}, and this is to be replica {id}; start it with the --id and the --data that belong together"
+            "{other}, but this replica's id is {id}; start it with matching --id and --data"
         )))
     }
 }
@@ -284,7 +284,7 @@ impl PeerBook {
         let text = why.to_string();
         let saved = serde_json::to_vec(&text).unwrap_or_default();
         if let Err(error) = self.dir.replace(SET_BACK, &saved) {
-            tracing::error!(%error, "cannot write down that this replica may not go on");
+            tracing::error!(%error, "cannot record on disk that this replica must stay stopped");
         }
         let _ = self.failed.send_replace(Some(text));
         known.disowned = Some(why);
@@ -320,10 +320,10 @@ impl PeerBook {
             return stranger(why);
         }
         if hello.cluster != self.cluster {
-            return stranger("it is of another cluster or has another secret");
+            return stranger("it belongs to another cluster or has a different secret");
         }
         if hello.to != self.id || from == self.id {
-            return stranger("it meant another replica");
+            return stranger("its handshake was addressed to another replica");
         }
         Ok(())
     }
@@ -337,7 +337,7 @@ impl PeerBook {
         if let Some(told) = &hello.more.members
             && self.adopt(told).is_err()
         {
-            return stranger("what it told could not be written down");
+            return stranger("the state that it reported could not be saved to disk");
         }
         let agreed = match self.roster.standing(from) {
             Standing::Member(incarnation) => incarnation,
@@ -364,7 +364,7 @@ impl PeerBook {
             let saved = serde_json::to_vec(&known.saved).unwrap_or_default();
             if self.dir.replace(FILE, &saved).is_err() {
                 known.saved.peers.remove(&from);
-                return stranger("it could not be written down");
+                return stranger("its state could not be saved to disk");
             }
         }
         let run = hello.run;

@@ -176,7 +176,7 @@ fn a_directory_is_of_one_replica() {
     open(1).unwrap();
     open(1).unwrap();
     assert!(
-        why(2).contains("of replica 1, and this is to be replica 2"),
+        why(2).contains("of replica 1, but this replica's id is 2"),
         "{}",
         why(2)
     );

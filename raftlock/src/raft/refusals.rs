@@ -60,13 +60,13 @@ pub(crate) enum PeerError {
         from: u64,
     },
     /// It was never added to the cluster.
-    #[error("replica {from} is no member of this cluster; add it (raftlock member add)")]
+    #[error("replica {from} is not a member of this cluster; add it (raftlock member add)")]
     NoMember {
         /// The replica.
         from: u64,
     },
     /// This handshake was delayed. The replica has since reported a higher flush count.
-    #[error("a greeting of replica {from} came late; it greets anew")]
+    #[error("a handshake from replica {from} is out of date; the replica will reconnect")]
     Late {
         /// The replica.
         from: u64,
@@ -107,7 +107,7 @@ impl Refusals {
     /// Logs a refusal, unless the same one was logged in the last minute.
     pub(crate) fn tell(&self, from: u64, error: &PeerError) {
         if self.is_news(from, error) {
-            tracing::warn!(%error, "refused a peer; it greets again and again, which is told of once a minute");
+            tracing::warn!(%error, "refused a peer; its further attempts are logged once a minute");
         }
     }
 

@@ -140,7 +140,7 @@ impl Tender {
             }
         };
         if let Err(error) = self.book.adopt(&agreed) {
-            tracing::error!(%error, "cannot write down who the members are");
+            tracing::error!(%error, "cannot save the member list to disk");
         }
     }
 

@@ -88,7 +88,8 @@ impl View {
         match up > all / 2 {
             true => Ok(()),
             false => Err(format!(
-                "of the {all} replicas that there would be {up} answer, which is no majority; replace those that are gone instead"
+                "the cluster would have {all} replicas with only {up} responding, which is not a \
+                 majority; replace the unreachable replicas instead"
             )),
         }
     }

@@ -190,7 +190,7 @@ async fn read_frame(
     if length > limit {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("a frame of {length} bytes; the limit is {limit}"),
+            format!("a frame of {length} bytes exceeds the limit of {limit}"),
         ));
     }
     buffer.resize(length, 0);

@@ -314,7 +314,7 @@ impl Client {
                     )
                 {
                     record::broken(format!(
-                        "worker {} gives back {} under token {} within its lease and is told {code}",
+                        "worker {} released {} with token {} within its lease, but received {code}",
                         self.session.worker, held.lock, held.token
                     ));
                 }
@@ -407,7 +407,8 @@ impl Client {
             let (worker, lock, token) = (self.session.worker, &held.lock, held.token);
             let word = if current { "held" } else { "given back" };
             record::broken(format!(
-                "worker {worker}: a read after token {token} of {lock} was {word} does not know it"
+                "worker {worker}: a read after token {token} of {lock} was {word} does not \
+                 reflect that"
             ));
         }
     }

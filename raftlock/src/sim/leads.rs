@@ -37,7 +37,7 @@ impl Seen {
         let started = start.is_some() && seen.start.is_some() && start != seen.start;
         seen.start = start.or(seen.start);
         started.then(|| {
-            format!("replica {node} leads group {group} in term {term} again after it began anew")
+            format!("replica {node} leads group {group} in term {term} again after a restart")
         })
     }
 }

@@ -86,11 +86,11 @@ pub(crate) fn end(machines: &[u64], format: u32) {
         let (id, groups) = (app.config.id, app.machines());
         if groups.iter().any(|group| group.format() != format) {
             record::broken(format!(
-                "replica {id} ends with a group of another format than {format}"
+                "replica {id} ends with a group whose format is not {format}"
             ));
         }
         if groups.iter().any(|group| group.buckets_to_move() > 0) {
-            record::broken(format!("replica {id} ends with buckets on their way"));
+            record::broken(format!("replica {id} ends with buckets still moving"));
         }
         if let Some(map) = groups
             .last()

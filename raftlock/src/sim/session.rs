@@ -286,7 +286,8 @@ impl Session {
         self.next_ping = ping.sent + Duration::from_millis(TTL_MS / 3);
         if let Some(epoch) = line["epoch"].as_u64().filter(|epoch| *epoch < ping.epoch) {
             record::broken(format!(
-                "a deposed leader prolonged a lease in epoch {epoch}, asked in {}",
+                "a deposed leader prolonged a lease in epoch {epoch}, for a request sent in epoch \
+                 {}",
                 ping.epoch
             ));
         }

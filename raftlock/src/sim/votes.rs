@@ -63,7 +63,10 @@ impl Cast {
         }
         let before = voter.before;
         (term < before).then(|| {
-            format!("{BROKEN}: replica {id} is in term {term} of group {group}; before it began anew it voted in {before}")
+            format!(
+                "{BROKEN}: replica {id} is in term {term} of group {group}; before its restart it \
+                 voted in {before}"
+            )
         })
     }
 }

@@ -395,7 +395,7 @@ impl World {
     /// their leases expire.
     pub(crate) async fn end(self) {
         if !self.is_whole() {
-            record::broken("a change of the replicas did not come to an end".to_owned());
+            record::broken("a membership change did not finish".to_owned());
         }
         let format = if self.outdated().is_none() {
             self.release

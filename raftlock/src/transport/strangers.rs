@@ -37,7 +37,7 @@ impl Strangers {
             Ok(permit) => permit,
             Err(_) => {
                 if let Some((_, oldest)) = self.waiting.pop_front() {
-                    tracing::debug!("too many strangers at once; dropped the oldest");
+                    tracing::debug!("too many unauthenticated connections; dropped the oldest");
                     oldest.abort();
                 }
                 let freed = Arc::clone(&self.room).acquire_owned().await;

@@ -205,7 +205,7 @@ fn failed_peers() -> Failed {
         let mut told = told.lock();
         told.retain(|_, at| now.saturating_duration_since(*at) < TOLD_AGAIN);
         if told.len() < MOST_TOLD && !told.contains_key(&of) {
-            tracing::warn!(%from, %error, "refused a peer's TLS connection; told of once a minute; is its [peer_tls] certificate of this cluster's authority, and valid?");
+            tracing::warn!(%from, %error, "refused a peer's TLS connection (logged once a minute); check that its [peer_tls] certificate is valid and signed by this cluster's authority");
             told.insert(of, now);
         }
     })

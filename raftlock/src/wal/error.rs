@@ -28,7 +28,8 @@ pub enum WalError {
     },
     /// An earlier write failed; nothing more is accepted.
     #[error(
-        "the log failed earlier and accepts nothing more; restart the replica after mending its disk"
+        "the log failed earlier and accepts no more writes; restart the replica after repairing \
+         its disk"
     )]
     Poisoned,
 }

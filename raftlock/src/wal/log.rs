@@ -138,7 +138,7 @@ impl Wal {
                     && self.offset == 0
                     && self.segments.len() > 1 =>
             {
-                tracing::warn!(segment = name, %error, "no room for a new segment yet");
+                tracing::warn!(segment = name, %error, "no disk space for a new segment yet");
                 self.dir
                     .remove(&name)
                     .map_err(|error| WalError::io("remove", &name, error))?;

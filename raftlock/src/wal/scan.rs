@@ -50,8 +50,9 @@ impl Scan {
                     if sequence <= self.sequence {
                         return Err(corrupt(offset, "a frame out of sequence"));
                     }
-                    let records = frame::records(body)
-                        .ok_or_else(|| corrupt(offset, "a frame whose records do not add up"))?;
+                    let records = frame::records(body).ok_or_else(|| {
+                        corrupt(offset, "a frame whose records do not match its length")
+                    })?;
                     records
                         .iter()
                         .for_each(|record| note(&mut self.groups, record));

@@ -79,7 +79,7 @@ impl Spare {
                 // The disk may be full, so free the space.
                 let _ = remove(&path);
                 if error.kind() != io::ErrorKind::Interrupted {
-                    tracing::warn!(%error, "cannot make room for the log ahead; this node stops when it has no more");
+                    tracing::warn!(%error, "cannot preallocate the next log segment; this node will stop when its log runs out of space");
                 }
             }
             made

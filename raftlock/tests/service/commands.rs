@@ -67,7 +67,7 @@ async fn held_locks_are_listed_though_a_node_does_not_answer() {
     assert_eq!(code, 0);
     let nobody = free_addr(51).to_string();
     let (done, _, said) = raftlock(&nobody, &["locks"]);
-    assert!(!done && said.contains("no node answered"), "{said}");
+    assert!(!done && said.contains("no node returned"), "{said}");
     client.close().await;
 }
 

@@ -99,7 +99,10 @@ async fn the_exit_status_is_the_commands_and_the_lock_is_free_at_once() {
     eventually("held", async || held(&server).await.0.then_some(())).await;
     let (code, _, why) = output(&server, &["--wait-ms", "0", "--", "true"]);
     assert_eq!(code, Some(75));
-    assert!(why.starts_with("raftlock: no lock on job: busy"), "{why}");
+    assert!(
+        why.starts_with("raftlock: cannot acquire lock job: busy"),
+        "{why}"
+    );
     signal(held_by.id(), "TERM");
     ends(held_by, Duration::from_secs(5));
 }

@@ -175,7 +175,7 @@ async fn grow_and_shrink(ttl: Duration) {
     cluster.is_refused(
         &[1],
         &["add", &two],
-        "2 replicas bear no more failures than 1",
+        "2 replicas tolerate no more failures than 1",
     );
     cluster.changes(&[1], &["add", &two, &three]);
     let (four, five) = (cluster.waiting(4), cluster.waiting(5));
@@ -193,11 +193,7 @@ async fn grow_and_shrink(ttl: Duration) {
     cluster.changes(&[3], &["remove", "2", "3"]);
     load.ends_whole(&cluster.endpoints(&[5])).await;
     let spent = cluster.peer(4);
-    cluster.is_refused(
-        &[5],
-        &["add", &spent],
-        "number 4 is spent: the next replica is 6",
-    );
+    cluster.is_refused(&[5], &["add", &spent], "number 4 cannot be reused: use 6");
     cluster.node(5).assert_sound();
 }
 
@@ -214,7 +210,7 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     cluster.ends(2, "replica 2 has a new data directory").await;
     assert!(cluster.node(2).said().contains("raftlock member replace"));
     let old = cluster.peer(2);
-    cluster.is_refused(&[1], &["replace", "2", &old], "number 2 is spent");
+    cluster.is_refused(&[1], &["replace", "2", &old], "number 2 cannot be reused");
     let absent = format!("4={}", free_addr(93));
     cluster.is_refused(
         &[1],

@@ -187,10 +187,10 @@ async fn a_lock_that_moved_is_entered_again_broken_and_freed_with_its_session() 
     holder.close().await;
     assert!(waiter.await.unwrap().unwrap().fence() > first.fence());
     cluster
-        .says("bucket move 1 --to 3", "there are groups 0 to 2")
+        .says("bucket move 1 --to 3", "has groups 0 to 2")
         .await;
     cluster
-        .says("bucket move 4096 --to 1", "of 0 to 4095")
+        .says("bucket move 4096 --to 1", "from 0 to 4095")
         .await;
 }
 
@@ -206,7 +206,7 @@ async fn this_release_and_the_next_serve_together_under_load() {
         load.goes_on().await;
     }
     cluster
-        .says("upgrade", "replica 1 has not said that it knows")
+        .says("upgrade", "replica 1 has not reported that it supports")
         .await;
     cluster.restart(0, next);
     cluster
@@ -229,7 +229,8 @@ async fn this_release_and_the_next_serve_together_under_load() {
             .unwrap()
             .success()
     );
-    let too_new = format!("is of format {next}, and this release knows none above {FORMAT}");
+    let too_new =
+        format!("has format {next}, but this release only supports formats up to {FORMAT}");
     is_refused(
         release(FORMAT)
             .args(["restore", "--restore-epoch=1", "--data"])
@@ -272,7 +273,7 @@ async fn peers_and_clients_from_beyond_are_refused_in_words() {
     eventually("the other side says why", async || {
         later
             .said()
-            .contains("too old for the format")
+            .contains("too old for the active format")
             .then_some(())
     })
     .await;

@@ -293,7 +293,7 @@ async fn a_directory_whose_log_is_gone_is_refused() {
     let why = serve(config).await.err().map(|error| error.to_string());
     assert!(
         why.as_ref()
-            .is_some_and(|why| why.contains("its log is gone")),
+            .is_some_and(|why| why.contains("its log is missing")),
         "{why:?}"
     );
 }

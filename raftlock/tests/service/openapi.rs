@@ -379,7 +379,9 @@ async fn what_requests_may_say_is_described() {
             assert_eq!(schema["additionalProperties"], false, "{method} {path}");
         }
         let said = refused(node.request(&method, &format!("{at}?no+such=1"))).await;
-        let known = said.split_once("there is ").map_or("", |(_, names)| names);
+        let known = said
+            .split_once("use one of ")
+            .map_or("", |(_, names)| names);
         let known: Vec<&str> = known.split(", ").filter(|name| !name.is_empty()).collect();
         let parameters = what["parameters"].as_array().into_iter().flatten();
         let described: Vec<&str> = parameters

@@ -187,7 +187,7 @@ async fn a_hangup_does_not_take_all_tokens_away_unless_told_so_by_name() {
     handle.reload(&config(&[OLD], false)).unwrap();
     assert_eq!(asked().await, 401);
     let why = handle.reload(&config(&[], false)).unwrap_err().to_string();
-    assert!(why.contains("takes all tokens away"), "{why}");
+    assert!(why.contains("removes all tokens"), "{why}");
     assert_eq!(asked().await, 401);
     handle.reload(&config(&[], true)).unwrap();
     assert_eq!(asked().await, 200);

@@ -69,7 +69,7 @@ fn a_misplaced_token_is_not_printed() {
             "[namespaces.a]\ntoken_files = ['SECRET']",
             "namespaces.a.token_files",
         ),
-        ("[peers]\nadmin_tokens = 'SECRET'", "no replica number"),
+        ("[peers]\nadmin_tokens = 'SECRET'", "not a replica number"),
     ] {
         let printed = error_of(dir.path(), text);
         assert!(printed.contains(message), "{text}: {printed}");

@@ -37,12 +37,16 @@ fn who_is_not_trusted_is_said_at_once_and_what_to_do() {
     let (other, other_ca) = with_certificate(elsewhere.path(), "10.1.2.3");
     let at = server.addr.to_string();
     let trouble = [
-        (&at, Some(&wrong), "; is --ca the authority that signed"),
-        (&at, None, "does the node want TLS? then name the authority"),
+        (
+            &at,
+            Some(&wrong),
+            "; check that --ca is the authority that signed",
+        ),
+        (&at, None, "if the node uses TLS, pass its CA certificate"),
         (
             &plain.addr.to_string(),
             Some(&ca),
-            "does the node have no certificate? then leave out --ca",
+            "if the node has no certificate, leave out --ca",
         ),
         (
             &other.addr.to_string(),

@@ -150,7 +150,7 @@ pub fn floor(dir: &Path) -> anyhow::Result<Value> {
     for thread in threads {
         thread
             .join()
-            .map_err(|_| anyhow::anyhow!("a thread of the chain panicked"))??;
+            .map_err(|_| anyhow::anyhow!("a benchmark thread panicked"))??;
     }
     let ms = |times: &Histogram<u64>, q| round(times.value_at_quantile(q) as f64 / 1000.0);
     Ok(json!({

@@ -56,7 +56,7 @@ fn asks(cluster: &Cluster) -> anyhow::Result<Vec<RequestBuilder>> {
 async fn look_by(asks: &[RequestBuilder], cluster: &Cluster) -> anyhow::Result<Size> {
     let (mut segments, mut log, mut terms) = (0, 0, 0);
     for ask in asks {
-        let ask = ask.try_clone().context("a request that goes only once")?;
+        let ask = ask.try_clone().context("cannot clone the status request")?;
         let status: Value = ask.send().await?.json().await?;
         segments = status["log"]["segments"]
             .as_u64()

@@ -61,7 +61,7 @@ pub async fn leader_kill(cluster: &mut Cluster) -> anyhow::Result<Value> {
             .urls
             .iter()
             .position(|url| *url == leaders[kill % leaders.len()]);
-        let victim = victim.context("the leader is none of the replicas")?;
+        let victim = victim.context("the reported leader is not one of the replicas")?;
         times.push(again_after(cluster, victim, kill, &leaders, &map).await?);
         cluster.restart(victim)?;
         tokio::time::sleep(Duration::from_millis(1500)).await;
@@ -189,7 +189,10 @@ async fn cycles(api: Api, lock: String, seen: Arc<Seen>) -> anyhow::Result<()> {
         seen.acquires.fetch_add(1, Ordering::Relaxed);
         let before = std::mem::replace(&mut last, grant.token);
         if grant.token <= before {
-            bail!("token {} of {lock} after {before}", grant.token);
+            bail!(
+                "token {} of {lock} is not higher than the previous token {before}",
+                grant.token
+            );
         }
         if api
             .release(&lock, &id, grant.token, None)

@@ -93,13 +93,13 @@ impl BenchArgs {
 fn replicas(text: &str) -> Result<u64, String> {
     match text {
         "1" | "3" | "5" => Ok(u64::from(text.as_bytes()[0] - b'0')),
-        _ => Err("it is 1, 3 or 5".to_owned()),
+        _ => Err("it must be 1, 3 or 5".to_owned()),
     }
 }
 
 fn count(text: &str) -> Result<usize, String> {
     let count = text.parse().ok().filter(|count| *count > 0);
-    count.ok_or_else(|| "it is a number above 0".to_owned())
+    count.ok_or_else(|| "it must be a number above 0".to_owned())
 }
 
 fn connections(text: &str) -> Result<usize, String> {
@@ -124,7 +124,7 @@ pub async fn run(args: BenchArgs) -> anyhow::Result<()> {
 async fn measure(args: BenchArgs) -> anyhow::Result<()> {
     ensure!(
         args.idle_groups < args.groups,
-        "--idle-groups is {} of {} groups; one must have the load",
+        "--idle-groups is {} of {} groups; leave at least one group for the load",
         args.idle_groups,
         args.groups
     );
@@ -132,7 +132,7 @@ async fn measure(args: BenchArgs) -> anyhow::Result<()> {
         Some(dir) => tempfile::tempdir_in(dir),
         None => tempfile::tempdir(),
     }
-    .context("no directory for the replicas' data")?;
+    .context("cannot create a directory for the replicas' data")?;
     let mut figures = match args.compare {
         Some(peer) => {
             let comparison = Comparison {

@@ -274,7 +274,7 @@ async fn hand_overs(stream: &Stream, lock: &str, count: usize) -> anyhow::Result
             bail!("token {next} after {token}");
         }
         if let Some(Some(_)) = futures_util::FutureExt::now_or_never(waiting.next()) {
-            bail!("one release woke two");
+            bail!("one release woke two waiters");
         }
         waiting.push(take(std::mem::replace(&mut holder, session)));
         token = next;
