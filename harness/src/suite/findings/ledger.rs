@@ -246,6 +246,7 @@ impl Ledger {
         weighed.sort_by_key(|(found, setting, _)| {
             (self.is_accepted(found), !is_proof(found), *setting)
         });
+        let mut is_undecided = false;
         for (found, _, standing) in weighed {
             match standing {
                 Standing::Counts => {
@@ -258,6 +259,7 @@ impl Ledger {
                 Standing::Excused(why) if !is_proof(found) => notes.push(excused(found, why)),
                 Standing::Excused(why) | Standing::Unconfirmed(why) => {
                     notes.push(excused(found, why));
+                    is_undecided = true;
                     // Without a folder, `fencepost check` leaves this status as it is.
                     (result.status, result.folder, result.known) =
                         (CaseStatus::Unknown, None, None);
@@ -266,10 +268,14 @@ impl Ledger {
                 }
             }
         }
-        if !failed.is_empty() {
+        // An accepted failure must not stand for one that is undecided.
+        if failed
+            .first()
+            .is_some_and(|first| first.known.is_none() || !is_undecided)
+        {
             result = failed.remove(0);
-            result.further = failed;
         }
+        result.further = failed;
         result.notes.extend(notes);
         result.repeats = repeat.map(|_| self.repeats(&attempts));
         Some(result)

@@ -57,19 +57,18 @@ fn kinds() -> Vec<Attempt> {
     unfinished.cut_short();
     let anywhere = [
         ended(CaseStatus::Passed),
+        showing(&[new(TWICE, Some("the clock stepped"))]),
+        showing(&[new(HANG, Some("the machine was busy"))]),
+    ];
+    let mut kinds = vec![
         Attempt {
             can_retry: true,
             ..ended(CaseStatus::NotReached)
         },
-        showing(&[new(TWICE, Some("the clock stepped"))]),
-        showing(&[new(HANG, Some("the machine was busy"))]),
         showing(std::slice::from_ref(&accepted)),
         showing(&[new(TWICE, None)]),
-    ];
-    let mut kinds = vec![
         unfinished,
         Attempt::not_started(ended(CaseStatus::Error).outcome, String::new()),
-        alone(ended(CaseStatus::NotReached)),
         showing(&[new(HANG, None)]),
         Attempt {
             setting: Setting::Replay,

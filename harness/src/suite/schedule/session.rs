@@ -87,6 +87,19 @@ pub(in crate::suite) async fn test(
     .await;
     cx.spare.stop().await;
     results.failure = exited_server(testbed).await.or(schedule.failure.take());
+    add_cases(&mut results, &mut schedule, &cx, ended)?;
+    source::attach(&mut results.cases);
+    results.seconds = started.elapsed().as_secs_f64();
+    Ok(results)
+}
+
+/// Adds the cases to `results`. `ended` is what [`supervise`] has returned.
+fn add_cases(
+    results: &mut Results,
+    schedule: &mut Schedule,
+    cx: &Context,
+    ended: Result<bool, String>,
+) -> Result<(), RunError> {
     results.skipped_larger = schedule.has_skipped;
     results.operations = schedule.recorded.operations();
     results.cases = schedule.results();
@@ -106,11 +119,9 @@ pub(in crate::suite) async fn test(
         }
         Err(why) => return Err(RunError::Wrong(why)),
     }
-    only(&mut results, &cx.options.cases)?;
-    schedule.ledger.guard(&mut results);
-    source::attach(&mut results.cases);
-    results.seconds = started.elapsed().as_secs_f64();
-    Ok(results)
+    only(results, &cx.options.cases)?;
+    schedule.ledger.guard(results);
+    Ok(())
 }
 
 /// Runs the schedule beside the calibration of `probe`, and returns whether it stopped early.
