@@ -293,7 +293,7 @@ impl Stage {
         let waiters = timeout(self.longest_wait() + self.expiry_limit(), waiters);
         // A server that answers from its own state may be the only one that has kept a lock.
         let expiries = dead.iter().map(async |key| {
-            for worker in self.served_workers() {
+            for worker in self.steady_workers() {
                 self.retake(worker, key).await?;
             }
             Ok(())

@@ -122,11 +122,7 @@ impl Stage {
     /// returns when the first lock was granted. A server that does not is recorded as overdue.
     pub(super) async fn await_recovery(self: &Arc<Self>) -> Result<Instant, Stop> {
         let limit = self.servers.recovery;
-        let workers = if self.serves_anywhere() {
-            self.served_workers()
-        } else {
-            vec![RIVAL]
-        };
+        let workers = self.steady_workers();
         let each = workers.chunks(1);
         let grants = join_all(each.map(|worker| self.await_grant(worker, Lease::Ordinary, limit)));
         let (grants, ready) = tokio::join!(grants, self.await_readiness(limit));

@@ -187,6 +187,15 @@ impl Stage {
         workers
     }
 
+    /// The workers that are served whichever server leads.
+    pub(super) fn steady_workers(&self) -> Vec<usize> {
+        if self.serves_anywhere() {
+            self.served_workers()
+        } else {
+            vec![RIVAL]
+        }
+    }
+
     /// Adds a line to the trace. `text` follows "server 1 is".
     pub(super) fn announce(&self, nodes: &[usize], text: &str) {
         let event = (now(), nodes.to_vec(), text.to_owned());

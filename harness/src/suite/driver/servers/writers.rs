@@ -132,7 +132,7 @@ impl Stage {
         burst.stop.cancel();
         burst.tasks.close();
         let _ = timeout(self.lock.timeout(), burst.tasks.wait()).await;
-        let mut served = self.served_workers().into_iter();
+        let mut served = self.steady_workers().into_iter();
         let rival = served
             .find(|w| self.cast.node_of(*w) == Some(node))
             .unwrap_or(RIVAL);
