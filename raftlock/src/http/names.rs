@@ -125,7 +125,7 @@ mod tests {
             ("a\tb", "control characters (U+0009 at byte 1)"),
             ("a\u{85}", "control"),
             ("ab\u{202e}c", "direction of writing (U+202E at byte 2)"),
-            ("a\u{200b}", "invisible (U+200B at byte 1)"),
+            ("a\u{200b}", "invisible characters (U+200B at byte 1)"),
             ("a\u{feff}b", "invisible"),
             ("a\u{2028}b", "invisible"),
             ("a\u{e0041}", "invisible"),

@@ -98,7 +98,7 @@ async fn what_says_more_than_it_may_or_something_else_is_refused() {
         ("GET", "/v1/locks/a?x=1", "", "this path takes none"),
         ("GET", "/v1/locks/a%zz", "", "%zz is not a valid escape"),
         ("GET", "/v1/locks/a%20", "", "begin or end with whitespace"),
-        ("GET", "/v1/locks/%E2%80%8Ba", "", "not seen (U+200B"),
+        ("GET", "/v1/locks/%E2%80%8Ba", "", "characters (U+200B"),
         ("GET", "/v1/locks/a%E2%80%AEb", "", "direction of writing"),
         (
             "POST",
