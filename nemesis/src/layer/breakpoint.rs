@@ -74,7 +74,7 @@ impl Breakpoint {
 pub enum Request {
     /// Starts a new recording, which ends at the breakpoint if there is one.
     Arm(Option<Breakpoint>),
-    /// Asks only whether the disk is frozen.
+    /// Asks only whether the disk is frozen, and how many operations it has seen.
     Poll,
     /// Ends the recording and returns it. The held operations take effect.
     Resume,
@@ -89,6 +89,8 @@ pub struct Recording {
     pub operations: Vec<Operation>,
     /// The operation before which the disk is frozen.
     pub frozen_at: Option<Operation>,
+    /// How many operations took effect, including those beyond the length of a recording.
+    pub count: usize,
 }
 
 #[derive(Default)]
@@ -120,6 +122,7 @@ impl State {
             }
             point.skip -= 1;
         }
+        recording.count += 1;
         if recording.operations.len() < MOST_RECORDED {
             recording.operations.push(operation);
         }
@@ -137,7 +140,10 @@ impl Freezer {
         let mut state = self.state.lock();
         let mut response = Recording::default();
         match request {
-            Request::Poll => response.frozen_at = state.frozen_at().cloned(),
+            Request::Poll => {
+                response.frozen_at = state.frozen_at().cloned();
+                response.count = state.recording.as_ref().map_or(0, |r| r.count);
+            }
             Request::Arm(breakpoint) => {
                 (state.recording, state.breakpoint) = (Some(Recording::default()), breakpoint);
             }

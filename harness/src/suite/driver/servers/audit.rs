@@ -266,7 +266,18 @@ impl Stage {
         let _ = self.await_grant(&workers, Lease::Ordinary, SLACK).await;
         cut(current).await?;
         self.mark_active((ServerFault::Isolate, Role::Leader), &[leader]);
-        self.await_leader(self.failover_limit()).await;
+        // A server that hangs can still forward requests. That shows only when a majority needs it.
+        let limit = self.servers.recovery;
+        if self.await_leader(self.failover_limit()).await.is_none()
+            && self.servers.keeps_writes
+            && self.await_majority(limit).await.is_none()
+        {
+            let seconds = limit.as_secs();
+            let what = format!(
+                "and its peers granted no lock within {seconds} s after they had lost their leader"
+            );
+            return Err(self.give_up_on(node, what).await);
+        }
         self.announce(&[leader], "no longer isolated");
         self.undo_all().await?;
         self.faults.lock().active.clear();

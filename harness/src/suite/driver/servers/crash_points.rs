@@ -154,12 +154,13 @@ impl Stage {
         if aim.fault == ServerFault::PowerCut {
             self.track_writes(&[node]).await?;
         }
-        let burst = Arc::<Burst>::default();
+        let burst = Arc::new(Burst::for_phase(aim.phase));
         self.prepare_phase(aim.phase, node, &burst).await?;
         disk.ask(&Request::Arm(point.map(|(_, point)| point.clone())))?;
         self.begin_phase(aim.phase).await?;
+        let operations = || disk.ask(&Request::Poll).map(|seen| seen.count);
         let is_frozen = tokio::select! {
-            ended = self.run_phase(aim.phase, node, &burst) => ended.map(|()| false)?,
+            ended = self.run_phase(aim.phase, node, &burst, operations) => ended.map(|()| false)?,
             frozen = disk.until_frozen() => frozen.map(|()| true)?,
         };
         let mut recording;

@@ -13,6 +13,7 @@ use super::writers::Burst;
 use crate::suite::cases::servers::Phase;
 use crate::suite::cases::{Role, ServerFault};
 use crate::suite::driver::core::Stop;
+use crate::suite::driver::process::now;
 
 /// The writes of a phase that needs no particular number.
 const FEW_WRITES: usize = 40;
@@ -96,11 +97,13 @@ impl Stage {
     }
 
     /// Returns when the phase has ended. The future is dropped if the disk freezes first.
+    /// `operations` counts the server's disk operations.
     pub(super) async fn run_phase(
         self: &Arc<Self>,
         phase: Phase,
         node: usize,
         burst: &Arc<Burst>,
+        operations: impl Fn() -> Result<usize, Stop>,
     ) -> Result<(), Stop> {
         match phase {
             Phase::Load => self.write(burst, FEW_WRITES).await?,
@@ -108,7 +111,16 @@ impl Stage {
                 self.write(burst, self.servers.snapshot_writes + FEW_WRITES)
                     .await?
             }
-            Phase::Start | Phase::CatchUp | Phase::Install => drop(self.await_recovery().await?),
+            Phase::Start | Phase::CatchUp | Phase::Install => {
+                self.await_recovery().await?;
+                // A server that forwards requests serves before it has caught up, so it must also
+                // store a write.
+                let (before, end) = (operations()?, now() + self.failover_limit());
+                while phase.needs_peers() && operations()? == before && now() < end {
+                    sleep(LINGER / 2).await;
+                    self.await_recovery().await?;
+                }
+            }
             Phase::Takeover => {
                 if let Some(hook) = &self.env.service.transfer_leader {
                     self.announce(&[node], "asked to lead");

@@ -167,7 +167,7 @@ impl Stage {
         joined.map(drop).map_err(|e| e.to_string())
     }
 
-    async fn give_up_on(&self, node: usize, what: String) -> Stop {
+    pub(super) async fn give_up_on(&self, node: usize, what: String) -> Stop {
         if !self.crash.initialized() {
             let ended = self.env.ended(node, format!("{}{what}", names::OVERDUE));
             self.remote.record(events::node_exit(&ended)).await;

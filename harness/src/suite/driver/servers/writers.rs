@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::cast::{HOLDER, KEEPER, Lease, RIVAL};
 use super::remote::{Attempt, Held};
 use super::stage::Stage;
+use crate::suite::cases::servers::Phase;
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
 
@@ -31,9 +32,21 @@ pub(super) struct Burst {
     written: AtomicUsize,
     held: Mutex<Vec<Held>>,
     free: Mutex<Vec<Arc<str>>>,
+    /// Each acquire takes a new name.
+    has_new_names: bool,
     /// Ends the writing.
     pub stop: CancellationToken,
     pub tasks: tokio_util::task::TaskTracker,
+}
+
+impl Burst {
+    /// New names make the service's state grow, so that its snapshots take longer.
+    pub(super) fn for_phase(phase: Phase) -> Burst {
+        Burst {
+            has_new_names: matches!(phase, Phase::Snapshot | Phase::Install),
+            ..Burst::default()
+        }
+    }
 }
 
 impl Stage {
@@ -87,11 +100,10 @@ impl Stage {
                 is_free
             } else {
                 let has_all = held.len() + free.len() == LOCKS_IN_TURN;
-                let key = if has_all {
-                    free.remove(0)
-                } else {
-                    self.new_key("written")
-                };
+                let oldest = has_all.then(|| free.remove(0));
+                let key = oldest
+                    .filter(|_| !burst.has_new_names)
+                    .unwrap_or_else(|| self.new_key("written"));
                 let granted = self.take_beside(held.first(), worker, &key).await;
                 held.extend(granted.clone());
                 granted.is_some()
