@@ -48,7 +48,7 @@ pub(crate) struct Args {
     servers: bool,
     /// After the fixed server cases, search with further ones until this time has passed since the
     /// start, such as 30m
-    #[arg(long, value_name = "TIME", requires = "servers", conflicts_with_all = ["case", "list_cases"], value_parser = units::duration)]
+    #[arg(long, value_name = "TIME", requires = "servers", conflicts_with_all = ["case", "list_cases"], value_parser = crate::scenario::absolute_time)]
     budget: Option<Duration>,
     /// Choose the crash points, the clients' sequences and the cases of a search [default: 0]
     #[arg(long, value_name = "N", requires = "servers")]
@@ -165,7 +165,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
 fn list_cases(results: &Results, json: bool) -> ExitCode {
     let cases = results.cases.iter();
     let mut cases: Vec<_> = cases
-        .filter(|case| case.status != CaseStatus::NotApplicable)
+        .filter(|case| case.status != CaseStatus::NotApplicable && case.id != suite::SURVEY)
         .collect();
     cases.sort_by_key(|case| &case.id);
     if json {

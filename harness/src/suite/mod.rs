@@ -31,6 +31,7 @@ pub(crate) use self::findings::known;
 pub(crate) use self::findings::salvage::salvage;
 use self::findings::verdict;
 pub(crate) use self::options::Options;
+pub(crate) use self::schedule::SURVEY;
 use crate::host::HostOptions;
 use crate::images::Say;
 use crate::record::{FolderError, LogLimiter, RunFolder};

@@ -69,3 +69,13 @@ fn a_test_that_is_interrupted_or_killed_keeps_its_violation() {
         assert!(second.join("verdict.json").exists());
     }
 }
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_crash_while_the_timing_is_measured_fails_the_test() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut test = rare_grant(dir.path(), "--case acquire", "no lock");
+    let out = test.env("CRASHES_ON", "-other5").output().unwrap();
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(stdout(&out).contains("process crashed"), "{}", told(&out));
+}

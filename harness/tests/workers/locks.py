@@ -67,6 +67,8 @@ class Redis(Lock):
             return self.call("SETNX", key, value) and self.call("PEXPIRE", key, ms)
         if BUG == "whole-seconds":
             return self.call("SET", key, value, "NX", "EX", ms // 1000)
+        if os.environ.get("CRASHES_ON", "no lock") in key:
+            os._exit(9)
         is_due = "GRANTS_ONCE" in os.environ and os.environ["GRANTS_ONCE"] in key
         if is_due and self.call("EXISTS", key) and is_first_time():
             return self.call("SET", key, value, "PX", ms)

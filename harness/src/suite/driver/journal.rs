@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use fencepost_history::Event;
-use fencepost_reports::suite::Evidence;
+use fencepost_reports::suite::{Evidence, Proof, ProofKind};
 
 pub(in crate::suite) struct Journal {
     dir: PathBuf,
@@ -30,6 +30,13 @@ impl Journal {
         let mut line = Vec::new();
         fencepost_history::json::write_event(&mut line, event);
         let _ = self.history.write_all(&line);
+    }
+
+    /// Adds the crash of the process under test to the saved evidence.
+    pub(super) fn add_crash(&self, time: i64, how: &str) {
+        let mut evidence = Evidence::read(&self.dir).unwrap_or_default();
+        evidence.crash = Some(Proof::new(ProofKind::State, time, format!("A {how}")));
+        let _ = evidence.write(&self.dir);
     }
 
     /// Saves the evidence if this step, which is about to run, adds a trigger or a fault.

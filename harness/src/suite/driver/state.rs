@@ -312,6 +312,9 @@ impl State {
             } => {
                 if is_crash && worker == Actor::A.worker() && self.failure.is_none() {
                     self.crashed_at = Some(at);
+                    if let Some(journal) = &self.journal {
+                        journal.add_crash(self.time(at), &how);
+                    }
                 }
                 self.exit(worker, &how, failure, at);
             }

@@ -100,7 +100,7 @@ impl Attempt {
     pub(in crate::suite) fn cut_short(&mut self) {
         self.violations.retain(|found| is_proof(&found.result));
         (self.is_finished, self.outcome.status) = (false, CaseStatus::Unknown);
-        self.outcome.reason = "it was unfinished, and its history shows no violation so far".into();
+        self.outcome.reason = "unfinished, with no violation so far".into();
     }
 
     fn shows(&self, result: &CaseResult) -> bool {

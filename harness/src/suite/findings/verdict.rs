@@ -62,7 +62,7 @@ fn check_history(
     let mut violations = violations::find(dir, verdict, evidence, &outcome);
     // The checker cannot see these two failures.
     let method = &outcome.method;
-    let outside = match evidence.crash.clone() {
+    let outside = match evidence.crash.clone().filter(|_| !is_server_case) {
         Some(crash) => Some(Failure::new(CLIENT_CRASH, method, crash.text, crash.time)),
         None if is_server_case || outcome.evidence.is_none() || !violations.is_empty() => None,
         None => stale_response::find(&read_trace(dir).unwrap_or_default(), method),

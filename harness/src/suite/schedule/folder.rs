@@ -16,7 +16,7 @@ use crate::record;
 use crate::scenario::Scenario;
 use crate::suite::cases::{Action, Actor, Case, FREED_FACTOR, Lock, NO_SYSTEM, PERMITS, Waiver};
 use crate::suite::driver::{Cluster, Driver, Journal};
-use crate::suite::findings::ledger::{Attempt, is_safety};
+use crate::suite::findings::ledger::{Attempt, is_proof, is_safety};
 use crate::suite::findings::{salvage, verdict};
 use crate::suite::options::Options;
 
@@ -65,7 +65,7 @@ fn scenario(options: &Options, name: String, about: String, lock: &Lock) -> Scen
 }
 
 /// The name under which the first uses of the lock are reported, if they show a violation.
-pub(super) const SURVEY: &str = "survey";
+pub(crate) const SURVEY: &str = "survey";
 
 /// The most characters of a case's name that its folder has. File systems limit a name's length.
 const LONGEST_NAME: usize = 200;
@@ -273,24 +273,48 @@ pub(super) fn planned_survey(options: &Options, method: &str) -> CaseResult {
     planned
 }
 
-/// Saves the history of the driver that has tried the lock out, if it has a safety violation.
-pub(super) fn check_probe(
-    options: &Options,
-    cluster: &Cluster,
-    mut driver: Driver,
-    test: &Path,
-) -> Option<Attempt> {
-    let mut planned = planned_survey(options, "acquire");
-    let dir = assign(test, &mut planned);
-    let mut folder = Folder::new(options, cluster, &driver.lock, planned, &dir);
-    // A client case does not check this either.
-    folder
-        .scenario
-        .expect
-        .insert(checks::REVOKED_EARLY.into(), Expected::Any);
-    folder.is_violated(&driver).then(|| {
-        folder.begin(&mut driver);
-        let trace = driver.trace();
-        folder.finish(driver, &trace, false)
-    })
+impl<'a> Folder<'a> {
+    /// Begins the folder of the driver that has tried the lock out.
+    pub(super) fn of_probe(
+        options: &'a Options,
+        cluster: &'a Cluster,
+        probe: &mut Driver,
+        test: &Path,
+    ) -> Folder<'a> {
+        let mut planned = planned_survey(options, "acquire");
+        let dir = assign(test, &mut planned);
+        let mut folder = Folder::new(options, cluster, &probe.lock, planned, &dir);
+        // A client case does not check this either.
+        folder
+            .scenario
+            .expect
+            .insert(checks::REVOKED_EARLY.into(), Expected::Any);
+        folder.begin(probe);
+        folder
+    }
+
+    /// Keeps a survey only if it shows a safety violation, a crash, or a hang without a fault. The
+    /// other checks need the timing that the survey measures.
+    pub(super) fn finish_survey(
+        &self,
+        driver: Driver,
+        trace: &[TraceLine],
+        is_finished: bool,
+    ) -> Option<Attempt> {
+        let had_fault = driver.fault_count() > 0;
+        let mut attempt = self.finish(driver, trace, is_finished);
+        attempt.violations.retain(|found| {
+            let hangs = found
+                .result
+                .failure
+                .iter()
+                .any(|f| f.check == checks::RETURNS_IN_TIME);
+            is_proof(&found.result) || (hangs && !had_fault && found.excuse.is_none())
+        });
+        if attempt.violations.is_empty() {
+            let _ = std::fs::remove_dir_all(&self.dir);
+            return None;
+        }
+        Some(attempt)
+    }
 }

@@ -166,7 +166,7 @@ impl Schedule {
         }
     }
 
-    fn must_stop(&self) -> bool {
+    pub(super) fn must_stop(&self) -> bool {
         self.cx.stop.is_cancelled()
             || self.failure.is_some()
             || (self.cx.options.fail_fast && self.progress.has_finding())

@@ -8,7 +8,6 @@ use std::time::Instant;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Results};
 use indicatif::ProgressBar;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio_util::sync::CancellationToken;
 
 use super::capacity::{Capacity, Usage};
 use super::context::Context;
@@ -134,31 +133,42 @@ async fn supervise(
     (mut probe, may_be_delayed): (Driver, bool),
     mut interrupts: UnboundedReceiver<()>,
 ) -> Result<bool, String> {
-    let ended = CancellationToken::new();
+    let folder = folder::Folder::of_probe(&cx.options, &cx.cluster, &mut probe, &cx.dir);
+    let cut_short = cx.stop.child_token();
     let calibrating = async {
         let calibration = calibrate::calibrate(&mut probe, may_be_delayed);
-        let calibrated = ended
-            .run_until_cancelled(calibration)
-            .await
-            .unwrap_or(Ok(()));
-        if calibrated.is_err() {
+        let calibrated = cut_short.run_until_cancelled(calibration).await;
+        let is_finished = calibrated == Some(Ok(()));
+        if matches!(calibrated, Some(Err(_))) {
             cx.stop.cancel();
         }
+        if !is_finished {
+            probe.abort();
+        }
+        probe.record_noise();
+        let trace = probe.trace();
         (
-            calibrated,
-            folder::check_probe(&cx.options, &cx.cluster, probe, &cx.dir),
+            calibrated.unwrap_or(Ok(())),
+            folder.finish_survey(probe, &trace, is_finished),
         )
     };
-    let listening = ended.run_until_cancelled(async {
+    let running = async {
+        let stopped_early = schedule.run().await;
+        if schedule.must_stop() {
+            cut_short.cancel();
+        }
+        stopped_early
+    };
+    let listening = async {
         if interrupts.recv().await.is_some() {
             cx.stop.cancel();
         }
-    });
-    let running = async {
-        let _ends_the_others = ended.drop_guard_ref();
-        schedule.run().await
+        std::future::pending().await
     };
-    let (stopped_early, (calibrated, survey), _) = tokio::join!(running, calibrating, listening);
+    let (stopped_early, (calibrated, survey)) = tokio::select! {
+        ended = async { tokio::join!(running, calibrating) } => ended,
+        never = listening => never,
+    };
     if let Some(survey) = survey {
         schedule.ledger.append(survey);
     }

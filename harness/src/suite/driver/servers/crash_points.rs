@@ -85,7 +85,10 @@ impl Stage {
         let undisturbed = self.pass(aim, None).await?;
         let points = crash_points(&undisturbed.recording.operations, &start);
         let count = points.len();
-        if let Some(point) = moment.point.filter(|point| point.get() > count) {
+        if let Some(point) = moment
+            .point
+            .filter(|point| count > 0 && point.get() > count)
+        {
             let why = format!(
                 "the phase `{name}` had {count} crash points, so there is no point {point}; leave the number out to try several"
             );

@@ -63,12 +63,14 @@ async fn examine(
     let usage = Usage::of(env.nodes.iter().flat_map(|node| node.pids()));
     site.bar.set_message("starting the worker");
     let rivals = Rivals::new(dir.join("logs"));
-    let probe = tokio::select! {
+    let mut probe = tokio::select! {
         probe = discover::discover(cluster, options, &rivals, dir) => probe.map_err(RunError::Setup)?,
         _ = site.stop.cancelled() => return Err(RunError::Interrupted),
     };
     let mut lock = probe.driver.lock.clone();
-    let mut attempts = Vec::from_iter(folder::check_probe(options, cluster, probe.driver, dir));
+    let folder = Folder::of_probe(options, cluster, &mut probe.driver, dir);
+    let trace = probe.driver.trace();
+    let mut attempts = Vec::from_iter(folder.finish_survey(probe.driver, &trace, false));
     drop((probe.worker, rivals));
     let specs = deployment.system.nodes(env.host.site());
     let mut servers = describe(options, &lock, env, &specs)?;
@@ -87,6 +89,19 @@ async fn examine(
     servers.recovery = servers
         .recovery
         .max(deployment.system.recovery().unwrap_or_default());
+    let jobs = jobs(site, deployment, env, usage);
+    let lock = with_lease(lock, options, servers.failover);
+    Ok(Survey {
+        lock,
+        servers,
+        jobs,
+        attempts,
+    })
+}
+
+/// How many clusters can run at once. `usage` is what the start of this one took.
+fn jobs(site: &Site, deployment: &Deployment, env: &FaultEnv, usage: Usage) -> usize {
+    let (options, specs) = (&site.options, deployment.system.nodes(env.host.site()));
     // A user's servers exist once, and a system file may name fixed paths or listen on every
     // address.
     let is_built_in = matches!(options.system, Some(Which::Named(_)));
@@ -106,13 +121,7 @@ async fn examine(
     } else if options.jobs.is_none() && jobs == 1 && deployment.system.running().is_none() {
         site.bar.suspend(|| eprintln!("note: the cases run one at a time, because separate clusters need namespaces and `{{data}}` in the system file; --jobs overrides this"));
     }
-    let lock = with_lease(lock, options, servers.failover);
-    Ok(Survey {
-        lock,
-        servers,
-        jobs,
-        attempts,
-    })
+    jobs
 }
 
 /// Measures the routing and a failover. Returns that attempt if its history shows a violation.
@@ -140,12 +149,7 @@ async fn measure(
     let folder = Folder::new(&site.options, cluster, lock, planned, &dir).for_servers(lock);
     folder.begin(&mut case.driver);
     let trace = case.trace();
-    let attempt = folder.finish(case.driver, &trace, false);
-    if attempt.violations.is_empty() {
-        let _ = std::fs::remove_dir_all(&dir);
-        return Ok(None);
-    }
-    Ok(Some(attempt))
+    Ok(folder.finish_survey(case.driver, &trace, false))
 }
 
 fn describe(
