@@ -79,3 +79,12 @@ fn a_crash_while_the_timing_is_measured_fails_the_test() {
     assert_eq!(code(&out), 1, "{}", told(&out));
     assert!(stdout(&out).contains("process crashed"), "{}", told(&out));
 }
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_rival_that_exits_while_the_timing_is_measured_is_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut test = rare_grant(dir.path(), "--case acquire", "no lock");
+    let out = test.env("CRASHES_ON", "-other4").output().unwrap();
+    assert_eq!(code(&out), 3, "{}", told(&out));
+}

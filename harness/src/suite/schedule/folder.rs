@@ -302,6 +302,7 @@ impl<'a> Folder<'a> {
         is_finished: bool,
     ) -> Option<Attempt> {
         let had_fault = driver.fault_count() > 0;
+        let lost_worker = is_finished && !had_fault && driver.state.failure.is_some();
         let mut attempt = self.finish(driver, trace, is_finished);
         attempt.violations.retain(|found| {
             let hangs = found
@@ -311,7 +312,7 @@ impl<'a> Folder<'a> {
                 .any(|f| f.check == checks::RETURNS_IN_TIME);
             is_proof(&found.result) || (hangs && !had_fault && found.excuse.is_none())
         });
-        if attempt.violations.is_empty() {
+        if attempt.violations.is_empty() && !lost_worker {
             let _ = std::fs::remove_dir_all(&self.dir);
             return None;
         }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use fencepost_reports::suite::{CaseResult, CaseStatus, Results};
+use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus, Results};
 use indicatif::ProgressBar;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -103,7 +103,10 @@ fn add_cases(
     results.operations = schedule.recorded.operations();
     results.cases = schedule.results();
     // The survey repeats what the basic cases do, so it is listed only if it shows something new.
-    let is_new = |survey: &CaseResult| !results.cases.iter().any(|case| case.explains(survey));
+    let is_new = |survey: &CaseResult| match survey.status {
+        CaseStatus::Error => !results.cases.iter().any(has_lost_worker),
+        _ => !results.cases.iter().any(|case| case.explains(survey)),
+    };
     let survey = schedule.ledger.result(folder::SURVEY, None).filter(is_new);
     results.cases.extend(survey);
     match ended {
@@ -121,6 +124,10 @@ fn add_cases(
     only(results, &cx.options.cases)?;
     schedule.ledger.guard(results);
     Ok(())
+}
+
+fn has_lost_worker(case: &CaseResult) -> bool {
+    case.status == CaseStatus::Error || case.failure.iter().any(|f| f.check == CLIENT_CRASH)
 }
 
 /// Runs the schedule beside the calibration of `probe`, and returns whether it stopped early.
@@ -243,8 +250,9 @@ fn only(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
             "this lock has no case {word:?}; {advice}"
         )));
     }
-    let is_telling =
-        |case: &CaseResult| matches!(case.status, CaseStatus::Failed | CaseStatus::Unknown);
+    let is_telling = |case: &CaseResult| {
+        case.id == folder::SURVEY || matches!(case.status, CaseStatus::Failed | CaseStatus::Unknown)
+    };
     results.cases.retain(|case| {
         selection.has(&case.id) || is_telling(case) || (missing.is_some() && is_bad(case))
     });
