@@ -140,7 +140,7 @@ impl Schedule {
         let cx = self.cx.clone();
         loop {
             self.run_waiting().await;
-            if self.must_stop() {
+            if self.must_stop() && (0..self.tried.len()).all(|at| self.due(at).is_none()) {
                 let is_unfinished = |tried: &Tried| !self.has_finished(tried);
                 return !self.waiting.is_empty() || self.tried.iter().any(is_unfinished);
             }
@@ -209,7 +209,10 @@ impl Schedule {
         let repeat = self
             .repeat(&result.id)
             .filter(|_| result.status != CaseStatus::NotApplicable);
+        // Even a test that ends early must learn whether its failure needs the earlier cases.
+        let was_reused = result.failure.is_some() && !observed.earlier_cases.is_empty();
         match self.ledger.next(&result.id, repeat)? {
+            _ if self.cx.stop.is_cancelled() || (self.must_stop() && !was_reused) => None,
             _ if self.is_superseded(case) || is_queued() => None,
             Next::Reproduce(_) if !self.lacks_command(at) => None,
             Next::Reproduce(Setting::Replay) => {
