@@ -319,7 +319,7 @@ impl Driver {
         }
         let why = why.into();
         self.notes.push(format!(
-            "An action counts although {why}, because that was so in its last attempt."
+            "An action counts as done, although this doubt remained in its last attempt: {why}."
         ));
         Ok(())
     }
