@@ -175,6 +175,11 @@ impl Lock {
         self.renews || !self.facts.lease
     }
 
+    /// Whether the lock of a dead holder is ever freed.
+    pub(in crate::suite) fn can_expire(&self) -> bool {
+        self.facts.lease || self.facts.ends_with_connection
+    }
+
     /// How long an acquire must wait to take an abandoned lock over, if a try is not enough.
     pub(in crate::suite) fn watching(&self) -> Option<Duration> {
         (self.measured.needs_watching.get() == Some(&true)).then(|| self.lease * WATCHED_LEASES)

@@ -30,8 +30,10 @@ impl Driver {
             self.state.meter.add_silence(period);
         }
         let noise = self.state.meter.noise.clone();
-        let stalls = noise.delays.iter().filter(|d| d.waited == d.end - d.start);
-        let longest_ms = stalls.map(|delay| delay.waited as u64 / 1_000_000).max();
+        let longest_ms = noise
+            .stalls()
+            .map(|delay| delay.waited as u64 / 1_000_000)
+            .max();
         let least_ms = (self.lock.lease / STALLS_PER_LEASE).as_millis() as u64;
         self.evidence.stall_ms = longest_ms.filter(|ms| *ms > least_ms);
         self.evidence.noise = noise;

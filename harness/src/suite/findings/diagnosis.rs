@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use fencepost_checker::checks::{self, told};
+use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, VerdictFile};
 use fencepost_history::{EventType, F, Mode, Reader, RunFile};
 use fencepost_reports::suite::{CaseResult, Failure, LineKind, TraceLine, Trigger, read_trace};
@@ -57,8 +57,8 @@ pub(super) struct Diagnosis {
 
 impl Diagnosis {
     /// Corrects the suspect by what the server responded to A's requests.
-    fn with_requests(mut self, dir: &Path, past: &Past) -> Option<Diagnosis> {
-        let (run, failure) = (run_file(dir)?, &mut self.failure);
+    fn with_requests(mut self, dir: &Path, run: &RunFile, past: &Past) -> Diagnosis {
+        let failure = &mut self.failure;
         let mut trace = read_trace(dir).unwrap_or_default();
         trace.retain(|line| line.time <= failure.time);
         if foreign_write::is_release_rejected(&trace, past) {
@@ -78,14 +78,18 @@ impl Diagnosis {
                 &format!("; before that, A's renewal ({command}) changed another client's lock");
             self.has_foreign_renewal = true;
         }
-        Some(self)
+        self
     }
 }
 
-/// The diagnosis of the most telling violation in `dir`, which is the folder of `case`.
-pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> Option<Diagnosis> {
-    let named = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
-    let (check, result) = told(named).into_iter().find(|(_, c)| !c.as_expected())?;
+/// The diagnosis of one violated check of `verdict`. `dir` is the folder of `case`.
+pub(super) fn diagnose(
+    dir: &Path,
+    run: &RunFile,
+    verdict: &VerdictFile,
+    (check, result): (&str, &CheckResult),
+    case: &CaseResult,
+) -> Diagnosis {
     let time = time_of(result);
     let (past, details) = (Past::read(dir, time), &result.details);
     // No live holder outlasts its lease in a race, so a stale release follows a double grant.
@@ -122,10 +126,8 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
     let mut failure = Failure::new(check, method, result.reason.clone(), time);
     failure.symptom = details.symptom;
     failure.since = past.start_of_round(&details.grants).filter(|_| is_race);
-    classify(&mut failure, &run_file(dir)?, &past, &details.grants);
+    classify(&mut failure, run, &past, &details.grants);
     refine(&mut failure, dir, verdict, result, &past);
-    // The cases of earlier releases have no evidence, and so no trigger.
-    failure.trigger = failure.trigger.filter(|_| case.evidence.is_some());
     let fault = past.likeliest_fault(grant);
     let diagnosis = Diagnosis {
         counts_from_response: failure.holder_was_killed
@@ -149,7 +151,7 @@ pub(super) fn diagnose(dir: &Path, verdict: &VerdictFile, case: &CaseResult) -> 
         case: case.id.clone(),
         has_foreign_renewal: false,
     };
-    diagnosis.with_requests(dir, &past)
+    diagnosis.with_requests(dir, run, &past)
 }
 
 /// Adds what depends on the kind of lock: whether a lease had expired, and whether it has permits.

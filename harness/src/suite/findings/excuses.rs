@@ -134,9 +134,10 @@ pub(super) fn chance(
     is_race: bool,
 ) -> Option<Trigger> {
     let period = period(failure, check, evidence);
-    let delays = evidence.noise.delays.iter();
-    let stalls = delays
-        .filter(|d| d.waited == d.end - d.start && d.start < period.end && d.end > period.start);
+    let stalls = evidence
+        .noise
+        .stalls()
+        .filter(|d| d.start < period.end && d.end > period.start);
     let longest = stalls.map(|delay| delay.waited).max().unwrap_or(0);
     let have_raced = match &check.details.grants[..] {
         [holder, .., rival] => rival.acquire.time < holder.granted.time,

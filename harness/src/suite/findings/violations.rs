@@ -111,7 +111,8 @@ impl Search<'_> {
             let is_summary = [checks::LINEARIZABLE, checks::DOUBLE_HOLDER].contains(&name);
             let is_consequence = lock.as_ref().is_some_and(|l| self.failed_locks.contains(l));
             if self.found.is_empty() || !(is_summary || is_consequence) {
-                self.found.extend(self.describe(&verdict, lock.as_deref()));
+                self.found
+                    .push(self.describe(&verdict, name, check, lock.as_deref()));
                 self.failed_locks.extend(lock);
             }
             let name = name.to_owned();
@@ -133,14 +134,24 @@ impl Search<'_> {
         cited.find_map(|event| event.key.as_deref().map(Into::into))
     }
 
-    /// Describes the most telling violation of `verdict`, which concerns `lock`.
-    fn describe(&self, verdict: &VerdictFile, lock: Option<&str>) -> Option<Violation> {
-        let ((name, check), evidence) = (most_telling(verdict)?, self.evidence);
+    /// Describes the violation of the check `name`, which concerns `lock`.
+    fn describe(
+        &self,
+        verdict: &VerdictFile,
+        name: &str,
+        check: &CheckResult,
+        lock: Option<&str>,
+    ) -> Violation {
+        let evidence = self.evidence;
         let mut fix = None;
         let failure = if self.outcome.method == SERVICE {
             server_failure::describe(&self.run, (name, check), lock, evidence)
         } else {
-            let diagnosis = diagnose(self.dir, verdict, self.outcome)?;
+            let mut diagnosis = diagnose(self.dir, &self.run, verdict, (name, check), self.outcome);
+            // The cases of earlier releases have no evidence, and so no trigger.
+            if self.outcome.evidence.is_none() {
+                diagnosis.failure.trigger = None;
+            }
             fix = fixes::choose(&diagnosis);
             let mut failure = diagnosis.failure;
             let chance = excuses::chance(&failure, check, evidence, is_race(&self.outcome.id));
@@ -151,7 +162,7 @@ impl Search<'_> {
         result.fix = fix.map(|fix| fix.name.into());
         result.advice = fix.map(|fix| fix.text.into());
         let excuse = excuses::of_violation(&result, check, evidence);
-        Some(Violation { result, excuse })
+        Violation { result, excuse }
     }
 }
 

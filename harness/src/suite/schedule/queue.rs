@@ -355,12 +355,8 @@ impl Schedule {
     }
 
     fn ended(&mut self, job: Job, attempt: Attempt, mut observed: Observed) {
-        let (
-            Job {
-                case, mut round, ..
-            },
-            id,
-        ) = (job, attempt.outcome.id.clone());
+        let (case, mut round) = (job.case, job.round);
+        let id = attempt.outcome.id.clone();
         let is_concurrent = attempt.setting == Setting::Concurrent;
         if is_concurrent && attempt.violations.iter().any(|v| v.excuse.is_some()) {
             self.capacity.halve();
@@ -386,7 +382,7 @@ impl Schedule {
         let is_fatal = matches!(check, Some(checks::RETURNS_IN_TIME | CLIENT_CRASH))
             || (result.status == CaseStatus::Error && next.is_none());
         self.is_hopeless |= is_fatal && case.is_basic() && self.repeat(&id).is_none();
-        if result.failure.is_some() && result.known.is_none() {
+        if result.is_new_failure() {
             self.skip_larger_than(&case);
         }
         let earlier = self.tried.extract_if(.., |t| t.result.id == id).next();

@@ -67,9 +67,10 @@ fn crash_point(point: &CrashPoint) -> String {
 
 /// The sentences about the crash points that were tried, and about the search.
 pub(super) fn reached(results: &Results) -> Vec<String> {
-    let (Some(reached), mut sentences) = (&results.reached, Vec::new()) else {
+    let Some(reached) = &results.reached else {
         return Vec::new();
     };
+    let mut sentences = Vec::new();
     if reached.crash_points > 0 {
         let phases = reached.operations.iter();
         let phases = phases.map(|(phase, operations)| format!("{phase} {}", operations.len()));

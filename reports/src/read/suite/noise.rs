@@ -50,6 +50,11 @@ impl ClockStep {
 }
 
 impl Noise {
+    /// The delays throughout which a process made no progress at all.
+    pub fn stalls(&self) -> impl Iterator<Item = &Delay> {
+        self.delays.iter().filter(|d| d.waited == d.end - d.start)
+    }
+
     /// How much of `period` was lost to delays. Where delays overlap, only the worst one counts.
     pub fn lost_in(&self, period: Range<i64>) -> i64 {
         let mut edges = vec![period.start, period.end.max(period.start)];

@@ -290,6 +290,11 @@ impl CaseResult {
         }
     }
 
+    /// Whether it has failed, and is not a known finding.
+    pub fn is_new_failure(&self) -> bool {
+        self.status == CaseStatus::Failed && self.known.is_none()
+    }
+
     /// This result, followed by those of the case's other failures.
     pub fn with_further(&self) -> impl Iterator<Item = &CaseResult> + Clone {
         std::iter::once(self).chain(&self.further)
@@ -356,8 +361,7 @@ impl Results {
 
     /// The failed cases that are not known findings.
     pub fn new_failures(&self) -> impl Iterator<Item = &CaseResult> {
-        let failed = self.with_status(CaseStatus::Failed);
-        failed.filter(|case| case.known.is_none())
+        self.cases.iter().filter(|case| case.is_new_failure())
     }
 
     /// The first method whose undisturbed case was not reached. None of its requests was tested.

@@ -51,7 +51,6 @@ impl Stage {
 
     async fn visit(self: Arc<Self>) {
         let (visitor, mut rng) = (self.cast.visitor(), ChaCha8Rng::seed_from_u64(self.seed));
-        let can_expire = self.lock.facts.lease || self.lock.facts.ends_with_connection;
         let mut own: Option<Held> = None;
         loop {
             if let Some(held) = &own
@@ -60,7 +59,7 @@ impl Stage {
                 self.remote.release(held).await;
                 own = None;
             }
-            if own.is_none() && can_expire {
+            if own.is_none() && self.lock.can_expire() {
                 own = self.take(visitor, "visited", Lease::Ordinary).await.held();
                 self.locks
                     .lock()

@@ -70,14 +70,12 @@ impl Stage {
         role: Role,
         moment: Moment,
     ) -> Result<Proved, Stop> {
-        let (aim, name) = (
-            Aim {
-                fault,
-                role,
-                phase: moment.phase,
-            },
-            moment.phase.name(),
-        );
+        let aim = Aim {
+            fault,
+            role,
+            phase: moment.phase,
+        };
+        let name = moment.phase.name();
         let mut start = Vec::new();
         if matches!(aim.phase, Phase::CatchUp | Phase::Install) {
             start = self.record_start(aim).await?;
@@ -232,10 +230,8 @@ impl Stage {
                 .collect();
             before.dedup();
             let mut point = CrashPoint::new(aim.phase.name(), number, operation.to_string());
-            (point.server, point.preceding) = (
-                node,
-                before.split_off(before.len().saturating_sub(PRECEDING)),
-            );
+            point.server = node;
+            point.preceding = before.split_off(before.len().saturating_sub(PRECEDING));
             let save = move |driver: &mut Driver| {
                 point.time = driver.state.time(frozen);
                 driver.evidence.crash_points.push(point);

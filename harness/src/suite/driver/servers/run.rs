@@ -1,6 +1,5 @@
 //! The main loop of a server case. It passes each action to the method that implements it, and
-//! records the evidence. It also heals every fault
-//! when a case ends.
+//! records the evidence. It also heals every fault when a case ends.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -121,9 +121,7 @@ async fn play(
     stop: &CancellationToken,
 ) -> Result<Attempt, String> {
     let (options, Survey { lock, servers, .. }) = (&cx.site.options, &cx.survey);
-    let actions = job
-        .list
-        .actions(lock.facts.lease || lock.facts.ends_with_connection);
+    let actions = job.list.actions(lock.can_expire());
     let mut case = ServerCase::start(
         &deployment.cluster,
         (lock, servers),

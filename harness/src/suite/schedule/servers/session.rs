@@ -176,9 +176,7 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
             .is_some_and(|budget| started.elapsed() < budget)
     });
     let drawn = drawn.map(|(list, seed)| (Job { list, seed }, Purpose::Search));
-    let is_decisive = |result: &CaseResult| {
-        options.fail_fast && result.failure.is_some() && result.known.is_none()
-    };
+    let is_decisive = |result: &CaseResult| options.fail_fast && result.is_new_failure();
     let ran = pool.run(fixed.into_iter().chain(drawn), is_decisive).await;
     // A user who names cases wants only those, and a running cluster gets no further faults.
     let mut shrunk = Vec::new();

@@ -32,7 +32,7 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
         jobs.map(|job| (job, Purpose::Shrink))
     };
     let mut failed = pool.listed.clone();
-    failed.retain(|(_, result)| result.failure.is_some() && result.known.is_none());
+    failed.retain(|(_, result)| result.is_new_failure());
     failed.sort_by_key(|(job, _)| job.list.0.len());
     let mut tried: Vec<_> = pool
         .listed

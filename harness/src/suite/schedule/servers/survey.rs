@@ -89,7 +89,7 @@ async fn examine(
     servers.recovery = servers
         .recovery
         .max(deployment.system.recovery().unwrap_or_default());
-    let jobs = jobs(site, deployment, env, usage);
+    let jobs = jobs(site, deployment, env, &specs, usage);
     let lock = with_lease(lock, options, servers.failover);
     Ok(Survey {
         lock,
@@ -100,13 +100,19 @@ async fn examine(
 }
 
 /// How many clusters can run at once. `usage` is what the start of this one took.
-fn jobs(site: &Site, deployment: &Deployment, env: &FaultEnv, usage: Usage) -> usize {
-    let (options, specs) = (&site.options, deployment.system.nodes(env.host.site()));
+fn jobs(
+    site: &Site,
+    deployment: &Deployment,
+    env: &FaultEnv,
+    specs: &[NodeSpec],
+    usage: Usage,
+) -> usize {
+    let options = &site.options;
     // A user's servers exist once, and a system file may name fixed paths or listen on every
     // address.
     let is_built_in = matches!(options.system, Some(Which::Named(_)));
     let is_separate =
-        env.host.site().no_network_faults().is_none() && keeps_data_in_place(env, &specs);
+        env.host.site().no_network_faults().is_none() && keeps_data_in_place(env, specs);
     let jobs = match options.jobs {
         _ if deployment.system.running().is_some() => 1,
         Some(jobs) => jobs,
