@@ -3,7 +3,7 @@
 //! file that is added to one of these folders needs no registration.
 //!
 //! Files from outside this package are read through the symlinks in `embedded/`, which
-//! `cargo package` follows.
+//! `cargo package` follows. `systems/build.rs` is a symlink to this file.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -20,21 +20,18 @@ fn main() {
         return;
     }
     let by_stem = |(name, path): File| Some((name.strip_suffix(".toml")?.to_owned(), path));
-    for (list, dir) in [
-        ("scenarios.rs", "embedded/scenarios"),
-        ("mappings.rs", "mappings"),
-    ] {
-        write(list, files(dir, "").into_iter().filter_map(by_stem));
-    }
-
     let python_kit = files("embedded/kits/python/fencepost_worker", "fencepost_worker/");
     let modules = python_kit.iter().filter(|(name, _)| name.ends_with(".py"));
-    for list in ["systems", "controls"] {
-        let own = files(&format!("embedded/scenarios/{list}"), "").into_iter();
-        write(&format!("{list}.rs"), own.chain(modules.clone().cloned()));
+    let tomls = |dir| files(dir, "").into_iter().filter_map(by_stem);
+    let with_kit = |dir| files(dir, "").into_iter().chain(modules.clone().cloned());
+    if env!("CARGO_PKG_NAME") == "fencepost-systems" {
+        write("scenarios.rs", tomls("embedded/scenarios"));
+        write("systems.rs", with_kit("embedded/scenarios/systems"));
+    } else {
+        write("mappings.rs", tomls("mappings"));
+        write("controls.rs", with_kit("embedded/scenarios/controls"));
+        write("templates.rs", tree("templates/init", ""));
     }
-
-    write("templates.rs", tree("templates/init", ""));
 }
 
 /// The entries of a folder of this package, sorted, with `prefix` before each name.

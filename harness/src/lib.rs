@@ -4,28 +4,19 @@
 #![warn(unreachable_pub)]
 
 #[macro_use]
-mod out;
+extern crate fencepost_secrets;
 
 pub mod batch;
-mod certificates;
 pub mod cli;
 mod doctor;
-pub mod heal;
-pub mod host;
 mod hunt;
-pub mod images;
-mod outputs;
-mod passwords;
-mod proxy;
-mod quantities;
-mod quoting;
-mod record;
-mod refusal;
-mod run;
-mod scenario;
 mod selftest;
 mod serve;
-mod suite;
-pub mod system;
-mod testbed;
-mod worker;
+
+use fencepost_proxy::proxy;
+use fencepost_run::run;
+use fencepost_secrets::{out, passwords};
+use fencepost_suite::suite;
+pub use fencepost_systems::{heal, host, images, system};
+use fencepost_systems::{outputs, quoting, refusal, scenario};
+use fencepost_testbed::{record, testbed, worker};

@@ -100,7 +100,17 @@ pub fn check_records<I>(
 where
     I: IntoIterator<Item = Record>,
 {
-    let records = records.into_iter().map(|r| (r.event, r.rank, r.line));
+    check_dyn_records(&mut records.into_iter(), model, initial, options)
+}
+
+/// Not generic, so that it is compiled with this crate's optimisation and not the caller's.
+fn check_dyn_records(
+    records: &mut dyn Iterator<Item = Record>,
+    model: &str,
+    initial: Option<&Value>,
+    options: &Options,
+) -> Result<Report, CheckError> {
+    let records = records.map(|r| (r.event, r.rank, r.line));
     ranked(records, model, initial, options, &Cell::default())
 }
 

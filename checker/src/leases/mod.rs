@@ -135,7 +135,8 @@ pub fn check_leases(
     if !Leases::may_change(&report) {
         return Ok(report);
     }
-    let Some(decoded) = Decoded::read(records, kind, &report.model, options)? else {
+    let Some(decoded) = Decoded::read(&mut records.into_iter(), kind, &report.model, options)?
+    else {
         let note = "this is the history of a run: check its folder for the lease checks";
         report.notes.push(note.into());
         return Ok(report);
@@ -165,7 +166,7 @@ pub fn check_leases(
 impl Decoded {
     /// Returns `None` for the history of a run, in which workers also free locks by themselves.
     fn read(
-        records: impl IntoIterator<Item = Record>,
+        records: &mut dyn Iterator<Item = Record>,
         kind: ModelKind,
         model: &str,
         options: &Options,

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use fencepost_workloads::locks::client::{BoxedLock, CallError, LockClient, Want};
 use fencepost_workloads::protocol::Mode;
+use futures_util::future::LocalBoxFuture;
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// Which locks the clients request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Work {
+pub enum Work {
     /// Each client has its own lock
     Free,
     /// All clients wait for the same lock
@@ -19,7 +20,7 @@ pub(crate) enum Work {
 }
 
 impl Work {
-    pub(crate) fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             Work::Free => "free",
             Work::Contended => "contended",
@@ -29,7 +30,7 @@ impl Work {
 
 /// The settings for one measurement (a turn) of one service.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Plan {
+pub struct Plan {
     pub work: Work,
     /// The lease to request, or `None` if the service has no leases.
     pub ttl: Option<Duration>,
@@ -45,7 +46,7 @@ const WAIT: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(5);
 
 /// The measurements of one turn.
-pub(crate) struct Outcome {
+pub struct Outcome {
     /// The number of acquire-release cycles that finished within the turn.
     pub cycles: u64,
     /// Calls that failed.
@@ -85,24 +86,29 @@ impl Outcome {
     }
 
     /// What went wrong, if anything did.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub fn trouble(&self) -> Option<String> {
         let short = || "no lock cycle completed during the measurement; raise --seconds".to_owned();
         let none = self.cycles == 0 && self.failures == 0;
         self.why.clone().or_else(|| none.then(short))
     }
 
-    pub(crate) fn cycles_per_s(&self) -> f64 {
+    pub fn cycles_per_s(&self) -> f64 {
         self.cycles as f64 / self.length.as_secs_f64()
     }
 
     /// A quantile of the acquire latency, in milliseconds.
-    pub(crate) fn acquire_ms(&self, quantile: f64) -> f64 {
+    pub fn acquire_ms(&self, quantile: f64) -> f64 {
         self.acquire.value_at_quantile(quantile) as f64 / 1000.0
     }
 }
 
 /// Runs every client until the plan's end, and closes their sessions.
-pub(crate) async fn drive(clients: Vec<BoxedLock>, plan: Plan) -> Outcome {
+pub fn drive(clients: Vec<BoxedLock>, plan: Plan) -> LocalBoxFuture<'static, Outcome> {
+    // Boxing compiles the future in this crate, and not in the unoptimised command.
+    Box::pin(drive_all(clients, plan))
+}
+
+async fn drive_all(clients: Vec<BoxedLock>, plan: Plan) -> Outcome {
     let begin = Instant::now() + plan.warm;
     let mut running = JoinSet::new();
     for (number, client) in clients.into_iter().enumerate() {

@@ -1,7 +1,7 @@
 //! Safe output to terminals and pipes.
 //!
 //! `fencepost check … | head` closes the pipe early, and the standard print macros would then
-//! panic. This crate replaces them with macros that discard the rest of the output, so the exit
+//! panic. The harness replaces them with macros that discard the rest of the output, so the exit
 //! code is still the verdict's. The replacements also escape terminal control codes, because a name
 //! that comes from outside Fencepost may contain them.
 
@@ -13,17 +13,17 @@ use fencepost_history::printable;
 use crate::passwords::{mask_json, mask_known};
 
 /// Prints human-readable text on standard output.
-pub(crate) fn told(text: Arguments<'_>) {
+pub fn told(text: Arguments<'_>) {
     let _ = write(&mut std::io::stdout(), &text.to_string());
 }
 
 /// Prints warnings and errors on standard error.
-pub(crate) fn warned(text: Arguments<'_>) {
+pub fn warned(text: Arguments<'_>) {
     let _ = write(&mut std::io::stderr(), &text.to_string());
 }
 
 /// Prints machine-readable output on standard output, without escaping.
-pub(crate) fn raw(text: impl std::fmt::Display) {
+pub fn raw(text: impl std::fmt::Display) {
     let text = text.to_string();
     let is_json = text.starts_with(['{', '[']);
     let mask = if is_json { mask_json } else { mask_known };
@@ -54,11 +54,13 @@ fn without_commands(line: &str) -> String {
     line
 }
 
+#[macro_export]
 macro_rules! println {
     () => { $crate::out::told(format_args!("\n")) };
     ($($t:tt)*) => { $crate::out::told(format_args!("{}\n", format_args!($($t)*))) };
 }
 
+#[macro_export]
 macro_rules! eprintln {
     ($($t:tt)*) => { $crate::out::warned(format_args!("{}\n", format_args!($($t)*))) };
 }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use fencepost_checker::exit;
 use fencepost_nemesis::layer;
-use fencepost_workloads::stores::witness::{WitnessArgs, witness_main};
+use fencepost_workloads::stores::witness::WitnessArgs;
 use fencepost_workloads::worker::worker_blocking;
 
 use super::process::{block_on, fail};
@@ -142,7 +142,7 @@ pub(crate) fn main(part: Part) -> ExitCode {
                 no_raise_on_read,
                 sequencer,
             };
-            block_on(witness_main(args)).unwrap_or_else(|code| code)
+            block_on(crate::testbed::store::serve(args)).unwrap_or_else(|code| code)
         }
         Part::Node {
             node: Node::Raftlock(serve),

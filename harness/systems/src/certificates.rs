@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 /// The panic message for calls that depend on no input, and fail only without a random source.
 const INFALLIBLE: &str = "a certificate with fixed parameters can be created";
 
-pub(crate) struct Authority {
+pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     /// The private key of every server certificate.
     server_key: KeyPair,
@@ -28,7 +28,7 @@ pub(crate) struct Authority {
     issued: Mutex<BTreeMap<IpAddr, String>>,
 }
 
-pub(crate) fn authority() -> &'static Authority {
+pub fn authority() -> &'static Authority {
     static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new().expect(INFALLIBLE));
     &AUTHORITY
 }
@@ -76,7 +76,7 @@ impl Authority {
     }
 
     /// The settings of a server at this address.
-    pub(crate) fn server_config(&self, address: IpAddr) -> ServerConfig {
+    pub fn server_config(&self, address: IpAddr) -> ServerConfig {
         let key = PrivatePkcs8KeyDer::from(self.server_key.serialize_der());
         ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
@@ -87,7 +87,7 @@ impl Authority {
     }
 
     /// The settings of a client that trusts only this authority.
-    pub(crate) fn client_config(&self) -> ClientConfig {
+    pub fn client_config(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(self.issuer.der().clone()).expect(INFALLIBLE);
         ClientConfig::builder_with_provider(Arc::new(default_provider()))

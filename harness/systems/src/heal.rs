@@ -67,7 +67,7 @@ pub async fn heal() -> Result<Healed, HostError> {
 ///
 /// # Errors
 /// The same as for [`heal`].
-pub(crate) async fn heal_all() -> Result<Healed, HostError> {
+pub async fn heal_all() -> Result<Healed, HostError> {
     let mut healed = heal().await?;
     if let Ok(engine) = docker::engine().await {
         healed.containers += images::remove_leftovers(&engine).await;
@@ -150,7 +150,7 @@ async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
 
 /// Whether a killed run left a fault on an external server that a hook must still undo.
 #[must_use]
-pub(crate) fn owes() -> bool {
+pub fn owes() -> bool {
     let entries = register::directory().map(|dir| register::entries(&dir));
     let mut entries = entries.into_iter().flatten();
     entries.any(|e| !e.owed.is_empty() && !e.head.controller.lives())

@@ -9,14 +9,14 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// The reports in the folder of a run or a test.
-pub(crate) const REPORTS: [&str; 3] = ["report.html", "summary.md", "junit.xml"];
+pub const REPORTS: [&str; 3] = ["report.html", "summary.md", "junit.xml"];
 
 /// How many bytes of a file are searched for a signature.
 const HEAD: u64 = 1 << 20;
 
 /// Why a command must not write to a path.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Occupied {
+pub enum Occupied {
     #[error("{} was not written by Fencepost, and would be replaced; move it, or write somewhere else", .0.display())]
     Foreign(PathBuf),
     #[error("{} already exists; move it, or name another --out", .0.display())]
@@ -38,7 +38,7 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> Occupied {
 
 /// The exclusive use of a folder. It ends when this value is dropped or the process dies.
 #[derive(Debug)]
-pub(crate) struct Claim {
+pub struct Claim {
     _lock: File,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Claim {
 ///
 /// # Errors
 /// If another command has claimed it, or it cannot be created.
-pub(crate) fn claim(dir: &Path) -> Result<Claim, Occupied> {
+pub fn claim(dir: &Path) -> Result<Claim, Occupied> {
     fs::create_dir_all(dir).map_err(failed(dir))?;
     let folder = File::open(dir).map_err(failed(dir))?;
     match folder.try_lock() {
@@ -61,7 +61,7 @@ pub(crate) fn claim(dir: &Path) -> Result<Claim, Occupied> {
 ///
 /// # Errors
 /// If the folder is claimed.
-pub(crate) fn check_finished(dir: &Path) -> Result<(), Occupied> {
+pub fn check_finished(dir: &Path) -> Result<(), Occupied> {
     match File::open(dir).map(|folder| folder.try_lock_shared()) {
         Ok(Err(TryLockError::WouldBlock)) => Err(Occupied::Unfinished(dir.into())),
         _ => Ok(()),
@@ -72,7 +72,7 @@ pub(crate) fn check_finished(dir: &Path) -> Result<(), Occupied> {
 ///
 /// # Errors
 /// If it holds anything but one of our pages.
-pub(crate) fn check_file(path: &Path) -> Result<(), Occupied> {
+pub fn check_file(path: &Path) -> Result<(), Occupied> {
     check(path, is_page)
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn check_file(path: &Path) -> Result<(), Occupied> {
 ///
 /// # Errors
 /// The first file that must not be replaced.
-pub(crate) fn check_files(dir: &Path, names: &[&str]) -> Result<(), Occupied> {
+pub fn check_files(dir: &Path, names: &[&str]) -> Result<(), Occupied> {
     names.iter().try_for_each(|name| {
         let path = dir.join(name);
         match *name {
@@ -100,7 +100,7 @@ pub(crate) fn check_files(dir: &Path, names: &[&str]) -> Result<(), Occupied> {
 ///
 /// # Errors
 /// If anything is there.
-pub(crate) fn check_absent(path: &Path) -> Result<(), Occupied> {
+pub fn check_absent(path: &Path) -> Result<(), Occupied> {
     if path.symlink_metadata().is_ok() {
         return Err(Occupied::Exists(path.into()));
     }
@@ -111,7 +111,7 @@ pub(crate) fn check_absent(path: &Path) -> Result<(), Occupied> {
 ///
 /// # Errors
 /// If the folder has files, but none of the marks.
-pub(crate) fn check_disposable(dir: &Path, marks: &[&str]) -> Result<(), Occupied> {
+pub fn check_disposable(dir: &Path, marks: &[&str]) -> Result<(), Occupied> {
     let mut entries = walkdir::WalkDir::new(dir).into_iter().flatten();
     let has_files = entries.any(|entry| !entry.file_type().is_dir());
     if has_files && !marks.iter().any(|mark| dir.join(mark).exists()) {
@@ -124,7 +124,7 @@ pub(crate) fn check_disposable(dir: &Path, marks: &[&str]) -> Result<(), Occupie
 ///
 /// # Errors
 /// If the file has other contents, or cannot be written.
-pub(crate) fn write_new(path: &Path, text: &str) -> Result<(), Occupied> {
+pub fn write_new(path: &Path, text: &str) -> Result<(), Occupied> {
     check(path, |existing| existing == text)?;
     fs::write(path, text).map_err(failed(path))
 }
@@ -190,7 +190,7 @@ fn is_man_page(text: &str) -> bool {
 }
 
 /// Makes a name safe as one component of a path. Of a path, only the last component is used.
-pub(crate) fn file_name(name: &str) -> String {
+pub fn file_name(name: &str) -> String {
     let name = name.rsplit('/').next().unwrap_or(name);
     let name = name.trim_end_matches(".toml").trim_start_matches('.');
     let is_safe = |c: char| c.is_alphanumeric() || "-_.".contains(c);

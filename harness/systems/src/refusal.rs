@@ -40,7 +40,7 @@ impl Refusal {
 }
 
 /// Whether a word on the command line names a file rather than something built in.
-pub(crate) fn is_path(word: &str) -> bool {
+pub fn is_path(word: &str) -> bool {
     word.contains('/') || word.to_ascii_lowercase().ends_with(".toml")
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn is_path(word: &str) -> bool {
 ///
 /// # Errors
 /// If the file cannot be read, is too large, or has another encoding.
-pub(crate) fn load(path: impl AsRef<Path>) -> io::Result<String> {
+pub fn load(path: impl AsRef<Path>) -> io::Result<String> {
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path)?;
@@ -72,7 +72,7 @@ pub(crate) fn load(path: impl AsRef<Path>) -> io::Result<String> {
 ///
 /// # Errors
 /// Also fails if the file refers to an environment variable that is not set.
-pub(crate) fn load_settings(path: impl AsRef<Path>) -> io::Result<String> {
+pub fn load_settings(path: impl AsRef<Path>) -> io::Result<String> {
     crate::passwords::read_toml(&load(path)?).map_err(io::Error::other)
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn load_settings(path: impl AsRef<Path>) -> io::Result<String> {
 ///
 /// # Errors
 /// The first error in the file.
-pub(crate) fn read<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Refusal> {
+pub fn read<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Refusal> {
     read_edited(path, text, |_| {})
 }
 
@@ -132,10 +132,7 @@ fn place(text: &str, offset: usize) -> (usize, usize) {
 }
 
 /// The candidate nearest to a misspelt word, if one is near enough to be meant.
-pub(crate) fn nearest<'a>(
-    word: &str,
-    candidates: impl IntoIterator<Item = &'a str>,
-) -> Option<&'a str> {
+pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     candidates
         .into_iter()
         .map(|c| (strsim::levenshtein(word, c), c))

@@ -47,51 +47,30 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
     all
 }
 
+/// Cargo forbids only cycles. This table also keeps siblings apart, such as the two drivers.
 #[test]
 fn crates_depend_only_in_the_allowed_direction() {
-    let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
-        ("fencepost-history", &[][..]),
-        ("fencepost-checker", &["fencepost-history"][..]),
-        (
-            "fencepost-testkit",
-            &["fencepost-history", "fencepost-checker"][..],
-        ),
-        (
-            "fencepost-reports",
-            &["fencepost-history", "fencepost-checker"][..],
-        ),
-        ("fencepost-nemesis", &["fencepost-history"][..]),
-        (
-            "fencepost-workloads",
-            &["fencepost-history", "raftlock-client"][..],
-        ),
-        ("raftlock", &["raftlock-client"][..]),
-        ("raftlock-client", &[][..]),
-        ("fencepost-worker", &[][..]),
-        (
-            "fencepost",
-            &[
-                "fencepost-history",
-                "fencepost-checker",
-                "fencepost-reports",
-                "fencepost-nemesis",
-                "fencepost-workloads",
-                "fencepost-worker",
-                "raftlock",
-                "raftlock-client",
-            ][..],
-        ),
-    ]);
+    let below_drivers = "history checker reports nemesis workloads secrets systems testbed";
     let all = dependencies();
     for (package, deps) in &all {
-        let may = allowed
-            .get(package.as_str())
-            .unwrap_or_else(|| panic!("say in this test what {package} may depend on"));
+        let allowed = match package.trim_start_matches("fencepost-") {
+            "history" | "raftlock-client" | "worker" => "",
+            "checker" | "nemesis" | "secrets" => "history",
+            "testkit" | "reports" => "history checker",
+            "workloads" => "history raftlock-client",
+            "raftlock" => "raftlock-client",
+            "systems" => "history checker reports nemesis workloads raftlock-client secrets",
+            "proxy" => "secrets systems",
+            "testbed" => &format!("{below_drivers} worker"),
+            "run" => below_drivers,
+            "suite" => &format!("{below_drivers} proxy"),
+            "fencepost" => &format!("{below_drivers} proxy run suite raftlock"),
+            _ => panic!("say in this test what {package} may depend on"),
+        };
         for dep in deps.iter().filter(|d| all.contains_key(*d)) {
-            assert!(
-                may.contains(&dep.as_str()),
-                "{package} must not depend on {dep}"
-            );
+            let name = dep.trim_start_matches("fencepost-");
+            let is_allowed = allowed.split(' ').any(|other| other == name);
+            assert!(is_allowed, "{package} must not depend on {dep}");
         }
     }
 }
@@ -152,13 +131,19 @@ fn files_stay_small() {
     assert!(long.is_empty(), "over 500 lines, split: {long:#?}");
 }
 
-const CRATES: [&str; 9] = [
+pub(crate) const CRATES: [&str; 15] = [
     "workloads/kits/rust",
     "checker/history",
     "checker",
     "nemesis",
     "workloads",
     "harness",
+    "harness/secrets",
+    "harness/systems",
+    "harness/proxy",
+    "harness/testbed",
+    "harness/run",
+    "harness/suite",
     "reports",
     "raftlock",
     "raftlock/client",
@@ -216,9 +201,9 @@ const KNOWN_FOLDER_CYCLES: &[(&str, &str)] = &[
         "env far fault faults layer net order process registry resolve runner target testing vdso",
     ),
     ("workloads", "locks stores testing wire"),
-    ("harness", "scenario system"),
+    ("harness/systems", "scenario system"),
     (
-        "harness",
+        "harness/systems",
         "system::described system::files system::registry",
     ),
 ];
@@ -240,22 +225,8 @@ fn folders_form_no_new_cycles() {
 }
 
 #[test]
-fn the_drivers_share_only_the_testbed() {
-    let modules = &MODULES["harness"];
-    assert!(modules.imports("suite", "testbed") && modules.imports("run", "testbed"));
-    for (from, to) in [
-        ("suite", "run"),
-        ("run", "suite"),
-        ("testbed", "run"),
-        ("testbed", "suite"),
-    ] {
-        assert!(!modules.imports(from, to), "{from} must not import {to}");
-    }
-}
-
-#[test]
 fn the_parts_of_the_suite_import_in_one_direction() {
-    let modules = &MODULES["harness"];
+    let modules = &MODULES["harness/suite"];
     let allowed = [
         ("driver", "cases"),
         ("findings", "cases"),
@@ -322,7 +293,7 @@ fn naming(crates: &[&str], name: &str) -> Vec<String> {
 fn a_run_knows_no_fault_by_name() {
     let dirs = ["/src/run/", "/src/selftest/", "/src/batch/"];
     for fault in fencepost_nemesis::registry::FAULTS {
-        let mut files = naming(&["harness"], fault.name);
+        let mut files = naming(&["harness", "harness/run"], fault.name);
         files.retain(|file| dirs.iter().any(|dir| file.contains(dir)));
         assert!(files.is_empty(), "{files:?} name {}", fault.name);
     }
@@ -332,7 +303,7 @@ fn a_run_knows_no_fault_by_name() {
 fn naming_elsewhere(name: &str) -> Vec<String> {
     let excused = [
         // Images are a layer below systems, and are named after their contents.
-        "harness/src/host/images/recipe.rs",
+        "harness/systems/src/host/images/recipe.rs",
         // A seeded bug names the client that has it.
         "workloads/src/locks/seeded/",
         // Advice on one product's settings. `run.json` identifies the product only by name.
@@ -364,7 +335,7 @@ fn the_name_of_a_store_is_written_in_its_own_file() {
     use fencepost_workloads::stores::store::Home;
     let excused = [
         // The reference store as a process: its subcommand, its unit and its log.
-        "harness/src/host/id.rs",
+        "harness/systems/src/host/id.rs",
         "reports/src/pages/report.rs",
         // The kit implements the protocol without the crate that defines the name.
         "workloads/kits/rust/src/worker.rs",
@@ -383,8 +354,10 @@ fn the_name_of_a_store_is_written_in_its_own_file() {
 /// are skipped, because they have other meanings too.
 #[test]
 fn the_name_of_a_check_is_written_in_its_own_file() {
+    let mut crates = CRATES.to_vec();
+    crates.retain(|of| of.starts_with("harness") || *of == "reports");
     for name in fencepost_checker::checks::result_names().filter(|n| n.contains('-')) {
-        let files = naming(&["harness", "reports"], name);
+        let files = naming(&crates, name);
         assert!(files.is_empty(), "{files:?} name {name}");
     }
 }

@@ -149,7 +149,7 @@ fn every_page_of_the_manual_is_explained_and_in_the_index() {
 /// Every page that a message or a help text cites must be in the binary.
 #[test]
 fn every_cited_name_is_explained() {
-    let mut folders = ["harness", "nemesis", "reports"]
+    let mut folders = crate::architecture::CRATES
         .map(|c| repo(c).join("src"))
         .to_vec();
     let mut names = std::collections::BTreeSet::new();

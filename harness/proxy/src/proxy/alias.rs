@@ -146,7 +146,7 @@ fn occurrences(bytes: &[u8], address: &str) -> Vec<Range<usize>> {
 }
 
 /// Replaces the address `old` in a text by one of any length.
-pub(crate) fn replace_address(text: &mut String, old: &str, new: &str) {
+pub fn replace_address(text: &mut String, old: &str, new: &str) {
     for range in occurrences(text.as_bytes(), old).into_iter().rev() {
         text.replace_range(range, new);
     }

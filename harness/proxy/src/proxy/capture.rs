@@ -14,7 +14,7 @@ const MAX_EXCHANGES: usize = 20_000;
 
 /// A request with its response and their times, or a notification from the server.
 #[derive(Clone, Debug)]
-pub(crate) struct Exchange {
+pub struct Exchange {
     pub server: usize,
     pub connection: u64,
     /// The proxy answered it with an error, and the server did not get it.
@@ -34,7 +34,7 @@ pub(crate) struct Exchange {
 /// Identifies a request within an operation. A bare count would be shifted by handshakes and
 /// keepalives.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RequestId {
+pub struct RequestId {
     pub command: String,
     /// See [`Request::signature`].
     pub signature: String,
@@ -49,14 +49,14 @@ pub(crate) struct RequestId {
 
 impl RequestId {
     /// Whether it is known to change nothing on the server.
-    pub(crate) fn is_read(&self) -> bool {
+    pub fn is_read(&self) -> bool {
         is_read(&self.command)
     }
 }
 
 /// Where the traffic stops once a request has been seen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum StopAt {
+pub enum StopAt {
     /// The server does not get the request.
     #[default]
     Request,
@@ -66,7 +66,7 @@ pub(crate) enum StopAt {
 
 /// Which requests belong to the operation under test. Others are neither numbered nor trapped.
 #[derive(Default)]
-pub(crate) struct Scope {
+pub struct Scope {
     /// The operation consists of the handshake of a connection.
     pub is_handshake: bool,
     /// The signatures of the requests that the library sends when the worker polls `is_held`.
@@ -77,7 +77,7 @@ pub(crate) struct Scope {
 
 impl Scope {
     /// Follows a case's prefix in the name of the lock that only warms up the connections.
-    pub(crate) const WARM_UP: &str = "-warmup";
+    pub const WARM_UP: &str = "-warmup";
 
     fn includes(&self, request: &Request) -> bool {
         let is_about_another_lock = self.prefixes.as_ref().is_some_and(|(test, case)| {
@@ -117,7 +117,7 @@ struct Trap {
 }
 
 #[derive(Default)]
-pub(crate) struct Capture {
+pub struct Capture {
     pub exchanges: Vec<Exchange>,
     /// Exchanges that were not kept.
     pub omitted: usize,
@@ -141,7 +141,7 @@ pub(crate) struct Capture {
 impl Capture {
     /// How much the server has slowed down: its median response time in the last second, minus the
     /// fastest of its first responses.
-    pub(crate) fn server_lag(&self) -> Duration {
+    pub fn server_lag(&self) -> Duration {
         const SAMPLE: usize = 32;
         let took = |e: &Exchange| Some(e.responded?.saturating_duration_since(e.forwarded?));
         let is_recent = |e: &&Exchange| e.responded.is_some_and(|at| at.elapsed().as_secs() < 1);
@@ -154,11 +154,11 @@ impl Capture {
     }
 
     /// Whether the server has responded to this exchange, or no longer can.
-    pub(crate) fn is_done(&self, exchange: &Exchange) -> bool {
+    pub fn is_done(&self, exchange: &Exchange) -> bool {
         exchange.responded.is_some() || !self.open.contains_key(&exchange.connection)
     }
 
-    pub(crate) fn is_half_empty(&self) -> bool {
+    pub fn is_half_empty(&self) -> bool {
         self.exchanges.len() < MAX_EXCHANGES / 2
     }
 
@@ -220,7 +220,7 @@ impl Capture {
     }
 
     /// The distinct requests from position `from` on, in order.
-    pub(crate) fn requests(&self, from: usize, with_keepalives: bool) -> Vec<RequestId> {
+    pub fn requests(&self, from: usize, with_keepalives: bool) -> Vec<RequestId> {
         let mut counter = Counter::default();
         let mut distinct = Vec::new();
         for exchange in &self.exchanges[from..] {

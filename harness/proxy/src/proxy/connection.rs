@@ -49,7 +49,7 @@ pub(super) struct Gate {
 
 /// The requests that get an error reply, if their protocol has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub enum Refused {
     /// The exchange at this position of the capture.
     One(usize),
     All,

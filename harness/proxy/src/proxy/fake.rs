@@ -1,16 +1,17 @@
 //! Simulates a request that passes through the proxy, without any socket, so that the unit tests of
-//! `suite/driver` can run on Tokio's paused clock.
+//! `suite/driver` can run on Tokio's paused clock. It is always compiled, because a feature for
+//! it would make `cargo test` and `cargo run` build the crate twice.
 
 use super::capture::StopAt;
 use super::connection::Gate;
 use super::{Proxy, decode};
 
 /// The proxy has reset the connection.
-pub(crate) struct Reset;
+pub struct Reset;
 
 impl Proxy {
     /// Sends a Redis command on a connection of its own to server 0, where `server` responds to it.
-    pub(crate) async fn simulate(
+    pub async fn simulate(
         &self,
         command: &str,
         server: impl AsyncFnOnce() -> String,

@@ -5,9 +5,8 @@ mod alias;
 mod capture;
 mod connection;
 mod decode;
-#[cfg(test)]
-pub(crate) mod fake;
-pub(crate) mod latency;
+pub mod fake;
+pub mod latency;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -25,16 +24,17 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use self::alias::Aliases;
-pub(crate) use self::alias::replace_address;
-pub(crate) use self::capture::{Capture, Exchange, RequestId, Scope, StopAt};
-pub(crate) use self::connection::Refused;
+pub use self::alias::replace_address;
+pub(crate) use self::capture::Capture;
+pub use self::capture::{Exchange, RequestId, Scope, StopAt};
+pub use self::connection::Refused;
 use self::connection::{Gate, Route, Shared};
-pub(crate) use self::decode::{Purpose, UNDECODED};
+pub use self::decode::{Purpose, UNDECODED};
 use self::tls::Terminator;
 
 /// A server behind a proxy.
 #[derive(Clone, Copy)]
-pub(crate) struct Server {
+pub struct Server {
     pub address: SocketAddr,
     /// Whether it speaks TLS with the run's certificate. If so, the proxy decrypts its traffic.
     pub tls: bool,
@@ -53,7 +53,7 @@ impl From<SocketAddr> for Server {
 }
 
 /// Dropping a proxy closes its listeners and connections.
-pub(crate) struct Proxy {
+pub struct Proxy {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
     _listeners: JoinSet<()>,
@@ -65,7 +65,7 @@ impl Proxy {
     ///
     /// # Errors
     /// If no port can be bound.
-    pub(crate) fn start(servers: &[Server], activity: Arc<Notify>) -> io::Result<Proxy> {
+    pub fn start(servers: &[Server], activity: Arc<Notify>) -> io::Result<Proxy> {
         let real: Vec<SocketAddr> = servers.iter().map(|server| server.address).collect();
         let (aliases, listeners) = Aliases::bind(&real)?;
         let shared = Arc::new(Shared {
@@ -106,56 +106,56 @@ impl Proxy {
     }
 
     /// Where a client reaches each server.
-    pub(crate) fn addresses(&self) -> &[SocketAddr] {
+    pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    pub(crate) fn capture(&self) -> MutexGuard<'_, Capture> {
+    pub fn capture(&self) -> MutexGuard<'_, Capture> {
         self.shared.capture.lock()
     }
 
     /// Stops the traffic when the client sends this request, counting from now. `None` removes the
     /// trap.
-    pub(crate) fn set_trap(&self, at: Option<(RequestId, StopAt)>) {
+    pub fn set_trap(&self, at: Option<(RequestId, StopAt)>) {
         self.capture()
             .set_trap(at.map(|(request, stop_at)| (Some(request), stop_at)));
     }
 
     /// Stops the traffic at the next request in the capture's [`Scope`].
-    pub(crate) fn trap_next(&self, stop_at: StopAt) {
+    pub fn trap_next(&self, stop_at: StopAt) {
         self.capture().set_trap(Some((None, stop_at)));
     }
 
     /// Lets all traffic pass, except on the connection of this exchange.
-    pub(crate) fn hold_only(&self, exchange: usize) {
+    pub fn hold_only(&self, exchange: usize) {
         let connection = Some(self.capture().exchanges[exchange].connection);
         self.open_gate(|gate| gate.held_connection = connection);
     }
 
     /// The same, but only the responses are held.
-    pub(crate) fn hold_only_response(&self, exchange: usize) {
+    pub fn hold_only_response(&self, exchange: usize) {
         let connection = Some(self.capture().exchanges[exchange].connection);
         self.open_gate(|gate| gate.held_responses_of = connection);
     }
 
     /// Closes the client's side of the connection that [`Proxy::hold_only`] holds. The server still
     /// gets the held request at [`Proxy::resume`].
-    pub(crate) fn cut_client(&self) {
+    pub fn cut_client(&self) {
         self.shared.gate.send_modify(|gate| gate.is_cut = true);
     }
 
     /// Lets all traffic pass, but answers these requests with an error.
-    pub(crate) fn refuse(&self, refused: Refused) {
+    pub fn refuse(&self, refused: Refused) {
         self.open_gate(|gate| gate.refused = Some(refused));
     }
 
     /// Lets all traffic pass, but delays each response.
-    pub(crate) fn slow_down(&self, latency: Duration) {
+    pub fn slow_down(&self, latency: Duration) {
         self.open_gate(|gate| gate.latency = latency);
     }
 
     /// Delivers the responses, and holds the requests.
-    pub(crate) fn hold_requests(&self) {
+    pub fn hold_requests(&self) {
         self.open_gate(|gate| gate.hold_requests = true);
     }
 
@@ -170,25 +170,25 @@ impl Proxy {
     }
 
     /// Holds the traffic in both directions.
-    pub(crate) fn hold(&self) {
+    pub fn hold(&self) {
         self.shared.gate.send_modify(|gate| {
             (gate.hold_requests, gate.hold_responses) = (true, true);
         });
     }
 
     /// Delivers what was held, and lets all traffic pass.
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         self.open_gate(|_| {});
     }
 
     /// Discards what was held and resets every connection. New connections work, except to the
     /// `unreachable` servers.
-    pub(crate) fn reset(&self, unreachable: Vec<usize>) {
+    pub fn reset(&self, unreachable: Vec<usize>) {
         self.open_gate(|gate| (gate.resets, gate.unreachable) = (gate.resets + 1, unreachable));
     }
 
     /// Resets the connections to these servers, including new ones, until [`Proxy::resume`].
-    pub(crate) fn disconnect(&self, unreachable: Vec<usize>) {
+    pub fn disconnect(&self, unreachable: Vec<usize>) {
         let gate = &self.shared.gate;
         gate.send_modify(|gate| gate.unreachable = unreachable);
     }

@@ -95,7 +95,7 @@ fn allow(s: &mut Scenario, excuse: Excuse) {
 
 /// Relaxes a scenario whose service `--system` has replaced. It allows excuses, which the checker
 /// applies to each violation. Returns notes on the checks that the new service need not exercise.
-pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
+pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     allow(s, Excuse::Crash);
     allow(s, Excuse::Failover);
@@ -120,7 +120,7 @@ pub(crate) fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
 
 /// Allows a late write if the scenario relies on a longer lock-delay than the service has, and
 /// returns why.
-pub(crate) fn undelay(s: &mut Scenario, facts: &Facts, own_delay_ms: u64) -> Option<String> {
+pub fn undelay(s: &mut Scenario, facts: &Facts, own_delay_ms: u64) -> Option<String> {
     if !facts.lease || facts.lock_delay_ms >= own_delay_ms || !demanded(s, checks::LEASE_OVERRUN) {
         return None;
     }
@@ -135,7 +135,7 @@ pub(crate) fn undelay(s: &mut Scenario, facts: &Facts, own_delay_ms: u64) -> Opt
 
 /// Waives `double-holder.client` if the scenario turns the worker's deadline check off, and returns
 /// why. A user's lock that does not renew then outlives its lease through no bug of its own.
-pub(crate) fn waive_unchecked_deadline(s: &mut Scenario) -> Option<String> {
+pub fn waive_unchecked_deadline(s: &mut Scenario) -> Option<String> {
     let check = checks::DOUBLE_HOLDER_CLIENT;
     let named = s.expect.contains_key(check) || s.expect.contains_key(checks::DOUBLE_HOLDER);
     if named || *s.params.get("deadline_check")? != false {

@@ -4,11 +4,11 @@
 //! while [`nemesis`] injects the faults. [`finish`] then reads the final state, stops everything
 //! and checks the history. If a step fails, the events recorded so far are still saved and checked.
 
-pub(crate) mod core;
+pub mod core;
 mod env;
 mod fail_fast;
 mod finish;
-pub(crate) mod fits;
+pub mod fits;
 mod launch;
 mod nemesis;
 mod options;
@@ -24,11 +24,12 @@ use std::sync::Arc;
 
 use fencepost_history::Status;
 use fencepost_nemesis::schedule::{Scheduler, read_lines};
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 
 use self::core::{Command, Ending, Progress};
-pub(crate) use self::options::{Options, Report};
-pub(crate) use self::outline::outline;
+pub use self::options::{Options, Report};
+pub use self::outline::outline;
 use self::setup::Setup;
 use crate::record::LogLimiter;
 use crate::testbed::{RunError, signals};
@@ -37,7 +38,15 @@ use crate::testbed::{RunError, signals};
 ///
 /// # Errors
 /// If the run did not reach its load, or its folder cannot be checked.
-pub(crate) async fn run(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
+pub fn run(
+    options: Options,
+    progress: Arc<Progress>,
+) -> LocalBoxFuture<'static, Result<Report, RunError>> {
+    // Boxing compiles the future in this crate, and not in the unoptimised command.
+    Box::pin(run_scenario(options, progress))
+}
+
+async fn run_scenario(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
     let mut setup = Setup::open(&options).await?;
     let mut signals = signals::listen();
     let logs = LogLimiter::start(setup.folder.file("logs"));

@@ -12,7 +12,7 @@ use crate::system::{System, SystemError, Usage};
 
 /// The inputs of a run.
 #[derive(Clone, Debug)]
-pub(crate) struct Options {
+pub struct Options {
     pub scenario: Scenario,
     pub seed: u64,
     /// The run folder. If it is `None`, a new one is created in `runs/`.
@@ -30,7 +30,7 @@ pub(crate) struct Options {
 }
 
 /// The results of a run.
-pub(crate) struct Report {
+pub struct Report {
     pub dir: PathBuf,
     /// The summary with which its reports begin. It is empty if they could not be written.
     pub digest: Digest,
@@ -46,7 +46,7 @@ pub(crate) struct Report {
 }
 
 impl Options {
-    pub(crate) fn check_settings(&self, system: &dyn System) -> Result<(), SystemError> {
+    pub fn check_settings(&self, system: &dyn System) -> Result<(), SystemError> {
         let usage = Usage {
             params: &self.scenario.params,
             host: self.scenario.host,

@@ -20,7 +20,7 @@ use crate::{images, passwords, quoting};
 
 /// The plan of a run. Its fields are the output of `--plan --json`.
 #[derive(Serialize)]
-pub(crate) struct Outline {
+pub struct Outline {
     scenario: String,
     system: String,
     host: &'static str,
@@ -61,7 +61,7 @@ impl fmt::Display for Outline {
 ///
 /// # Errors
 /// If a real run would be rejected before it starts anything.
-pub(crate) fn outline(options: &Options) -> Result<Outline, RunError> {
+pub fn outline(options: &Options) -> Result<Outline, RunError> {
     let s = &options.scenario;
     let system = s.system.open(s.params.clone())?;
     // The promises of a user's worker are known only once it runs.

@@ -42,7 +42,7 @@ static PUBLIC: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
 
 /// Declares a name by which results are identified. A secret that is part of such a name is masked
 /// only where its context shows that it is a credential.
-pub(crate) fn publish(name: &str) {
+pub fn publish(name: &str) {
     // A URL that was given in place of a name must not make its password public.
     if patterns::find(name.as_bytes()).is_empty() {
         PUBLIC.write().insert(name.into());
@@ -97,7 +97,7 @@ fn learn_patterns(text: &str) {
     }
 }
 
-pub(crate) fn learn_environment() {
+pub fn learn_environment() {
     for (name, value) in std::env::vars_os() {
         let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else {
             continue;
@@ -110,7 +110,7 @@ pub(crate) fn learn_environment() {
 }
 
 /// Collects the secrets in the setting `name`. An array may be the words of a command.
-pub(crate) fn learn(name: &str, value: &Value) {
+pub fn learn(name: &str, value: &Value) {
     match value {
         Value::String(line) if COMMAND_LINES.contains(&name) => match shlex::split(line) {
             Some(words) => learn("", &words.into()),
@@ -167,7 +167,7 @@ fn is_jvm_flag(word: &str) -> bool {
 }
 
 /// Masks a whole value in logs and error messages, if it is long enough to be a passphrase.
-pub(crate) fn suspect(value: &str) {
+pub fn suspect(value: &str) {
     if value.len() >= 12
         && !value.starts_with('/')
         && !names_code(value)
@@ -188,7 +188,7 @@ fn secret_of_directive(line: &str) -> Option<&str> {
 }
 
 /// Collects the words that may be credentials in a setting whose value is not saved.
-pub(crate) fn learn_withheld(value: &Value) {
+pub fn learn_withheld(value: &Value) {
     match value {
         Value::String(text) => {
             let is_separator = |c: char| c.is_whitespace() || "\"'<>:=,;(){}[]".contains(c);
@@ -256,7 +256,7 @@ pub(super) fn reference(spelled: &str) -> String {
 }
 
 /// The variables that a child process needs to resolve the references.
-pub(crate) fn variables() -> Vec<(String, String)> {
+pub fn variables() -> Vec<(String, String)> {
     let pair = |secret: &Secret| (secret.variable.clone(), secret.value.clone());
     SECRETS.read().iter().map(pair).collect()
 }

@@ -20,12 +20,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub(crate) use self::known::{
-    learn, learn_environment, learn_withheld, publish, suspect, variables,
-};
-pub(crate) use self::patterns::is_secret;
+pub use self::known::{learn, learn_environment, learn_withheld, publish, suspect, variables};
+pub use self::patterns::is_secret;
 
-pub(crate) const HIDDEN: &str = "***";
+pub const HIDDEN: &str = "***";
 
 /// Applies the replacements to `text`. Overlapping ranges are replaced as one.
 fn replace(text: &[u8], mut changes: Vec<(Range<usize>, String)>) -> Vec<u8> {
@@ -60,28 +58,28 @@ fn hide(text: &[u8], ranges: Vec<Range<usize>>) -> Vec<u8> {
 }
 
 /// Masks every credential in a part of a request or response.
-pub(crate) fn mask_bytes(text: &[u8]) -> Vec<u8> {
+pub fn mask_bytes(text: &[u8]) -> Vec<u8> {
     hide(text, find_all(text))
 }
 
 /// Masks every credential in text that another program printed.
-pub(crate) fn mask(text: &str) -> String {
+pub fn mask(text: &str) -> String {
     String::from_utf8_lossy(&hide(text.as_bytes(), find_in_log(text.as_bytes()))).into()
 }
 
 /// Masks only the secrets of the user's inputs. It suits Fencepost's own text.
-pub(crate) fn mask_known(text: &str) -> String {
+pub fn mask_known(text: &str) -> String {
     String::from_utf8_lossy(&hide(text.as_bytes(), find_known(text.as_bytes()))).into()
 }
 
 /// Masks an error message, which may repeat a URL from any argument.
-pub(crate) fn mask_error(text: &str) -> String {
+pub fn mask_error(text: &str) -> String {
     let found = patterns::in_urls(text.as_bytes()).chain(find_known(text.as_bytes()));
     String::from_utf8_lossy(&hide(text.as_bytes(), found.collect())).into()
 }
 
 /// Like [`mask_known`], but the structure and the identifiers of the JSON are kept.
-pub(crate) fn mask_json(text: &str) -> String {
+pub fn mask_json(text: &str) -> String {
     String::from_utf8_lossy(&mask_json_bytes(text.as_bytes())).into()
 }
 
@@ -96,13 +94,13 @@ fn mask_json_bytes(text: &[u8]) -> Vec<u8> {
 }
 
 /// Applies [`mask_json`] to results before reports are made from them.
-pub(crate) fn masked<T: Serialize + DeserializeOwned>(results: T) -> T {
+pub fn masked<T: Serialize + DeserializeOwned>(results: T) -> T {
     let text = serde_json::to_string(&results).unwrap_or_default();
     serde_json::from_str(&mask_json(&text)).unwrap_or(results)
 }
 
 /// The name in an argument such as `--user=root` or `-pSECRET`. Everything else is hidden.
-pub(crate) fn option_name(word: &str) -> String {
+pub fn option_name(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_lowercase() || "-_.".contains(c);
     let name = match word.split_once('=') {
         Some((name, _)) => &word[..=name.len()],
@@ -117,14 +115,14 @@ pub(crate) fn option_name(word: &str) -> String {
 }
 
 /// A command of a system file, reduced to its program and the names of its options.
-pub(crate) fn outline(words: &[String]) -> String {
+pub fn outline(words: &[String]) -> String {
     let options = words.iter().skip(1).map(|word| option_name(word));
     let shown: Vec<String> = words.first().cloned().into_iter().chain(options).collect();
     shown.join(" ")
 }
 
 /// Replaces the secrets of the user's inputs by references, in a command line or a TOML file.
-pub(crate) fn refer(text: &str) -> String {
+pub fn refer(text: &str) -> String {
     let found = known::find(text.as_bytes(), &patterns::find(text.as_bytes()));
     let referred = found.into_iter().map(|range| {
         let reference = known::reference(text.get(range.clone()).unwrap_or_default());
@@ -141,11 +139,11 @@ fn across(words: &[String], change: fn(&str) -> String) -> Vec<String> {
     changed.map(Into::into).collect()
 }
 
-pub(crate) fn refer_in_words(words: &[String]) -> Vec<String> {
+pub fn refer_in_words(words: &[String]) -> Vec<String> {
     across(words, refer)
 }
 
-pub(crate) fn mask_words(words: &[String]) -> Vec<String> {
+pub fn mask_words(words: &[String]) -> Vec<String> {
     across(words, mask)
 }
 
@@ -153,7 +151,7 @@ pub(crate) fn mask_words(words: &[String]) -> Vec<String> {
 ///
 /// # Errors
 /// If a variable is not set.
-pub(crate) fn resolve(word: &str) -> Result<String, String> {
+pub fn resolve(word: &str) -> Result<String, String> {
     known::resolve(word, str::to_owned)
 }
 
@@ -161,7 +159,7 @@ pub(crate) fn resolve(word: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// If a variable is not set.
-pub(crate) fn read_toml(text: &str) -> Result<String, String> {
+pub fn read_toml(text: &str) -> Result<String, String> {
     let text = known::resolve(text, spelling::escaped)?;
     // The caller reports a syntax error.
     learn("", &toml::from_str(&text).unwrap_or_default());
@@ -170,7 +168,7 @@ pub(crate) fn read_toml(text: &str) -> Result<String, String> {
 
 /// Masks every credential in the logs at or under `path`, and the known secrets in its other files.
 /// Reports are left alone, because they are made from masked data.
-pub(crate) fn mask_logs(path: &Path) {
+pub fn mask_logs(path: &Path) {
     let entries = walkdir::WalkDir::new(path).into_iter().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_file()) {
         let path = entry.path();
@@ -208,7 +206,7 @@ fn rewrite_json(path: &Path) -> io::Result<()> {
 }
 
 /// Masks every credential in settings. An array of strings may be the words of a command.
-pub(crate) fn mask_settings(value: &mut Value) {
+pub fn mask_settings(value: &mut Value) {
     if let Ok(words) = serde_json::from_value::<Vec<String>>(value.clone()) {
         *value = mask_words(&words).into();
         return;

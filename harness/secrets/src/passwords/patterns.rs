@@ -35,7 +35,7 @@ const DIRECTIVES: [&[u8]; 3] = [b"requirepass", b"masterauth", b"primaryauth"];
 const NO_VALUES: [&str; 6] = ["null", "none", "true", "false", "yes", "no"];
 
 /// Whether a field holds a credential. A plain `token` that is a number is a fencing token.
-pub(crate) fn is_secret(name: &[u8], value: &[u8]) -> bool {
+pub fn is_secret(name: &[u8], value: &[u8]) -> bool {
     let words = String::from_utf8_lossy(name).to_ascii_lowercase();
     let last_word = words.rsplit(['_', '-', '.']).next().unwrap_or_default();
     let letters = words.replace(|c: char| !c.is_ascii_alphabetic(), "");

@@ -1,7 +1,6 @@
 //! `fencepost bench`: compares the throughput and latency of lock services under the same load. It
 //! uses the same built-in lock clients as `fencepost run`.
 
-mod load;
 mod service;
 
 use std::path::Path;
@@ -11,9 +10,9 @@ use std::time::Duration;
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 use fencepost_checker::exit;
+use fencepost_run::bench::{Outcome, Plan, Work, drive};
 use serde_json::{Value, json};
 
-use self::load::{Outcome, Plan, Work, drive};
 use self::service::Service;
 use super::process::{block_on, fail};
 use super::run;

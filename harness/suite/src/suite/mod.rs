@@ -23,15 +23,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fencepost_reports::suite::Results;
+use futures_util::future::LocalBoxFuture;
 use indicatif::ProgressBar;
 
-pub(crate) use self::cases::NO_SYSTEM;
-pub(crate) use self::cases::selection::Selection;
-pub(crate) use self::findings::known;
-pub(crate) use self::findings::salvage::salvage;
+pub use self::cases::NO_SYSTEM;
+pub use self::cases::selection::Selection;
+pub use self::findings::known;
+pub use self::findings::salvage::salvage;
 use self::findings::verdict;
-pub(crate) use self::options::Options;
-pub(crate) use self::schedule::SURVEY;
+pub use self::options::Options;
+pub use self::schedule::SURVEY;
 use crate::host::HostOptions;
 use crate::images::Say;
 use crate::record::{FolderError, LogLimiter, RunFolder};
@@ -42,7 +43,16 @@ use crate::testbed::{self, RunError, Testbed};
 ///
 /// # Errors
 /// If the service or the worker does not start. Everything that was started is stopped.
-pub(crate) async fn run(
+pub fn run<'a>(
+    options: Options,
+    system: Option<&'a Arc<dyn System>>,
+    bar: &'a ProgressBar,
+) -> LocalBoxFuture<'a, Result<(PathBuf, Results), RunError>> {
+    // Boxing compiles the future in this crate, and not in the unoptimised command.
+    Box::pin(run_test(options, system, bar))
+}
+
+async fn run_test(
     options: Options,
     system: Option<&Arc<dyn System>>,
     bar: &ProgressBar,
@@ -107,7 +117,7 @@ async fn test_client(
 ///
 /// # Errors
 /// If the folder or one of its cases cannot be read.
-pub(crate) fn check_again(dir: &Path) -> Result<Results, String> {
+pub fn check_again(dir: &Path) -> Result<Results, String> {
     let mut results = Results::read(dir).map_err(|e| e.to_string())?;
     for case in &mut results.cases {
         verdict::check_again(dir, case)?;

@@ -10,7 +10,7 @@ use super::findings::known::KnownFindings;
 use crate::host::HostKind;
 use crate::system::{Params, Which};
 
-pub(crate) struct Options {
+pub struct Options {
     /// `None` for a lock that needs no server.
     pub system: Option<Which>,
     pub params: Params,
@@ -44,7 +44,7 @@ pub(crate) struct Options {
 
 impl Options {
     /// The command that repeats the whole test, or these cases of it.
-    pub(crate) fn command(&self, cases: &[String]) -> Vec<String> {
+    pub fn command(&self, cases: &[String]) -> Vec<String> {
         let mut words = vec!["fencepost".to_owned(), "test".into()];
         words.extend(self.flags.iter().cloned());
         words.extend(cases.iter().flat_map(|id| ["--case".into(), id.clone()]));

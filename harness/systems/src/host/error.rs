@@ -34,7 +34,7 @@ pub enum HostError {
 }
 
 impl HostError {
-    pub(crate) fn io(what: impl fmt::Display) -> impl FnOnce(std::io::Error) -> Self {
+    pub fn io(what: impl fmt::Display) -> impl FnOnce(std::io::Error) -> Self {
         let what = what.to_string();
         move |source| Self::Io { what, source }
     }

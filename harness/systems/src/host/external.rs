@@ -19,7 +19,7 @@ struct Server {
 static SERVERS: Mutex<Vec<Server>> = Mutex::new(Vec::new());
 
 /// Looks up the addresses of `endpoint`. Call it before the process leaves the machine's network.
-pub(crate) fn resolve(endpoint: &str) {
+pub fn resolve(endpoint: &str) {
     let mut hosts = Vec::from_iter(endpoint.rsplit_once(':').map(|(host, _)| host.to_owned()));
     for address in endpoint.to_socket_addrs().into_iter().flatten() {
         hosts.push(address.ip().to_string());
@@ -41,7 +41,7 @@ pub(super) fn set_relay(endpoint: &str, address: SocketAddr) {
 }
 
 /// The host names, IP addresses and port of the server behind `address`, if that is the relay's.
-pub(crate) fn behind(address: SocketAddr) -> Option<(Vec<String>, u16)> {
+pub fn behind(address: SocketAddr) -> Option<(Vec<String>, u16)> {
     let servers = SERVERS.lock();
     let server = servers.iter().find(|s| s.relayed_at == Some(address))?;
     let port = server.endpoint.rsplit(':').next()?.parse().ok()?;

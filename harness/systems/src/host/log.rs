@@ -26,12 +26,12 @@ pub(crate) fn excerpt(path: &Path) -> String {
 }
 
 /// Quotes the end of a worker's standard error, unless it is empty.
-pub(crate) fn last_words(path: &Path) -> Option<String> {
+pub fn last_words(path: &Path) -> Option<String> {
     let lines = last_worker_lines(path);
     (!lines.is_empty()).then(|| format!("its standard error ends: {}", lines.join(" | ")))
 }
 
-pub(crate) fn last_worker_lines(path: &Path) -> Vec<String> {
+pub fn last_worker_lines(path: &Path) -> Vec<String> {
     // Python's tracebacks underline code, and name frames that have no source.
     let is_noise =
         |line: &str| line.chars().all(|c| "~^".contains(c)) || line.starts_with("File \"<");
@@ -53,7 +53,7 @@ pub(crate) fn last_worker_lines(path: &Path) -> Vec<String> {
 
 /// The telling lines of the stack dump in a server's last output, if it has one. Frames
 /// are indented. Go, Java and Rust state the cause before them, and Python after them.
-pub(crate) fn start_of_dump(output: &str) -> Option<Vec<String>> {
+pub fn start_of_dump(output: &str) -> Option<Vec<String>> {
     const BEFORE_FRAMES: usize = 4;
     let lines: Vec<&str> = output
         .lines()
@@ -92,7 +92,7 @@ fn first_line(path: &Path) -> Option<String> {
 }
 
 /// The last few lines of a log. The result is empty if the file is missing or empty.
-pub(crate) fn last_lines(path: &Path) -> Vec<String> {
+pub fn last_lines(path: &Path) -> Vec<String> {
     last_of(&tail(path))
 }
 

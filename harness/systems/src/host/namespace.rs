@@ -18,7 +18,7 @@ use super::HostError;
 use super::isolate::{self, IdMaps};
 
 /// If this environment variable is set, a run uses the machine's loopback interface.
-pub(crate) const DISABLED_BY: &str = "FENCEPOST_NO_NAMESPACES";
+pub const DISABLED_BY: &str = "FENCEPOST_NO_NAMESPACES";
 
 /// What [`enter_run_namespace`] achieved.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub fn enter_run_namespace() -> &'static Isolation {
 
 /// Predicts the result of [`enter_run_namespace`]. A process cannot leave a namespace, so the
 /// attempts are made in child processes.
-pub(crate) fn available() -> Isolation {
+pub fn available() -> Isolation {
     if std::env::var_os(DISABLED_BY).is_some() {
         let reason = format!("{DISABLED_BY} is set");
         return Isolation::Loopback { reason };

@@ -48,7 +48,7 @@ static RELAY: OnceLock<Relay> = OnceLock::new();
 ///
 /// # Errors
 /// If the `fencepost` binary cannot be started.
-pub(crate) fn start() -> io::Result<()> {
+pub fn start() -> io::Result<()> {
     let (ours, its) = socketpair(
         AddressFamily::Unix,
         SockType::SeqPacket,
@@ -127,7 +127,7 @@ pub(super) fn run(command: &[String], within: Duration) -> io::Result<Ran> {
 ///
 /// # Errors
 /// If it was not started by a run.
-pub(crate) fn serve() -> io::Result<()> {
+pub fn serve() -> io::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)

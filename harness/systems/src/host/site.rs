@@ -33,12 +33,12 @@ pub struct Site {
     pub kind: HostKind,
     pub net: NetMode,
     /// First address of the run's subnet.
-    pub(crate) base: Ipv4Addr,
+    pub base: Ipv4Addr,
     /// The path of a node's data directory as its program sees it, with `{}` for the node's index.
     pub(crate) data_dir: String,
     /// The addresses of servers that were already running. If there are any, the run's own
     /// addresses follow `base` without gaps.
-    pub(crate) nodes: Vec<Ipv4Addr>,
+    pub nodes: Vec<Ipv4Addr>,
 }
 
 impl Site {

@@ -150,7 +150,7 @@ pub struct ProcessSpec {
 
 impl ProcessSpec {
     /// `command` is the program, followed by its arguments.
-    pub(crate) fn of(id: UnitId, command: &[String]) -> ProcessSpec {
+    pub fn of(id: UnitId, command: &[String]) -> ProcessSpec {
         ProcessSpec {
             id,
             program: command.first().cloned().unwrap_or_default().into(),

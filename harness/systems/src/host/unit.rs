@@ -134,7 +134,7 @@ impl Unit {
 
     /// A node's data directory as this process can reach it.
     #[must_use]
-    pub(crate) fn data_dir(&self) -> Option<&Path> {
+    pub fn data_dir(&self) -> Option<&Path> {
         self.data_dir.as_deref()
     }
 

@@ -4,7 +4,7 @@
 const BUILTIN: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
 
 /// Text of a built-in scenario.
-pub(crate) fn builtin(name: &str) -> Option<&'static str> {
+pub fn builtin(name: &str) -> Option<&'static str> {
     BUILTIN
         .iter()
         .find(|(n, _)| *n == name)
@@ -12,7 +12,7 @@ pub(crate) fn builtin(name: &str) -> Option<&'static str> {
 }
 
 /// All built-in scenarios as (name, text).
-pub(crate) fn builtins() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub fn builtins() -> impl Iterator<Item = (&'static str, &'static str)> {
     BUILTIN.iter().copied()
 }
 

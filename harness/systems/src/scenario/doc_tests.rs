@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::Scenario;
 
-const DOC: &str = include_str!("../../../docs/reference/scenario.md");
+const DOC: &str = include_str!("../../../../docs/reference/scenario.md");
 
 /// The documented default of each key, from the page's tables.
 fn documented() -> BTreeMap<String, Value> {

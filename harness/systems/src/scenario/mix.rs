@@ -23,14 +23,14 @@ impl Scenario {
     }
 
     /// The shortest lease that any cycle requests.
-    pub(crate) fn shortest_ttl(&self) -> Duration {
+    pub fn shortest_ttl(&self) -> Duration {
         let own = self.load.mix.iter().filter_map(|k| k.ttl.as_ref());
         let own = own.map(|ttl| longest(ttl, self.ttl()));
         own.fold(self.ttl(), Duration::min)
     }
 
     /// Whether any cycle acquires a lock that it already holds.
-    pub(crate) fn reenters(&self) -> bool {
+    pub fn reenters(&self) -> bool {
         self.load.mix.iter().any(|k| k.takes > 1)
     }
 }

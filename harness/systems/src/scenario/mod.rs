@@ -13,10 +13,10 @@ mod table_tests;
 mod times;
 mod types;
 
-pub(crate) use fencepost_history::{HostKind, Mode, Workload};
+pub use fencepost_history::{HostKind, Mode, Workload};
 
-pub(crate) use self::builtin::{builtin, builtins};
-pub(crate) use self::parse::{ScenarioError, find, parse, validate};
-pub(crate) use self::purpose::Purpose;
-pub(crate) use self::times::absolute_time;
-pub(crate) use self::types::{Kind, Scenario, longest};
+pub use self::builtin::{builtin, builtins};
+pub use self::parse::{ScenarioError, find, parse, validate};
+pub use self::purpose::Purpose;
+pub use self::times::absolute_time;
+pub use self::types::{Kind, Scenario, longest};

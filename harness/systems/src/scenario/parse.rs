@@ -14,7 +14,7 @@ use crate::system::{FileError, move_added_keys};
 
 /// An error in a scenario. Each message is one line, with the location and a hint.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ScenarioError {
+pub enum ScenarioError {
     #[error("unknown scenario `{name}`; {hint}")]
     NotFound { name: String, hint: String },
     #[error("cannot read scenario {path}: {cause}")]
@@ -31,7 +31,7 @@ pub(crate) enum ScenarioError {
 ///
 /// # Errors
 /// If the name is unknown, the file cannot be read, or the scenario is invalid.
-pub(crate) fn find(word: &str) -> Result<Scenario, ScenarioError> {
+pub fn find(word: &str) -> Result<Scenario, ScenarioError> {
     if !refusal::is_path(word) {
         return match builtin(word) {
             Some(text) => parse(&format!("scenarios/{word}.toml"), text),
@@ -62,7 +62,7 @@ fn suggestion(word: &str) -> String {
 ///
 /// # Errors
 /// The first problem found, with its location.
-pub(crate) fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
+pub fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
     let mut s: Scenario = refusal::read_edited(path, text, move_added_keys)?;
     s.system.settle(path, text)?;
     if s.name.is_empty() {
@@ -96,7 +96,7 @@ fn convert_quantities(plan: &mut Plan) {
 ///
 /// # Errors
 /// A one-line message that names the key.
-pub(crate) fn validate(s: &Scenario) -> Result<(), String> {
+pub fn validate(s: &Scenario) -> Result<(), String> {
     if s.name.contains(char::is_control) {
         return Err(format!(
             "`name` is {:?}; it must be one line without control characters",

@@ -7,7 +7,7 @@ use super::Scenario;
 
 /// What a scenario is for, in the order in which the groups are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Purpose {
+pub enum Purpose {
     Demonstration,
     NoFaults,
     Clients,
@@ -20,7 +20,7 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    pub(crate) fn heading(self) -> &'static str {
+    pub fn heading(self) -> &'static str {
         match self {
             Purpose::Demonstration => "Demonstrations of known failures (a violation is expected)",
             Purpose::NoFaults => "Behaviour without faults",
@@ -37,7 +37,7 @@ impl Purpose {
 
 impl Scenario {
     /// Derived from the expectations and the first fault, so that a new scenario needs no label.
-    pub(crate) fn purpose(&self) -> Purpose {
+    pub fn purpose(&self) -> Purpose {
         if self.expect.values().any(|e| *e == Expected::Violated) {
             return Purpose::Demonstration;
         }

@@ -25,7 +25,7 @@ fn start(plan: &mut Plan) -> Option<&mut Span> {
 impl Scenario {
     /// Raises `allow.recovery` and each `serves = "within …"` to `recovery`. Such a fault lasts
     /// longer by the same amount, so that availability is still tested, and later faults move too.
-    pub(crate) fn allow_recovery(&mut self, recovery: Duration) {
+    pub fn allow_recovery(&mut self, recovery: Duration) {
         let ttl = self.ttl();
         if longest(&self.allow.recovery, ttl) < recovery {
             self.allow.recovery = Span::Fixed(recovery);

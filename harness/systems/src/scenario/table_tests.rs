@@ -39,7 +39,7 @@ fn table() -> String {
 #[test]
 fn the_page_of_scenarios_is_true() {
     let path =
-        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/scenarios.md");
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/scenarios.md");
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     let rest = found.find("\n## ").map_or("", |at| &found[at..]);
     let wanted = table() + rest;

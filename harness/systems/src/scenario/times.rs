@@ -11,7 +11,7 @@ use super::types::{Scenario, longest};
 ///
 /// # Errors
 /// If it is not a duration, or is relative to a lease.
-pub(crate) fn absolute_time(text: &str) -> Result<Duration, String> {
+pub fn absolute_time(text: &str) -> Result<Duration, String> {
     let span: Span = text.parse().map_err(|e: SpanError| e.to_string())?;
     if is_relative(&span) {
         return Err(format!(

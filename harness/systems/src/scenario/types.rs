@@ -237,7 +237,7 @@ const fn millis(ms: u64) -> Span {
 
 impl Scenario {
     /// The excuses that the scenario allows, and those that follow from its system's promises.
-    pub(crate) fn excuses(&self) -> Vec<Excuse> {
+    pub fn excuses(&self) -> Vec<Excuse> {
         let mut excuses = self.allow.excuses.clone();
         if self.system.has_health_checks() && !excuses.contains(&Excuse::HealthCheck) {
             excuses.push(Excuse::HealthCheck);
@@ -264,7 +264,7 @@ pub(crate) fn shortest(span: &Span, ttl: Duration) -> Duration {
 }
 
 /// The duration of a span, or its upper bound if it is a range.
-pub(crate) fn longest(span: &Span, ttl: Duration) -> Duration {
+pub fn longest(span: &Span, ttl: Duration) -> Duration {
     match span {
         Span::Fixed(d) => *d,
         Span::Ttl(x) => ttl.mul_f64(*x),

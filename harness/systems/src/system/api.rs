@@ -302,9 +302,9 @@ pub struct SystemEntry {
 }
 
 /// The parameter with which a system states after how many writes it takes a snapshot.
-pub(crate) const SNAPSHOT_WRITES: &str = "snapshot_writes";
+pub const SNAPSHOT_WRITES: &str = "snapshot_writes";
 /// The number that is assumed if a system states none.
-pub(crate) const USUAL_SNAPSHOT_WRITES: u64 = 100;
+pub const USUAL_SNAPSHOT_WRITES: u64 = 100;
 
 #[cfg(test)]
 mod tests {

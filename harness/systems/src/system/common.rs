@@ -18,7 +18,7 @@ pub(super) const NAMES: [&str; 5] = ["release", "image", "program", "disk_mb", "
 
 /// Whether a parameter configures a node's disk, and so means the same for every system.
 #[must_use]
-pub(crate) fn is_of_disk(name: &str) -> bool {
+pub fn is_of_disk(name: &str) -> bool {
     ["disk_mb", "disk"].contains(&name)
 }
 

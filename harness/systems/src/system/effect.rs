@@ -13,7 +13,7 @@ const OF_STARTING: &str = "image program disk disk_mb jars heartbeat_ms reconfig
     snapshot_kb down_after_ms failover_timeout_ms pool_mode";
 
 /// How a command uses a system.
-pub(crate) struct Usage<'a> {
+pub struct Usage<'a> {
     pub params: &'a Params,
     pub host: HostKind,
     /// Whether the command line has `--image`.
@@ -27,7 +27,7 @@ impl Usage<'_> {
     ///
     /// # Errors
     /// If a setting would have no effect.
-    pub(crate) fn check(&self, which: &Which, system: &dyn System) -> Result<(), SystemError> {
+    pub fn check(&self, which: &Which, system: &dyn System) -> Result<(), SystemError> {
         let params = which.settings(self.params);
         let mut unused = self.unused_by_servers(system, &params);
         // Only a user's worker may know further parameters.

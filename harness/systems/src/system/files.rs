@@ -25,7 +25,7 @@ pub(super) fn find(name: &str) -> Option<Result<Arc<Definition>, Refusal>> {
     )
 }
 
-pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+pub fn names() -> impl Iterator<Item = &'static str> {
     FILES
         .iter()
         .filter_map(|(file, _)| file.strip_suffix(".toml"))

@@ -7,7 +7,7 @@ use crate::host::spawn::find_program;
 use crate::host::{HostKind, NodeSpec, OwnImage, Site};
 use crate::images::recipe_of;
 
-pub(crate) struct Requirement {
+pub struct Requirement {
     pub program: String,
     /// What this machine lacks, if anything: the program, or a file that it needs.
     pub missing: Option<String>,
@@ -18,7 +18,7 @@ pub(crate) struct Requirement {
 }
 
 impl Requirement {
-    pub(crate) fn instructions(&self) -> String {
+    pub fn instructions(&self) -> String {
         match &self.install {
             Some(text) => text.clone(),
             None if self.packages.is_empty() => format!("install {}", self.program),
@@ -28,7 +28,7 @@ impl Requirement {
 }
 
 /// One entry for each different server program. Servers that are already running need none.
-pub(crate) fn requirements(system: &dyn System) -> Vec<Requirement> {
+pub fn requirements(system: &dyn System) -> Vec<Requirement> {
     let mut all: Vec<Requirement> = Vec::new();
     if system.running().is_some() {
         return all;

@@ -16,13 +16,13 @@ mod http;
 mod installation;
 mod noop;
 mod postgres;
-pub(crate) mod promises;
+pub mod promises;
 mod raftlock;
 mod redis;
 mod redis_failover;
 mod redlock;
 mod registry;
-pub(crate) mod saved;
+pub mod saved;
 #[cfg(test)]
 mod settings_tests;
 mod startup;
@@ -30,19 +30,16 @@ mod which;
 mod zookeeper;
 
 pub use self::api::{
-    Endpoint, Facts, Params, ServerInfo, Service, System, SystemConf, SystemEntry, SystemError,
+    Endpoint, Facts, Params, SNAPSHOT_WRITES, ServerInfo, Service, System, SystemConf, SystemEntry,
+    SystemError, USUAL_SNAPSHOT_WRITES,
 };
-pub(crate) use self::api::{
-    SNAPSHOT_WRITES, USUAL_SNAPSHOT_WRITES, addr, client_params, odd, params, servers, until_ready,
-    voting,
-};
-pub(crate) use self::common::is_of_disk;
-pub(crate) use self::described::fill::{fill, names as placeholders};
-pub use self::described::{Definition, Promises};
-pub(crate) use self::described::{move_added_keys, worker_line};
-pub(crate) use self::effect::Usage;
-pub(crate) use self::files::names as defined_in_files;
-pub(crate) use self::installation::{Requirement, requirements};
-pub(crate) use self::registry::DEFAULT;
-pub use self::registry::{SYSTEMS, all, open};
+pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
+pub use self::common::is_of_disk;
+pub use self::described::fill::{fill, names as placeholders};
+pub(crate) use self::described::move_added_keys;
+pub use self::described::{Definition, Promises, worker_line};
+pub use self::effect::Usage;
+pub use self::files::names as defined_in_files;
+pub use self::installation::{Requirement, requirements};
+pub use self::registry::{DEFAULT, SYSTEMS, all, open};
 pub use self::which::{FileError, Which};

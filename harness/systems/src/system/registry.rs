@@ -18,7 +18,7 @@ pub const SYSTEMS: &[SystemEntry] = &[
 ];
 
 /// The default system, which needs nothing installed.
-pub(crate) const DEFAULT: &str = super::raftlock::ENTRY.name;
+pub const DEFAULT: &str = super::raftlock::ENTRY.name;
 
 /// Name and description of every lock service that can be run by name.
 #[must_use]
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn every_parameter_that_the_docs_name_is_taken() {
-        let clients = include_str!("../../../docs/reference/lock-clients.md");
+        let clients = include_str!("../../../../docs/reference/lock-clients.md");
         let of_clients = clients.split("| store |").next().unwrap();
         let mut rows = 0;
         for kind in locks::LOCKS {
@@ -144,7 +144,7 @@ mod tests {
             for name in locks::params_of(kind.name) {
                 let given = Params::from_iter([(name.to_string(), Value::from("mymaster"))]);
                 assert!(open(kind.name, given).is_ok(), "{}: {name}", kind.name);
-                let protocol = include_str!("../../../docs/reference/worker-protocol.md");
+                let protocol = include_str!("../../../../docs/reference/worker-protocol.md");
                 let said =
                     |doc: &str| quoted(doc).any(|q| q.split([' ', '.']).any(|word| word == name));
                 assert!(said(clients) || said(protocol), "{name}");

@@ -16,7 +16,7 @@ const PUBLIC: &str = "name about like client nodes containers compose services n
 
 /// The file that a definition was read from.
 #[derive(Clone)]
-pub(crate) struct Origin {
+pub struct Origin {
     /// The path as it was given.
     pub path: String,
     /// This is `None` if the file cannot be read again, as with a pipe or a built-in scenario.
@@ -27,14 +27,14 @@ pub(crate) struct Origin {
 static ORIGINS: Mutex<Vec<(Definition, Origin)>> = Mutex::new(Vec::new());
 
 impl Origin {
-    pub(crate) fn of(definition: &Definition) -> Option<Origin> {
+    pub fn of(definition: &Definition) -> Option<Origin> {
         let origins = ORIGINS.lock();
         let found = origins.iter().find(|(known, _)| known == definition);
         found.map(|(_, origin)| origin.clone())
     }
 
     /// The file at `path` as it is now.
-    pub(crate) fn at(path: &str) -> Origin {
+    pub fn at(path: &str) -> Origin {
         let bytes = Path::new(path).is_file().then(|| std::fs::read(path));
         let sha256 = bytes.and_then(Result::ok).map(|bytes| {
             let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
@@ -62,7 +62,7 @@ pub(super) fn register(definition: &Definition, path: &str) {
 }
 
 /// The `system` table of `run.json`.
-pub(crate) fn summary(definition: &Definition) -> Value {
+pub fn summary(definition: &Definition) -> Value {
     let mut table = definition.said();
     withhold(&mut table, &mut |_| {});
     let origin = Origin::of(definition);

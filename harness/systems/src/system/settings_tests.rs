@@ -112,7 +112,7 @@ fn settings(node: &crate::host::NodeSpec) -> Vec<String> {
 
 #[test]
 fn every_setting_of_ours_is_documented() {
-    let doc = include_str!("../../../docs/reference/services.md");
+    let doc = include_str!("../../../../docs/reference/services.md");
     let site = Site::planned(HostKind::Local);
     let mut seen = 0;
     for (name, _) in all() {

@@ -71,7 +71,7 @@ impl Which {
     ///
     /// # Errors
     /// The same as for [`Which::find`]. Errors in an inline table give its position in `text`.
-    pub(crate) fn settle(&mut self, path: &str, text: &str) -> Result<(), FileError> {
+    pub fn settle(&mut self, path: &str, text: &str) -> Result<(), FileError> {
         match self {
             Self::Named(word) => {
                 let dir = Path::new(path).parent().unwrap_or(Path::new(""));
@@ -107,7 +107,7 @@ impl Which {
     }
 
     /// `given` and the defaults of a user's file, without those to which it gives its own meaning.
-    pub(crate) fn settings(&self, given: &Params) -> Params {
+    pub fn settings(&self, given: &Params) -> Params {
         match self {
             Self::Described(file) => split_params(file, given.clone()).1,
             Self::Named(_) => given.clone(),
@@ -115,7 +115,7 @@ impl Which {
     }
 
     /// Whether a session ends by design if its server fails a health check.
-    pub(crate) fn has_health_checks(&self) -> bool {
+    pub fn has_health_checks(&self) -> bool {
         self.files().find_map(|d| d.hooks.health_checks) == Some(true)
     }
 
@@ -130,7 +130,7 @@ impl Which {
     ///
     /// # Errors
     /// If its file names no client.
-    pub(crate) fn require_client(&self) -> Result<(), String> {
+    pub fn require_client(&self) -> Result<(), String> {
         match self {
             Self::Described(table) if table.lacks_client() => Err(format!(
                 "system `{self}` has no lock client; give your worker's command on the command line, or set `worker` or `client` in its file"

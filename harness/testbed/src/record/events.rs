@@ -10,7 +10,7 @@ use fencepost_workloads::protocol::{Answer, Claim, Fence, Item, Op, OpName, Work
 
 /// The unexpected exit of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub struct Ended {
     /// The server, such as `node:1`.
     pub node: String,
     pub name: String,
@@ -21,7 +21,7 @@ pub(crate) struct Ended {
 }
 
 /// An operation's name in the history, or `None` if the request is not an operation.
-pub(crate) fn operation(op: OpName) -> Option<F> {
+pub fn operation(op: OpName) -> Option<F> {
     Some(match op {
         OpName::Acquire => F::Acquire,
         OpName::Renew => F::Renew,
@@ -35,7 +35,7 @@ pub(crate) fn operation(op: OpName) -> Option<F> {
 
 /// The invocation of an operation by a client of `worker`, or `None` if the request is not an
 /// operation. `due` is the time for which the load scheduled it.
-pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Event> {
+pub fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Option<Event> {
     let mut call = Call {
         f: operation(op.name())?,
         worker: Some(worker as u32),
@@ -71,12 +71,12 @@ pub(crate) fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>)
 }
 
 /// An invocation or a completion.
-pub(crate) fn of_client(process: u64, kind: EventType, f: F, key: &Arc<str>, body: Body) -> Event {
+pub fn of_client(process: u64, kind: EventType, f: F, key: &Arc<str>, body: Body) -> Event {
     event(Process::Client(process), kind, f, Some(key), body)
 }
 
 /// The completion of an operation.
-pub(crate) fn completion(
+pub fn completion(
     process: u64,
     f: F,
     key: &Arc<str>,
@@ -115,13 +115,13 @@ fn answered(answer: &Answer, after: Option<Stamp>) -> Body {
 }
 
 /// The completion of an operation that never got a response.
-pub(crate) fn unknown(process: u64, f: F, key: &Arc<str>, why: &str) -> Event {
+pub fn unknown(process: u64, f: F, key: &Arc<str>, why: &str) -> Event {
     completion(process, f, key, &Answer::Info(why.into()), None)
 }
 
 /// The grants that a worker claims to hold, at some time after `after`. The event has no key,
 /// because each grant names its lock.
-pub(crate) fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Event {
+pub fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Event {
     let grants = claims.iter().map(|c| named(&c.key, &c.owner, c.fence));
     let body = Body::Claims {
         grants: grants.collect(),
@@ -132,7 +132,7 @@ pub(crate) fn claims(worker: &Arc<str>, claims: &[Claim], after: Stamp) -> Event
 
 /// A worker's renewal or loss of a grant. `output_empty` is the last moment at which the worker had
 /// not reported it yet.
-pub(crate) fn grant_event(
+pub fn grant_event(
     worker: &Arc<str>,
     event: &WorkerEvent,
     after: Stamp,
@@ -177,12 +177,12 @@ pub(crate) fn grant_event(
 }
 
 /// The controller is about to ask a worker to release everything.
-pub(crate) fn close(worker: &Arc<str>) -> Event {
+pub fn close(worker: &Arc<str>) -> Event {
     note(worker, F::Close, None, Body::Close)
 }
 
 /// A worker's report about the open operation of `process`.
-pub(crate) fn call_event(
+pub fn call_event(
     worker: &Arc<str>,
     key: &Arc<str>,
     process: u64,
@@ -200,18 +200,12 @@ pub(crate) fn call_event(
 }
 
 /// The name of a worker in the history.
-pub(crate) fn worker_name(worker: usize) -> Arc<str> {
+pub fn worker_name(worker: usize) -> Arc<str> {
     format!("w{worker}").into()
 }
 
 /// A worker has stopped at a named point, or continues from it if `go` is true.
-pub(crate) fn point(
-    worker: &Arc<str>,
-    key: &Arc<str>,
-    name: &Arc<str>,
-    process: u64,
-    go: bool,
-) -> Event {
+pub fn point(worker: &Arc<str>, key: &Arc<str>, name: &Arc<str>, process: u64, go: bool) -> Event {
     let state = if go {
         PointState::Go
     } else {
@@ -226,12 +220,12 @@ pub(crate) fn point(
 }
 
 /// The run enters a phase.
-pub(crate) fn phase(phase: Phase) -> Event {
+pub fn phase(phase: Phase) -> Event {
     told_phase(phase, None)
 }
 
 /// The run ends early, because `check` is provably violated.
-pub(crate) fn fail_fast(check: &str) -> Event {
+pub fn fail_fast(check: &str) -> Event {
     told_phase(Phase::FailFast, Some(check.into()))
 }
 
@@ -242,12 +236,12 @@ fn told_phase(phase: Phase, check: Option<Arc<str>>) -> Event {
 }
 
 /// The event for a report of the nemesis.
-pub(crate) fn fault(report: &Report) -> Event {
+pub fn fault(report: &Report) -> Event {
     note(&names::NEMESIS.into(), F::Fault, None, report.body())
 }
 
 /// A new leader was observed. `None` means that there is no leader.
-pub(crate) fn leader(node: Option<Arc<str>>) -> Event {
+pub fn leader(node: Option<Arc<str>>) -> Event {
     note(
         &names::CONTROLLER.into(),
         F::Leader,
@@ -256,13 +250,13 @@ pub(crate) fn leader(node: Option<Arc<str>>) -> Event {
     )
 }
 
-pub(crate) fn exit(worker: &Arc<str>, reason: &str, expected: bool) -> Event {
+pub fn exit(worker: &Arc<str>, reason: &str, expected: bool) -> Event {
     let reason = Some(reason.into());
     note(worker, F::Exit, None, Body::Exit { reason, expected })
 }
 
 /// A server exited without being told to. In the history, `node:1` is `n1`, as worker 1 is `w1`.
-pub(crate) fn node_exit(ended: &Ended) -> Event {
+pub fn node_exit(ended: &Ended) -> Event {
     let exit = NodeExit {
         node: Some(ended.node.as_str().into()),
         name: Some(ended.name.as_str().into()),

@@ -21,14 +21,14 @@ const FILES: [&str; 5] = [
 
 /// Masks the known secrets in what a run has recorded in `dir`. Its verdict and its reports are
 /// made afterwards.
-pub(crate) fn mask_secrets(dir: &Path) {
+pub fn mask_secrets(dir: &Path) {
     for name in FILES.iter().chain(&["history.jsonl"]) {
         crate::passwords::mask_logs(&dir.join(name));
     }
 }
 
 #[derive(Debug, Error)]
-pub(crate) enum FolderError {
+pub enum FolderError {
     #[error("{path} already holds a run; name another folder with --out")]
     Taken { path: String },
     #[error("{path} is not empty; name another folder with --out")]
@@ -41,7 +41,7 @@ pub(crate) enum FolderError {
 
 /// Paths of a run's files (docs/reference/history-format.md).
 #[derive(Clone, Debug)]
-pub(crate) struct RunFolder {
+pub struct RunFolder {
     pub dir: PathBuf,
     _claim: Arc<Claim>,
 }
@@ -52,7 +52,7 @@ impl RunFolder {
     /// # Errors
     /// If it is in use, already holds a run, has a file that a run would replace, or cannot be
     /// created.
-    pub(crate) fn at(dir: &Path) -> Result<Self, FolderError> {
+    pub fn at(dir: &Path) -> Result<Self, FolderError> {
         let path = dir.display().to_string();
         let failed = |cause| FolderError::Create {
             path: path.clone(),
@@ -78,7 +78,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// As [`at`](Self::at). A failure to create the link is ignored.
-    pub(crate) fn fresh(runs: &Path, name: &str, run_id: &str) -> Result<Self, FolderError> {
+    pub fn fresh(runs: &Path, name: &str, run_id: &str) -> Result<Self, FolderError> {
         let leaf = format!("{}-{run_id}", outputs::file_name(name));
         let folder = Self::at(&runs.join(&leaf))?;
         let staged = runs.join(format!(".latest-{run_id}"));
@@ -92,11 +92,11 @@ impl RunFolder {
         Ok(folder)
     }
 
-    pub(crate) fn file(&self, name: &str) -> PathBuf {
+    pub fn file(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
-    pub(crate) fn log(&self, name: &str) -> PathBuf {
+    pub fn log(&self, name: &str) -> PathBuf {
         self.dir.join("logs").join(format!("{name}.log"))
     }
 }

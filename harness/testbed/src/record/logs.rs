@@ -22,7 +22,7 @@ const TAIL: u64 = 64 << 10;
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Drops the middle of a log that is larger than `limit`. If it did, it returns a warning.
-pub(crate) fn trim_log(path: &Path, limit: u64) -> Option<String> {
+pub fn trim_log(path: &Path, limit: u64) -> Option<String> {
     let size = std::fs::metadata(path).ok()?.len();
     if size <= limit {
         return None;
@@ -46,13 +46,13 @@ pub(crate) fn trim_log(path: &Path, limit: u64) -> Option<String> {
 }
 
 /// Trims the logs in a folder until it is stopped or dropped.
-pub(crate) struct LogLimiter {
+pub struct LogLimiter {
     stop: oneshot::Sender<()>,
     task: JoinHandle<BTreeSet<String>>,
 }
 
 impl LogLimiter {
-    pub(crate) fn start(dir: PathBuf) -> Self {
+    pub fn start(dir: PathBuf) -> Self {
         let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
             let mut warnings = BTreeSet::new();
@@ -70,7 +70,7 @@ impl LogLimiter {
 
     /// Trims the logs once more and masks their passwords. Returns a warning for each log that was
     /// ever trimmed.
-    pub(crate) async fn stop(self) -> BTreeSet<String> {
+    pub async fn stop(self) -> BTreeSet<String> {
         drop(self.stop);
         self.task.await.unwrap_or_default()
     }

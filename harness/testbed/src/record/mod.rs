@@ -1,7 +1,7 @@
 //! The only writer of `history.jsonl`. It assigns each event its index and its timestamp together,
 //! so that the two have the same order.
 
-pub(crate) mod events;
+pub mod events;
 mod folder;
 mod logs;
 mod runfile;
@@ -12,19 +12,19 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use fencepost_history::Event;
-pub(crate) use fencepost_history::Stamp;
+pub use fencepost_history::Stamp;
 use thiserror::Error;
 
-pub(crate) use self::folder::{FolderError, RunFolder, mask_secrets};
-pub(crate) use self::logs::{LogLimiter, trim_log};
-pub(crate) use self::runfile::{describe, now, write};
+pub use self::folder::{FolderError, RunFolder, mask_secrets};
+pub use self::logs::{LogLimiter, trim_log};
+pub use self::runfile::{describe, now, write};
 
 /// The sizes of the disk space to reserve, so that the end of a run can be written on a full disk.
 /// The smaller one is used if the larger does not fit.
 const RESERVES: [i64; 2] = [4 << 20, 256 << 10];
 
 #[derive(Debug, Error)]
-pub(crate) enum RecordError {
+pub enum RecordError {
     #[error("cannot write {path}: {cause}")]
     Open { path: String, cause: io::Error },
     #[error("the disk is full while recording {path}; the run ends here and keeps what it has")]
@@ -34,7 +34,7 @@ pub(crate) enum RecordError {
 }
 
 /// Appends events to a file, in batches.
-pub(crate) struct Recorder<W = File> {
+pub struct Recorder<W = File> {
     out: W,
     path: PathBuf,
     /// Encoded events that have not been written yet.
@@ -50,7 +50,7 @@ impl Recorder<File> {
     ///
     /// # Errors
     /// If the history cannot be created.
-    pub(crate) fn create(dir: &Path, started: Instant) -> Result<Self, RecordError> {
+    pub fn create(dir: &Path, started: Instant) -> Result<Self, RecordError> {
         let path = dir.join("history.jsonl");
         let open = |path: &Path| {
             // Even on a file system without locks, two runs never write one history.
@@ -90,12 +90,12 @@ impl<W: Write> Recorder<W> {
     }
 
     /// Nanoseconds since the run began.
-    pub(crate) fn now(&self) -> i64 {
+    pub fn now(&self) -> i64 {
         self.started.elapsed().as_nanos() as i64
     }
 
     /// Assigns the event its index and time. It is written at the next [`flush`](Self::flush).
-    pub(crate) fn record(&mut self, mut event: Event) -> Event {
+    pub fn record(&mut self, mut event: Event) -> Event {
         self.last = self.now().max(self.last);
         (event.index, event.time) = (self.next, self.last);
         self.next += 1;
@@ -104,7 +104,7 @@ impl<W: Write> Recorder<W> {
     }
 
     /// The stamp of the last recorded event.
-    pub(crate) fn latest(&self) -> Stamp {
+    pub fn latest(&self) -> Stamp {
         Stamp {
             index: self.next.saturating_sub(1),
             time: self.last,
@@ -116,7 +116,7 @@ impl<W: Write> Recorder<W> {
     /// # Errors
     /// If the disk is full or the write fails. Unwritten events are kept and the reserve is freed,
     /// so a later flush can still succeed.
-    pub(crate) fn flush(&mut self) -> Result<(), RecordError> {
+    pub fn flush(&mut self) -> Result<(), RecordError> {
         let mut done = 0;
         let result = loop {
             if done == self.pending.len() {
@@ -152,7 +152,7 @@ impl<W: Write> Recorder<W> {
     ///
     /// # Errors
     /// If the file still cannot be written.
-    pub(crate) fn close(&mut self) -> Result<(), RecordError> {
+    pub fn close(&mut self) -> Result<(), RecordError> {
         self.free_reserve();
         self.flush()
     }

@@ -13,7 +13,7 @@ use crate::scenario::{Scenario, longest};
 use crate::system::{Which, saved};
 
 /// The contents of `run.json` for a run that starts now.
-pub(crate) fn describe(
+pub fn describe(
     scenario: &Scenario,
     system: Facts,
     run_id: &str,
@@ -72,7 +72,7 @@ pub(crate) fn describe(
 ///
 /// # Errors
 /// If the file cannot be written.
-pub(crate) fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
+pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
     #[derive(Serialize)]
     struct File<'a> {
         #[serde(flatten)]
@@ -95,7 +95,7 @@ pub(crate) fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Resul
 }
 
 /// The current time in RFC 3339 format, in UTC and whole seconds.
-pub(crate) fn now() -> String {
+pub fn now() -> String {
     humantime::format_rfc3339_seconds(SystemTime::now().max(UNIX_EPOCH)).to_string()
 }
 

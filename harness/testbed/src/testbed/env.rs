@@ -29,7 +29,7 @@ const EXIT_STATUS: Duration = Duration::from_secs(2);
 
 /// Gives faults access to the workers of a run.
 #[async_trait]
-pub(crate) trait Workers: Send + Sync {
+pub trait Workers: Send + Sync {
     fn procs(&self) -> Vec<Proc>;
     fn holder(&self, lock: Option<&str>) -> Option<u32>;
     fn waiter(&self, lock: Option<&str>) -> Option<u32>;
@@ -37,7 +37,7 @@ pub(crate) trait Workers: Send + Sync {
     async fn start(&self, worker: usize) -> Result<(), String>;
 }
 
-pub(crate) struct FaultEnv {
+pub struct FaultEnv {
     pub run_id: String,
     pub ttl: Duration,
     pub host: Arc<dyn Host>,
@@ -57,25 +57,25 @@ impl FaultEnv {
     }
 
     /// The nodes that have exited, although no fault has killed them.
-    pub(crate) fn dead_nodes(&self) -> Vec<usize> {
+    pub fn dead_nodes(&self) -> Vec<usize> {
         // The lock is held throughout, because a restarted node runs before it leaves `down`.
         let down = self.down.lock();
         let is_dead = |n: &usize| self.node(*n).is_none() && !down.contains(&(*n as u32));
         (0..self.nodes.len()).filter(is_dead).collect()
     }
 
-    pub(crate) fn log(&self, node: usize) -> PathBuf {
+    pub fn log(&self, node: usize) -> PathBuf {
         self.host.logs().join(format!("node-{node}.log"))
     }
 
     /// The exit status and the last output of a node that has exited.
-    pub(crate) async fn exit_of(&self, node: usize) -> Ended {
+    pub async fn exit_of(&self, node: usize) -> Ended {
         let how = self.host.node_exit_within(node, EXIT_STATUS).await;
         self.ended(node, how.unwrap_or_else(|| "cause unknown".into()))
     }
 
     /// Builds the record of a node that has stopped serving. `how` is the cause.
-    pub(crate) fn ended(&self, node: usize, how: String) -> Ended {
+    pub fn ended(&self, node: usize, how: String) -> Ended {
         Ended {
             node: ProcId::Node(node as u32).to_string(),
             name: (self.nodes.get(node)).map_or_else(String::new, |unit| unit.name().into()),
@@ -230,7 +230,7 @@ impl Releases for FaultEnv {
 }
 
 /// The same node in another release, if an image has that release.
-pub(crate) fn node_in(node: &NodeSpec, release: &Release) -> Option<NodeSpec> {
+pub fn node_in(node: &NodeSpec, release: &Release) -> Option<NodeSpec> {
     let mut node = node.clone();
     node.image = release.image.clone().map(OwnImage::Named);
     if node.image.is_none() {

@@ -9,7 +9,7 @@ use crate::system::SystemError;
 
 /// Why a run could not start or could not be checked.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RunError {
+pub enum RunError {
     #[error(transparent)]
     Folder(#[from] FolderError),
     #[error(transparent)]
@@ -37,12 +37,12 @@ pub(crate) enum RunError {
 }
 
 impl RunError {
-    pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> RunError {
+    pub fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> RunError {
         let what = what.into();
         move |cause| RunError::Io { what, cause }
     }
 
-    pub(crate) fn exit_code(&self) -> u8 {
+    pub fn exit_code(&self) -> u8 {
         match self {
             RunError::Interrupted => exit::INTERRUPTED,
             _ if self.is_usage() => exit::USAGE,
@@ -51,7 +51,7 @@ impl RunError {
     }
 
     /// Whether the error is specific to this service, so that the scenario may work on another.
-    pub(crate) fn is_unfit(&self) -> bool {
+    pub fn is_unfit(&self) -> bool {
         matches!(
             self,
             RunError::Unfit(_) | RunError::System(SystemError::Params { .. })

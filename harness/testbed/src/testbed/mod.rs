@@ -2,18 +2,18 @@
 //! it. `run/` and `suite/` differ only in what drives it: a load and a fault schedule, or the cases
 //! of `fencepost test`.
 
-pub(crate) mod env;
+pub mod env;
 mod error;
-pub(crate) mod network;
-pub(crate) mod programs;
-pub(crate) mod signals;
-pub(crate) mod store;
+pub mod network;
+pub mod programs;
+pub mod signals;
+pub mod store;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use self::env::FaultEnv;
-pub(crate) use self::error::RunError;
+pub use self::error::RunError;
 use crate::host::{self, Host, HostError, HostKind, HostOptions, Unit};
 use crate::system::{Service, System, requirements};
 
@@ -21,19 +21,19 @@ use crate::system::{Service, System, requirements};
 const READY: Duration = Duration::from_secs(60);
 
 /// A host and its servers. The caller must shut it down with [`Host::stop`].
-pub(crate) struct Testbed {
+pub struct Testbed {
     pub host: Arc<dyn Host>,
     pub nodes: Vec<Arc<Unit>>,
     pub service: Service,
 }
 
-pub(crate) fn new_run_id() -> String {
+pub fn new_run_id() -> String {
     format!("{:08x}", rand::random::<u32>())
 }
 
 impl Testbed {
     /// Cleans up after runs whose controller was killed, and opens a host without servers.
-    pub(crate) async fn open(kind: HostKind, options: HostOptions) -> Result<Testbed, RunError> {
+    pub async fn open(kind: HostKind, options: HostOptions) -> Result<Testbed, RunError> {
         // A failed clean-up does not prevent the run.
         match crate::heal::heal().await {
             Ok(healed) => {
@@ -54,7 +54,7 @@ impl Testbed {
 
     /// Starts the servers, and waits until they are ready. If a program is missing, the error has
     /// the system file's instructions.
-    pub(crate) async fn start_servers(&mut self, system: &dyn System) -> Result<(), RunError> {
+    pub async fn start_servers(&mut self, system: &dyn System) -> Result<(), RunError> {
         let specs = system.nodes(self.host.site());
         let has_images = specs.iter().all(|spec| spec.image.is_some());
         let mut started = host::start_nodes(&*self.host, specs).await;
@@ -72,7 +72,7 @@ impl Testbed {
     }
 
     /// Gives faults access to the running servers, but not yet to any workers.
-    pub(crate) fn env(&self, system: &dyn System, run_id: &str, ttl: Duration) -> FaultEnv {
+    pub fn env(&self, system: &dyn System, run_id: &str, ttl: Duration) -> FaultEnv {
         FaultEnv {
             run_id: run_id.into(),
             ttl,

@@ -13,7 +13,7 @@ const REACHED: Duration = Duration::from_secs(5);
 
 /// Checks that external servers respond, starts the relay through which the run reaches them, and
 /// enters the run's namespace. Call it before there is a second thread.
-pub(crate) fn enter(running: Option<Running>, host: HostKind) -> Result<(), String> {
+pub fn enter(running: Option<Running>, host: HostKind) -> Result<(), String> {
     let external = match running {
         Some(Running::Endpoints(all)) => all,
         _ => Vec::new(),

@@ -19,7 +19,7 @@ pub(crate) fn own(subcommand: &str) -> Result<Vec<String>, RunError> {
 }
 
 /// Splits a worker's command line into arguments. The default is the built-in worker.
-pub(crate) fn worker(line: Option<&str>) -> Result<Vec<String>, RunError> {
+pub fn worker(line: Option<&str>) -> Result<Vec<String>, RunError> {
     let Some(line) = line else {
         return own("worker");
     };
@@ -32,7 +32,7 @@ pub(crate) fn worker(line: Option<&str>) -> Result<Vec<String>, RunError> {
 }
 
 /// The full command line that starts the worker `words` for `system`, in the run folder `dir`.
-pub(crate) fn launched(
+pub fn launched(
     words: &[String],
     system: &mut SystemConf,
     dir: &Path,

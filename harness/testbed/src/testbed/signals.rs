@@ -26,7 +26,7 @@ fn ignores_hangup() -> bool {
 }
 
 /// Returns a channel that receives each later interruption.
-pub(crate) fn listen() -> mpsc::UnboundedReceiver<()> {
+pub fn listen() -> mpsc::UnboundedReceiver<()> {
     let (tx, rx) = mpsc::unbounded_channel();
     let mut signals = interrupts();
     tokio::spawn(async move { while signals.next().await.is_some() && tx.send(()).is_ok() {} });
@@ -34,7 +34,7 @@ pub(crate) fn listen() -> mpsc::UnboundedReceiver<()> {
 }
 
 /// Completes at the next interruption.
-pub(crate) async fn interrupted() {
+pub async fn interrupted() {
     if interrupts().next().await.is_none() {
         std::future::pending::<()>().await;
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use fencepost_workloads::protocol::{Params, StoreConf};
 use fencepost_workloads::stores::witness;
+use futures_util::future::LocalBoxFuture;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, ChildStdout};
 
@@ -12,9 +13,15 @@ use crate::host::{Process, ProcessSpec, UnitId, spawn};
 
 const PORT: u16 = 7400;
 
+/// Runs the store in this process. The future is boxed so that it is compiled in this crate, which
+/// is optimised, and not in the command.
+pub fn serve(args: witness::WitnessArgs) -> LocalBoxFuture<'static, std::process::ExitCode> {
+    Box::pin(witness::witness_main(args))
+}
+
 impl Testbed {
     /// Starts the store on the host's network. `log` receives its operations.
-    pub(crate) async fn start_store(
+    pub async fn start_store(
         &self,
         log: &Path,
         flags: Vec<String>,
@@ -28,7 +35,7 @@ impl Testbed {
     }
 
     /// Starts the store on loopback, for workers that run in the controller's own network.
-    pub(crate) async fn start_store_on_loopback(
+    pub async fn start_store_on_loopback(
         &self,
         log: &Path,
         run_id: &str,

@@ -26,7 +26,7 @@ use crate::system::fill;
 /// arguments, `fencepost` acts as `{hold}`.
 const SOCKET: &str = "FENCEPOST_HOLD";
 /// If this parameter is false, the command does not renew its lease.
-pub(crate) const RENEWS: &str = "command_renews";
+pub const RENEWS: &str = "command_renews";
 /// The bounds of the time between two checks of whether a waiting command has exited.
 const SHORTEST_POLL: Duration = Duration::from_millis(4);
 const LONGEST_POLL: Duration = Duration::from_millis(100);
@@ -35,7 +35,7 @@ const RETRY: Duration = Duration::from_millis(100);
 
 /// Acts as the program `{hold}`, which a lock command runs while it holds the lock. It waits until
 /// the worker closes its socket. Returns `None` if this process was not started as `{hold}`.
-pub(crate) fn hold() -> Option<io::Result<()>> {
+pub fn hold() -> Option<io::Result<()>> {
     let name = std::env::var(SOCKET)
         .ok()
         .filter(|_| std::env::args_os().len() == 1)?;
@@ -43,7 +43,7 @@ pub(crate) fn hold() -> Option<io::Result<()>> {
     Some(stream.and_then(|mut stream| stream.read_to_end(&mut Vec::new()).map(drop)))
 }
 
-pub(crate) fn serve(dir: PathBuf, words: &[String]) -> ! {
+pub fn serve(dir: PathBuf, words: &[String]) -> ! {
     fencepost_worker::run(|setup| {
         std::fs::create_dir_all(&dir)?;
         Ok(CommandLock {

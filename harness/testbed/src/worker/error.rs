@@ -9,7 +9,7 @@ use thiserror::Error;
 const SHOWN: usize = 160;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(crate) enum WorkerError {
+pub enum WorkerError {
     #[error(
         "worker:{worker} printed line {line}, which is not a valid protocol message ({why}): \
          `{text}`; see `fencepost explain worker-protocol`"
@@ -71,7 +71,7 @@ pub(crate) enum WorkerError {
 
 /// What is wrong with a response to `init`. The subject of each message is the worker.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(crate) enum BadGreeting {
+pub enum BadGreeting {
     #[error("speaks protocol {0}, but this harness requires protocol {VERSION}")]
     Version(u32),
     #[error("declares a maximum of 0 clients, but must support at least one")]

@@ -25,7 +25,7 @@ pub(crate) fn is_assignment(word: &str) -> bool {
 }
 
 /// Parses the value of `--env`.
-pub(crate) fn assignment(word: &str) -> Result<String, String> {
+pub fn assignment(word: &str) -> Result<String, String> {
     let wrong = "write it as NAME=VALUE, such as REDIS_URL=redis://{addr}";
     is_assignment(word).then(|| word.into()).ok_or(wrong.into())
 }
@@ -42,12 +42,12 @@ pub(super) fn uses(words: &[String], name: &str) -> bool {
         .any(|used| used == name)
 }
 
-pub(crate) fn is_command_lock(words: &[String]) -> bool {
+pub fn is_command_lock(words: &[String]) -> bool {
     uses(words, "hold")
 }
 
 /// Whether a command is given the lease to request.
-pub(crate) fn takes_lease(words: &[String]) -> bool {
+pub fn takes_lease(words: &[String]) -> bool {
     uses(words, "ttl") || uses(words, "ttl_ms")
 }
 

@@ -46,7 +46,7 @@ impl Framing {
 }
 
 /// The buffered pipes to and from a worker.
-pub(crate) struct Link {
+pub struct Link {
     stdin: Option<File>,
     stdout: File,
     /// A reusable read buffer. Zeroing space in the inbox each time would cost more than the read.
@@ -64,7 +64,7 @@ pub(crate) struct Link {
 
 /// The state of the pipe after a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub enum Reading {
     /// The pipe is empty for now.
     Drained,
     /// The worker closed its output: it is exiting or dead.
@@ -76,7 +76,7 @@ impl Link {
     ///
     /// # Errors
     /// If `fcntl` fails.
-    pub(crate) fn new(stdin: OwnedFd, stdout: OwnedFd) -> io::Result<Self> {
+    pub fn new(stdin: OwnedFd, stdout: OwnedFd) -> io::Result<Self> {
         for fd in [stdin.as_fd(), stdout.as_fd()] {
             let flags = OFlag::from_bits_retain(fcntl(fd, FcntlArg::F_GETFL)?);
             fcntl(fd, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
@@ -97,7 +97,7 @@ impl Link {
 
     /// Declares whether another program forwards the worker's output. If one does, an empty pipe
     /// does not prove that the worker has written nothing.
-    pub(crate) fn relayed(self, relayed: bool) -> Self {
+    pub fn relayed(self, relayed: bool) -> Self {
         Link { relayed, ..self }
     }
 
@@ -106,7 +106,7 @@ impl Link {
     ///
     /// # Errors
     /// If the log cannot be opened.
-    pub(crate) fn logging_to(self, log: &Path) -> io::Result<Self> {
+    pub fn logging_to(self, log: &Path) -> io::Result<Self> {
         Ok(Link {
             framing: Framing::Undecided,
             log: Some(File::options().create(true).append(true).open(log)?),
@@ -119,16 +119,16 @@ impl Link {
         !self.relayed && self.unfinished().is_empty()
     }
 
-    pub(crate) fn of_pipes(stdin: ChildStdin, stdout: ChildStdout) -> io::Result<Link> {
+    pub fn of_pipes(stdin: ChildStdin, stdout: ChildStdout) -> io::Result<Link> {
         Link::new(stdin.into_owned_fd()?, stdout.into_owned_fd()?)
     }
 
-    pub(crate) fn output(&self) -> BorrowedFd<'_> {
+    pub fn output(&self) -> BorrowedFd<'_> {
         self.stdout.as_fd()
     }
 
     /// The worker's input pipe, if there are bytes waiting for space in it.
-    pub(crate) fn blocked_input(&self) -> Option<BorrowedFd<'_>> {
+    pub fn blocked_input(&self) -> Option<BorrowedFd<'_>> {
         if self.outbox.is_empty() {
             None
         } else {
@@ -143,7 +143,7 @@ impl Link {
 
     /// Writes as much as the pipe accepts, and keeps the rest for later. If the worker has closed
     /// its input, that is detected when its output closes.
-    pub(crate) fn send(&mut self) {
+    pub fn send(&mut self) {
         let Some(stdin) = &mut self.stdin else {
             self.outbox.clear();
             return;
@@ -165,7 +165,7 @@ impl Link {
     }
 
     /// Closes the worker's input: a worker exits at end of input.
-    pub(crate) fn hang_up(&mut self) {
+    pub fn hang_up(&mut self) {
         self.stdin = None;
     }
 
@@ -173,7 +173,7 @@ impl Link {
     ///
     /// # Errors
     /// If `read` fails.
-    pub(crate) fn fill(&mut self) -> io::Result<Reading> {
+    pub fn fill(&mut self) -> io::Result<Reading> {
         self.inbox.drain(..self.from);
         self.from = 0;
         self.last = (0, 0);
@@ -197,7 +197,7 @@ impl Link {
     }
 
     /// The next whole line of the protocol, without its newline.
-    pub(crate) fn next_line(&mut self) -> Option<&[u8]> {
+    pub fn next_line(&mut self) -> Option<&[u8]> {
         loop {
             let from = self.from;
             let end = from + memchr::memchr(b'\n', &self.inbox[from..])?;
@@ -224,7 +224,7 @@ impl Link {
     }
 
     /// The bytes of an incomplete last line.
-    pub(crate) fn unfinished(&self) -> &[u8] {
+    pub fn unfinished(&self) -> &[u8] {
         &self.inbox[self.from..]
     }
 }

@@ -3,7 +3,7 @@
 //! module removes them from the worker's response to `init` before the rest is parsed.
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TestPromises {
+pub struct TestPromises {
     /// The wall clocks of the worker's clients agree.
     pub synchronised_clocks: bool,
     /// The worker promises `waits` as false: its acquire tries only once.

@@ -39,7 +39,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// A request that is waiting for its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub struct Asked {
     pub op: OpName,
     /// The client slot that waits for the response. It is `None` for init, ping and close.
     pub slot: Option<usize>,
@@ -51,7 +51,7 @@ pub(crate) struct Asked {
 }
 
 impl Asked {
-    pub(crate) fn new(op: &Op, slot: Option<usize>, stamp: Stamp, budget: i64) -> Asked {
+    pub fn new(op: &Op, slot: Option<usize>, stamp: Stamp, budget: i64) -> Asked {
         Asked {
             op: op.name(),
             slot,
@@ -63,7 +63,7 @@ impl Asked {
 
 /// A message from a worker.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Heard {
+pub enum Heard {
     /// A valid response to `init`.
     Hello(Hello),
     /// The response to a ping that was sent at `pinged`.
@@ -84,7 +84,7 @@ pub(crate) enum Heard {
 }
 
 /// A running worker.
-pub(crate) struct Session {
+pub struct Session {
     pub worker: usize,
     link: Link,
     first_id: u64,
@@ -110,7 +110,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(worker: usize, link: Link) -> Self {
+    pub fn new(worker: usize, link: Link) -> Self {
         Session::beginning_at(1, worker, link)
     }
 
@@ -137,7 +137,7 @@ impl Session {
         }
     }
 
-    pub(crate) fn link(&self) -> &Link {
+    pub fn link(&self) -> &Link {
         &self.link
     }
 
@@ -146,20 +146,20 @@ impl Session {
         self.link.outbox()
     }
 
-    pub(crate) fn send(&mut self) {
+    pub fn send(&mut self) {
         self.link.send();
     }
 
-    pub(crate) fn hang_up(&mut self) {
+    pub fn hang_up(&mut self) {
         self.link.hang_up();
     }
 
-    pub(crate) fn lines(&self) -> u64 {
+    pub fn lines(&self) -> u64 {
         self.lines
     }
 
     /// Stages a request for the next [`send`](Self::send).
-    pub(crate) fn ask(&mut self, op: Op, asked: Asked) -> u64 {
+    pub fn ask(&mut self, op: Op, asked: Asked) -> u64 {
         if let Op::Init(init) = &op {
             self.refill = LINES_PER_REQUEST + LINES_PER_CLIENT * init.clients as usize;
         }
@@ -170,7 +170,7 @@ impl Session {
     }
 
     /// Stages a `stack` request. A response to an earlier one is then ignored.
-    pub(crate) fn ask_stacks(&mut self, stamp: Stamp, with_clients: bool) {
+    pub fn ask_stacks(&mut self, stamp: Stamp, with_clients: bool) {
         let id = self.new_id(stamp);
         self.abandoned.extend(self.stack_request.replace(id));
         self.stacks = None;
@@ -192,46 +192,46 @@ impl Session {
     }
 
     /// Stages a ping, unless one is open. A stopped worker's pipe must not fill with them.
-    pub(crate) fn ping(&mut self, stamp: Stamp, budget: i64) {
+    pub fn ping(&mut self, stamp: Stamp, budget: i64) {
         if !std::mem::replace(&mut self.is_ping_open, true) {
             self.ask(Op::Ping, Asked::new(&Op::Ping, None, stamp, budget));
         }
     }
 
     /// The id that the next request will get.
-    pub(crate) fn next_id(&self) -> u64 {
+    pub fn next_id(&self) -> u64 {
         self.next_id
     }
 
     /// Asks a worker that declares `cancellable` to cancel an acquire.
-    pub(crate) fn cancel(&mut self, id: u64) {
+    pub fn cancel(&mut self, id: u64) {
         let line = format!("{}\n", serde_json::json!({ "cancel": id }));
         self.link.outbox().extend(line.bytes());
     }
 
     /// Tells a worker with the point `throw` to fail this client's callback at its next release.
-    pub(crate) fn throw(&mut self, client: u32) {
+    pub fn throw(&mut self, client: u32) {
         let line = format!("{}\n", serde_json::json!({ "throw": client }));
         self.link.outbox().extend(line.bytes());
     }
 
     /// Resumes an operation that is suspended at a point.
-    pub(crate) fn go(&mut self, id: u64) {
+    pub fn go(&mut self, id: u64) {
         ToWorker::Go(id).write_line(self.link.outbox());
     }
 
     /// Whether the worker has closed its output.
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.closed
     }
 
     /// Notes that the worker has closed its output; nothing is read any more.
-    pub(crate) fn close_output(&mut self) {
+    pub fn close_output(&mut self) {
         self.closed = true;
     }
 
     /// Notes that there was nothing to read from the worker at some moment after `at`.
-    pub(crate) fn found_empty(&mut self, at: Stamp) {
+    pub fn found_empty(&mut self, at: Stamp) {
         if !self.closed && self.link.is_caught_up() {
             self.output_empty = Some(at);
         }
@@ -239,13 +239,13 @@ impl Session {
 
     /// The last moment at which the worker's output was known to be empty. Every line read since
     /// then was written after it.
-    pub(crate) fn output_empty(&self) -> Option<Stamp> {
+    pub fn output_empty(&self) -> Option<Stamp> {
         self.output_empty
     }
 
     /// The oldest of the selected requests that should have been answered by now. The time in which
     /// the worker could not run, up to `resumed`, does not count.
-    pub(crate) fn overdue(
+    pub fn overdue(
         &self,
         now: i64,
         resumed: i64,
@@ -259,18 +259,18 @@ impl Session {
             .min_by_key(|(id, _)| *id)
     }
 
-    pub(crate) fn asked(&self, id: u64) -> Option<&Asked> {
+    pub fn asked(&self, id: u64) -> Option<&Asked> {
         self.pending.get(&id)
     }
 
     /// Stops waiting for one request. A response that still arrives is ignored.
-    pub(crate) fn abandon_one(&mut self, id: u64) {
+    pub fn abandon_one(&mut self, id: u64) {
         self.pending.remove(&id);
         self.abandoned.insert(id);
     }
 
     /// Abandons all pending requests, and returns them oldest first.
-    pub(crate) fn abandon(&mut self) -> Vec<(u64, Asked)> {
+    pub fn abandon(&mut self) -> Vec<(u64, Asked)> {
         let mut left: Vec<_> = self.pending.drain().collect();
         left.sort_unstable_by_key(|(id, _)| *id);
         self.abandoned.extend(left.iter().map(|(id, _)| *id));
@@ -281,7 +281,7 @@ impl Session {
     ///
     /// # Errors
     /// The first protocol error. The messages before it have been passed on.
-    pub(crate) fn read(&mut self, mut each: impl FnMut(Heard)) -> Result<Reading, WorkerError> {
+    pub fn read(&mut self, mut each: impl FnMut(Heard)) -> Result<Reading, WorkerError> {
         let reading = match self.link.fill() {
             Ok(r) => r,
             Err(e) if e.kind() == io::ErrorKind::Interrupted => Reading::Drained,

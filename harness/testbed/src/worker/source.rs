@@ -12,7 +12,7 @@ const LINE_WIDTH: usize = 160;
 const SEARCHED: usize = 100_000;
 
 /// Shortens the paths in the frames of `sources`, and reads the lines around each first frame.
-pub(crate) fn resolve<'a>(sources: impl Iterator<Item = &'a mut Source>) {
+pub fn resolve<'a>(sources: impl Iterator<Item = &'a mut Source>) {
     let project = std::env::current_dir().unwrap_or_default();
     let mut paths: HashMap<String, Option<PathBuf>> = HashMap::new();
     for source in sources {

@@ -6,14 +6,14 @@ use serde::Deserialize;
 
 /// A worker that supports the operation lists this among its `points`. Unlike a new field, that
 /// does not make an older controller reject the worker.
-pub(crate) const STACK: &str = "stack";
+pub const STACK: &str = "stack";
 /// A worker with this point can also name the client of each stack.
-pub(crate) const CLIENT_STACKS: &str = "client-stacks";
+pub const CLIENT_STACKS: &str = "client-stacks";
 
 /// One thread or task, without the frames of the kit and the standard library.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Stack {
+pub struct Stack {
     /// The innermost call comes first.
     pub frames: Vec<Frame>,
     /// It is in the network code of the standard library.

@@ -9,7 +9,7 @@ use super::bson;
 
 /// How a request can be answered with an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ErrorReply {
+pub enum ErrorReply {
     Redis {
         writes: bool,
     },

@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use super::error_reply::ErrorReply;
 
 /// The command of every request of an unknown protocol.
-pub(crate) const UNDECODED: &str = "bytes";
+pub const UNDECODED: &str = "bytes";
 
 /// What a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub enum Purpose {
     /// It can be part of a lock operation.
     Operation,
     /// It keeps a session alive, and is sent on a timer.
@@ -21,7 +21,7 @@ pub(crate) enum Purpose {
 
 /// A request from the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Request {
+pub struct Request {
     /// Unique on its connection.
     pub id: u64,
     /// Where it starts in the bytes that were passed to the decoder, or 0 if it started earlier.

@@ -36,7 +36,7 @@ const MEANT: [&str; 6] = [
 const TEXTS: usize = 64;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Series {
+pub struct Series {
     pub ok: u64,
     pub fail: u64,
     pub info: u64,
@@ -46,7 +46,7 @@ pub(crate) struct Series {
 
 /// The counts and latencies of a run's load.
 #[derive(Clone, Debug)]
-pub(crate) struct Figures {
+pub struct Figures {
     /// The number of cycles that have been due so far.
     pub due: u64,
     /// The number of cycles that ended, and how many of them found the lock busy.
@@ -154,7 +154,7 @@ impl Figures {
     }
 
     /// The name and statistics of each operation that occurred.
-    pub(crate) fn timed(&self) -> impl Iterator<Item = (&'static str, &Series)> {
+    pub fn timed(&self) -> impl Iterator<Item = (&'static str, &Series)> {
         TIMED
             .iter()
             .map(|op| op.map_or("cycle", OpName::name))
@@ -163,16 +163,16 @@ impl Figures {
     }
 
     /// The achieved rate, in cycles per second.
-    pub(crate) fn achieved(&self) -> f64 {
+    pub fn achieved(&self) -> f64 {
         per_second(self.ended, self.load_ns)
     }
 
-    pub(crate) fn requests_per_second(&self) -> f64 {
+    pub fn requests_per_second(&self) -> f64 {
         per_second(self.requests, self.load_ns)
     }
 
     /// `latency.json`: counts, and latencies in microseconds from the intended start.
-    pub(crate) fn to_json(&self, target_rate: f64) -> Value {
+    pub fn to_json(&self, target_rate: f64) -> Value {
         let ops = self.timed().map(|(name, s)| {
             let q = |p: f64| s.latency.value_at_quantile(p);
             let row = json!({
@@ -209,7 +209,7 @@ fn round(x: f64) -> f64 {
 
 /// What a progress bar shows while the core runs.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub struct Progress {
     pub cycles: AtomicU64,
     pub requests: AtomicU64,
     pub elapsed_ms: AtomicU64,
@@ -223,7 +223,7 @@ impl Progress {
         *self.note.lock() = text;
     }
 
-    pub(crate) fn set(&self, figures: &Figures, phase: u8, elapsed: Duration) {
+    pub fn set(&self, figures: &Figures, phase: u8, elapsed: Duration) {
         self.cycles.store(figures.ended, Ordering::Relaxed);
         self.requests.store(figures.requests, Ordering::Relaxed);
         let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);

@@ -42,7 +42,7 @@ use tokio::sync::mpsc as tokio_mpsc;
 use self::api::Early;
 pub(crate) use self::api::{Command, CoreHandle, Ending, Kind, Settings, StoryClients};
 pub(crate) use self::clients::clients_of_each;
-pub(crate) use self::figures::{Figures, Progress};
+pub use self::figures::{Figures, Progress};
 pub(crate) use self::holders::Holders;
 use self::load::Load;
 use self::phases::{Phase, Phases, Turn};

@@ -15,7 +15,7 @@ use crate::system::Facts;
 use crate::system::promises::merged;
 
 /// The name under which `--system` accepts a lock without a server.
-pub(crate) const NO_SYSTEM: &str = "none";
+pub const NO_SYSTEM: &str = "none";
 
 /// The lease that is requested unless the service needs a longer one. A case lasts a few leases.
 const DEFAULT_TTL: Duration = Duration::from_secs(1);

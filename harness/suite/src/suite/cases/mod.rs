@@ -34,7 +34,7 @@ pub(super) use self::action::{Action, Name, Passage, Race, Reach, Target, Terms,
 pub(super) use self::actor::Actor;
 pub(super) use self::case::Case;
 pub(super) use self::list::List;
-pub(crate) use self::lock::NO_SYSTEM;
+pub use self::lock::NO_SYSTEM;
 pub(super) use self::lock::{LONG_LEASE, Lock, Need, PERMITS, SLACK, WATCHED_LEASES};
 pub(super) use self::operation::Operation;
 pub(super) use self::sequences::{Lease, Waiver};

@@ -9,7 +9,7 @@ use super::servers::ServerList;
 
 /// An empty selection has every case.
 #[derive(Default)]
-pub(crate) struct Selection(pub(in crate::suite) Vec<String>);
+pub struct Selection(pub(in crate::suite) Vec<String>);
 
 pub(in crate::suite) fn is_pattern(word: &str) -> bool {
     word.contains(['*', '?', '['])
@@ -44,7 +44,7 @@ impl Selection {
     ///
     /// # Errors
     /// If a word is neither a pattern nor a valid list of server actions.
-    pub(crate) fn of_servers(words: &[String]) -> Result<Selection, String> {
+    pub fn of_servers(words: &[String]) -> Result<Selection, String> {
         check_patterns(words)?;
         for word in words.iter().filter(|word| !is_pattern(word)) {
             let refuse =
@@ -56,7 +56,7 @@ impl Selection {
 
     /// # Errors
     /// If a word is not a valid pattern or list.
-    pub(crate) fn new(words: &[String]) -> Result<Selection, String> {
+    pub fn new(words: &[String]) -> Result<Selection, String> {
         check_patterns(words)?;
         if let Some(word) = words.iter().find(|word| word.parse::<ServerList>().is_ok()) {
             return Err(format!("--case {word} is a server case; add --servers"));

@@ -18,7 +18,7 @@ pub(super) const NOT_REACHED: &str = CaseStatus::NotReached.name();
 
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct KnownFindings {
+pub struct KnownFindings {
     #[serde(default, rename = "finding")]
     pub entries: Vec<Entry>,
     /// An entry that no longer occurs fails the test.
@@ -31,7 +31,7 @@ pub(crate) struct KnownFindings {
 
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Entry {
+pub struct Entry {
     pub(super) symptom: String,
     /// The method that does the damage. Files of release c98882d9 list cases instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,7 +54,7 @@ pub(crate) struct Entry {
 
 impl Entry {
     /// The entries that accept these cases: those of one finding, or those that were not reached.
-    pub(crate) fn accepting(system: &str, cases: &[&CaseResult]) -> Vec<Entry> {
+    pub fn accepting(system: &str, cases: &[&CaseResult]) -> Vec<Entry> {
         let mut entries: Vec<Entry> = Vec::new();
         for case in cases {
             let new = Entry::of(system, case);
@@ -173,7 +173,7 @@ impl Entry {
 
 impl KnownFindings {
     /// The findings of a test, as `accept` would write them.
-    pub(crate) fn of_test(results: &Results) -> KnownFindings {
+    pub fn of_test(results: &Results) -> KnownFindings {
         let accepting = |cases: Vec<&CaseResult>| Entry::accepting(&results.lock.name, &cases);
         KnownFindings {
             entries: results.findings().into_iter().flat_map(accepting).collect(),
@@ -182,7 +182,7 @@ impl KnownFindings {
     }
 
     /// What the file says about `case`.
-    pub(crate) fn of(&self, system: &str, case: &CaseResult) -> Option<Known> {
+    pub fn of(&self, system: &str, case: &CaseResult) -> Option<Known> {
         let entries = self.entries.iter();
         let mut alike = entries.filter(|entry| entry.is_for(system) && entry.has_key_of(case));
         let listing = alike.clone().find(|entry| entry.lists(case));
@@ -195,7 +195,7 @@ impl KnownFindings {
     }
 
     /// Marks the known failures of a finished test, and lists the entries that no longer occur.
-    pub(crate) fn apply(&self, results: &mut Results) {
+    pub fn apply(&self, results: &mut Results) {
         let system = &results.lock.name;
         for case in results.cases.iter_mut().filter(|case| case.known.is_none()) {
             case.known = self.of(system, case);

@@ -16,7 +16,7 @@ use crate::suite::cases::{FAILOVER, List, Operation, ServerFault, ServerStep, pl
 impl KnownFindings {
     /// # Errors
     /// A message with the place in the file.
-    pub(crate) fn read(path: &Path) -> Result<KnownFindings, String> {
+    pub fn read(path: &Path) -> Result<KnownFindings, String> {
         let name = path.display().to_string();
         let text = refusal::load(path).map_err(|e| {
             format!("cannot read {name}: {e}; `fencepost accept` writes a file of known findings")
@@ -26,7 +26,7 @@ impl KnownFindings {
         Ok(known)
     }
 
-    pub(crate) fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
+    pub fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
         let known: KnownFindings = refusal::read(name, text).map_err(|e| e.to_string())?;
         for (number, entry) in (1..).zip(&known.entries) {
             if let Some(mistake) = entry.mistake() {

@@ -7,7 +7,7 @@ mod excuses;
 mod fixes;
 mod foreign_write;
 mod free_lock;
-pub(crate) mod known;
+pub mod known;
 mod known_file;
 pub(super) mod ledger;
 #[cfg(test)]

@@ -60,7 +60,7 @@ fn attempt(dir: &Path) -> Option<Attempt> {
 }
 
 /// The results of the unfinished test in `dir`, if it had got as far as its cases.
-pub(crate) fn salvage(dir: &Path) -> Option<Results> {
+pub fn salvage(dir: &Path) -> Option<Results> {
     let Started { mut results, known } = read(&dir.join(TEST_FILE))?;
     let mut ledger = Ledger::new(&known, &results.lock.name);
     let entries = dir.join("cases").read_dir().ok()?.flatten();

@@ -65,7 +65,7 @@ fn scenario(options: &Options, name: String, about: String, lock: &Lock) -> Scen
 }
 
 /// The name under which the first uses of the lock are reported, if they show a violation.
-pub(crate) const SURVEY: &str = "survey";
+pub const SURVEY: &str = "survey";
 
 /// The most characters of a case's name that its folder has. File systems limit a name's length.
 const LONGEST_NAME: usize = 200;

@@ -28,6 +28,6 @@ mod session;
 mod spare;
 mod waiting;
 
-pub(crate) use self::folder::SURVEY;
+pub use self::folder::SURVEY;
 pub(super) use self::servers::test as test_servers;
 pub(super) use self::session::test;

@@ -35,7 +35,7 @@ pub async fn engine() -> Result<Engine, HostError> {
 
 /// Connects like [`engine`], for a run. Faults need to reach the containers' processes and bridge
 /// from this process.
-pub(crate) async fn supported_engine() -> Result<Engine, HostError> {
+pub async fn supported_engine() -> Result<Engine, HostError> {
     let endpoint = Endpoint::selected()?;
     let engine = connect(&endpoint).await?;
     if variable(ANY_ENGINE).is_some() {

@@ -40,8 +40,8 @@ mod plug;
 mod seats;
 
 pub(super) use self::engine::DATA;
-pub use self::engine::{LABEL, engine, volume};
-pub(crate) use self::engine::{NO_SELINUX_LABEL, docker_error, supported_engine};
+pub use self::engine::{LABEL, engine, supported_engine, volume};
+pub(crate) use self::engine::{NO_SELINUX_LABEL, docker_error};
 pub(super) use self::exec::{Exec, in_words};
 pub(super) use self::network::{bridge_name, create_overlay, gone};
 pub(crate) use self::network::{remove_interfaces, remove_run, remove_settled};

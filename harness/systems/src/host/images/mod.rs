@@ -7,8 +7,7 @@ mod recipe;
 mod say;
 
 pub(super) use self::recipe::SCRIPT;
-pub(crate) use self::recipe::{AGENT, RECIPES, fnv, package_of, recipe_in};
-pub use self::recipe::{Recipe, recipe_of};
+pub use self::recipe::{AGENT, RECIPES, Recipe, fnv, package_of, recipe_in, recipe_of};
 pub use self::say::Say;
 
 /// The path of this program inside a container that runs it.

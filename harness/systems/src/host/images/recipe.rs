@@ -34,7 +34,7 @@ const REDIS: &[&str] = &["redis-server", "redis-sentinel", "redis-cli"];
 
 /// Every image that `fencepost images build` makes.
 #[rustfmt::skip]
-pub(crate) const RECIPES: &[Recipe<'static>] = &[
+pub const RECIPES: &[Recipe<'static>] = &[
     recipe("redis", "8.0", "trixie", &["redis-server", "redis-sentinel"], REDIS),
     recipe("redis-7.0", "7.0", "bookworm", &["redis-server", "redis-sentinel"], REDIS),
     recipe("etcd", "3.5", "trixie", &["etcd-server"], &["etcd"]),
@@ -47,7 +47,7 @@ pub(crate) const RECIPES: &[Recipe<'static>] = &[
 
 /// The base of the agents' image: the tools that faults need, and Python for the workers of
 /// built-in systems.
-pub(crate) const AGENT: Recipe<'static> = recipe(
+pub const AGENT: Recipe<'static> = recipe(
     "agent",
     "",
     "trixie",
@@ -73,7 +73,7 @@ pub fn recipe_of(name: &str) -> Option<&'static Recipe<'static>> {
 
 /// Finds the recipe for another release of the service that the recipe `name` builds.
 #[must_use]
-pub(crate) fn recipe_in(name: &str, release: &str) -> Option<&'static Recipe<'static>> {
+pub fn recipe_in(name: &str, release: &str) -> Option<&'static Recipe<'static>> {
     let service = |r: &Recipe<'static>| r.name.trim_end_matches(r.release).trim_end_matches('-');
     let wanted = service(recipe_of(name)?);
     RECIPES
@@ -83,7 +83,7 @@ pub(crate) fn recipe_in(name: &str, release: &str) -> Option<&'static Recipe<'st
 
 /// The Debian package that provides a program.
 #[must_use]
-pub(crate) fn package_of(program: &str) -> Option<&'static str> {
+pub fn package_of(program: &str) -> Option<&'static str> {
     let recipe = RECIPES.iter().find(|r| r.programs.contains(&program))?;
     recipe.packages.first().copied()
 }
@@ -107,7 +107,7 @@ fi
 "#;
 
 /// The FNV-1a hash, which gives the same short id for a text on every machine.
-pub(crate) fn fnv(text: &[u8]) -> u64 {
+pub fn fnv(text: &[u8]) -> u64 {
     text.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     })

@@ -37,7 +37,7 @@ mod peer;
 mod pipes;
 mod service;
 mod start;
-pub(crate) mod task;
+pub mod task;
 mod tls;
 
 pub use self::call::Brief;

@@ -30,7 +30,7 @@ pub(super) const SCRATCH: &str = "/scratch";
 ///
 /// # Errors
 /// If the agent does not start, or the cleanup fails.
-pub(crate) async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError> {
+pub async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError> {
     let mut removed = signal(SignalKind::terminate()).map_err(HostError::io("SIGTERM"))?;
     let engine = docker::engine().await?;
     let ran = tokio::select! {
@@ -44,7 +44,7 @@ pub(crate) async fn keep(brief: &Brief, base: Ipv4Addr) -> Result<(), HostError>
 ///
 /// # Errors
 /// If a Docker request fails.
-pub(crate) async fn sweep(brief: &Brief) -> Result<(), HostError> {
+pub async fn sweep(brief: &Brief) -> Result<(), HostError> {
     let engine = docker::engine().await?;
     remove(&engine, brief).await?;
     clear::unplug(&engine, brief).await

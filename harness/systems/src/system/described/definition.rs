@@ -208,7 +208,7 @@ pub struct Hooks {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) maintenance: BTreeMap<String, Command>,
     pub(crate) health_checks: Option<bool>,
-    pub(crate) expiry_factor: Option<u32>,
+    pub expiry_factor: Option<u32>,
 }
 
 impl Hooks {
@@ -272,7 +272,7 @@ impl Definition {
     }
 
     #[must_use]
-    pub(crate) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         let run = self.containers.len() + self.services.len() + self.endpoints.len();
         match &self.nodes {
             _ if run > 0 => run,
@@ -353,7 +353,7 @@ impl Definition {
 
     /// Whether there is a hook for this action.
     #[must_use]
-    pub(crate) fn can(&self, deed: Deed) -> bool {
+    pub fn can(&self, deed: Deed) -> bool {
         self.hooks.of(deed).is_some()
     }
 

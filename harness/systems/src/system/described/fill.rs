@@ -208,14 +208,14 @@ fn word(text: &str) -> Option<&str> {
 }
 
 /// The placeholders of a text.
-pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
+pub fn names(text: &str) -> impl Iterator<Item = &str> {
     pieces(text).into_iter().filter_map(|piece| match piece {
         Piece::Name(name) => Some(name),
         Piece::Plain(_) => None,
     })
 }
 
-pub(crate) fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
+pub fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
     let filled = pieces(text).into_iter().map(|piece| match piece {
         Piece::Plain(text) => text.to_owned(),
         Piece::Name(name) => value(name).unwrap_or_default(),

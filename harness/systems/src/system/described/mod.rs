@@ -16,5 +16,5 @@ pub use fencepost_workloads::protocol::Promises;
 pub use self::definition::Definition;
 pub(crate) use self::definition::move_added_keys;
 pub(super) use self::params::split as split_params;
-pub(crate) use self::params::worker_line;
+pub use self::params::worker_line;
 pub(super) use self::system::open;

@@ -51,7 +51,7 @@ pub(super) fn inherited(d: &Definition, like: &dyn System, mut given: Params) ->
 /// Fills in `{here}` and the parameters in `worker`. It does so word by word, so that spaces and
 /// quotes in a value stay part of their word. A line with an unclosed quote is returned as it is,
 /// and refused when the worker starts.
-pub(crate) fn worker_line(d: &Definition, given: &Params, here: &Path) -> String {
+pub fn worker_line(d: &Definition, given: &Params, here: &Path) -> String {
     let (params, _) = split(d, given.clone());
     let value = |name: &str| match params.get(name) {
         Some(Value::String(text)) => Some(text.clone()),

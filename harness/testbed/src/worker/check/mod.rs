@@ -11,8 +11,8 @@ mod terms;
 use fencepost_workloads::protocol::Hello;
 
 use self::talk::Talk;
-pub(crate) use self::talk::{Started, Wrong};
-pub(crate) use self::terms::{Found, Terms};
+pub use self::talk::{Started, Wrong};
+pub use self::terms::{Found, Terms};
 use self::terms::{Start, greet};
 
 /// Runs all steps, starting workers as needed, and reports each result to `tell`.
@@ -22,7 +22,7 @@ use self::terms::{Start, greet};
 ///
 /// # Errors
 /// If a worker cannot be started.
-pub(crate) fn check(
+pub fn check(
     terms: &Terms,
     start: Start<'_>,
     tell: &mut dyn FnMut(&str, &Found),

@@ -17,21 +17,21 @@ use crate::record::Stamp;
 const SLICE: u16 = 20;
 
 /// A worker's process.
-pub(crate) struct Started {
+pub struct Started {
     pub link: Link,
     pub exit: watch::Receiver<Option<ExitStatus>>,
 }
 
 /// Why a response did not come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Silence {
+pub enum Silence {
     TimedOut,
     Exited,
 }
 
 /// What a worker did wrong.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Wrong {
+pub struct Wrong {
     pub why: String,
     /// The offending request, as it was sent.
     pub asked: Option<String>,

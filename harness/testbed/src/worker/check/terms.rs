@@ -13,7 +13,7 @@ use crate::worker::error::greeting;
 
 /// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub enum Found {
     /// The step passed. The text briefly says what was verified.
     Right(String),
     /// The step was skipped for this reason.
@@ -23,7 +23,7 @@ pub(crate) enum Found {
 
 /// The settings that are sent to the worker, and the promises that it is checked against.
 #[derive(Clone)]
-pub(crate) struct Terms {
+pub struct Terms {
     /// The `init` request for worker 0.
     pub init: Init,
     /// The service's promises. After `init`, these include the worker's overrides.
@@ -39,7 +39,7 @@ pub(crate) struct Terms {
 
 impl Terms {
     /// An exclusive acquire of the lock of one step.
-    pub(crate) fn acquire(&self, client: u32, name: &str, wait_ms: u64) -> Acquire {
+    pub fn acquire(&self, client: u32, name: &str, wait_ms: u64) -> Acquire {
         Acquire {
             client,
             key: format!("check-{name}").into(),
@@ -64,7 +64,7 @@ impl Terms {
 }
 
 /// A function that starts the worker with the given index.
-pub(crate) type Start<'a> = &'a mut dyn FnMut(usize) -> Result<Started, String>;
+pub type Start<'a> = &'a mut dyn FnMut(usize) -> Result<Started, String>;
 
 /// Sends `init`, the first request of every session.
 ///

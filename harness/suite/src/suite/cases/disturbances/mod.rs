@@ -47,7 +47,7 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
 mod tests {
     #[test]
     fn every_disturbance_has_a_row_in_the_manual() {
-        let page = include_str!("../../../../embedded/docs/reference/cases.md");
+        let page = include_str!("../../../../../embedded/docs/reference/cases.md");
         for name in super::ALL.iter().map(|d| d.about().name) {
             assert!(page.contains(&format!("\n| `{name}` |")), "{name}");
         }

@@ -29,7 +29,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Sequence> + Clone {
 mod tests {
     #[test]
     fn every_sequence_is_named_in_the_manual() {
-        let page = include_str!("../../../../embedded/docs/reference/cases.md");
+        let page = include_str!("../../../../../embedded/docs/reference/cases.md");
         for sequence in super::all() {
             let (name, list) = (sequence.name, sequence.list);
             assert!(page.contains(&format!("`{name}`")), "{name}");
