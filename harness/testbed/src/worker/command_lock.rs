@@ -125,7 +125,7 @@ impl CommandLock {
         io::Seek::rewind(&mut errors)?;
         errors.take(4096).read_to_end(&mut printed)?;
         let printed = String::from_utf8_lossy(&printed);
-        eprint!("{printed}");
+        let _ = io::Write::write_all(&mut io::stderr(), printed.as_bytes());
         // A command that refuses without waiting, such as `flock -n`, prints nothing.
         let lines: Vec<&str> = printed.trim().lines().collect();
         if lines.is_empty() && status.code().is_some() {

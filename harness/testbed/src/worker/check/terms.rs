@@ -64,7 +64,7 @@ impl Terms {
 }
 
 /// A function that starts the worker with the given index.
-pub type Start<'a> = &'a mut dyn FnMut(usize) -> Result<Started, String>;
+pub(crate) type Start<'a> = &'a mut dyn FnMut(usize) -> Result<Started, String>;
 
 /// Sends `init`, the first request of every session.
 ///
