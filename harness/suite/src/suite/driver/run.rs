@@ -227,7 +227,7 @@ impl Driver {
         if let Some(pause) = self.pause.take() {
             self.end_pause(Some(pause));
         }
-        self.continue_write();
+        self.continue_write(Actor::A);
     }
 
     /// Has every client release what it has, and ends the history. A call that does not return is

@@ -45,21 +45,21 @@ impl Driver {
         Ok(proved(actor, &outcome))
     }
 
-    /// Lets A's write continue, if it stands at its point.
-    pub(super) fn continue_write(&mut self) -> Option<Call> {
-        let call = self.state.open_call(A)?;
+    /// Lets a client's write continue, if it stands at its point.
+    pub(super) fn continue_write(&mut self, actor: Actor) -> Option<Call> {
+        let call = self.state.open_call(actor)?;
         if !std::mem::take(&mut self.state[call].is_at_point) {
             return None;
         }
-        let (worker, point) = (worker_name(A.worker()), BEFORE_STORE_WRITE.into());
-        let process = self.state.process(A);
-        self.record(events::point(&worker, &self.name, &point, process, true));
-        self.victim().go(self.state[call].id);
+        let (worker, point) = (worker_name(actor.worker()), BEFORE_STORE_WRITE.into());
+        let (key, process) = (self.state[call].key.clone(), self.state.process(actor));
+        self.record(events::point(&worker, &key, &point, process, true));
+        self.process(actor)?.go(self.state[call].id);
         Some(call)
     }
 
     pub(super) async fn finish_write(&mut self) -> Result<Proved, Stop> {
-        let call = self.continue_write();
+        let call = self.continue_write(A);
         let call = call.ok_or_else(|| Stop::Missing("A's write has ended already".into()))?;
         Ok(proved(A, &Outcome::Returned(self.response(call).await?)))
     }

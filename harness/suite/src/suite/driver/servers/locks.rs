@@ -50,7 +50,9 @@ impl Stage {
         let count = holders.len() * RENEWED as usize;
         for (nth, holder) in holders.iter().cycle().take(count).enumerate() {
             let offset = lease.mul_f64(nth as f64 / (3 * count) as f64);
-            self.spawn_load(self.clone().keep_renewing(*holder, offset));
+            // Some libraries cannot renew during a write, so half of the locks have none.
+            let writes_slowly = self.lock.stops_before_write && nth < holders.len();
+            self.spawn_load(self.clone().keep_renewing(*holder, offset, writes_slowly));
         }
         if has_races && renews_on_request(&self.lock) && clients > 4 * LATE {
             for offset in [Duration::ZERO, lease / 2] {
@@ -83,35 +85,48 @@ impl Stage {
     }
 
     /// Holds one lock after another, while rivals try it through each server in turn.
-    async fn keep_renewing(self: Arc<Self>, holder: usize, offset: Duration) {
+    async fn keep_renewing(self: Arc<Self>, holder: usize, offset: Duration, writes_slowly: bool) {
         sleep(offset).await;
         let mut turn = holder;
         loop {
             self.until_noisy().await;
             if let Some(held) = self.take(holder, "renewed", Lease::Ordinary).await.held() {
                 self.remote.write(&held).await;
+                if writes_slowly {
+                    self.remote.begin_slow_write(&held).await;
+                }
                 while self.remote.is_held(&held).await {
                     sleep(self.lock.lease / 3).await;
                     let mut rivals = self.served_workers();
                     rivals.retain(|rival| *rival != holder);
                     turn += 1;
                     let rival = rivals.get(turn % rivals.len().max(1)).map_or(RIVAL, |r| *r);
-                    let (stage, held) = (self.clone(), held.clone());
-                    self.spawn(async move { drop(stage.probe(rival, &held).await) });
+                    if self.remote.is_lost_early(&held).await {
+                        self.probe(rival, &held).await;
+                    } else {
+                        let (stage, held) = (self.clone(), held.clone());
+                        self.spawn(async move { drop(stage.probe(rival, &held).await) });
+                    }
                 }
+                self.remote.finish_slow_write(&held).await;
                 self.remote.release(&held).await;
             }
             sleep(self.lock.lease / 2).await;
         }
     }
 
-    /// Has a rival try a held lock. If it gets the lock, both write to the store and release it,
-    /// which shows what the service and the store make of two holders.
+    /// Has a rival try a held lock. If it gets the lock too early, it writes to the store, and then
+    /// the old holder does. The store's response shows whether tokens protect the data.
     pub(super) async fn probe(&self, rival: usize, held: &Held) -> Attempt {
         let attempt = self.try_lock(rival, &held.key, Lease::Ordinary).await;
         if let Attempt::Granted(second) = &attempt {
+            let is_early = self.remote.is_held(held).await || self.remote.is_lost_early(held).await;
+            // A late write after an ordinary expiry would say nothing about the service.
+            if !is_early {
+                self.remote.finish_slow_write(held).await;
+            }
             self.remote.write(second).await;
-            if self.remote.is_held(held).await {
+            if is_early && !self.remote.finish_slow_write(held).await {
                 self.remote.write(held).await;
             }
             self.remote.release(held).await;

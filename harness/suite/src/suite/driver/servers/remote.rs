@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_history::Event;
-use fencepost_workloads::protocol::{Answer, Hold, Item, Op, Renew, Write};
+use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Hold, Item, Op, Renew, Write};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
@@ -55,6 +55,10 @@ impl Attempt {
             _ => None,
         }
     }
+}
+
+fn slow_value(held: &Held) -> Item {
+    Item::str(&format!("{}-slow", held.actor))
 }
 
 pub(super) fn channel() -> (Remote, Inbox) {
@@ -136,6 +140,7 @@ impl Remote {
     async fn under(&self, held: &Held, op: impl Fn(Hold) -> Op + Send + 'static) -> Option<Answer> {
         let Held { actor, key } = held.clone();
         let start = move |driver: &mut Driver| {
+            driver.continue_write(actor);
             let is_busy = driver.state.open_call(actor).is_some();
             (!is_busy).then(|| driver.start_under_grant(actor, &key, &op).ok())
         };
@@ -189,6 +194,47 @@ impl Remote {
         if !matches!(self.under(held, write).await, None | Some(Answer::Fail(_))) {
             self.values.lock().insert(held.key.clone(), written);
         }
+    }
+
+    /// Has a holder begin a write that stops just before the store, like one that is delayed on its
+    /// way. A worker begins no write after it has lost its lock, so only such a write can be late.
+    pub(super) async fn begin_slow_write(&self, held: &Held) {
+        let (value, prev) = (slow_value(held), self.values.lock().get(&held.key).cloned());
+        let write = move |hold| {
+            Op::Write(Write {
+                hold,
+                value,
+                prev,
+                stop_at: Some(BEFORE_STORE_WRITE.into()),
+            })
+        };
+        let Held { actor, key } = held.clone();
+        self.with(move |driver| drop(driver.start_under_grant(actor, &key, write)))
+            .await;
+    }
+
+    /// Lets that write reach the store. Returns false if the holder had none.
+    pub(super) async fn finish_slow_write(&self, held: &Held) -> bool {
+        let actor = held.actor;
+        let Some(call) = self.with(move |driver| driver.continue_write(actor)).await else {
+            return false;
+        };
+        self.values
+            .lock()
+            .insert(held.key.clone(), slow_value(held));
+        self.answer(call).await;
+        true
+    }
+
+    /// Whether the client has reported a loss, although its lease cannot have ended.
+    pub(super) async fn is_lost_early(&self, held: &Held) -> bool {
+        let Held { actor, key } = held.clone();
+        self.with(move |driver| {
+            let grant = driver.state.grant(actor, &key);
+            let grant = grant.filter(|g| g.is_lost && !g.is_released);
+            grant.is_some_and(|g| g.earliest_expiry.is_some_and(|end| now() < end))
+        })
+        .await
     }
 
     /// Whether the worker's next automatic renewal is so far off that a requested one cannot
