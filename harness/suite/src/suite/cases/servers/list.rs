@@ -193,6 +193,13 @@ impl ServerList {
                 "leaves no server on the other side"
             }
             ServerStep::Fault(_, Role::Same) if !has_fault => "must follow a fault",
+            _ if self
+                .0
+                .last()
+                .is_some_and(|last| last.is_interrupted_by(step)) =>
+            {
+                return None;
+            }
             ServerStep::Fault(_, role)
                 if lacks_majority
                     || (!active.is_empty() && [Role::Same, Role::All].contains(&role)) =>

@@ -47,11 +47,12 @@ pub(in crate::suite) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerLi
         _ if servers.is_quorum => quorum(),
         _ => led(servers),
     };
-    let mut aimed = with_crash_points(servers);
-    aimed.extend(with_staggered_recovery(servers));
+    for (nth, list) in with_staggered_recovery(servers).into_iter().enumerate() {
+        lists.insert(4 * nth + 1, list);
+    }
     // These cases keep the processors busy, so they take turns with those that mostly wait.
-    for (nth, list) in aimed.into_iter().enumerate() {
-        lists.insert((3 * nth + 2).min(lists.len()), list);
+    for (nth, list) in with_crash_points(servers).into_iter().enumerate() {
+        lists.insert((3 * nth + 3).min(lists.len()), list);
     }
     lists.insert(1, Vec::new());
     if thorough {
@@ -73,6 +74,7 @@ fn led(servers: &Servers) -> Vec<Vec<ServerStep>> {
     let failovers = if servers.can_transfer { 2 } else { 1 };
     vec![
         Expiry.after(Isolate, Leader),
+        Sequel::ExpiryAndRestart.after(Pause, Leader),
         SnapshotAndRestart.after(Isolate, Follower),
         Expiry.after(Lag, Followers),
         vec![Fill, Fault(Restart, All)],
@@ -81,10 +83,10 @@ fn led(servers: &Servers) -> Vec<Vec<ServerStep>> {
         Sequel::Restart.after(Isolate, Leader),
         Snapshot.after(Isolate, Follower),
         Expiry.after(Pause, Leader),
-        Sequel::ExpiryAndRestart.after(Pause, Leader),
         vec![Failover; failovers],
         Expiry.after(ClockAhead, Leader),
         Expiry.after(Kill, Leader),
+        vec![Fault(Isolate, Leader), Fault(Kill, Same), Outlast, Heal],
         SnapshotAndRestart.after(Isolate, Leader),
         Expiry.after(Stall, Leader),
         Sequel::ExpiryAndRestart.after(Stall, Leader),

@@ -136,6 +136,13 @@ impl ServerStep {
         }
     }
 
+    /// Whether `next` follows at once, before the other servers have noticed this step. In
+    /// `isolate.leader+kill.same`, the leader dies with writes that it could not replicate.
+    pub(in crate::suite) fn is_interrupted_by(self, next: ServerStep) -> bool {
+        matches!(self, ServerStep::Fault(ServerFault::Isolate, _))
+            && next == ServerStep::Fault(ServerFault::Kill, Role::Same)
+    }
+
     /// A sentence without its full stop.
     pub(in crate::suite) fn describe(self) -> String {
         self.words().1
@@ -174,6 +181,8 @@ impl fmt::Display for ServerStep {
     }
 }
 
+const NOT_AIMABLE: &str = "cannot have a phase; only kill, power-cut, pause and isolate can, on the leader, a follower or a server such as node0";
+
 /// The error is a phrase that completes a sentence which begins with the step's name.
 impl FromStr for ServerStep {
     type Err = String;
@@ -181,9 +190,11 @@ impl FromStr for ServerStep {
     fn from_str(word: &str) -> Result<ServerStep, String> {
         if let Some((step, moment)) = word.split_once('@') {
             return match step.parse()? {
-ServerStep::Fault(fault, role) if fault.about().is_aimable && role.is_single() => Ok(ServerStep::At(fault, role, moment.parse()?)),
-_ => Err("cannot have a phase; only kill, power-cut, pause and isolate can, on the leader, a follower or a server such as node0".into()),
-};
+                ServerStep::Fault(fault, role) if fault.about().is_aimable && role.is_single() => {
+                    Ok(ServerStep::At(fault, role, moment.parse()?))
+                }
+                _ => Err(NOT_AIMABLE.into()),
+            };
         }
         let (verb, role) = word.split_once('.').unwrap_or((word, ""));
         if let Some(fault) = ServerFault::of(verb) {

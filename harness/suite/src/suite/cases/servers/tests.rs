@@ -119,6 +119,14 @@ fn an_invalid_list_gets_an_error_that_names_the_action() {
 }
 
 #[test]
+fn only_a_kill_can_follow_an_isolation_of_the_same_server() {
+    let is_valid = |name: &str| name.parse::<ServerList>().is_ok();
+    assert!(is_valid("isolate.leader+kill.same+heal"));
+    assert!(!is_valid("isolate.leader+pause.same"));
+    assert!(!is_valid("isolate.leader+outlast+kill.same"));
+}
+
+#[test]
 fn a_fault_that_the_list_leaves_active_is_healed_before_the_audit() {
     let actions = "pause.leader".parse::<ServerList>().unwrap().actions(true);
     let audit = actions.iter().position(|a| *a == ServerAction::Audit);

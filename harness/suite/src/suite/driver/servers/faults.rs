@@ -16,6 +16,9 @@ use crate::suite::cases::{FAILOVER, Role, SLACK, ServerFault};
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
 
+/// This is long enough for a server to respond, and too short for an election.
+const BRIEF_FAULT: Duration = Duration::from_millis(200);
+
 /// The evidence of a step, and for how long the service granted no lock because of it.
 pub(super) struct Effect(pub Proved, pub Option<Duration>);
 
@@ -152,7 +155,9 @@ impl Stage {
                 .filter(|node| !nodes.contains(node));
             nodes = nodes.iter().chain(peers).copied().take(2).collect();
         }
-        if nodes.is_empty() || nodes.iter().any(|node| faults.is_down(*node)) {
+        // The list decides whether the servers of the last fault can get another.
+        let is_taken = role != Role::Same && nodes.iter().any(|node| faults.is_down(*node));
+        if nodes.is_empty() || is_taken {
             return Err(Stop::NotApplicable(format!(
                 "no healthy server is left for `{fault}`"
             )));
@@ -220,10 +225,13 @@ impl Stage {
         Ok(injected)
     }
 
+    /// Injects a fault, and waits for the service. If the fault `is_brief`, it waits only for the
+    /// requests that it has launched.
     pub(super) async fn apply(
         self: &Arc<Self>,
         fault: ServerFault,
         role: Role,
+        is_brief: bool,
     ) -> Result<Effect, Stop> {
         let nodes = self.bind(fault, role).await?;
         let holds = self.count_holds().await?;
@@ -238,10 +246,16 @@ impl Stage {
         } else {
             self.undo(move |own| own == id).await?;
         }
-        let served_at = self.await_service(fault).await?;
+        let mut served_at = None;
+        if is_brief {
+            tokio::time::sleep(BRIEF_FAULT).await;
+        } else {
+            served_at = self.await_service(fault).await?;
+        }
         let outage = served_at.map(|at| at.saturating_duration_since(since));
         let then = match outage {
             Some(time) => format!("a lock was granted {:.1} s later", time.as_secs_f64()),
+            None if is_brief => "more were requested".into(),
             None => "no lock was seen to be granted while it lasted".into(),
         };
         let text = format!(

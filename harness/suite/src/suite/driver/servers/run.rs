@@ -255,8 +255,12 @@ impl Stage {
         remaining: &[ServerAction],
     ) -> Result<Effect, Stop> {
         let proved: Proved = match action {
-            ServerAction::Step(ServerStep::Fault(fault, role)) => {
-                return self.apply(fault, role).await;
+            ServerAction::Step(step @ ServerStep::Fault(fault, role)) => {
+                let is_brief = matches!(
+                    remaining.get(1),
+                    Some(ServerAction::Step(next)) if step.is_interrupted_by(*next)
+                );
+                return self.apply(fault, role, is_brief).await;
             }
             ServerAction::Step(ServerStep::Failover) => return self.fail_over().await,
             ServerAction::Step(ServerStep::Heal) => return self.heal().await,
