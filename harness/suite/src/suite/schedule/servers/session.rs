@@ -137,10 +137,6 @@ fn selected(options: &Options, survey: &Survey) -> Result<Vec<ServerList>, RunEr
             let why = format!("this service has no case {word:?}; --list-cases prints the names");
             return Err(RunError::Wrong(why));
         }
-        let checked = named
-            .iter()
-            .try_for_each(|list| survey.servers.check_names(list));
-        checked.map_err(|why| RunError::Wrong(format!("--case: {why}")))?;
         named.retain(|list| !lists.contains(list));
         lists.extend(named);
     }

@@ -80,6 +80,10 @@ async fn examine(
         (info.retained_writes, info.snapshot_message);
     let hooks = deployment.system.maintenance();
     servers.maintenance = hooks.iter().map(|name| Phase::of_hook(name)).collect();
+    for list in options.cases.0.iter().filter_map(|word| word.parse().ok()) {
+        let checked = servers.check_names(&list);
+        checked.map_err(|why| RunError::Wrong(format!("--case: {why}")))?;
+    }
     servers.recovery = RECOVERY + 3 * start_time;
     if servers.routing != Routing::Unpinned && !options.only_lists {
         site.bar.set_message("measuring a failover");
