@@ -71,6 +71,21 @@ class Bench:
         worker = prepare_worker(release, REPOSITORY / "target/gallery/environments")
         return self.test(release.system, ["--", *worker], (PASSED, FINDING))
 
+    def servers(self, system: str) -> float:
+        """A finding counts as a whole run, because some releases of etcd have a real bug."""
+        return self.test(system, ["--servers"], (PASSED, FINDING))
+
+    def search(self) -> float:
+        """Seconds per 100 crash points, in a search on etcd."""
+        folder = self.new_folder("search")
+        command = ["test", "--servers", "--system", "etcd", "--budget", "10m", "--out", str(folder / "test")]
+        timed = self.run(command, folder, (PASSED, FINDING))
+        self.peak_bytes = max(self.peak_bytes, timed.peak_bytes)
+        reached = json.loads((folder / "test/test.json").read_text())["reached"]
+        if not reached["crash_points"]:
+            raise WrongVerdict(f"{self.build.name} reached no crash point, see {folder / 'output'}")
+        return 100 * timed.seconds / int(reached["crash_points"])
+
     def time_to_finding(self) -> float:
         """The median over the buggy clients of redis_clients.py."""
         buggy = [client for client in read_clients() if client.system == "redis" and client.bug and not client.file]
@@ -107,6 +122,9 @@ WORKLOADS: dict[str, Callable[[Bench], float]] = {
     "redisson": lambda bench: bench.library("redisson"),
     "consul-lock": lambda bench: bench.library("consul"),
     "fail-fast": Bench.time_to_finding,
+    "raftlock-servers": lambda bench: bench.servers("raftlock"),
+    "etcd-servers": lambda bench: bench.servers("etcd"),
+    "crash-points": Bench.search,
     "overhead": Bench.overhead,
     "check": Bench.check,
 }
