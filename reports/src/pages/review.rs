@@ -17,10 +17,11 @@ use crate::pages::comparison::overload_mark;
 use crate::pages::files;
 use crate::pages::report::{CSS, shown};
 use crate::pages::summary::md;
-use crate::read::batch::row::{Came, Row};
+use crate::read::batch::row::{Came, Planned, Row};
 use crate::read::metadata::shell_line;
 use crate::read::review::{self, Candidate, Event, Test};
-pub use crate::read::review::{REVIEW_FILE, holder_cases, server_cases};
+pub use crate::read::review::{OVERLOAD_FILE, REVIEW_FILE, holder_cases, server_cases};
+use crate::read::suite::CaseResult;
 use crate::read::suite::grants::read_grants;
 use crate::read::{Pass, Run};
 use crate::words::{clip, ms, of, rate, seconds};
@@ -38,13 +39,16 @@ pub struct Overview {
     pub rows: Vec<Vec<String>>,
     /// Why runs have no results, each with the name of its candidate.
     pub errors: Vec<String>,
+    /// For each cell that depends on a race, a run that tries its case again.
+    pub races: Vec<Planned>,
 }
 
-struct Page {
+struct Page<'a> {
     headline: String,
     errors: Vec<String>,
+    was_overloaded: bool,
     columns: Vec<Column>,
-    rows: Vec<GridRow>,
+    rows: Vec<GridRow<'a>>,
     /// The length of a full bar in each plot.
     longest_ms: f64,
     highest_rate: f64,
@@ -55,13 +59,13 @@ struct Page {
 struct Html<'a> {
     css: &'static str,
     review_css: &'static str,
-    page: &'a Page,
+    page: &'a Page<'a>,
 }
 
 #[derive(Template)]
 #[template(path = "review.md", escape = "none")]
 struct Markdown<'a> {
-    page: &'a Page,
+    page: &'a Page<'a>,
 }
 
 struct Column {
@@ -85,16 +89,16 @@ struct Load {
     throughput_text: String,
 }
 
-struct GridRow {
+struct GridRow<'a> {
     title: String,
-    entries: Vec<Entry>,
+    entries: Vec<Entry<'a>>,
 }
 
 /// A cell, with the section that it links to.
-struct Entry {
+struct Entry<'a> {
     id: String,
     candidate: String,
-    cell: Cell,
+    cell: Cell<'a>,
     class: &'static str,
     label: String,
     /// The text of the cell below its label.
@@ -110,7 +114,8 @@ struct Entry {
 /// # Errors
 /// If `review.json` is missing or malformed, or a page cannot be written.
 pub fn write(folder: &Path) -> Result<Overview, ReportError> {
-    let page = Page::of(&review::read(folder)?);
+    let candidates = review::read(folder)?;
+    let page = Page::of(&candidates);
     let html = Html {
         css: CSS,
         review_css: include_str!("../../assets/review.css"),
@@ -122,7 +127,15 @@ pub fn write(folder: &Path) -> Result<Overview, ReportError> {
         let labels = row.entries.iter().map(|entry| entry.label.clone());
         std::iter::once(row.title.clone()).chain(labels).collect()
     };
+    let cells = page.rows.iter().flat_map(|row| &row.entries);
+    let races = cells.filter_map(|entry| entry.cell.source.filter(|_| entry.cell.is_race));
+    let again = |(test, case): (&Test, &CaseResult)| {
+        let mut planned = test.planned.clone();
+        planned.test.get_or_insert_default().case = Some(case.id.clone());
+        planned
+    };
     Ok(Overview {
+        races: races.map(again).collect(),
         rows: page.rows.iter().map(short).collect(),
         candidates: page.columns.into_iter().map(|c| c.name).collect(),
         headline: page.headline,
@@ -130,13 +143,20 @@ pub fn write(folder: &Path) -> Result<Overview, ReportError> {
     })
 }
 
-impl Page {
-    fn of(candidates: &[Candidate]) -> Page {
-        let cells_of = |c: &Candidate| Event::ALL.map(|event| Cell::of(event, c.test_of(event)));
+impl<'a> Page<'a> {
+    fn of(candidates: &'a [Candidate]) -> Page<'a> {
+        let cells_of = |candidate| Event::ALL.map(|event| Cell::of(event, candidate));
         let cells: Vec<_> = candidates.iter().map(cells_of).collect();
         let pairs = || candidates.iter().zip(&cells);
         let named: Vec<_> = pairs().map(|(c, cells)| (&*c.name, &cells[..])).collect();
-        let headline = headline(&named);
+        let was_overloaded = candidates.iter().any(|candidate| {
+            candidate.load_was_overloaded || candidate.tests.iter().any(|test| test.was_overloaded)
+        });
+        let headline = if was_overloaded {
+            "The machine was overloaded, so this review reaches no conclusion".into()
+        } else {
+            headline(&named)
+        };
         let columns: Vec<Column> = pairs().map(|(c, cells)| column(c, cells)).collect();
         let mut rows = Vec::from(Event::ALL.map(|event| GridRow {
             title: sentence(event.clause()).trim_end_matches('.').into(),
@@ -154,7 +174,7 @@ impl Page {
                     candidate.name
                 )
             };
-            errors.extend(candidate.errors.iter().map(error));
+            errors.extend(candidate.error.iter().map(error));
         }
         let loads = || columns.iter().filter_map(|column| column.load.as_ref());
         let rates = loads().map(|load| load.target.max(load.throughput));
@@ -163,6 +183,7 @@ impl Page {
             highest_rate: rates.fold(0.0, f64::max),
             headline,
             errors,
+            was_overloaded,
             columns,
             rows,
         }
@@ -182,13 +203,15 @@ fn percent(part: f64, whole: f64) -> String {
 }
 
 fn column(candidate: &Candidate, cells: &[Cell]) -> Column {
-    let row = candidate.load.as_ref();
+    let row = (candidate.load.as_ref()).filter(|_| !candidate.load_was_overloaded);
     Column {
         name: candidate.name.clone(),
         conclusions: conclusions(cells),
         load: row.filter(|row| row.is_measured()).and_then(load),
         load_note: match row {
-            Some(row) if row.outcome == Came::WELL => String::new(),
+            None if candidate.load_was_overloaded => "the machine was overloaded".into(),
+            // The top of the page has the error of a run that did not finish.
+            Some(row) if row.outcome == Came::WELL || !row.is_final() => String::new(),
             Some(row) => row.reason.clone(),
             None => "its load did not run".into(),
         },
@@ -212,14 +235,19 @@ fn load(row: &Row) -> Option<Load> {
 
 fn settings(candidate: &Candidate) -> [String; 5] {
     let planned = &candidate.settings;
-    let (holders, servers) = (&candidate.holders.results, &candidate.servers.results);
-    let facts = holders.iter().chain(servers).map(|test| &test.lock).next();
+    let first = |of_servers| candidate.tests(of_servers).next()?.results.as_ref();
+    let (holders, servers) = (first(false), first(true));
+    let facts = holders
+        .into_iter()
+        .chain(servers)
+        .map(|test| &test.lock)
+        .next();
     let of_load = candidate
         .load
         .as_ref()
         .and_then(|row| row.promises.as_ref());
     let version = facts.or(of_load).map_or("", |facts| &facts.version);
-    let nodes = servers.as_ref().and_then(|test| test.servers);
+    let nodes = servers.and_then(|test| test.servers);
     let mut place = Vec::from_iter(nodes.map(|servers| of(servers.nodes, "server")));
     place.extend(planned.host.iter().chain(&planned.image).cloned());
     let mut lock = Vec::new();
@@ -228,7 +256,7 @@ fn settings(candidate: &Candidate) -> [String; 5] {
         lock.push(format!("{tokens} tokens"));
     }
     for (test, events) in [(holders, "holder"), (servers, "server")] {
-        let lease = test.as_ref().and_then(|test| test.lease_ms);
+        let lease = test.and_then(|test| test.lease_ms);
         lock.extend(lease.map(|ms| format!("{} s lease in {events} events", ms as f64 / 1e3)));
     }
     let params = Some(planned.params.join(", ")).filter(|text| !text.is_empty());
@@ -241,8 +269,7 @@ fn settings(candidate: &Candidate) -> [String; 5] {
     ]
 }
 
-fn entry(id: String, candidate: &Candidate, cell: Cell) -> Entry {
-    let test = candidate.test_of(cell.event);
+fn entry<'a>(id: String, candidate: &Candidate, cell: Cell<'a>) -> Entry<'a> {
     let short = |text: &String| clip(&text.replace('`', ""), 90);
     let mut lines: Vec<String> = cell.answers.iter().map(short).collect();
     lines.extend((cell.unavailable.iter()).map(|time| format!("Unavailable {time}")));
@@ -250,12 +277,15 @@ fn entry(id: String, candidate: &Candidate, cell: Cell) -> Entry {
     let (class, story) = match cell.grade {
         Grade::Safe => ("good", None),
         Grade::NotTested => ("idle", None),
-        Grade::NeedsTokens => ("unsure", story(cell.event, test)),
-        Grade::Unsafe | Grade::Failed => ("bad", story(cell.event, test)),
+        Grade::NeedsTokens => ("unsure", cell.source.and_then(story)),
+        Grade::Unsafe | Grade::Failed => ("bad", cell.source.and_then(story)),
     };
     let (diagrams, trace) = story.unwrap_or_default();
-    let race = if cell.is_race { " (race)" } else { "" };
-    let repeat = test.case(cell.event).map(|case| shell_line(&case.repeat));
+    let race = match cell.tries {
+        (broken, tries) if cell.is_race || tries > 1 => format!(" (broke in {broken} of {tries})"),
+        _ => String::new(),
+    };
+    let repeat = cell.source.map(|(_, case)| shell_line(&case.repeat));
     Entry {
         id,
         candidate: candidate.name.clone(),
@@ -270,8 +300,7 @@ fn entry(id: String, candidate: &Candidate, cell: Cell) -> Entry {
 }
 
 /// The diagrams of the violation in a case, and its trace as text.
-fn story(event: Event, test: &Test) -> Option<(String, Vec<String>)> {
-    let case = test.case(event)?;
+fn story((test, case): (&Test, &CaseResult)) -> Option<(String, Vec<String>)> {
     let folder = case.dir(&test.dir)?;
     let run = Run::load(&folder, Pass::default()).ok()?;
     let (diagram, trace) = match test.results.as_ref()?.servers.zip(Finding::of(case)) {
@@ -304,10 +333,12 @@ fn code(line: &str) -> String {
 }
 
 const LEGEND: [&str; 4] = [
-    "Safe: the event provably happened while a lock was held, and no second client got that lock while it was held. Needs tokens: two clients held it, and only a fenced store, which checks fencing tokens, protected the data. Unsafe: the lock broke, and tokens were not shown to help. Failed: the lock stopped working.",
+    "Safe: the event provably happened while a lock was held, and no second client got that lock while it was held. Needs tokens: two clients held it, and only a fenced store, which checks fencing tokens, protected the data. Unsafe: the lock broke, and it has no tokens, or they did not protect the data. Failed: the lock stopped working, or it broke and no late write tested its tokens.",
     "Data is damaged if an old holder's write arrives after a new holder's, and the store accepts both. An unfenced store always does.",
     "Unavailable: the time from the event to the next grant, of the same lock after a holder's event and of a new lock otherwise. Clients poll, so it is an upper bound. \"Until repair\" means that nothing was granted while the event lasted. Server events also hold locks with a lease of 120 s, to see whether they survive.",
-    "Race: the result depends on timing inside the service, and another run may differ. Each event was tested once, so a safe cell is evidence and not a proof.",
+    "A cell with a count depends on a race inside the service. It was tried several times, and the worst try gives its grade. A safe cell is evidence and not a proof.",
 ];
+
+const OVERLOAD: &str = "Other programs kept the processors busy during this review. The page omits the times and the failures that this can explain, and shows only violations that no delay can cause. Run it again on an idle machine.";
 
 const LOAD: &str = "Each candidate ran the scenario \"healthy\" without faults, while no other candidate ran. A † marks a run that did not reach its target rate, so the machine or the service was overloaded.";

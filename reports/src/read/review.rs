@@ -1,7 +1,8 @@
 //! Reads the folder of a design review: `review.json`, and the runs of each candidate.
 //!
 //! `review.json` has the format of `matrix.json`. The field `fault` of a run, which is its column,
-//! is the name of its candidate. Each candidate has a load, a plain test and a server test.
+//! is the name of its candidate. Each candidate has a load, a plain test, a server test, and a
+//! further server test for each further try of a race.
 
 use std::collections::HashMap;
 use std::path::{Component, Path, PathBuf};
@@ -15,11 +16,13 @@ use serde::Deserialize;
 use crate::error::ReportError;
 use crate::read::batch::row::{Planned, Row};
 use crate::read::suite::grants::read_grants;
-use crate::read::suite::{CaseResult, Evidence, Results, json};
+use crate::read::suite::{CaseResult, Evidence, Results, Step, json};
 
 pub const REVIEW_FILE: &str = "review.json";
+/// The folder of a run has this file if other programs overloaded the machine around that run.
+pub const OVERLOAD_FILE: &str = "overload.json";
 
-/// An incident that can happen in production. Each is one row of the grid, and one case of a test.
+/// An incident that can happen in production. Each is one row of the grid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     HolderPause,
@@ -82,12 +85,16 @@ impl Event {
         )
     }
 
-    /// A server case is known by its fault, because its role depends on the service.
+    /// A server case is known by its last fault, because its role depends on the service.
     fn is_case(self, id: &str) -> bool {
+        fn last_fault(case: &str) -> Option<&str> {
+            let mut faults = case.rsplit('+').filter_map(|step| step.split_once('.'));
+            faults.next().map(|(fault, _)| fault)
+        }
         if self.is_of_holder() {
             id == self.case()
         } else {
-            id.split('.').next() == self.case().split('.').next()
+            last_fault(id) == last_fault(self.case())
         }
     }
 }
@@ -106,7 +113,15 @@ pub fn server_cases(role: &str) -> Vec<String> {
         _ => event.case().into(),
     };
     let events = Event::ALL.into_iter().filter(|event| !event.is_of_holder());
-    events.map(case).collect()
+    let mut cases: Vec<String> = events.map(case).collect();
+    // These meet a grant that is not yet replicated, or not yet synced.
+    if role == "leader" {
+        cases.push("isolate.leader+kill.same+outlast+heal".into());
+        cases.push("power-cut.leader@load".into());
+    } else {
+        cases.push("power-cut.node0@load".into());
+    }
+    cases
 }
 
 #[derive(Deserialize)]
@@ -115,13 +130,12 @@ struct File {
     rows: Vec<Row>,
 }
 
-/// One of the two tests of a candidate.
-#[derive(Default)]
+/// One test of a candidate.
 pub(crate) struct Test {
+    pub planned: Planned,
+    pub was_overloaded: bool,
     pub dir: PathBuf,
     pub results: Option<Results>,
-    /// Why it has no result for a case.
-    pub why_missing: String,
 }
 
 pub(crate) struct Candidate {
@@ -129,60 +143,51 @@ pub(crate) struct Candidate {
     /// Its first run, which has the settings that all its runs share.
     pub settings: Planned,
     pub load: Option<Row>,
-    pub holders: Test,
-    pub servers: Test,
-    /// The distinct reasons why some of its runs have no results.
-    pub errors: Vec<String>,
+    pub load_was_overloaded: bool,
+    pub tests: Vec<Test>,
+    /// Why its first run without results has none.
+    pub error: Option<String>,
 }
 
 impl Candidate {
-    pub(crate) fn test_of(&self, event: Event) -> &Test {
-        if event.is_of_holder() {
-            &self.holders
-        } else {
-            &self.servers
-        }
+    /// Its tests of the servers, or its test of the holders.
+    pub(crate) fn tests(&self, of_servers: bool) -> impl Iterator<Item = &Test> {
+        let is_meant =
+            move |test: &&Test| (test.planned.scenario == Planned::SERVER_TEST) == of_servers;
+        self.tests.iter().filter(is_meant)
     }
 
-    fn add(&mut self, folder: &Path, planned: &Planned, row: Option<&Row>) {
-        if let Some(row) = row.filter(|row| !row.is_final())
-            && !self.errors.contains(&row.reason)
-        {
-            self.errors.push(row.reason.clone());
+    fn add(&mut self, folder: &Path, row: &Row) {
+        let mut parts = Path::new(&row.planned.run).components();
+        if !parts.all(|part| matches!(part, Component::Normal(_))) {
+            return;
         }
-        if planned.test.is_none() {
-            self.load = row.cloned();
-        } else if planned.scenario == Planned::SERVER_TEST {
-            self.servers = Test::read(folder, planned, row);
+        let dir = folder.join(&row.planned.run);
+        let was_overloaded = dir.join(OVERLOAD_FILE).exists();
+        let mut error = (!row.is_final()).then(|| row.reason.clone());
+        if row.planned.test.is_none() {
+            (self.load, self.load_was_overloaded) = (Some(row.clone()), was_overloaded);
         } else {
-            self.holders = Test::read(folder, planned, row);
+            let results = Results::read(&dir);
+            error = error.or(results.as_ref().err().map(ToString::to_string));
+            self.tests.push(Test {
+                planned: row.planned.clone(),
+                was_overloaded,
+                dir,
+                results: results.ok(),
+            });
         }
+        self.error = self.error.take().or(error);
     }
 }
 
 impl Test {
-    fn read(folder: &Path, planned: &Planned, row: Option<&Row>) -> Test {
-        let mut parts = Path::new(&planned.run).components();
-        let is_inside = parts.all(|part| matches!(part, Component::Normal(_)));
-        let Some(row) = row.filter(|_| is_inside) else {
-            return Test::default();
-        };
-        let dir = folder.join(&planned.run);
-        let results = Results::read(&dir);
-        let why_missing = match &results {
-            Err(e) if row.is_final() => e.to_string(),
-            _ => row.reason.clone(),
-        };
-        Test {
-            dir,
-            results: results.ok(),
-            why_missing,
-        }
-    }
-
-    pub(crate) fn case(&self, event: Event) -> Option<&CaseResult> {
-        let mut cases = self.results.as_ref()?.cases.iter();
-        cases.find(|case| event.is_case(&case.id))
+    /// The cases of an event. The plainest comes first.
+    pub(crate) fn cases(&self, event: Event) -> Vec<&CaseResult> {
+        let cases = self.results.iter().flat_map(|results| &results.cases);
+        let mut cases = Vec::from_iter(cases.filter(|case| event.is_case(&case.id)));
+        cases.sort_by_key(|case| case.id.len());
+        cases
     }
 }
 
@@ -198,13 +203,14 @@ pub(crate) fn read(folder: &Path) -> Result<Vec<Candidate>, ReportError> {
                 name: planned.fault.clone(),
                 settings: planned.clone(),
                 load: None,
-                holders: Test::default(),
-                servers: Test::default(),
-                errors: Vec::new(),
+                load_was_overloaded: false,
+                tests: Vec::new(),
+                error: None,
             });
         }
-        let row = file.rows.iter().find(|row| row.planned.run == planned.run);
-        candidates[at].add(folder, planned, row);
+        if let Some(row) = file.rows.iter().find(|row| row.planned.run == planned.run) {
+            candidates[at].add(folder, row);
+        }
     }
     Ok(candidates)
 }
@@ -225,6 +231,9 @@ pub(crate) struct Record {
     pub verdict: VerdictFile,
     pub grants: Vec<Grant>,
     pub late: LateWrites,
+    /// When the audit began to change the leader of a service that can lose writes in that way.
+    /// What happened later is no consequence of the event.
+    pub end: i64,
 }
 
 impl Record {
@@ -232,9 +241,15 @@ impl Record {
         let unreadable = |name: &str, why: String| format!("{}: {why}", dir.join(name).display());
         let run = std::fs::read_to_string(dir.join("run.json")).map_err(|e| e.to_string());
         let run = run.and_then(|text| RunFile::parse(&text));
-        let grants = read_grants(dir, &run.map_err(|why| unreadable("run.json", why))?);
+        let mut grants = read_grants(dir, &run.map_err(|why| unreadable("run.json", why))?);
+        let evidence = Evidence::read(dir).map_err(|e| e.to_string())?;
+        let is_failover = |step: &&Step| step.fault.as_deref() == Some("failover");
+        let failover = evidence.steps.iter().find(is_failover);
+        let end = failover.and_then(|step| step.began).unwrap_or(i64::MAX);
+        grants.retain(|grant| grant.ok.time < end);
         Ok(Record {
-            evidence: Evidence::read(dir).map_err(|e| e.to_string())?,
+            evidence,
+            end,
             verdict: json::read(&dir.join("verdict.json")).map_err(|e| e.to_string())?,
             late: late_writes(dir, &grants).map_err(|why| unreadable("store.jsonl", why))?,
             grants,

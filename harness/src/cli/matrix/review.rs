@@ -6,7 +6,10 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use fencepost_checker::exit;
-use fencepost_reports::review::{self, Overview, PAGES, REVIEW_FILE};
+use fencepost_reports::review::{self, OVERLOAD_FILE, Overview, PAGES, REVIEW_FILE};
+use fencepost_reports::suite::Delay;
+use serde_json::json;
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::args::Args;
 use super::candidates;
@@ -14,6 +17,14 @@ use crate::batch::{Planned, Pool, Results, Row, carry_out, clear, table};
 use crate::cli::process::{block_on, fail};
 use crate::cli::show;
 use crate::out::raw;
+use crate::suite::probe_overload;
+use crate::system::Which;
+use crate::testbed::signals;
+
+/// How often a race is tried.
+const TRIES: u64 = 5;
+/// How many tests with one cluster run at once. They mostly wait for leases.
+const LIGHT_JOBS: usize = 5;
 
 /// An unsafe cell is a result of the review, so it does not affect the exit code.
 pub(super) fn main(args: &Args) -> ExitCode {
@@ -53,45 +64,100 @@ fn open(args: &Args, planned: Vec<Planned>) -> Result<Results, String> {
     Results::create(dir, REVIEW_FILE, "review", planned)
 }
 
-/// Runs each load alone, so that the candidates do not slow each other down, and then the tests.
-/// Returns whether the review was interrupted.
+/// Runs each load alone, so that the candidates do not slow each other down. It then runs the
+/// tests, and tries each race again. Returns whether the review was interrupted.
 async fn run_all(args: &Args, results: &mut Results) -> Result<bool, String> {
-    let (started, planned) = (Instant::now(), results.left());
-    let (total, mut finished) = (planned.len(), 0);
-    let mut report = |row: &Row| {
-        finished += 1;
-        let part = match &row.planned.test {
-            None => "latency and throughput",
-            Some(_) if row.planned.scenario == Planned::SERVER_TEST => "server events",
-            Some(_) => "holder events",
-        };
-        let state = if row.is_final() { "done" } else { "incomplete" };
-        let (name, seconds) = (&row.planned.fault, started.elapsed().as_secs());
-        if !args.json {
-            eprintln!("[{finished}/{total}, {seconds} s] {name}: {part} {state}");
-        }
-    };
+    let (loads, tests): (Vec<_>, Vec<_>) =
+        (results.left().into_iter()).partition(|p| p.test.is_none());
+    let (of_servers, mut light): (Vec<_>, Vec<_>) =
+        (tests.into_iter()).partition(|p| p.scenario == Planned::SERVER_TEST);
     if !args.json {
-        eprintln!("Starting {total} runs. Each candidate takes one to three minutes.");
+        eprintln!("Each candidate takes about two minutes.");
     }
-    let pool = |jobs| Pool {
-        jobs,
-        until: None,
-        retries: 0,
+    let mut stages = Stages {
+        results,
+        is_quiet: args.json,
+        started: Instant::now(),
+        overload: probe_overload(),
+        interrupts: signals::listen(),
+        is_interrupted: false,
     };
-    let (loads, tests): (Vec<_>, Vec<_>) = planned.into_iter().partition(|p| p.test.is_none());
-    results.plan_more(loads);
-    let mut interrupted = carry_out(results, pool(1), &mut report).await?;
-    if interrupted {
-        results.leave_out(true);
+    for load in loads {
+        stages.run(vec![load], 1).await?;
     }
-    results.plan_more(tests);
-    interrupted = interrupted || carry_out(results, pool(args.jobs.get()), &mut report).await?;
-    if interrupted {
-        results.leave_out(true);
+    for tests in of_servers.chunks(if args.jobs.get() == 1 { 1 } else { usize::MAX }) {
+        stages.run(tests.to_vec(), args.jobs.get()).await?;
     }
-    results.write()?;
-    Ok(interrupted)
+    let overview = review::write(stages.results.dir()).map_err(|e| e.to_string())?;
+    for nth in 1..TRIES {
+        light.extend((1..).zip(&overview.races).map(|(race, planned)| Planned {
+            run: format!("{}-race-{race}-try-{}", planned.run, nth + 1),
+            seed: planned.seed + nth,
+            ..planned.clone()
+        }));
+    }
+    // The servers of a system file may be the user's own, which two tests must not share.
+    let is_built_in =
+        |p: &Planned| matches!(Which::find(&p.system, Path::new("")), Ok(Which::Named(_)));
+    let (built_in, own) = light.into_iter().partition(is_built_in);
+    stages
+        .run(built_in, args.jobs.get().max(LIGHT_JOBS))
+        .await?;
+    stages.run(own, 1).await?;
+    stages.results.write()?;
+    Ok(stages.is_interrupted)
+}
+
+/// Runs one group of runs after another, and measures the machine's load between the groups.
+struct Stages<'a> {
+    results: &'a mut Results,
+    is_quiet: bool,
+    started: Instant,
+    /// The result of the last measurement.
+    overload: Option<Delay>,
+    /// Keeps a signal that arrives between two groups.
+    interrupts: UnboundedReceiver<()>,
+    is_interrupted: bool,
+}
+
+impl Stages<'_> {
+    async fn run(&mut self, runs: Vec<Planned>, jobs: usize) -> Result<(), String> {
+        let report = |row: &Row| {
+            let part = match &row.planned.test {
+                None => "latency and throughput",
+                Some(_) if row.planned.scenario == Planned::SERVER_TEST => "server events",
+                Some(_) => "holder events",
+            };
+            let state = if row.is_final() { "done" } else { "incomplete" };
+            let (name, seconds) = (&row.planned.fault, self.started.elapsed().as_secs());
+            if !self.is_quiet {
+                eprintln!("[{seconds} s] {name}: {part} {state}");
+            }
+        };
+        let pool = Pool {
+            jobs,
+            until: None,
+            retries: 0,
+        };
+        self.results.plan_more(runs.clone());
+        self.is_interrupted |= self.interrupts.try_recv().is_ok();
+        self.is_interrupted = self.is_interrupted || carry_out(self.results, pool, report).await?;
+        if self.is_interrupted {
+            self.results.leave_out(true);
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut self.overload, probe_overload());
+        let Some(delay) = before.or(self.overload) else {
+            return Ok(());
+        };
+        for run in runs {
+            let dir = self.results.dir().join(run.run);
+            std::fs::create_dir_all(&dir)
+                .and_then(|()| std::fs::write(dir.join(OVERLOAD_FILE), json!(delay).to_string()))
+                .map_err(|e| format!("{}: {e}", dir.display()))?;
+        }
+        Ok(())
+    }
 }
 
 /// Prints the grid of the review in `dir`.

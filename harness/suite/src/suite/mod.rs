@@ -28,6 +28,7 @@ use indicatif::ProgressBar;
 
 pub use self::cases::NO_SYSTEM;
 pub use self::cases::selection::Selection;
+pub use self::driver::probe_overload;
 pub use self::findings::known;
 pub use self::findings::salvage::salvage;
 use self::findings::verdict;

@@ -1,23 +1,24 @@
-//! Decides what one cell of a design review states, from the saved folder of one case. A cell is
-//! safe only if its case passed, and its fault provably met a held lock.
+//! Decides what one cell of a design review states, from the saved folders of its cases. The worst
+//! try decides. A try is safe only if its case passed, and its fault provably met a held lock.
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::run::Facts;
 
 use crate::explain::suite::aliases::with_lock_alias;
-use crate::read::review::{Event, LateWrites, Record, Test};
+use crate::read::review::{Candidate, Event, LateWrites, Record, Test};
 use crate::read::suite::{CaseResult, CaseStatus, ProofKind, Step};
 use crate::words::{about, of};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A worse grade comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Grade {
-    Safe,
+    Unsafe,
     /// Two clients held the lock, and the store's check of their tokens protected the data.
     NeedsTokens,
-    Unsafe,
-    /// The lock stopped working, but no safety check was violated.
+    /// The lock stopped working, or it broke and nothing shows whether tokens would help.
     Failed,
+    Safe,
     NotTested,
 }
 
@@ -33,8 +34,10 @@ impl Grade {
     }
 }
 
-pub(crate) struct Cell {
+pub(crate) struct Cell<'a> {
     pub event: Event,
+    /// The try that has decided it.
+    pub source: Option<(&'a Test, &'a CaseResult)>,
     pub grade: Grade,
     /// The answers about holders and data, or why there are none.
     pub answers: Vec<String>,
@@ -44,6 +47,8 @@ pub(crate) struct Cell {
     pub caveat: Option<&'static str>,
     /// Another run may give another grade.
     pub is_race: bool,
+    /// How many tries of its case were not safe, and how many were graded.
+    pub tries: (usize, usize),
     /// The records that the answers rest on, as sentences.
     pub evidence: Vec<String>,
 }
@@ -60,52 +65,105 @@ const UNSAFE: [(&str, &str); 7] = [
 ];
 const TWO_HOLDERS: &str = "Two holders";
 
-impl Cell {
-    pub(crate) fn of(event: Event, test: &Test) -> Cell {
-        let Some((results, case)) = test.results.as_ref().zip(test.case(event)) else {
-            return Cell::not_tested(event, &test.why_missing);
+impl<'a> Cell<'a> {
+    pub(crate) fn of(event: Event, candidate: &'a Candidate) -> Cell<'a> {
+        let mut tries = Vec::new();
+        for test in candidate.tests(!event.is_of_holder()) {
+            let cells = test.cases(event).into_iter().map(|case| Cell {
+                source: Some((test, case)),
+                ..Cell::of_try(event, test, case)
+            });
+            tries.extend(cells);
+        }
+        let is_worse = |at: &usize| tries[*at].grade < Grade::Safe;
+        // A safe variant cannot stand in for the plain case.
+        let worst = (0..tries.len())
+            .filter(is_worse)
+            .min_by_key(|at| tries[*at].grade);
+        let Some(decisive) = tries.get(worst.unwrap_or(0)) else {
+            let why = candidate
+                .error
+                .as_ref()
+                .map(|_| "see the candidate's error");
+            return Cell::not_tested(event, why.unwrap_or_default());
         };
-        match case.dir(&test.dir).map(|dir| Record::read(&dir)) {
-            Some(Ok(record)) => Cell::of_record(event, case, &results.lock, &record),
-            Some(Err(why)) if case.reason.is_empty() => Cell::not_tested(event, &why),
+        let alike = tries
+            .iter()
+            .filter(|cell| cell.case_id() == decisive.case_id());
+        let grades = Vec::from_iter(alike.map(|cell| cell.grade));
+        let count = |limit| grades.iter().filter(|grade| **grade < limit).count();
+        let untested = tries.iter().filter(|cell| cell.grade == Grade::NotTested);
+        let untested = untested.filter(|cell| cell.case_id() != decisive.case_id());
+        let gap = |cell: &Cell| format!("{} was not tested: {}.", cell.case_id(), cell.answers[0]);
+        let gaps = Vec::from_iter(untested.map(gap));
+        let mut cell = tries.swap_remove(worst.unwrap_or(0));
+        cell.tries = (count(Grade::Safe), count(Grade::NotTested));
+        cell.evidence.extend(gaps);
+        cell
+    }
+
+    fn case_id(&self) -> &str {
+        self.source.map_or("", |(_, case)| &case.id)
+    }
+
+    fn of_try(event: Event, test: &Test, case: &CaseResult) -> Cell<'a> {
+        let record = case.dir(&test.dir).map(|dir| Record::read(&dir));
+        match record.zip(test.results.as_ref()) {
+            Some((Ok(record), results)) => {
+                Cell::of_record(event, case, &results.lock, &record, test.was_overloaded)
+            }
+            Some((Err(why), _)) if case.reason.is_empty() => Cell::not_tested(event, &why),
             _ => Cell::not_tested(event, &case.reason),
         }
     }
 
-    fn not_tested(event: Event, why: &str) -> Cell {
+    fn not_tested(event: Event, why: &str) -> Cell<'a> {
         let why = match why {
             "" => "its case did not run",
             why => why,
         };
         Cell {
             event,
+            source: None,
             grade: Grade::NotTested,
             answers: vec![why.into()],
             unavailable: None,
             caveat: None,
             is_race: false,
+            tries: (0, 0),
             evidence: Vec::new(),
         }
     }
 
-    fn of_record(event: Event, case: &CaseResult, lock: &Facts, record: &Record) -> Cell {
+    fn of_record(
+        event: Event,
+        case: &CaseResult,
+        lock: &Facts,
+        record: &Record,
+        was_overloaded: bool,
+    ) -> Cell<'a> {
         let fault = fault_step(event, record);
         let proof = fault.and_then(|step| step.proof.as_ref());
         let began = fault.and_then(|step| step.began).unwrap_or(i64::MAX);
-        let failed_before = case.failure.as_ref().is_some_and(|f| f.time < began);
+        let failure = case.failure.as_ref().filter(|f| f.time <= record.end);
+        let failed_before = failure.is_some_and(|f| f.time < began);
+        let has_passed = case.status == CaseStatus::Passed || record.end < i64::MAX;
         let violation = violation(event, record);
-        let (grade, answers) = match (&violation, &case.failure) {
+        let (grade, answers) = match (&violation, failure) {
             (Some((holders, _)), _) => {
                 let tokens_rise = violated(record, checks::FENCE_MONOTONIC).is_none();
                 let (grade, data) = data(record.late, lock.fence, tokens_rise);
                 (grade, vec![*holders, data])
+            }
+            (None, Some(_)) if was_overloaded => {
+                return Cell::not_tested(event, "the machine was overloaded");
             }
             (None, Some(failure)) if failed_before => {
                 let why = format!("the case failed before the event: {}", failure.headline());
                 return Cell::not_tested(event, &why);
             }
             (None, Some(failure)) => (Grade::Failed, vec![failure.headline()]),
-            (None, None) if case.status == CaseStatus::Passed && proof.is_some() => {
+            (None, None) if has_passed && proof.is_some() => {
                 (Grade::Safe, vec!["One holder", "Data safe, even unfenced"])
             }
             (None, None) => return Cell::not_tested(event, &case.reason),
@@ -123,47 +181,40 @@ impl Cell {
         if let Some(probe) = probes.next().filter(|_| grade == Grade::Safe) {
             evidence.push(format!("Afterwards, {}.", probe.text));
         }
-        let failure = case.failure.as_ref().map(|f| f.explanation.clone());
-        let reason = violation.and_then(|(_, reason)| reason).or(failure);
+        let explanation = failure.map(|f| f.explanation.clone());
+        let reason = violation.and_then(|(_, reason)| reason).or(explanation);
         evidence.extend(reason.map(|text| format!("Violation: {}.", with_lock_alias(&text))));
         evidence.extend(store_evidence(record.late));
         evidence.extend(failed_checks(record));
-        let kinds = case.failure.as_ref().and_then(|f| f.fault.as_deref());
-        let after_second_fault = kinds.is_some_and(|kinds| kinds.contains('+'));
-        let caveat = if failed_before {
-            Some("Before the event")
-        } else if after_second_fault {
-            Some("After a further failover")
-        } else {
-            stand_in(event, &case.id)
-        };
+        let unavailable = fault.and_then(|step| unavailable(event, step, record));
         Cell {
-            event,
             grade,
             answers: answers.into_iter().map(String::from).collect(),
-            unavailable: fault.and_then(|step| unavailable(event, step, record)),
-            caveat,
-            is_race: after_second_fault || is_race(event, &case.id, lock, grade),
+            unavailable: unavailable.filter(|_| !was_overloaded),
+            caveat: failed_before
+                .then_some("Before the event")
+                .or(caveat(event, &case.id)),
+            is_race: is_race(event, &case.id, lock, grade),
             evidence,
+            ..Cell::not_tested(event, "")
         }
     }
 }
 
 /// The step that injects the event. A server case also kills a holder, which is not its event.
 fn fault_step(event: Event, record: &Record) -> Option<&Step> {
-    record.evidence.steps.iter().find(|step| {
-        if event.is_of_holder() {
-            (step.proof.as_ref()).is_some_and(|proof| proof.kind == ProofKind::Fault)
-        } else {
-            step.fault.is_some()
-        }
-    })
+    let mut steps = record.evidence.steps.iter();
+    if event.is_of_holder() {
+        return steps.find(|step| step.proof.iter().any(|p| p.kind == ProofKind::Fault));
+    }
+    steps.rfind(|step| step.fault.is_some() && step.began.is_some_and(|time| time < record.end))
 }
 
-/// The reason of a check, if it is violated.
+/// The reason of a check, if the event has violated it.
 fn violated<'a>(record: &'a Record, check: &str) -> Option<&'a str> {
     let result = record.verdict.checks.get(check)?;
-    (result.verdict == Verdict::Violated).then_some(&*result.reason)
+    let is_of_event = result.details.at.is_none_or(|at| at.time <= record.end);
+    (result.verdict == Verdict::Violated && is_of_event).then_some(&*result.reason)
 }
 
 /// The answer about the holders and the checker's reason for it, if the lock was not safe.
@@ -174,33 +225,32 @@ fn violation(event: Event, record: &Record) -> Option<(&'static str, Option<Stri
     let found = counted.find_map(|(check, answer)| Some((answer, violated(record, check)?)));
     match found {
         Some((answer, reason)) => Some((answer, Some(reason.into()))),
-        None if record.late != LateWrites::default() => Some((TWO_HOLDERS, None)),
+        None if event.is_of_holder() && record.late != LateWrites::default() => {
+            Some((TWO_HOLDERS, None))
+        }
         None => None,
     }
 }
 
 /// The grade of a lock that was not safe, and the answer about the data.
 fn data(late: LateWrites, has_tokens: bool, tokens_rise: bool) -> (Grade, &'static str) {
-    if late == LateWrites::default() {
-        (Grade::Unsafe, "Data at risk; no late write seen")
-    } else if !has_tokens {
-        (Grade::Unsafe, "Data damaged; no tokens")
+    if !has_tokens {
+        (Grade::Unsafe, "The lock has no tokens")
     } else if late.accepted > 0 {
         (Grade::Unsafe, "Data damaged, even fenced")
     } else if !tokens_rise {
-        (
-            Grade::Unsafe,
-            "Data damaged unless fenced, and tokens repeat",
-        )
-    } else {
+        (Grade::Unsafe, "Tokens repeat or go back")
+    } else if late.stopped > 0 {
         (Grade::NeedsTokens, "Data damaged unless fenced")
+    } else {
+        (Grade::Failed, "No late write tested the tokens")
     }
 }
 
 /// A cell names one violation, but a lock can also get stuck in the same case.
 fn failed_checks(record: &Record) -> Option<String> {
     let results = record.verdict.checks.iter();
-    let failed = results.filter(|(_, r)| r.verdict == Verdict::Violated && !r.as_expected());
+    let failed = results.filter(|(name, r)| violated(record, name).is_some() && !r.as_expected());
     let names: Vec<&str> = failed.map(|(name, _)| name.as_str()).collect();
     (!names.is_empty()).then(|| format!("Failed checks: {}.", names.join(", ")))
 }
@@ -238,13 +288,15 @@ fn unavailable(event: Event, fault: &Step, record: &Record) -> Option<String> {
     Some(format!("until repair + {}", in_words(after_repair)))
 }
 
-/// What was hit instead of a leader, if the service has none.
-fn stand_in(event: Event, case: &str) -> Option<&'static str> {
+/// What was hit instead of a leader, or at which moment.
+fn caveat(event: Event, case: &str) -> Option<&'static str> {
     match event {
         Event::LeaderCrash | Event::LeaderPause if case.contains(".all") => {
             Some("No leader: the only server")
         }
         _ if case.contains(".minority") => Some("No leader: a minority"),
+        _ if case.contains(".same") => Some("Before a grant was replicated"),
+        _ if case.contains('@') => Some("One server, during a write"),
         _ => None,
     }
 }
@@ -256,8 +308,9 @@ fn is_race(event: Event, case: &str, lock: &Facts, grade: Grade) -> bool {
         // A resumed leader may or may not act before it learns that it was replaced.
         Event::LeaderPause if hits_leader => true,
         // The last grants may or may not have been replicated.
-        Event::LeaderCrash if hits_leader => lock.asynchronous,
-        Event::LeaderIsolation => lock.asynchronous && grade == Grade::Safe,
+        Event::LeaderCrash | Event::LeaderIsolation if hits_leader => {
+            lock.asynchronous && grade == Grade::Safe
+        }
         // The last grants may or may not have reached the disk.
         Event::Restart | Event::PowerCut => !lock.durable && grade == Grade::Safe,
         _ => false,
@@ -272,7 +325,7 @@ mod tests {
     use super::*;
     use crate::read::suite::{Evidence, Proof, SERVICE};
 
-    fn restart(has_proof: bool, violated: &[&str], late: LateWrites) -> Cell {
+    fn restart(has_proof: bool, violated: &[&str], late: LateWrites) -> Cell<'static> {
         let mut step = Step::new("Every server is restarted".into());
         (step.fault, step.began) = (Some("crash".into()), Some(1));
         step.proof = has_proof.then(|| Proof::new(ProofKind::Fault, 2, "it hit".into()));
@@ -292,6 +345,7 @@ mod tests {
             verdict: fencepost_checker::verdict::VerdictFile::salvage(verdict).0,
             grants: Vec::new(),
             late,
+            end: i64::MAX,
         };
         let mut case = CaseResult::new("restart.all", String::new(), SERVICE);
         case.status = CaseStatus::Passed;
@@ -299,7 +353,7 @@ mod tests {
             fence: true,
             ..Facts::default()
         };
-        Cell::of_record(Event::Restart, &case, &lock, &record)
+        Cell::of_record(Event::Restart, &case, &lock, &record, false)
     }
 
     #[test]
@@ -320,7 +374,8 @@ mod tests {
         };
         assert_eq!(grade(&two, 0, 2), Grade::NeedsTokens);
         assert_eq!(grade(&two, 1, 2), Grade::Unsafe);
-        assert_eq!(grade(&two, 0, 0), Grade::Unsafe);
+        assert_eq!(grade(&two, 0, 0), Grade::Failed);
+        assert_eq!(grade(&[checks::FENCE_MONOTONIC], 0, 0), Grade::Unsafe);
         assert_eq!(grade(&[checks::FENCE_MONOTONIC], 0, 2), Grade::Unsafe);
     }
 }

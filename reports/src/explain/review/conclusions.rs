@@ -17,8 +17,15 @@ pub(crate) fn headline(columns: &[(&str, &[Cell])]) -> String {
             tested.push(cell.event);
         }
     }
-    if tested.is_empty() {
-        return "No candidate could be tested".into();
+    let broken = cells().filter(|cell| cell.grade < Grade::Safe && !is_protected(cell));
+    match (columns, broken.count()) {
+        ([(name, _)], _) if tested.is_empty() => return format!("“{name}” could not be tested"),
+        _ if tested.is_empty() => return "No candidate could be tested".into(),
+        ([(name, _)], broken @ 1..) => {
+            let events = of(tested.len(), "tested event");
+            return format!("“{name}” was unsafe or failed in {broken} of {events}");
+        }
+        _ => {}
     }
     let (mut names, mut needs_tokens) = (Vec::new(), false);
     for (name, cells) in columns {
@@ -47,7 +54,7 @@ pub(crate) fn conclusions(cells: &[Cell]) -> Vec<String> {
             Grade::NeedsTokens,
             "Your store must check tokens, because they alone protected the data when",
         ),
-        (Grade::Failed, "The lock stopped working when"),
+        (Grade::Failed, "The lock failed when"),
         (Grade::Safe, "The lock alone was enough when"),
         (
             Grade::NotTested,

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant, SystemTime};
 
 use fencepost_reports::suite::{ClockStep, Delay, Noise};
-use procfs::process::Process;
-use procfs::{Current, IoPressure};
+use procfs::process::{Process, Schedstat};
+use procfs::{Current, FromRead, IoPressure};
 
 /// The two clocks may differ by this much, because they are not read at the same moment.
 const LEAST_STEP: Duration = Duration::from_millis(250);
@@ -58,6 +58,24 @@ impl Waits {
         let waits = threads.map(|(thread, total)| total.saturating_sub(before(thread)));
         waits.max().unwrap_or(0) + self.disk.saturating_sub(earlier.disk)
     }
+}
+
+/// Keeps up to two processors busy for a moment. Returns the delay if that work waited for more
+/// than half of the time. The caller must be idle, so that only other programs can cause it.
+pub fn probe_overload() -> Option<Delay> {
+    const PERIOD: Duration = Duration::from_millis(500);
+    let spin = || {
+        let waited = || Schedstat::from_file("/proc/thread-self/schedstat").ok();
+        let (before, end) = (waited()?, Instant::now() + PERIOD);
+        while Instant::now() < end {}
+        Some(waited()?.run_delay - before.run_delay)
+    };
+    let waited = std::thread::scope(|scope| {
+        let other = (super::cores() > 1).then(|| scope.spawn(spin));
+        spin().max(other.and_then(|thread| thread.join().ok().flatten()))
+    });
+    let delay = Delay::new(0..PERIOD.as_nanos() as i64, waited? as i64);
+    (delay.waited > delay.end / 2).then_some(delay)
 }
 
 impl Meter {

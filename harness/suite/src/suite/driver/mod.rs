@@ -52,6 +52,7 @@ pub(super) use self::calls::Outcome;
 pub(super) use self::cluster::{Cluster, WorkerSpec, cores};
 pub(super) use self::core::{Driver, Round, Stop};
 pub(super) use self::journal::Journal;
+pub use self::meter::probe_overload;
 pub(super) use self::process::{Process, now};
 pub(super) use self::servers::ServerCase;
 pub(super) use self::worker::Worker;
