@@ -7,6 +7,7 @@
 //! | any violation | no | It fails. |
 //! | a safety violation | a step of the wall clock | It fails if it recurs, and is unknown otherwise. |
 //! | a liveness failure | an overload | It fails if it recurs alone, and is a note otherwise. |
+//! | an error or an unknown outcome | an overload | It runs again alone, and that attempt decides. |
 //! | a gap in its evidence | | It runs again, and after the last attempt it is not reached. |
 
 use fencepost_checker::verdict::Symptom;
