@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::host::external;
 
-/// Random aliases to try before the proxy settles for an ordinary port.
+/// How many random aliases the proxy tries before it uses an ordinary port.
 const ATTEMPTS: usize = 20;
 /// How long a request that ends inside an alias waits for its next bytes.
 const REST_OF_ALIAS: Duration = Duration::from_millis(50);
@@ -115,15 +115,16 @@ impl Aliases {
         Ok(length)
     }
 
-    /// Many whole requests end with a digit, so less than `127.` counts only in a full buffer.
+    /// Whether the bytes end partway through an alias. A prefix shorter than `127.` counts only in
+    /// a full buffer, because many complete requests end with a digit.
     fn ends_inside_alias(&self, bytes: &[u8], is_full: bool) -> bool {
         let least = if is_full { 1 } else { "127.".len() };
         let mut aliases = self.addresses.iter().map(|(_, alias)| alias.as_bytes());
         aliases.any(|alias| (least..alias.len()).any(|n| bytes.ends_with(&alias[..n])))
     }
 
-    /// An alias is random, so it counts even next to a digit, which may be a binary length. HTTP's
-    /// `Host` header is kept, because S3 clients sign it.
+    /// Replaces each alias by its server's address, even next to a digit, which may be a binary
+    /// length. HTTP's `Host` header is kept, because S3 clients sign it.
     fn restore(&self, bytes: &mut [u8]) {
         const HOST: &[u8] = b"\nhost: ";
         for (real, alias) in &self.addresses {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::decode::{Purpose, Request, is_read};
 
-/// Exchanges that one proxy keeps. Later ones are forwarded and counted, but not kept.
+/// The most exchanges that one proxy stores. Later ones are only forwarded and counted.
 const MAX_EXCHANGES: usize = 20_000;
 
 /// A request with its response and their times, or a notification from the server.
@@ -17,11 +17,11 @@ const MAX_EXCHANGES: usize = 20_000;
 pub struct Exchange {
     pub server: usize,
     pub connection: u64,
-    /// The proxy answered it with an error, and the server did not get it.
+    /// Whether the proxy answered with an error instead of forwarding the request.
     pub is_refused: bool,
-    /// `None` for a notification.
+    /// The request, or `None` if the exchange is a notification from the server.
     pub request: Option<Request>,
-    /// When the proxy read it.
+    /// When the proxy read the request or notification.
     pub seen: Instant,
     /// When the request was passed to the server; `None` if it never was.
     pub forwarded: Option<Instant>,
@@ -48,7 +48,7 @@ pub struct RequestId {
 }
 
 impl RequestId {
-    /// Whether it is known to change nothing on the server.
+    /// Whether the request is known to change nothing on the server.
     pub fn is_read(&self) -> bool {
         is_read(&self.command)
     }
@@ -57,17 +57,17 @@ impl RequestId {
 /// Where the traffic stops once a request has been seen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StopAt {
-    /// The server does not get the request.
+    /// The server never receives the request.
     #[default]
     Request,
     /// The server gets the request, and the client does not get the response.
     Response,
 }
 
-/// Which requests belong to the operation under test. Others are neither numbered nor trapped.
+/// Selects the requests of the operation under test. Only those are numbered and can be stopped.
 #[derive(Default)]
 pub struct Scope {
-    /// The operation consists of the handshake of a connection.
+    /// Whether the operation under test is the handshake of a connection.
     pub is_handshake: bool,
     /// The signatures of the requests that the library sends when the worker polls `is_held`.
     pub polls: Vec<String>,
@@ -76,7 +76,7 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Follows a case's prefix in the name of the lock that only warms up the connections.
+    /// The suffix, after a case's prefix, of the lock that is used to warm up the connections.
     pub const WARM_UP: &str = "-warmup";
 
     fn includes(&self, request: &Request) -> bool {
@@ -119,7 +119,7 @@ struct Trap {
 #[derive(Default)]
 pub struct Capture {
     pub exchanges: Vec<Exchange>,
-    /// Exchanges that were not kept.
+    /// The number of exchanges that were forwarded but not stored.
     pub omitted: usize,
     /// The exchange at which the last trap stopped the traffic.
     pub trapped: Option<usize>,
@@ -219,7 +219,7 @@ impl Capture {
         Some((position, sprung.map(|trap| trap.stop_at)))
     }
 
-    /// The distinct requests from position `from` on, in order.
+    /// The distinct requests from position `from` of the capture on, in order.
     pub fn requests(&self, from: usize, with_keepalives: bool) -> Vec<RequestId> {
         let mut counter = Counter::default();
         let mut distinct = Vec::new();

@@ -22,7 +22,7 @@ use super::tls::Terminator;
 const BUFFER: usize = 16 << 10;
 /// How many reads from a server the proxy keeps while it holds the responses of a connection.
 const HELD_READS: usize = 64;
-/// How long a client may take to close a connection on which its server has announced a shutdown.
+/// How long a client may take to close its connection after the server announces a shutdown.
 const NOTICE: Duration = Duration::from_millis(200);
 
 /// What the proxy does with the traffic of all its connections.
@@ -35,7 +35,7 @@ pub(super) struct Gate {
     pub awaits_body: Option<usize>,
     /// Servers whose connections are reset, including new ones.
     pub unreachable: Vec<usize>,
-    /// Counts the resets of all connections.
+    /// How many times the proxy has reset all of its connections.
     pub resets: u64,
     /// The one connection whose traffic is held, and whether its client's side is closed.
     pub held_connection: Option<u64>,
@@ -62,14 +62,13 @@ pub(super) struct Shared {
     pub aliases: Aliases,
     /// The server that an error reply has last declared to be shutting down.
     pub shutdown: watch::Sender<usize>,
-    /// Notified of each request and response.
+    /// Wakes its waiter at each request and response.
     pub activity: Arc<Notify>,
 }
 
-/// Where the connections of one listener go.
+/// The server to which the connections of one listener are forwarded.
 #[derive(Clone)]
 pub(super) struct Route {
-    /// The server's index.
     pub server: usize,
     pub address: SocketAddr,
     pub tls: Option<Terminator>,
@@ -85,7 +84,7 @@ struct Connection<'a> {
     unanswered: Mutex<HashMap<u64, usize>>,
     /// The position in the capture of the request whose body is still to come.
     partial: Mutex<Option<usize>>,
-    /// The value of [`Gate::resets`] when it was accepted.
+    /// The value of [`Gate::resets`] when the connection was accepted.
     resets: u64,
     has_refused: AtomicBool,
 }

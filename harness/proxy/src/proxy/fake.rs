@@ -6,7 +6,7 @@ use super::capture::StopAt;
 use super::connection::Gate;
 use super::{Proxy, decode};
 
-/// The proxy has reset the connection.
+/// The error that a simulated request gets if the proxy has reset its connection.
 pub struct Reset;
 
 impl Proxy {

@@ -36,9 +36,9 @@ use self::tls::Terminator;
 #[derive(Clone, Copy)]
 pub struct Server {
     pub address: SocketAddr,
-    /// Whether it speaks TLS with the run's certificate. If so, the proxy decrypts its traffic.
+    /// Whether the server uses TLS with the run's certificate, so that the proxy decrypts it.
     pub tls: bool,
-    /// Connections to it are refused, as if it were down.
+    /// Whether the proxy refuses connections to the server, as if it were down.
     pub is_closed: bool,
 }
 
@@ -52,7 +52,7 @@ impl From<SocketAddr> for Server {
     }
 }
 
-/// Dropping a proxy closes its listeners and connections.
+/// A TCP proxy between lock clients and servers. Dropping it closes its listeners and connections.
 pub struct Proxy {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
@@ -105,7 +105,7 @@ impl Proxy {
         })
     }
 
-    /// Where a client reaches each server.
+    /// The proxy address through which a client reaches each server.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
@@ -132,7 +132,7 @@ impl Proxy {
         self.open_gate(|gate| gate.held_connection = connection);
     }
 
-    /// The same, but only the responses are held.
+    /// Like [`Proxy::hold_only`], but holds only the responses.
     pub fn hold_only_response(&self, exchange: usize) {
         let connection = Some(self.capture().exchanges[exchange].connection);
         self.open_gate(|gate| gate.held_responses_of = connection);

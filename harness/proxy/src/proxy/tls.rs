@@ -10,8 +10,8 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::certificates::authority;
 
-/// In order of preference. A client that offers both is given HTTP/1.1, which the trace decodes.
-/// gRPC clients offer only HTTP/2.
+/// The ALPN protocols, in order of preference. HTTP/1.1 is first because the trace decodes it. gRPC
+/// clients offer only HTTP/2.
 const PROTOCOLS: [&[u8]; 2] = [b"http/1.1", b"h2"];
 
 #[derive(Clone)]

@@ -11,7 +11,7 @@ use super::message::{Announces, Dialogue, Hosts, Redirect};
 /// The fields of a response to `hello` that name members of a replica set.
 const MEMBERS: [&[u8]; 5] = [b"hosts", b"passives", b"arbiters", b"primary", b"me"];
 
-/// A response that is longer than this many bytes is forwarded as it arrives, and is not rewritten.
+/// The size limit for rewriting, in bytes. A longer response is forwarded unchanged.
 const MAX_HELD: usize = 1 << 20;
 
 /// Cuts the server's stream into whole responses, so that each can be rewritten.
@@ -20,9 +20,9 @@ pub(super) struct Rewriter {
     /// The bytes that the client has not received yet, and their position in the stream.
     held: Vec<u8>,
     start: u64,
-    /// The client has received the start of the current response.
+    /// Whether the client has already received the start of the current response.
     is_streaming: bool,
-    /// Where each response that the last read has completed ends.
+    /// The end position of each response that the last read completed.
     pub ends: Vec<(u64, Announces)>,
 }
 

@@ -39,8 +39,8 @@ pub(super) fn describe(body: &[u8]) -> String {
     text::redacted(body)
 }
 
-/// Shows the version and the `spec` of a declarative resource, or the `reason` why it was refused.
-/// Its other fields would fill the line.
+/// Describes a declarative resource by its version and `spec`, or by the `reason` why it was
+/// refused. The other fields are omitted to keep the trace line short.
 fn describe_resource(object: &Object) -> Option<String> {
     let metadata = object.get("metadata")?.as_object()?;
     let Some(spec) = object.get("spec").and_then(Value::as_object) else {

@@ -107,7 +107,7 @@ pub(super) fn map_strings(
     (read == document.len()).then(|| sized(&changed))
 }
 
-/// Takes the document that comes next, with its length.
+/// Consumes the next BSON document, including its length prefix.
 pub(super) fn document<'a>(input: &mut Fields<'a>) -> Option<&'a [u8]> {
     let length = Fields(input.0)
         .little_endian(4)
@@ -173,7 +173,7 @@ fn value(kind: u8, input: &mut Fields, depth: usize) -> Option<String> {
     })
 }
 
-/// A Decimal128, which has a sign, a biased exponent of 14 bits and a coefficient of 113 bits.
+/// Formats a Decimal128: a sign, a biased exponent of 14 bits and a coefficient of 113 bits.
 fn decimal(bits: u128) -> String {
     const BIAS: i32 = 6176;
     let sign = if bits >> 127 == 1 { "-" } else { "" };

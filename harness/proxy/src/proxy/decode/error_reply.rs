@@ -46,9 +46,9 @@ pub enum ErrorReply {
 pub(crate) struct Substitute {
     pub to_server: Vec<u8>,
     pub to_client: Vec<u8>,
-    /// The connection is closed after the reply.
+    /// Whether the proxy closes the connection after the reply.
     pub closes: bool,
-    /// The connections on which the client monitors this server are closed too.
+    /// Whether the proxy also closes the connections on which the client monitors this server.
     pub ends_monitors: bool,
 }
 
@@ -57,7 +57,7 @@ const MISCONF: &str = "MISCONF Errors writing to the AOF file: No space left on 
 const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 const EXECABORT: &str = "EXECABORT Transaction discarded because of previous errors.";
 const SERIALIZATION_FAILURE: &str = "could not serialize access due to concurrent update";
-/// Marks the error that stands for the failure of a `COMMIT`.
+/// The text that marks the error with which the proxy simulates a failed `COMMIT`.
 const FAILED_COMMIT: &str = "fencepost-failed-commit";
 
 /// Commands that every Redis replica refuses.
@@ -155,8 +155,8 @@ impl ErrorReply {
     }
 }
 
-/// Many drivers retry `READONLY` by themselves, so a single one would never reach the lock's code.
-/// A server that cannot write to its disk refuses the same commands, with `MISCONF`.
+/// Builds the error for a refused Redis command. A single refused write gets `MISCONF`, because
+/// many drivers retry `READONLY` themselves and would hide it from the lock's code.
 fn redis_error(writes: bool, lasting: bool) -> Vec<u8> {
     let text = match (writes, lasting) {
         (true, true) => READONLY,
@@ -179,7 +179,7 @@ fn redis_transaction(commands: usize, refused: u64, error: &[u8]) -> Vec<u8> {
     [requests, redis("err", EXECABORT)].concat()
 }
 
-/// A script that responds with an error or a status.
+/// Builds a request for a Lua script that makes Redis respond with an error or a status.
 fn redis(kind: &str, text: &str) -> Vec<u8> {
     let script = format!("return {{{kind}=\"{text}\"}}");
     format!(

@@ -12,7 +12,7 @@ use super::{etcd, protobuf, text};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const MAX_STREAMS: usize = 1024;
-/// On a stream with more unanswered messages, the oldest are forgotten.
+/// The most unanswered messages that are tracked per stream. The oldest are dropped first.
 const MAX_UNANSWERED: usize = 1024;
 
 /// The messages of a method whose name contains one of these words are hidden.
@@ -68,7 +68,7 @@ struct Stream {
     requests: Messages,
     responses: Messages,
     unanswered: VecDeque<u64>,
-    /// The server has sent its headers.
+    /// Whether the server has sent its response headers.
     has_headers: bool,
 }
 

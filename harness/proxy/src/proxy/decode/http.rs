@@ -13,10 +13,10 @@ use super::{body, text};
 const MAX_HEADERS: usize = 128;
 const CONDITIONS: [&str; 2] = ["If-Match", "If-None-Match"];
 const TARGET_WIDTH: usize = 70;
-/// A longer path is shown by its last two segments.
+/// The longest path that the trace shows in full. A longer one keeps its last two segments.
 const PATH_WIDTH: usize = 48;
 
-/// The piece of a message that comes next.
+/// The part of an HTTP message that the parser expects next.
 #[derive(Clone, Copy, Default)]
 enum Next {
     #[default]
@@ -148,7 +148,7 @@ pub(super) struct Http {
     /// The request whose response is being read.
     answering: Pending,
     status: u16,
-    /// Its `ETag` header, as the trace shows it.
+    /// The response's `ETag` header, formatted for the trace.
     etag: String,
     websocket: Option<WebSocket>,
 }

@@ -42,9 +42,9 @@ enum Next {
 }
 
 pub(super) struct Frames {
-    /// The position of the current frame.
+    /// The position of the current frame in the connection's byte stream.
     pub start: u64,
-    /// The stream of the current frame.
+    /// The HTTP/2 stream id of the current frame.
     pub stream: usize,
     next: Next,
     kind: u8,

@@ -1,10 +1,10 @@
 //! Lets a decoder consume a byte stream as whole lines and fixed-length blocks, even if one of them
 //! arrives in several socket reads.
 
-/// Bytes that are kept of a line, block or message. The rest is skipped.
+/// How many bytes of a line, block or message the decoder keeps. The rest is skipped.
 pub(super) const KEPT: usize = 16 << 10;
 
-/// Why a protocol cannot continue.
+/// Why a protocol's decoder cannot continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
     /// The bytes of this read are used up, and more are needed.
@@ -13,7 +13,7 @@ pub(super) enum Stop {
     Undecodable,
 }
 
-/// Gives up on the connection unless `condition` holds.
+/// Stops decoding the connection unless `condition` holds.
 pub(super) fn require(condition: bool) -> Result<(), Stop> {
     condition.then_some(()).ok_or(Stop::Undecodable)
 }
@@ -31,7 +31,7 @@ pub(super) struct Partial {
     kept: Vec<u8>,
 }
 
-/// One read of a stream.
+/// The bytes of one read from a stream, which a decoder consumes piece by piece.
 pub(super) struct Input<'a> {
     rest: &'a [u8],
     partial: &'a mut Partial,
@@ -116,7 +116,7 @@ impl<'a> Fields<'a> {
         Some(length.and_then(|length| self.take(length.min(self.0.len()))))
     }
 
-    /// A string that follows its length. Null is returned as empty.
+    /// Reads a length-prefixed string. A null string is returned as empty.
     pub(super) fn string(&mut self) -> Option<&'a [u8]> {
         self.nullable().map(Option::unwrap_or_default)
     }

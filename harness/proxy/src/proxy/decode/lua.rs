@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::text;
 
-/// A client that builds a script for each call would otherwise fill the memory.
+/// The most scripts that are remembered, in case a client builds a new script for each call.
 const MAX_SCRIPTS: usize = 4096;
 
 /// The description of each script by its digest. One client's script serves all of them, so all
@@ -26,7 +26,7 @@ pub(super) fn describe(script: &[u8]) -> String {
     calls
 }
 
-/// The start of the digest, if no proxy has seen its script.
+/// Describes the script with this digest, or returns the digest's start if the script is unknown.
 pub(super) fn describe_digest(digest: &[u8]) -> String {
     let known = SCRIPTS.lock().get(&digest.to_ascii_lowercase()).cloned();
     known.unwrap_or_else(|| text::escape(&digest[..digest.len().min(8)]))

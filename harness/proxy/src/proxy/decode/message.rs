@@ -11,39 +11,37 @@ pub const UNDECODED: &str = "bytes";
 /// What a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// It can be part of a lock operation.
+    /// A request that can be part of a lock operation.
     Operation,
-    /// It keeps a session alive, and is sent on a timer.
+    /// A request that is sent on a timer to keep a session alive.
     Keepalive,
-    /// It sets up the connection. Only the operation `connect` disturbs and shows it.
+    /// A request that sets up the connection. Only the `connect` operation disturbs and shows it.
     Handshake,
 }
 
-/// A request from the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Unique on its connection.
+    /// An id that is unique within the request's connection.
     pub id: u64,
-    /// Where it starts in the bytes that were passed to the decoder, or 0 if it started earlier.
+    /// The request's offset in the bytes passed to the decoder, or 0 if it began earlier.
     pub offset: usize,
-    /// Where it ends in those bytes, unless it started earlier.
+    /// The request's end in those bytes, or `None` if it began in an earlier read.
     pub end: Option<usize>,
     pub error_reply: Option<ErrorReply>,
-    /// What identifies it across runs, such as `SET`. It contains no lock name, owner or time.
+    /// A name that is stable across runs, such as `SET`. It has no lock name, owner or time.
     pub command: String,
     /// The command in full, with the script that it runs. Many requests share the command `EVAL`.
     pub signature: String,
     /// One line for the trace, without credentials.
     pub text: String,
     pub purpose: Purpose,
-    /// Its body is still to come, and [`Decoder::completed`] will have the whole text.
+    /// Whether the body has yet to arrive. [`Decoder::completed`] then returns the whole text.
     pub is_partial: bool,
 }
 
-/// A message from the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Response {
-    /// The [`Request::id`] that it answers, or `None` for a notification.
+    /// The [`Request::id`] of the matching request, or `None` for a notification.
     pub request: Option<u64>,
     /// One line for the trace, without credentials.
     pub text: String,
@@ -51,8 +49,8 @@ pub(crate) struct Response {
 
 /// The state of one connection. Each method is called with the bytes of one read.
 pub(crate) trait Decoder: Send {
-    /// The requests that these bytes identify. A request is reported no later than with its last
-    /// byte, so that the proxy can hold it before the server acts on it.
+    /// Decodes the requests in these bytes. A request is reported no later than with its last byte,
+    /// so that the proxy can hold it before the server acts on it.
     fn requests(&mut self, bytes: &[u8]) -> Vec<Request>;
 
     /// The whole text of the partial request, if the last read ended it.
@@ -69,7 +67,7 @@ pub(crate) trait Decoder: Send {
         bytes.into()
     }
 
-    /// The bytes that are held back, when the server has closed the connection.
+    /// Returns the bytes that are still held back, once the server has closed the connection.
     fn rest_for_client(&mut self) -> Vec<u8> {
         Vec::new()
     }
@@ -83,14 +81,14 @@ pub(crate) trait Decoder: Send {
 /// Pairs of a host or a port, and its replacement.
 pub(super) type Hosts = [(String, String)];
 
-/// Where the client of one connection is sent.
+/// The addresses that replace the servers' own in the responses on one connection.
 pub(crate) struct Redirect<'a> {
     /// The proxy's address for the server of this connection.
     pub listener: SocketAddr,
     pub hosts: &'a Hosts,
 }
 
-/// Which addresses a response announces, if only its request or its channel shows that.
+/// The kind of addresses in a response, where only its request or channel reveals them.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Announces {
     #[default]
@@ -109,7 +107,7 @@ pub(crate) trait Dialogue {
         false
     }
 
-    /// What the client gets instead of a whole response.
+    /// Rewrites a complete response for the client, for example to replace servers' addresses.
     fn redirect(&self, _response: &[u8], _: Announces, _to: &Redirect) -> Option<Vec<u8>> {
         None
     }

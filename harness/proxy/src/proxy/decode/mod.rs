@@ -42,7 +42,6 @@ use protocol::{Output, Protocol};
 pub(crate) use reads::is_read;
 use sniff::Sniffed;
 
-/// A decoder for a new connection. It picks the protocol from the client's first bytes.
 pub(crate) fn new() -> Box<dyn Decoder> {
     Box::new(Detecting {
         state: State::Sniffing(Vec::new()),

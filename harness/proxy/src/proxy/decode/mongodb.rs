@@ -10,7 +10,7 @@ use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::{announce, bson, text};
 
 const HAS_CHECKSUM: usize = 1;
-/// In a request, this flag means that there is no response.
+/// The message flag with which a request declares that it expects no response.
 const MORE_TO_COME: usize = 2;
 
 const HANDSHAKES: &str =
@@ -86,8 +86,8 @@ fn fields(mut sections: Fields<'_>) -> (&[u8], Vec<(String, String)>) {
     (body, [bson::fields(body), sequences].concat())
 }
 
-/// The label that a server gives the error of a command. Only a driver on a replica set or a
-/// sharded cluster numbers its writes.
+/// The label that a real server would attach to this command's error. It depends on whether the
+/// write has a transaction number, which drivers send only to replica sets and sharded clusters.
 fn error_label(command: &str, body: &[u8]) -> Option<&'static str> {
     bson::field(body, "txnNumber")?;
     let ends_transaction = matches!(command, "committransaction" | "aborttransaction");

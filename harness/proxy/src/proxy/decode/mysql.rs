@@ -59,7 +59,7 @@ struct Pending {
 /// A result set that is being read.
 struct Rows {
     of: Pending,
-    /// Packets that come before the first row.
+    /// The number of packets that are still expected before the first row.
     missing: usize,
     types: Vec<u8>,
     shown: String,

@@ -13,10 +13,10 @@ const CANCEL_REQUEST: i32 = 80_877_102;
 const SSL_REQUEST: i32 = 80_877_103;
 const GSS_REQUEST: i32 = 80_877_104;
 
-/// Prepared statements that are remembered. Others are shown as `EXECUTE`.
+/// The most prepared statements that are remembered. Further ones are shown as `EXECUTE`.
 const MAX_STATEMENTS: usize = 4096;
 
-/// Parameter types that are remembered for each statement. A trace has no room for more values.
+/// The most parameter types that are remembered per statement. A trace has no room for more.
 const MAX_TYPES: usize = 32;
 
 /// The type of the messages before startup, which have no type byte.
@@ -321,7 +321,7 @@ impl Postgres {
     }
 }
 
-/// How this command can fail. Of those that begin or end a transaction, only a plain commit can.
+/// The error reply for this command. Among transaction commands, only a plain commit has one.
 fn error_reply(command: &str) -> Option<ErrorReply> {
     let command = command.to_ascii_uppercase();
     match command.split([' ', ';']).collect::<Vec<_>>()[..] {
@@ -377,7 +377,7 @@ fn describe_values(
     list
 }
 
-/// A message can quote the statement, so it is left out if the statement is secret.
+/// Describes an error. Its message is omitted if the statement is secret, since it may quote it.
 fn describe_error(mut fields: Fields, secret: bool) -> String {
     let (mut code, mut message) = (String::new(), String::new());
     while let [kind, value @ ..] = fields.c_string() {

@@ -4,7 +4,7 @@ use super::input::Fields;
 use super::text;
 
 const MAX_DEPTH: usize = 8;
-/// Shorter runs of printable bytes in binary data are likely to be accidents.
+/// The fewest consecutive printable bytes in binary data that count as a string.
 const SHORTEST_RUN: usize = 6;
 
 enum Field<'a> {

@@ -6,7 +6,7 @@ use super::input::{Input, Stop};
 use super::message::{Announces, Dialogue, Purpose, Request, Response};
 use super::text;
 
-/// Unanswered requests that a protocol tracks before it gives up on the connection.
+/// The most unanswered requests that a decoder tracks before it stops decoding the connection.
 pub(super) const MAX_PENDING: usize = 1 << 16;
 
 /// The state machine of a known protocol. Each call consumes one piece of a stream, such as a
@@ -29,7 +29,7 @@ pub(super) struct Output {
     pub requests: Vec<Request>,
     pub completed: Option<String>,
     pub responses: Vec<Response>,
-    /// What the last response contains.
+    /// The kind of addresses that the last response announces.
     pub announces: Announces,
 }
 
@@ -57,7 +57,7 @@ impl Output {
         self.last_id
     }
 
-    /// Adds what identifies its script to the signature of the last request.
+    /// Appends the description of a script to the signature of the last request.
     pub(super) fn runs_script(&mut self, script: &str) {
         if let Some(request) = self.requests.last_mut() {
             request.signature += script;
@@ -82,7 +82,7 @@ impl Output {
         }
     }
 
-    /// Gives the last request its whole text.
+    /// Supplies the full text of the last request, once its body has arrived.
     pub(super) fn complete(&mut self, text: &str) {
         let text = text::line(text, text::REQUEST_WIDTH);
         match self.requests.last_mut() {

@@ -9,7 +9,7 @@ use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::{announce, lua, text};
 use crate::passwords::HIDDEN;
 
-/// Scalars that are kept of one message.
+/// The most scalar values that are kept of one message.
 const MAX_SCALARS: usize = 32;
 const MAX_DEPTH: usize = 32;
 
@@ -370,7 +370,7 @@ fn describe_reply(message: &Message) -> String {
     list
 }
 
-/// An error can quote the command's arguments, so only its code is shown.
+/// Describes the reply to a secret command. An error shows only its code, as it may quote secrets.
 fn describe_secret_reply(message: &Message) -> String {
     match (message.kind, message.scalar(0)) {
         (b'+', b"OK") => "OK".into(),

@@ -3,8 +3,8 @@
 use super::text;
 
 const SQL_WIDTH: usize = 140;
-/// The least width to which the text before a statement's condition is shortened. That text gives
-/// way first, because the condition decides who gets a lock.
+/// The minimum width of the text before a SQL statement's condition. That text is shortened first,
+/// because the condition decides who gets a lock.
 const HEAD_WIDTH: usize = 64;
 const CONDITION_WIDTH: usize = 240;
 

@@ -72,7 +72,7 @@ pub(super) fn shorten(text: &str, width: usize) -> String {
     }
 }
 
-/// One line of at most `width` characters.
+/// Formats `text` as one line of at most `width` characters.
 pub(super) fn line(text: &str, width: usize) -> String {
     shorten(&escape(mask_known(text.trim()).as_bytes()), width)
 }
@@ -82,7 +82,7 @@ pub(super) fn redacted(bytes: &[u8]) -> String {
     escape(&mask_bytes(bytes))
 }
 
-/// A key, value or other argument of a request.
+/// Formats a key, value or other argument of a request for the trace.
 pub(super) fn argument(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "\"\"".into();
@@ -146,7 +146,7 @@ pub(super) fn is_printable(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| !text.contains(char::is_control))
 }
 
-/// Stands in for bytes that may contain credentials. Only a lock name in them is shown.
+/// Returns a placeholder for bytes that may contain credentials. It shows only their lock name.
 pub(super) fn hidden(bytes: &[u8]) -> String {
     match find_lock_name(bytes) {
         Some(name) => format!("{HIDDEN} {}", escape(&bytes[name])),
