@@ -36,7 +36,7 @@ pub struct Plan {
     pub ttl: Option<Duration>,
     /// The warm-up time, which is not measured.
     pub warm: Duration,
-    /// The measured time.
+    /// The duration of the measurement, after the warm-up.
     pub length: Duration,
 }
 
@@ -45,11 +45,10 @@ const WAIT: Duration = Duration::from_secs(30);
 /// How long a client waits after a failure before it retries.
 const AGAIN: Duration = Duration::from_millis(5);
 
-/// The measurements of one turn.
+/// The results of one measurement (a turn) of one service.
 pub struct Outcome {
     /// The number of acquire-release cycles that finished within the turn.
     pub cycles: u64,
-    /// Calls that failed.
     pub failures: u64,
     /// The error of the first failed call.
     pub why: Option<String>,

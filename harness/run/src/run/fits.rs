@@ -93,8 +93,8 @@ fn allow(s: &mut Scenario, excuse: Excuse) {
     }
 }
 
-/// Relaxes a scenario whose service `--system` has replaced. It allows excuses, which the checker
-/// applies to each violation. Returns notes on the checks that the new service need not exercise.
+/// Relaxes a scenario whose service `--system` has replaced, so that the checker may excuse
+/// violations that the new service does not promise to prevent. Returns notes on the waived checks.
 pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     let mut why = Vec::new();
     allow(s, Excuse::Crash);

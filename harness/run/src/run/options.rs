@@ -10,7 +10,6 @@ use super::core::Figures;
 use crate::scenario::Scenario;
 use crate::system::{System, SystemError, Usage};
 
-/// The inputs of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub scenario: Scenario,
@@ -29,10 +28,9 @@ pub struct Options {
     pub undemanded: Vec<String>,
 }
 
-/// The results of a run.
 pub struct Report {
     pub dir: PathBuf,
-    /// The summary with which its reports begin. It is empty if they could not be written.
+    /// The summary at the top of the run's reports. It is empty if they could not be written.
     pub digest: Digest,
     pub verdict: VerdictFile,
     pub figures: Figures,

@@ -159,7 +159,7 @@ fn image(options: &Options, node: &NodeSpec) -> String {
     }
 }
 
-/// Masks before it quotes, because quoting can hide where a password begins and ends.
+/// Formats a command line. Secrets are masked first, because quoting can hide their boundaries.
 fn command_line(words: &[String]) -> String {
     quoting::shell(&passwords::mask_words(words))
 }

@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use crate::host::Running;
 use crate::system::Service;
 
-/// Reports the only server of a service as its leader.
+/// A leader query for a service with one server, which always reports that server.
 pub(crate) struct OnlyServer;
 
 #[async_trait]

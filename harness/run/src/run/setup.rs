@@ -27,7 +27,7 @@ use crate::system::System;
 use crate::testbed::env::FaultEnv;
 use crate::testbed::{self, RunError, Testbed, programs};
 
-/// A run's folder, processes and addresses.
+/// The folder, processes and addresses of one run.
 pub(crate) struct Setup {
     pub folder: RunFolder,
     pub file: RunFile,
@@ -307,7 +307,7 @@ impl Setup {
         )))
     }
 
-    /// The environment through which faults act on the run.
+    /// Builds the `FaultEnv` through which faults reach the run's servers and workers.
     pub(crate) fn env(
         &self,
         options: &Options,

@@ -17,7 +17,7 @@ use crate::run::promised::Promised;
 use crate::scenario::{Workload, longest};
 use crate::worker::Link;
 
-/// The settings of a scenario that the core needs. Integer times are in nanoseconds.
+/// The scenario settings that the event loop (the core) needs. Integer times are in nanoseconds.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub seed: u64,
@@ -31,7 +31,7 @@ pub(crate) struct Settings {
     /// The lease of the `[story]` lock. It also sets the interval between pings.
     pub ttl: Duration,
     pub timeout: Duration,
-    /// How long an operation may wait for a grant that is in jeopardy.
+    /// How long an operation may wait while the client is unsure whether its grant is still valid.
     pub grace: Duration,
     /// The timeout for a worker's response to `init`, at the start and after a restart.
     pub start_timeout: i64,
@@ -52,7 +52,7 @@ pub(crate) struct Settings {
     pub log_dir: std::path::PathBuf,
 }
 
-/// A kind of cycle of the load.
+/// One kind of acquire-release cycle in the background load.
 #[derive(Clone, Debug)]
 pub(crate) struct Kind {
     /// The frequency of this kind, relative to the other kinds.
@@ -84,7 +84,7 @@ pub(crate) struct StoryClients {
     pub pause: Span,
     /// Whether the release is repeated before the next cycle.
     pub again: bool,
-    /// A holder works until it loses the lock or the load ends.
+    /// Whether a holder keeps working until it loses the lock or the load ends.
     pub election: bool,
 }
 
@@ -99,8 +99,8 @@ impl Settings {
         (wait + work + self.grace + self.timeout * 3 + Duration::from_secs(2)).as_nanos() as i64
     }
 
-    /// The time within which a working service grants its first lock, in nanoseconds. An acquire
-    /// that waits has not failed.
+    /// The time within which a working service must grant its first lock, in nanoseconds. Until
+    /// then, a waiting acquire has not failed.
     pub(crate) fn first_grant(&self) -> i64 {
         (self.timeout + Duration::from_secs(1)).as_nanos() as i64
     }
@@ -144,7 +144,6 @@ pub(crate) enum Command {
     Fail(String),
 }
 
-/// A handle for sending commands to the core.
 #[derive(Clone)]
 pub(crate) struct CoreHandle {
     commands: mpsc::Sender<Command>,
@@ -164,11 +163,11 @@ impl CoreHandle {
     }
 }
 
-/// Why a run ends early.
+/// The reasons, if any, for which a run ends early.
 #[derive(Default)]
 pub(crate) struct Early {
     pub interrupted: bool,
-    /// The violated check that ends it.
+    /// The violated check that ends the run.
     pub stopped_by: Option<&'static str>,
     /// The first thing that went wrong with the harness or a worker.
     pub failure: Option<String>,

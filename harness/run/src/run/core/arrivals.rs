@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
-/// A cycle that is due.
+/// A lock cycle whose scheduled start time has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Arrival {
     /// The intended start. Latency counts from here, even if no client was free.
@@ -24,7 +24,7 @@ pub(crate) struct Arrivals {
     drawn: u64,
     next: Option<Arrival>,
     start: i64,
-    /// Arrivals that are due, but have no client yet.
+    /// The cycles that are due, but have not been given to a client yet.
     waiting: VecDeque<Arrival>,
 }
 

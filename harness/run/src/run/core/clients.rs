@@ -24,7 +24,7 @@ pub(crate) struct Clients {
     jobs: Jobs,
     rng: ChaCha8Rng,
     next_process: u64,
-    /// A value that no one has written yet.
+    /// The next value to write to the store. Each value is written only once.
     next_value: i64,
 }
 
@@ -36,8 +36,7 @@ impl Index<usize> for Clients {
     }
 }
 
-/// How many times in one lease a prober tries a lock, and a keeper checks whether it has lost its
-/// own.
+/// How often per lease a [`Role::Prober`] tries a lock, and a [`Role::Keeper`] checks its own.
 const PROBES_PER_LEASE: u32 = 8;
 
 fn held_lock(worker: usize) -> Arc<str> {
@@ -103,7 +102,7 @@ impl Clients {
         self.next_process
     }
 
-    /// Whether all clients are idle or parked.
+    /// Whether every client is idle or inactive (parked).
     pub(crate) fn at_rest(&self) -> bool {
         let rests = |s: &Slot| matches!(s.step, Step::Idle | Step::Parked);
         self.slots.iter().all(rests)
@@ -122,7 +121,7 @@ impl Clients {
         there
     }
 
-    /// Parks the clients of a worker that has exited, and forgets their grants.
+    /// Deactivates the clients of a worker that has exited, and forgets their grants.
     pub(crate) fn park(&mut self, worker: usize) {
         for s in self.slots.iter_mut().filter(|s| s.worker == worker) {
             s.step = Step::Parked;
@@ -132,7 +131,7 @@ impl Clients {
         self.idle.retain(|s| slots[*s].worker != worker);
     }
 
-    /// Parks a client that is stuck in a call. It gets no more work unless its worker is restarted.
+    /// Deactivates a client that is stuck in a call, until its worker is restarted.
     pub(crate) fn park_one(&mut self, slot: usize) {
         self.slots[slot].step = Step::Parked;
         self.slots[slot].drop_all();
@@ -236,7 +235,7 @@ impl Clients {
         (self.cfg.ttl / PROBES_PER_LEASE).as_nanos() as i64
     }
 
-    /// Begins the next cycle of a keeper or a prober. Neither uses the store.
+    /// Begins the next cycle of a [`Role::Keeper`] or a [`Role::Prober`]. Neither uses the store.
     fn held_cycle(&mut self, slot: usize, now: i64) -> Op {
         let ttl_ms = self.cfg.ttl.as_millis() as u64;
         let mut ask = Ask {
@@ -295,7 +294,7 @@ impl Clients {
         self.cfg.story.as_ref().is_some_and(|story| story.election)
     }
 
-    /// Makes the selected candidates release their lock instead of doing more work.
+    /// Makes the selected election candidates release their lock instead of doing more work.
     pub(crate) fn end_terms(&mut self, selected: impl Fn(&Slot) -> bool) {
         let candidates = self.slots.iter_mut().filter(|s| s.term.is_some());
         for slot in candidates.filter(|s| selected(s)) {
@@ -336,8 +335,8 @@ impl Clients {
         Some(s.worked(self.next_value))
     }
 
-    /// Records that an operation is sent at `at`, which uses up the value that it writes. Its
-    /// latency counts from `at`, or from when it was due.
+    /// Records that a client sends `op` at time `at`, and marks the value that it writes as used.
+    /// The latency counts from the scheduled time if there is one, and otherwise from `at`.
     pub(crate) fn asks(&mut self, slot: usize, op: &Op, at: i64) {
         if matches!(op, Op::Write(_) | Op::Add(_)) {
             self.next_value += 1;

@@ -31,7 +31,6 @@ impl Holders {
         }
     }
 
-    /// Names of all locks of the load.
     pub(crate) fn locks(&self) -> &[Arc<str>] {
         &self.locks
     }

@@ -17,7 +17,7 @@ use super::slot::{Next, Role};
 use super::timers::Timers;
 use crate::record::events;
 
-/// What a client waits for.
+/// The reason for a client's timer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
     Work,
@@ -30,8 +30,8 @@ pub(crate) struct Load {
     pub figures: Figures,
     pub holders: Arc<Holders>,
     arrivals: Arrivals,
-    /// The clients' timers, each with its slot and process id. A changed process id shows that the
-    /// timer is stale.
+    /// The clients' timers, each with its slot and process id. A timer whose id has changed is
+    /// stale.
     waits: Timers<(Wait, usize, u64)>,
 }
 
@@ -53,7 +53,7 @@ impl Load {
         }
     }
 
-    /// Stops new cycles from arriving, and makes leaders resign.
+    /// Stops scheduling new cycles, and makes elected leaders release their lock.
     pub(crate) fn stop(&mut self) {
         self.arrivals.stop();
         self.clients.end_terms(|_| true);
@@ -250,13 +250,13 @@ impl Load {
         }
     }
 
-    /// The event for a client that continues from its named point.
+    /// The history event for a client that resumes after stopping at a named pause point.
     pub(crate) fn let_go(&self, name: &Arc<str>, slot: usize) -> Event {
         let s = &self.clients[slot];
         events::point(name, &s.key, &BEFORE_STORE_WRITE.into(), s.process, true)
     }
 
-    /// Describes a client's action for the fault schedule.
+    /// Builds a cue, which reports a client's action to the fault schedule to trigger faults.
     fn cue(&self, kind: CueKind, slot: usize) -> Cue {
         let s = &self.clients[slot];
         Cue::new(kind, s.worker as u32, Some(s.key.clone())).owner(s.owner())

@@ -70,15 +70,15 @@ pub(crate) struct Core {
     timers: Timers<Timer>,
     commands: mpsc::Receiver<Command>,
     wakes: Wakes,
-    /// The run is shutting down, so no new cycle or fault starts.
+    /// Whether the run is shutting down, so that no new cycle or fault may start.
     winding_up: bool,
 }
 
-/// A core, and the channels that connect it to the rest of the run.
+/// The run's event loop (the core), and the channels that connect it to the rest of the run.
 pub(crate) struct Wiring {
     pub core: Core,
     pub handle: CoreHandle,
-    /// The actions for the nemesis. The channel closes when the core ends.
+    /// The actions for the fault injector. The channel closes when the core ends.
     pub actions: tokio_mpsc::UnboundedReceiver<Action>,
 }
 
@@ -128,7 +128,7 @@ impl Core {
         self.router.recording.show_to(observer);
     }
 
-    /// Runs until the workers are gone.
+    /// Runs the event loop until every worker has exited.
     pub(crate) fn run(mut self) -> Ending {
         self.router
             .recording

@@ -25,7 +25,7 @@ const OVERTIME: i64 = 30_000_000_000;
 const LATE: i64 = 10_000_000_000;
 /// The time limit for healing all faults.
 const HEALING: i64 = 90_000_000_000;
-/// That limit if a fault changes servers one after another, each with its own timeout.
+/// The time limit for healing if a fault changes servers in turn, each with its own timeout.
 const ROLLING: i64 = 10 * HEALING;
 /// The time limit for the last operations of a run that ends early. `CLOSING` is the limit for
 /// workers to exit.
@@ -36,31 +36,31 @@ const PING_ROUND: i64 = 900_000_000;
 
 /// The conditions of a run that decide when a phase ends. Each is evaluated only if needed.
 pub(crate) trait Standing {
-    /// Every worker has answered `init`.
+    /// Whether every worker has responded to `init`.
     fn ready(&self) -> bool;
-    /// The run must end as soon as it can do so cleanly.
+    /// Whether the run must end as soon as it can do so cleanly.
     fn hurried(&self) -> bool;
-    /// A fault is being injected or healed.
+    /// Whether a fault is being injected or healed.
     fn acting(&self) -> bool;
-    /// A fault that changes one server after another has begun, and may have delayed other faults.
+    /// Whether a fault that changes servers in turn has begun, which may delay other faults.
     fn rolling(&self) -> bool;
-    /// An active fault has not reached its planned end.
+    /// Whether an active fault has yet to reach its planned end.
     fn awaits_end(&self) -> bool;
-    /// A fault is still waiting for its trigger.
+    /// Whether a fault is still waiting for its trigger.
     fn awaits_event(&self) -> bool;
-    /// Acquires fail, and none was ever granted.
+    /// Whether acquires are failing and none was ever granted.
     fn never_granted(&self) -> bool;
-    /// A worker's acquires have not been served since all faults were healed.
+    /// Whether some worker's acquires have not been served since all faults were healed.
     fn unserved(&self) -> bool;
-    /// No client has an operation in progress.
+    /// Whether no client has an operation in progress.
     fn at_rest(&self) -> bool;
-    /// Every worker is gone.
+    /// Whether every worker has exited.
     fn alone(&self) -> bool;
-    /// The history cannot be written, so no request may be sent.
+    /// Whether writing the history has failed, in which case no request may be sent.
     fn mute(&self) -> bool;
 }
 
-/// How a phase ends.
+/// What happens when a phase of the run ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
     /// The run moves to this phase.
@@ -100,7 +100,7 @@ impl Phases {
         self.now
     }
 
-    /// Whether new cycles may begin, which they do from the load until the drain.
+    /// Whether new cycles may begin. They may from the start of the load until the drain phase.
     pub(crate) fn under_load(&self) -> bool {
         (Phase::Load..Phase::Drain).contains(&self.now)
     }

@@ -13,7 +13,7 @@ use nix::sys::time::TimeSpec;
 
 use crate::worker::Session;
 
-/// Wakes the core from another thread.
+/// A handle with which another thread wakes the event loop.
 #[derive(Clone, Debug)]
 pub(crate) struct Waker {
     raised: Arc<AtomicBool>,

@@ -11,7 +11,7 @@ pub(crate) struct Recording {
     recorder: Recorder,
     /// Receives every recorded event, until its receiver is dropped.
     observer: Option<Sender<Event>>,
-    /// The history can no longer be written.
+    /// Whether writing the history has failed.
     mute: bool,
 }
 

@@ -25,7 +25,7 @@ use super::workers::{Silent, Workers};
 use crate::record::events;
 use crate::worker::{Heard, WorkerError};
 
-/// The number of failed acquires after which a run without any served acquire is useless.
+/// A run is abandoned if this many acquires have failed and the service has served none.
 const ENOUGH: u64 = 5;
 
 pub(crate) struct Router {
@@ -215,7 +215,7 @@ impl Router {
         }
     }
 
-    /// Passes a cue to the fault schedule, if the load has begun.
+    /// Reports a client's action (a cue) to the fault schedule, if the load has begun.
     fn cue(&mut self, cue: Option<Cue>) {
         if let Some(cue) = cue
             && let Some(now) = self.phases.since_load(self.recording.now())
@@ -243,7 +243,7 @@ impl Router {
         }
     }
 
-    /// Records a report of the nemesis, and advances the fault schedule.
+    /// Records a report from the fault injector, and advances the fault schedule.
     pub(crate) fn reported(
         &mut self,
         report: &Report,

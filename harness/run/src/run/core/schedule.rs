@@ -17,7 +17,6 @@ pub(crate) struct Schedule {
     nemesis: UnboundedSender<Action>,
     /// The number of injections and heals in progress.
     acting: usize,
-    /// Whether any fault has begun.
     begun: bool,
 }
 
@@ -69,8 +68,8 @@ impl Schedule {
         }
     }
 
-    /// Makes the operation stop at a named point if a fault plan needs that. Here and below, `now`
-    /// is the time since the load began.
+    /// Makes the operation stop at a named pause point if a fault plan needs that. `now` is the
+    /// time since the load began, as in all methods of this type.
     pub(crate) fn stop_at_point(&self, worker: u32, lock: &str, op: &mut Op, now: Duration) {
         let stop_at = match op {
             Op::Write(w) => &mut w.stop_at,
@@ -87,7 +86,7 @@ impl Schedule {
         self.scheduler.on_cue(cue, now)
     }
 
-    /// When the next action is due, unless a cue comes first.
+    /// When the next action is due, unless a client's event triggers one earlier.
     pub(crate) fn next(&self) -> Option<Duration> {
         self.scheduler.next_tick()
     }
@@ -100,7 +99,7 @@ impl Schedule {
         }
     }
 
-    /// Sends an injection or a heal to the nemesis.
+    /// Sends an injection or a heal to the fault injector.
     pub(crate) fn order(&mut self, mut action: Action) {
         if let Action::Install { order } = &mut action {
             order.not_before = Some(Instant::now() + order.ahead);

@@ -21,7 +21,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// Whether it belongs to `load.held`, which the figures and the fault targets leave out.
+    /// Whether the role is one of `load.held`. Statistics and fault targets exclude those clients.
     pub(crate) fn is_of_held_lock(self) -> bool {
         matches!(self, Role::Keeper | Role::Prober)
     }
@@ -33,13 +33,13 @@ pub(crate) enum Step {
     Idle,
     Acquiring,
     Reading,
-    /// It has read, and works until its timer expires.
+    /// The client has read the value, and simulates work until its timer expires.
     Working,
     Writing,
     Releasing,
-    /// It is repeating an earlier release.
+    /// The client is repeating an earlier release.
     ReleasingAgain,
-    /// Its worker is gone.
+    /// The client's worker is not running.
     Parked,
 }
 
@@ -73,9 +73,9 @@ impl Job {
 /// The state of a candidate's cycle in an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Term {
-    /// Once it is granted the lock, it repeats its job.
+    /// The candidate repeats its job for as long as it holds the lock.
     Open,
-    /// It has lost the lock or the load has ended, so its next step is to release.
+    /// The candidate has lost the lock or the load has ended, so its next step is to release.
     Over,
 }
 
@@ -93,13 +93,13 @@ pub(crate) struct Slot {
     pub worker: usize,
     pub client: u32,
     pub role: Role,
-    /// Its process id in the history. It changes after every unknown outcome.
+    /// The client's process id in the history. It changes after every unknown outcome.
     pub process: u64,
     pub step: Step,
-    /// The lock of its current operation.
+    /// The lock of the client's current operation.
     pub key: Arc<str>,
     pub ask: Ask,
-    /// The further locks that this cycle acquires, with the next one last.
+    /// The locks that this cycle has yet to acquire, in reverse order.
     pub more: Vec<Arc<str>>,
     pub job: Job,
     /// How long this cycle works between its read and its write, in nanoseconds.
@@ -108,25 +108,25 @@ pub(crate) struct Slot {
     pub cycle_start: i64,
     /// The time from which the pending operation's latency counts.
     pub op_start: i64,
-    /// Its grants, in the order in which it acquired them.
+    /// The grants that the client holds, oldest first.
     pub held: Vec<Hold>,
-    /// The grant that it released last.
+    /// The grant that the client released last.
     pub released: Option<Hold>,
-    /// Whether that release is repeated before the next cycle of the load.
+    /// Whether the client repeats its last release before its next cycle of the load.
     pub again: bool,
-    /// The value that it last read or wrote.
+    /// The value that the client last read or wrote.
     pub read: Option<Item>,
-    /// How many more times it works and writes under this grant.
+    /// How many more times the client works and writes under this grant.
     pub more_writes: u32,
-    /// `None` unless it is a keeper, or a candidate in an election.
+    /// The state of the client's term, if it is a [`Role::Keeper`] or an election candidate.
     pub term: Option<Term>,
-    /// How many locks it has tried as a prober.
+    /// How many locks the client has tried as a [`Role::Prober`].
     pub probes: usize,
-    /// Nothing was refused in this cycle.
+    /// Whether no operation of this cycle has been refused.
     whole: bool,
 }
 
-/// What a slot does next.
+/// What a client does next.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Next {
     Ask(Op),
@@ -167,12 +167,12 @@ impl Slot {
         }
     }
 
-    /// When the load scheduled this operation. Only its acquires have such a time.
+    /// The time for which the load scheduled this operation. Only acquires are scheduled.
     pub(crate) fn due(&self, op: &Op) -> Option<i64> {
         (self.role == Role::Load && matches!(op, Op::Acquire(_))).then_some(self.cycle_start)
     }
 
-    /// Begins a cycle.
+    /// Begins a cycle, and returns its first acquire.
     pub(crate) fn begin(&mut self, ask: Ask) -> Op {
         self.ask = ask;
         self.held.clear();
@@ -351,7 +351,7 @@ impl Slot {
         Some(Op::Release(old))
     }
 
-    /// Forgets all its grants and planned acquires.
+    /// Forgets the client's grants and planned acquires.
     pub(crate) fn drop_all(&mut self) {
         self.held.clear();
         self.released = None;
@@ -365,7 +365,7 @@ impl Slot {
         Next::Over { whole: self.whole }
     }
 
-    /// The owner of the grant that it acquired last.
+    /// The owner id of the client's most recent grant.
     pub(crate) fn owner(&self) -> Option<Arc<str>> {
         self.held.last().map(|h| h.owner.clone())
     }

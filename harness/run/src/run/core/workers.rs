@@ -20,23 +20,23 @@ use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 /// A worker counts as exited if it is still running this long after closing its output.
 const CLOSED: i64 = 2_000_000_000;
 
-/// What the core knows of one worker.
+/// The state that the event loop tracks for one worker.
 #[derive(Debug, Default)]
 struct Known {
     name: String,
-    /// Its name in the history, such as `w0`.
+    /// The worker's name in the history, such as `w0`.
     process: Arc<str>,
-    /// The ids of the faults that are pausing it.
+    /// The ids of the faults that are pausing the worker.
     pauses: Vec<String>,
-    /// When it last started or resumed.
+    /// When the worker last started or resumed.
     resumed: i64,
     expect_exit: bool,
-    /// It has responded to `init`, and has not exited.
+    /// Whether the worker has responded to `init` and has not exited.
     ready: bool,
-    /// When its output closed, if its exit has not been seen yet.
+    /// When the worker closed its output, if its exit has not been seen yet.
     closed: Option<i64>,
-    /// Whether, since all faults were healed, it was sent an acquire, got a response from the
-    /// service, and was granted a lock.
+    /// Whether the worker was sent an acquire since all faults were healed. `served` and `granted`
+    /// record whether the service then responded, and whether it granted a lock.
     asked: bool,
     served: bool,
     granted: bool,
@@ -44,9 +44,9 @@ struct Known {
 
 /// Why a worker counts as unresponsive.
 pub(crate) enum Silent {
-    /// It closed its output and did not exit.
+    /// The worker closed its output and did not exit.
     Closed,
-    /// It is running, but has left a request unanswered.
+    /// The worker is running, but has left a request unanswered.
     Hangs(WorkerError),
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Workers {
     cfg: Arc<Settings>,
     sessions: Vec<Option<Session>>,
     known: Vec<Known>,
-    /// When to ping each worker for its claims.
+    /// When to next ask each worker which locks it claims to hold.
     pings: Timers<usize>,
 }
 
@@ -81,12 +81,12 @@ impl Workers {
         self.known.len()
     }
 
-    /// Its name in the history.
+    /// A worker's name in the history, such as `w0`.
     pub(crate) fn process(&self, worker: usize) -> &Arc<str> {
         &self.known[worker].process
     }
 
-    /// The name that each worker reported for itself.
+    /// The name that each worker reported in its response to `init`.
     pub(crate) fn names(&self) -> Vec<String> {
         self.known.iter().map(|k| k.name.clone()).collect()
     }
@@ -232,7 +232,7 @@ impl Workers {
         readable
     }
 
-    /// The last moment at which its output was found empty.
+    /// The last moment at which a worker had no unread output.
     pub(crate) fn output_empty(&self, worker: usize) -> Option<Stamp> {
         self.sessions[worker].as_ref()?.output_empty()
     }
@@ -318,7 +318,7 @@ impl Workers {
         Some((asked.slot?, asked.op, error))
     }
 
-    /// Whether its pipe may still have unread output.
+    /// Whether a worker's pipe may still have unread output.
     pub(crate) fn may_speak(&self, worker: usize) -> bool {
         self.sessions[worker]
             .as_ref()
@@ -332,7 +332,7 @@ impl Workers {
         (!self.known[worker].expect_exit).then_some(WorkerError::Died { worker, line, how })
     }
 
-    /// The end of its standard error, for a message.
+    /// The end of a worker's standard error, for an error message.
     pub(crate) fn last_words(&self, worker: usize) -> String {
         last_words(&self.cfg.log_dir.join(format!("worker-{worker}.log")))
             .unwrap_or_else(|| "its standard error is empty".into())
@@ -349,7 +349,7 @@ impl Workers {
             .collect()
     }
 
-    /// Ends its session.
+    /// Drops the session with a worker.
     pub(crate) fn forget(&mut self, worker: usize) {
         self.sessions[worker] = None;
         let known = &mut self.known[worker];
