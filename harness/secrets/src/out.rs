@@ -43,8 +43,8 @@ fn write(to: &mut dyn Write, text: &str) -> std::io::Result<()> {
     to.flush()
 }
 
-/// Escapes what GitHub Actions would obey: `::name::` at the start of a line, and `##[name]`
-/// anywhere. Names and messages from users can end up at the start of a wrapped line.
+/// Escapes GitHub Actions commands: `::name::` at the start of a line, and `##[name]` anywhere.
+/// Names and messages from users can end up at the start of a wrapped line.
 fn without_commands(line: &str) -> String {
     let line = line.replace("##[", "##\\[");
     let rest = line.trim_start().strip_prefix("::");

@@ -28,7 +28,7 @@ const USER_NAMED: [&str; 4] = ["--env", "--param", "env", "params"];
 struct Secret {
     variable: String,
     value: String,
-    /// The value's [`spelling::forms`]. The proxy looks for them in every request.
+    /// The secret's [`spelling::forms`], cached because the proxy searches every request for them.
     forms: Vec<String>,
 }
 
@@ -37,7 +37,7 @@ static SECRETS: RwLock<Vec<Secret>> = RwLock::new(Vec::new());
 /// Words of system files that may be credentials. They are masked only in logs and error messages.
 static SUSPECTS: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
 
-/// The names and paths of systems and scenarios.
+/// The names and paths of systems and scenarios, which [`publish`] has declared not to be secret.
 static PUBLIC: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
 
 /// Declares a name by which results are identified. A secret that is part of such a name is masked
@@ -53,7 +53,7 @@ fn is_masked_anywhere(value: &str) -> bool {
     is_distinctive(value) && !PUBLIC.read().iter().any(|name| name.contains(value))
 }
 
-/// Whether one of the user's settings is a credential. The token of a lock is never a setting.
+/// Whether one of the user's settings is a credential. A setting never holds a fencing token.
 fn is_secret_setting(name: &str, value: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     is_secret(name.as_bytes(), value.as_bytes())
@@ -218,8 +218,8 @@ pub fn learn_withheld(value: &Value) {
     }
 }
 
-/// Finds the known secrets in `text`. A secret that could occur by chance counts only if it starts
-/// one of the `recognised` credentials.
+/// Finds the known secrets in `text`. A secret that could occur by chance, such as `postgres`,
+/// counts only at the start of one of the `recognised` ranges.
 pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     for Secret { value, forms, .. } in SECRETS.read().iter() {
@@ -242,8 +242,8 @@ pub(super) fn find_suspects(text: &[u8]) -> Vec<Range<usize>> {
         .collect()
 }
 
-/// The reference that stands for a secret. An encoded secret gets a variable of its own, because
-/// its reference must resolve to the same spelling.
+/// The reference to an environment variable that replaces a secret in saved text. Each encoding of
+/// a secret gets its own variable, so that the reference resolves to the same spelling.
 pub(super) fn reference(spelled: &str) -> String {
     let variable = || {
         let is_same = |secret: &&Secret| quoted_forms(&secret.value).iter().any(|f| f == spelled);

@@ -67,7 +67,7 @@ pub fn mask(text: &str) -> String {
     String::from_utf8_lossy(&hide(text.as_bytes(), find_in_log(text.as_bytes()))).into()
 }
 
-/// Masks only the secrets of the user's inputs. It suits Fencepost's own text.
+/// Masks only the secrets found in the user's inputs. Use it for text that Fencepost wrote.
 pub fn mask_known(text: &str) -> String {
     String::from_utf8_lossy(&hide(text.as_bytes(), find_known(text.as_bytes()))).into()
 }
@@ -131,8 +131,7 @@ pub fn refer(text: &str) -> String {
     String::from_utf8_lossy(&replace(text.as_bytes(), referred.collect())).into()
 }
 
-/// Applies `change` to the words as one text, because a word may be the value of the option before
-/// it.
+/// Applies `change` to the words as one text, so that it sees each option together with its value.
 fn across(words: &[String], change: fn(&str) -> String) -> Vec<String> {
     let changed = change(&words.join("\0"));
     let changed = changed.split('\0').take(words.len());

@@ -83,7 +83,7 @@ fn until<'a>(text: &'a [u8], ends: &[u8]) -> &'a [u8] {
     text.split(is_end).next().unwrap_or_default()
 }
 
-/// Removes the bytes of this class from the start of `text`, and returns them.
+/// Consumes and returns the leading bytes of `text` that are in `class`.
 fn skip<'a>(text: &mut &'a [u8], class: &[u8]) -> &'a [u8] {
     let length = text.iter().take_while(|byte| class.contains(byte)).count();
     text.split_off(..length).unwrap_or_default()
