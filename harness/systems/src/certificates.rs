@@ -24,7 +24,7 @@ pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     /// The private key of every server certificate.
     server_key: KeyPair,
-    /// Signatures are random, so a certificate is kept to give an address the same one each time.
+    /// The certificate of each address, cached because signing again gives different bytes.
     issued: Mutex<BTreeMap<IpAddr, String>>,
 }
 

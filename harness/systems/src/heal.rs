@@ -21,7 +21,7 @@ use crate::images;
 
 const KILL_WITHIN: Duration = Duration::from_secs(5);
 
-/// What was found and removed.
+/// What a cleanup of abandoned runs found and removed.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize)]
 pub struct Healed {
     /// The abandoned runs that are now fully cleaned up.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// The reports in the folder of a run or a test.
 pub const REPORTS: [&str; 3] = ["report.html", "summary.md", "junit.xml"];
 
-/// How many bytes of a file are searched for a signature.
+/// How many leading bytes of a file are searched for a sign that Fencepost wrote it.
 const HEAD: u64 = 1 << 20;
 
 /// Why a command must not write to a path.
@@ -36,7 +36,7 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> Occupied {
     }
 }
 
-/// The exclusive use of a folder. It ends when this value is dropped or the process dies.
+/// An exclusive lock on a folder. It is released when this value is dropped or the process dies.
 #[derive(Debug)]
 pub struct Claim {
     _lock: File,
@@ -189,7 +189,7 @@ fn is_man_page(text: &str) -> bool {
     text.starts_with(".ie \\n(.g .ds Aq") && text.contains("\n.SH NAME\nfencepost")
 }
 
-/// Makes a name safe as one component of a path. Of a path, only the last component is used.
+/// Makes a name safe as a file name. If `name` is a path, only its last component is used.
 pub fn file_name(name: &str) -> String {
     let name = name.rsplit('/').next().unwrap_or(name);
     let name = name.trim_end_matches(".toml").trim_start_matches('.');

@@ -8,7 +8,7 @@ use bytesize::ByteSize;
 use fencepost_history::read::from_utf16;
 use serde::de::DeserializeOwned;
 
-/// A size limit, because the parser needs many times a file's size in memory.
+/// The size limit of a TOML file. The parser needs many times a file's size in memory.
 const MAX_SIZE: ByteSize = ByteSize::mib(4);
 
 /// An error in a TOML file, printed as `path:line:column: what`.
@@ -131,7 +131,7 @@ fn place(text: &str, offset: usize) -> (usize, usize) {
     (line, column)
 }
 
-/// The candidate nearest to a misspelt word, if one is near enough to be meant.
+/// The candidate that is closest to a misspelt word, if it is close enough to suggest.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     candidates
         .into_iter()

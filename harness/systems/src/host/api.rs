@@ -19,7 +19,6 @@ use super::site::Site;
 use super::spec::{Amend, DataFate, NodeSpec, ProcessSpec};
 use super::unit::{Process, Unit};
 
-/// The settings that a host needs for one run.
 #[derive(Debug, Clone, Default)]
 pub struct HostOptions {
     /// An id that is unique on this machine, used in labels and names. It matches `[a-z0-9-]` and
@@ -42,7 +41,7 @@ pub struct HostOptions {
 /// A machine with which the controller has lost contact.
 #[derive(Debug, Clone)]
 pub struct Lost {
-    /// The last time at which it was known to be alive.
+    /// When the machine was last known to be alive.
     pub heard: std::time::Instant,
     /// One line that names the machine and the cause.
     pub what: String,
@@ -106,7 +105,7 @@ pub trait Host: Send + Sync {
     /// address.
     async fn start_process(&self, spec: ProcessSpec) -> Result<Process, HostError>;
 
-    /// Runs a command with a node's network, files and user, for at most `within`.
+    /// Runs a command with a node's network, files and user, and stops it after `within`.
     async fn run_beside(
         &self,
         index: usize,

@@ -40,7 +40,7 @@ pub(super) fn set_relay(endpoint: &str, address: SocketAddr) {
     }
 }
 
-/// The host names, IP addresses and port of the server behind `address`, if that is the relay's.
+/// Maps a relay address to the host names, IP addresses and port of the external server behind it.
 pub fn behind(address: SocketAddr) -> Option<(Vec<String>, u16)> {
     let servers = SERVERS.lock();
     let server = servers.iter().find(|s| s.relayed_at == Some(address))?;

@@ -29,7 +29,7 @@ enum Step {
     UnitNamespace,
 }
 
-/// Each step and its name, in the order of [`Step`].
+/// Each step of entering the namespaces, with its name, in the order of [`Step`].
 const STEPS: [(Step, &str); 7] = [
     (Step::Probe, "trial in a child process"),
     (Step::Unshare, "unshare"),
@@ -59,7 +59,7 @@ fn at(step: Step) -> impl Fn(Errno) -> Refusal {
     move |errno| Refusal { step, errno }
 }
 
-/// The lines that make this user root in a new user namespace.
+/// The `uid_map` and `gid_map` lines that make this user root in a new user namespace.
 pub(super) struct IdMaps {
     uid: String,
     gid: String,

@@ -15,7 +15,7 @@ use nix::unistd::{Pid, getpid};
 use parking_lot::Mutex;
 use tokio::process::Command;
 
-/// From `fcntl.h`. It selects the signal that replaces SIGIO.
+/// The `fcntl` command, from `fcntl.h`, that selects the signal to send instead of SIGIO.
 const F_SETSIG: libc::c_int = 10;
 
 static PIPES: Mutex<Vec<(Pid, [OwnedFd; 2])>> = Mutex::new(Vec::new());
@@ -23,9 +23,8 @@ static PIPES: Mutex<Vec<(Pid, [OwnedFd; 2])>> = Mutex::new(Vec::new());
 pub(super) struct Lifeline([OwnedFd; 2]);
 
 impl Lifeline {
-    /// Creates a pipe that kills the process group of `command` when it closes. The child sets this
-    /// up before `exec`, so it cannot start a process earlier. It must already lead its group by
-    /// then.
+    /// Creates a pipe whose closing kills the process group of `command`. The child arms it before
+    /// `exec`, so that no descendant can escape. The child must lead its group by then.
     pub(super) fn attach(command: &mut Command) -> io::Result<Lifeline> {
         let (reader, writer) = io::pipe()?;
         let ends = [reader.as_raw_fd(), writer.as_raw_fd()];

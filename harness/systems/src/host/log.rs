@@ -51,8 +51,8 @@ pub fn last_worker_lines(path: &Path) -> Vec<String> {
     }
 }
 
-/// The telling lines of the stack dump in a server's last output, if it has one. Frames
-/// are indented. Go, Java and Rust state the cause before them, and Python after them.
+/// Extracts the cause and the first frames of a stack dump in a server's output. Frames are
+/// indented. Go, Java and Rust print the cause before them, and Python after them.
 pub fn start_of_dump(output: &str) -> Option<Vec<String>> {
     const BEFORE_FRAMES: usize = 4;
     let lines: Vec<&str> = output
@@ -120,7 +120,7 @@ fn tail(path: &Path) -> Vec<String> {
         .collect()
 }
 
-/// A line without colours and other control sequences.
+/// Removes colours and other control sequences from a line.
 fn plain(line: &str) -> String {
     let text = without_colours(line.into()).replace(char::is_control, "");
     crate::passwords::mask(text.trim())

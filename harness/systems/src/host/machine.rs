@@ -83,7 +83,7 @@ impl Machine {
         .await
     }
 
-    /// Records a unit, so that it is killed when the run stops.
+    /// Records a node, worker or store, so that it is killed when the run stops.
     pub(crate) fn note(&self, unit: &Arc<Unit>) -> Result<(), HostError> {
         self.units.lock().push(Arc::clone(unit));
         self.note_pid(unit)

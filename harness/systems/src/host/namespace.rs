@@ -20,7 +20,7 @@ use super::isolate::{self, IdMaps};
 /// If this environment variable is set, a run uses the machine's loopback interface.
 pub const DISABLED_BY: &str = "FENCEPOST_NO_NAMESPACES";
 
-/// What [`enter_run_namespace`] achieved.
+/// The kind of isolation that [`enter_run_namespace`] achieved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Isolation {
     /// The process has its own namespaces, because it is privileged.
@@ -102,7 +102,7 @@ fn private_mounts() {
     }
 }
 
-/// A network namespace that lives as long as this value, whatever runs in it.
+/// A network namespace that stays alive as long as this value, even if no process runs in it.
 #[derive(Debug)]
 pub struct NetNs {
     file: File,
@@ -134,7 +134,7 @@ impl NetNs {
         Ok(Self { file })
     }
 
-    /// A path by which this process can enter it at any later time.
+    /// A path through which this process can enter the namespace later.
     #[must_use]
     pub fn path(&self) -> PathBuf {
         format!("/proc/{}/fd/{}", std::process::id(), self.file.as_raw_fd()).into()

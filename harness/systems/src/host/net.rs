@@ -142,7 +142,7 @@ fn netlink<T>(ask: impl AsyncFnOnce(Handle) -> Result<T, Error>) -> io::Result<T
     })
 }
 
-/// The same on a new thread, because the calling one may run an async runtime.
+/// Like [`netlink`], but on a new thread, because the caller's may be running an async runtime.
 fn netlink_aside<T: Send>(
     ask: impl AsyncFnOnce(Handle) -> Result<T, Error> + Send,
 ) -> io::Result<T> {

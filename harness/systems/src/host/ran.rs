@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of output bytes that are captured.
 pub(super) const OUTPUT: u64 = 1 << 20;
 
-/// The result of a finished command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ran {
     pub ok: bool,

@@ -27,7 +27,7 @@ pub struct Born {
 }
 
 impl Born {
-    /// None if there is no such process.
+    /// Identifies the process that has this pid now, or returns `None` if there is none.
     #[must_use]
     pub fn of(pid: i32) -> Option<Self> {
         let start = Stat::of(pid)?.start;
@@ -81,7 +81,7 @@ pub struct Entry {
     pub file: PathBuf,
 }
 
-/// The entry of a run that is under way.
+/// The entry of a run in progress in the on-disk register, from which a crash is cleaned up.
 #[derive(Debug)]
 pub struct Registration {
     path: PathBuf,

@@ -28,7 +28,7 @@ use super::ran::{OUTPUT, Ran, late};
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Task {
-    /// The descriptor is a listener. Its connections are forwarded to the server `to`.
+    /// Forwards the connections of the listening socket in the descriptor to the server `to`.
     Carry { to: String },
     /// Runs a command, and writes the resulting [`Ran`] to the descriptor.
     Run {

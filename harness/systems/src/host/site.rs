@@ -15,7 +15,7 @@ pub enum NetMode {
     Bridge {
         /// The interface's name in this process's namespace.
         bridge: String,
-        /// This process's own address on it.
+        /// This process's own address on the bridge.
         gateway: Ipv4Addr,
         prefix: u8,
     },
@@ -82,7 +82,7 @@ impl Site {
         self.data_dir.replace("{}", &index.to_string())
     }
 
-    /// Why network faults cannot be installed, if so.
+    /// Why network faults cannot be injected, or `None` if they can.
     #[must_use]
     pub fn no_network_faults(&self) -> Option<&str> {
         match &self.net {

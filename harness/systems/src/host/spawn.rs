@@ -37,7 +37,7 @@ pub(super) struct Launch<'a> {
     pub log: &'a Path,
 }
 
-/// Executes the program. Returns once `exec` succeeded.
+/// Starts the program, and returns once `exec` has succeeded.
 pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError> {
     let log = open_log(l.log)?;
     let mut command = Command::new(l.program);
@@ -124,7 +124,7 @@ struct Inside {
     netns: Option<RawFd>,
     drop_to: Option<super::unprivileged::Drop>,
     parent: i32,
-    /// Its descendants stay in its process tree, even if their parents exit.
+    /// Whether the child adopts orphaned descendants, so that they stay in its process tree.
     adopts_orphans: bool,
 }
 
@@ -177,7 +177,7 @@ async fn keeper_spawn(mut command: Command) -> io::Result<Child> {
         .map_err(|_| io::Error::other("the thread that starts processes has exited"))?
 }
 
-/// Waits for a child in the background. Its unit has a pid until the child exits.
+/// Waits for a child in the background, and clears its unit's pid when it exits.
 pub(super) fn watch_exit(
     unit: &Arc<Unit>,
     mut child: Child,

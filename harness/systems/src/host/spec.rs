@@ -28,7 +28,7 @@ pub struct NodeSpec {
     pub program: String,
     pub args: Vec<String>,
     pub env: BTreeMap<String, String>,
-    /// Written below the data directory before the first start, and again after a wipe.
+    /// Files to write below the data directory before the first start, and again after a wipe.
     pub files: Vec<FileSpec>,
     /// A command such as `initdb`, which must succeed before each start and runs in the node's
     /// environment. It is skipped if its `unless` path exists in the data directory.
@@ -100,7 +100,7 @@ impl NodeSpec {
 pub enum OwnImage {
     /// An image given by name and tag, which is pulled if necessary.
     Named(String),
-    /// Built from Debian packages.
+    /// An image that is built from Debian packages.
     Packages {
         debian: String,
         packages: Vec<String>,
@@ -109,7 +109,7 @@ pub enum OwnImage {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileSpec {
-    /// Relative to the node's data directory.
+    /// The file's path, relative to the node's data directory.
     pub path: PathBuf,
     pub contents: String,
 }
@@ -118,15 +118,15 @@ pub struct FileSpec {
 pub struct Prepare {
     pub program: String,
     pub args: Vec<String>,
-    /// Relative to the data directory.
+    /// The command is skipped if this path exists in the data directory.
     pub unless: PathBuf,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunAs {
-    /// As the same user as the harness, or as root in an image.
+    /// The server runs as the same user as the harness, or as root in an image.
     Same,
-    /// As an unprivileged user, for servers that refuse to run as root.
+    /// The server runs as an unprivileged user, because it refuses to run as root.
     Unprivileged,
 }
 
@@ -135,7 +135,7 @@ pub enum RunAs {
 pub enum DataFate {
     Kept,
     Wiped,
-    /// As it was when [`super::Host::snapshot_node`] was called with this label.
+    /// The data is restored from the [`super::Host::snapshot_node`] copy with this label.
     Snapshot(String),
 }
 
@@ -149,7 +149,7 @@ pub struct ProcessSpec {
 }
 
 impl ProcessSpec {
-    /// `command` is the program, followed by its arguments.
+    /// Builds the spec of a process. `command` is the program, followed by its arguments.
     pub fn of(id: UnitId, command: &[String]) -> ProcessSpec {
         ProcessSpec {
             id,

@@ -15,8 +15,8 @@ use super::id::UnitId;
 use super::namespace::NetNs;
 use super::register::Born;
 
-/// A node, worker or reference store, as faults need to know it. A restart changes its pid, but not
-/// its namespace or address.
+/// A node, worker or reference store that a host runs. A restart changes its pid, but not its
+/// namespace or address.
 #[derive(Debug)]
 pub struct Unit {
     id: UnitId,
@@ -104,7 +104,7 @@ impl Unit {
         self.id
     }
 
-    /// The name that a system gave its node (`redis-0`), or `worker-1`, `witness`.
+    /// The unit's name, such as `redis-0`, `worker-1` or `witness`.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -159,6 +159,6 @@ pub struct Process {
     pub unit: Arc<Unit>,
     pub stdin: ChildStdin,
     pub stdout: ChildStdout,
-    /// Becomes `Some` when the process was reaped.
+    /// The exit status, which becomes `Some` once the process has been reaped.
     pub exit: watch::Receiver<Option<ExitStatus>>,
 }

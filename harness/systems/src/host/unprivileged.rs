@@ -34,7 +34,7 @@ pub(super) fn how() -> Option<Drop> {
     })
 }
 
-/// The owner that a node's data directory needs, if it is not ours.
+/// The uid and gid that must own a node's data directory, if they differ from this process's.
 pub(super) fn owner() -> Option<(u32, u32)> {
     static OWNER: OnceLock<Option<(u32, u32)>> = OnceLock::new();
     *OWNER.get_or_init(|| match how() {

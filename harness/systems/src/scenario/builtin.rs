@@ -11,7 +11,7 @@ pub fn builtin(name: &str) -> Option<&'static str> {
         .map(|(_, text)| *text)
 }
 
-/// All built-in scenarios as (name, text).
+/// The name and text of every built-in scenario.
 pub fn builtins() -> impl Iterator<Item = (&'static str, &'static str)> {
     BUILTIN.iter().copied()
 }

@@ -36,7 +36,7 @@ impl Purpose {
 }
 
 impl Scenario {
-    /// Derived from the expectations and the first fault, so that a new scenario needs no label.
+    /// Derives the scenario's purpose from its expectations and first fault, so it needs no label.
     pub fn purpose(&self) -> Purpose {
         if self.expect.values().any(|e| *e == Expected::Violated) {
             return Purpose::Demonstration;

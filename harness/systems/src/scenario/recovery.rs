@@ -23,8 +23,8 @@ fn start(plan: &mut Plan) -> Option<&mut Span> {
 }
 
 impl Scenario {
-    /// Raises `allow.recovery` and each `serves = "within …"` to `recovery`. Such a fault lasts
-    /// longer by the same amount, so that availability is still tested, and later faults move too.
+    /// Raises `allow.recovery` and each `serves = "within …"` to `recovery`. Faults with `serves`
+    /// are lengthened equally, so that availability is still tested. Later faults are delayed.
     pub fn allow_recovery(&mut self, recovery: Duration) {
         let ttl = self.ttl();
         if longest(&self.allow.recovery, ttl) < recovery {

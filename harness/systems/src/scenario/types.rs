@@ -64,7 +64,7 @@ pub struct Load {
     pub calm: Span,
     /// The kinds of cycle. If it is empty, all cycles use the scenario's settings.
     pub mix: Vec<Kind>,
-    /// Each worker also holds one lock throughout, and tries to take those of the others.
+    /// Whether each worker also holds one lock throughout, and tries to take those of the others.
     pub held: bool,
 }
 
@@ -91,11 +91,11 @@ pub struct Kind {
     pub wait: Option<Span>,
     /// The number of locks that the cycle acquires in turn and then holds together.
     pub holds: u32,
-    /// Whether it acquires those locks in sorted order.
+    /// Whether the cycle acquires its locks in sorted order.
     pub ordered: bool,
-    /// How many times it acquires and releases each lock.
+    /// How many times the cycle acquires and releases each lock.
     pub takes: u32,
-    /// Whether it repeats its release some time later.
+    /// Whether the cycle repeats its release some time later.
     pub again: bool,
 }
 
@@ -126,7 +126,7 @@ pub struct StoryTable {
     pub wait: Span,
     pub pause: Span,
     pub again: bool,
-    /// The clients are candidates, and a holder works until it loses the lock.
+    /// Whether the clients run an election, in which a holder works until it loses the lock.
     pub election: bool,
 }
 

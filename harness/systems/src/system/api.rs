@@ -22,7 +22,7 @@ pub enum SystemError {
     Unknown { name: String, known: String },
     #[error("system {system}: {reason}")]
     Params { system: String, reason: String },
-    /// `within` is zero if a server exited, which ends the wait.
+    /// The service did not become ready. `within` is zero if a server's exit ended the wait.
     #[error("{system} {}: {reason}; see the logs of its nodes", not_ready(.within))]
     NotReady {
         system: String,
@@ -71,7 +71,7 @@ pub trait System: Send + Sync {
         true
     }
 
-    /// How long it may take to serve again after a fault, if the system states that.
+    /// How long the service may take to recover from a fault, if the system declares that.
     fn recovery(&self) -> Option<Duration> {
         None
     }
@@ -131,17 +131,17 @@ pub(super) fn unknown_maintenance(name: &str) -> String {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ServerInfo {
-    /// Its port speaks TLS, with a certificate from the run's authority.
+    /// Whether the server's port uses TLS, with a certificate from the run's authority.
     pub tls: bool,
-    /// Only other servers connect to it, so clients are not given its address.
+    /// Whether only other servers connect to this one, so that clients are not given its address.
     pub internal: bool,
-    /// How to install its program.
+    /// Instructions for installing the server's program.
     pub install: Option<String>,
-    /// The user as which clients log in, if it has one.
+    /// The user as which clients log in, if the server has one.
     pub login: Option<String>,
-    /// How many writes from before its last snapshot it keeps in memory for a slow follower.
+    /// How many writes from before its last snapshot the server keeps for a slow follower.
     pub retained_writes: usize,
-    /// What it logs when it receives a snapshot.
+    /// The text that the server logs when it receives a snapshot.
     pub snapshot_message: Option<String>,
 }
 
@@ -183,7 +183,7 @@ pub(super) fn password(client: &mut Params) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// Reads a system's parameters into its own struct (`deny_unknown_fields` there).
+/// Parses a system's parameters into its own struct, which must have `deny_unknown_fields`.
 pub(crate) fn params<T: serde::de::DeserializeOwned>(
     system: &str,
     params: Params,
@@ -279,7 +279,7 @@ where
     }
 }
 
-/// Gives a request to a server a timeout.
+/// Applies a timeout to a request to a server.
 pub(super) async fn bounded<T>(
     node: SocketAddr,
     within: Duration,
@@ -303,7 +303,7 @@ pub struct SystemEntry {
 
 /// The parameter with which a system states after how many writes it takes a snapshot.
 pub const SNAPSHOT_WRITES: &str = "snapshot_writes";
-/// The number that is assumed if a system states none.
+/// The number of writes between snapshots that is assumed if a system declares none.
 pub const USUAL_SNAPSHOT_WRITES: u64 = 100;
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::{Facts, Params, ServerInfo, Service, System, SystemConf, SystemError,
 use crate::host::{Host, HostKind, NodeSpec, OwnImage, Running, Site};
 use crate::images;
 
-/// The names of these parameters.
+/// The names of the parameters that every system accepts.
 pub(super) const NAMES: [&str; 5] = ["release", "image", "program", "disk_mb", "disk"];
 
 /// Whether a parameter configures a node's disk, and so means the same for every system.
@@ -27,12 +27,12 @@ pub fn is_of_disk(name: &str) -> bool {
 pub(super) struct Common {
     #[serde(skip)]
     system: String,
-    /// On Docker, this selects the image. On the local host, the program on PATH must be this
-    /// release.
+    /// The server release. On Docker it selects the image. Locally, the program on PATH must
+    /// match.
     release: Option<String>,
     /// A third-party image, by name and tag.
     image: Option<String>,
-    /// Replaces the program of the first server, and of those that run the same one.
+    /// A program that replaces that of the first server, and of all servers with the same program.
     program: Option<String>,
     disk_mb: Option<NonZero<u64>>,
     disk: Disk,
@@ -150,7 +150,7 @@ impl System for Configured {
         self.inner.maintain(host, name, node).await
     }
 
-    /// Stops waiting if a server exits. Also checks that the server reports the requested release.
+    /// Waits for the service unless a server exits, and checks that it is the requested release.
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let nodes = self.inner.nodes(host.site());
         let service = tokio::select! {

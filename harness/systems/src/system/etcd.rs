@@ -63,8 +63,8 @@ fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
 
 #[async_trait]
 impl System for Etcd {
-    /// The shortest lease is ⌈1.5 election timeouts⌉ in whole seconds; a lease is revoked at its
-    /// end or up to 0.5 s later, never earlier (server/lease/lessor.go).
+    /// What etcd promises. The shortest lease is 1.5 election timeouts, rounded up to seconds. A
+    /// lease is revoked up to 0.5 s after its end, and never earlier (server/lease/lessor.go).
     fn facts(&self) -> Facts {
         Facts {
             fence: true,
@@ -183,7 +183,7 @@ async fn post(node: SocketAddr, path: &str, body: Value) -> Result<Value, String
     bounded(node, ASK, http::json(node, path, Some(&body))).await
 }
 
-/// The gateway writes 64-bit numbers as text.
+/// Parses a 64-bit number, which etcd's JSON gateway writes as text.
 fn number(value: &Value) -> u64 {
     value.as_str().and_then(|s| s.parse().ok()).unwrap_or(0)
 }
@@ -205,7 +205,7 @@ impl Control {
         (ids.collect(), leader)
     }
 
-    /// The member at a node, as `via` lists it.
+    /// Finds the cluster member that runs on `node`, by asking the server `via`.
     async fn member_at(&self, via: ProcId, node: ProcId) -> Result<Option<Member>, String> {
         let members = self.members(via).await?;
         Ok(members.into_iter().find(|m| m.node == node))

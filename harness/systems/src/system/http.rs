@@ -12,7 +12,7 @@ use crate::certificates::authority;
 /// The most bytes of a response that are read.
 const MAX_BODY: usize = 1 << 20;
 
-/// Returns the body of a 2xx. An `https` server must have a certificate from the run's authority.
+/// Sends a request and returns its 2xx body. An `https` server needs the run's certificate.
 pub(crate) async fn request(
     method: &str,
     url: &str,

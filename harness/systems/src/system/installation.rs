@@ -11,9 +11,9 @@ pub struct Requirement {
     pub program: String,
     /// What this machine lacks, if anything: the program, or a file that it needs.
     pub missing: Option<String>,
-    /// The Debian packages that provide it, if any do.
+    /// The Debian packages that provide the program, if any do.
     pub packages: Vec<String>,
-    /// The system file's own instructions.
+    /// The installation instructions from the system file.
     pub install: Option<String>,
 }
 

@@ -5,7 +5,7 @@ use fencepost_workloads::protocol::Promises;
 
 use crate::system::Facts;
 
-/// What the lock promises. Each of `layers` overrides the service and the layers before it.
+/// Merges the lock's promises. Each of `layers` overrides the service and the earlier layers.
 pub fn merged(service: &Facts, layers: &[&Promises]) -> Facts {
     let mut facts = (layers.iter()).fold(service.clone(), |facts, layer| layer.over(facts));
     // A lease that is added to a service without leases, such as a row with an expiry time,

@@ -31,7 +31,7 @@ struct Raftlock {
     /// The number of initial members, which are the only servers that clients are told about. The
     /// rest wait to be added. The default is all nodes.
     founders: Option<usize>,
-    /// Raft groups that share the name space.
+    /// The number of Raft groups among which the lock names are divided.
     groups: u32,
     lock_delay_ms: u64,
     /// The log size in kilobytes at which a group takes a snapshot.
@@ -258,8 +258,8 @@ impl TransferLeader for Control {
     }
 }
 
-/// The new replica waits under the next free id. A single membership change then adds it and
-/// removes the old one (docs/reference/raftlock.md).
+/// Replaces a member. The new replica starts with the next free id, and one membership change then
+/// adds it and removes the old one (docs/reference/raftlock.md).
 #[async_trait]
 impl Membership for Control {
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String> {

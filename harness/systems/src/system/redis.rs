@@ -145,7 +145,7 @@ pub(super) async fn ready(
     until_ready(system, within, || serving(addr, &None)).await
 }
 
-/// Returns the version of a server that has loaded its data. Until then, it rejects PING.
+/// Returns a server's version, or fails while the server is still loading its data.
 async fn serving(addr: SocketAddr, password: &Password) -> Result<String, String> {
     ask::<()>(addr, password, &["PING"]).await?;
     let info: InfoDict = ask(addr, password, &["INFO", "server"]).await?;

@@ -36,7 +36,7 @@ const PACE: [&str; 6] = [
     "publish-period",
     "500",
 ];
-/// The timeout for one command.
+/// The timeout of one command to a server or sentinel.
 const ASK: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
@@ -324,7 +324,7 @@ async fn is_primary(server: SocketAddr) -> bool {
 
 #[async_trait]
 impl TransferLeader for Control {
-    /// Sentinel chooses the replica; it cannot be told which.
+    /// Asks Sentinel for a failover. `_to` is ignored, because Sentinel chooses the replica.
     async fn transfer(&self, _to: Option<ProcId>) -> Result<(), String> {
         let mut last = String::from("there is no sentinel");
         for sentinel in &self.sentinels {

@@ -19,11 +19,11 @@ const PUBLIC: &str = "name about like client nodes containers compose services n
 pub struct Origin {
     /// The path as it was given.
     pub path: String,
-    /// This is `None` if the file cannot be read again, as with a pipe or a built-in scenario.
+    /// The file's hash, or `None` if it cannot be reread, like a pipe or a built-in scenario.
     pub sha256: Option<String>,
 }
 
-/// `Definition` is a released type that cannot get another field, so the origins are kept here.
+/// The origin of each definition. `Definition` is a released type, so it cannot get a new field.
 static ORIGINS: Mutex<Vec<(Definition, Origin)>> = Mutex::new(Vec::new());
 
 impl Origin {
@@ -33,7 +33,7 @@ impl Origin {
         found.map(|(_, origin)| origin.clone())
     }
 
-    /// The file at `path` as it is now.
+    /// Records the path and the current hash of a file.
     pub fn at(path: &str) -> Origin {
         let bytes = Path::new(path).is_file().then(|| std::fs::read(path));
         let sha256 = bytes.and_then(Result::ok).map(|bytes| {
@@ -45,8 +45,8 @@ impl Origin {
     }
 }
 
-/// Notes the file of a definition. Its servers and hooks may print the values that are withheld,
-/// so those are masked in logs.
+/// Records the file that a definition came from. The values that `run.json` omits are masked in
+/// logs, because servers and hooks may print them.
 pub(super) fn register(definition: &Definition, path: &str) {
     passwords::publish(&definition.name);
     // The worker's command line names the source files that a finding must be able to cite.

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use crate::host::{Host, NodeSpec, UnitId, log};
 
 const POLL: Duration = Duration::from_millis(100);
-/// The output of a server in a container can arrive after its exit status.
+/// The interval for polling a server's log. In a container, output can arrive after the exit.
 const LOG_POLL: Duration = Duration::from_millis(200);
 const LOG_POLLS: usize = 10;
 

@@ -15,12 +15,11 @@ use crate::refusal::{self, Refusal};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Which {
-    /// One that `fencepost list systems` names.
+    /// A built-in system, as listed by `fencepost list systems`.
     Named(String),
     Described(Arc<Definition>),
 }
 
-/// An error in reading a system file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     #[error("cannot read system {path}: {cause}")]
@@ -106,7 +105,7 @@ impl Which {
         std::iter::successors(own, move |file| built_in(&file.like))
     }
 
-    /// `given` and the defaults of a user's file, without those to which it gives its own meaning.
+    /// The `given` parameters plus a system file's defaults, except those that the file redefines.
     pub fn settings(&self, given: &Params) -> Params {
         match self {
             Self::Described(file) => split_params(file, given.clone()).1,

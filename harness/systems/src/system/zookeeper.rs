@@ -26,23 +26,22 @@ const PORT: u16 = 2181;
 const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const JAR: &str = "/usr/share/java/zookeeper.jar";
-/// The ZooKeeper jar includes no logger, and logs nothing without this one.
+/// A logger for the class path. The ZooKeeper jar includes none, and would otherwise log nothing.
 const LOGGER: &str = "/usr/share/java/slf4j-simple.jar";
 const ASK: Duration = Duration::from_secs(1);
 /// The timeout for opening a session and making one request.
 const SESSION: Duration = Duration::from_secs(4);
-/// ZooKeeper silently shortens a session to its maximum, which is 20 ticks by default. With our
-/// short tick, a client would then lose its lock long before the end of the lease that it asked
-/// for.
+/// The `maxSessionTimeout` setting. ZooKeeper silently caps a session at 20 ticks by default. With
+/// our short tick, a client would then lose its lock long before its lease ends.
 const LONGEST_SESSION_MS: u64 = 120_000;
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct ZooKeeper {
     nodes: usize,
-    /// A session lasts at least two ticks.
+    /// ZooKeeper's `tickTime`. A session lasts at least two ticks.
     tick_ms: u64,
-    /// Whether its members can be changed while it runs.
+    /// Whether the cluster's members can be changed while it runs.
     reconfig: bool,
     /// The number of writes between two snapshots, instead of the server's default.
     snapshot_writes: Option<u64>,
@@ -83,7 +82,7 @@ fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
 }
 
 impl ZooKeeper {
-    /// The leader pings its followers twice per tick (`Leader.lead`). A single server has none.
+    /// The interval of the leader's pings: half a tick (`Leader.lead`), or 0 for a single server.
     fn leader_ping_ms(&self) -> u64 {
         if self.nodes > 1 {
             self.tick_ms.div_ceil(2)
@@ -135,7 +134,7 @@ impl ZooKeeper {
         ]
     }
 
-    /// A follower may lag by 2 s and join within 10 s, whatever the tick.
+    /// A node's configuration. A follower may lag by 2 s and join within 10 s, whatever the tick.
     fn conf(&self, site: &Site, index: usize, ids: &[u64]) -> String {
         let tick = self.tick_ms;
         let dir = site.node_data_dir(index);
@@ -164,8 +163,8 @@ impl ZooKeeper {
 
 #[async_trait]
 impl System for ZooKeeper {
-    /// A session ends at the first tick after its timeout. It can also end early, because a
-    /// follower reports a client's requests only when the leader pings it.
+    /// What ZooKeeper promises. A session ends at the first tick after its timeout. It can also end
+    /// early, because a follower reports a client's requests only when the leader pings it.
     fn facts(&self) -> Facts {
         Facts {
             granularity_ms: self.leader_ping_ms().max(1),
@@ -267,7 +266,7 @@ async fn srvr(node: SocketAddr) -> Result<String, String> {
     bounded(node, ASK, async { ask.await.map_err(cause) }).await
 }
 
-/// `leader`, `follower` or `standalone`; None while there is no quorum.
+/// The server's mode (`leader`, `follower` or `standalone`), or `None` while there is no quorum.
 fn mode(text: &str) -> Option<&str> {
     text.lines().find_map(|l| l.strip_prefix("Mode: "))
 }

@@ -32,7 +32,7 @@ pub(crate) struct SavedLogin {
 }
 
 impl Config {
-    /// `DOCKER_CONFIG`, or `~/.docker`.
+    /// The Docker CLI's configuration folder: `DOCKER_CONFIG`, or else `~/.docker`.
     pub(crate) fn dir() -> Option<PathBuf> {
         let in_home = || Some(std::env::home_dir()?.join(".docker"));
         variable("DOCKER_CONFIG")
@@ -40,8 +40,7 @@ impl Config {
             .or_else(in_home)
     }
 
-    /// A missing file is an empty configuration. So is a file that this user may not read, as for
-    /// the Docker CLI.
+    /// Reads `config.json`. Like the Docker CLI, it treats a missing or forbidden file as empty.
     pub(crate) fn read(dir: &Path) -> Result<Self, HostError> {
         Ok(read_json(&dir.join("config.json"))?.unwrap_or_default())
     }
@@ -89,7 +88,7 @@ impl std::fmt::Display for Endpoint {
     }
 }
 
-/// The CLI keeps a context in a folder that is named after the SHA-256 of the context's name.
+/// Reads a Docker context's engine address from the folder named by the SHA-256 of `name`.
 fn context_address(dir: &Path, name: &str) -> Result<String, HostError> {
     let digest = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
     let folder: String = digest.as_ref().iter().map(|b| format!("{b:02x}")).collect();
@@ -129,7 +128,7 @@ fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, HostError> {
     })
 }
 
-/// An empty variable counts as unset.
+/// Reads an environment variable. An empty value counts as unset.
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }

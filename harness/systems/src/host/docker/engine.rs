@@ -13,7 +13,7 @@ use crate::host::error::HostError;
 
 /// The label on everything that a run creates. Its value is the run's id.
 pub const LABEL: &str = "fencepost.run";
-/// Committing an image of some hundred megabytes takes minutes on a busy machine.
+/// The timeout of a Docker request. Committing a large image takes minutes on a busy machine.
 const ANSWER_WITHIN: Duration = Duration::from_secs(600);
 const CONNECT_WITHIN: Duration = Duration::from_secs(60);
 const USE_LOCAL_ENGINE: &str = "select a Docker Engine that runs as root on this machine (`docker context ls`), or use --on local";
@@ -22,7 +22,7 @@ pub(crate) const DATA: &str = "/data";
 /// The SELinux option for a container that uses a file which Fencepost must not relabel, such as
 /// its own binary or the engine's socket. It has no effect without SELinux.
 pub(crate) const NO_SELINUX_LABEL: &str = "label=disable";
-/// Set it to try an engine that [`supported_engine`] would refuse.
+/// The environment variable that allows an engine which [`supported_engine`] would refuse.
 const ANY_ENGINE: &str = "FENCEPOST_ANY_ENGINE";
 
 /// Connects to the engine that the Docker CLI would use, and negotiates the API version.
@@ -33,8 +33,8 @@ pub async fn engine() -> Result<Engine, HostError> {
     connect(&Endpoint::selected()?).await
 }
 
-/// Connects like [`engine`], for a run. Faults need to reach the containers' processes and bridge
-/// from this process.
+/// Connects like [`engine`], but refuses an engine whose container processes and bridge this
+/// process cannot reach, because faults need both.
 pub async fn supported_engine() -> Result<Engine, HostError> {
     let endpoint = Endpoint::selected()?;
     let engine = connect(&endpoint).await?;

@@ -8,7 +8,7 @@ use std::{fs, io};
 /// `again: pause(); goto again` in machine code.
 #[cfg(target_arch = "x86_64")]
 const CODE: (u16, &[u8]) = (62, &[0xb8, 34, 0, 0, 0, 0x0f, 0x05, 0xeb, 0xf7]);
-/// The same with `ppoll(0, 0, 0, 0)`, since there is no `pause`.
+/// The same loop with `ppoll(0, 0, 0, 0)`, because this architecture has no `pause` call.
 #[cfg(target_arch = "aarch64")]
 const CODE: (u16, &[u8]) = (
     183,
@@ -21,7 +21,7 @@ const CODE: (u16, &[u8]) = (
 /// The idle program's path inside a container.
 pub(super) const INSIDE: &str = "/.fencepost-idle";
 
-/// Mounts the file in a container. It is the run's own, so SELinux may relabel it (`z`).
+/// The bind mount of the idle program. The run owns the file, so SELinux may relabel it (`z`).
 pub(super) fn bind(path: &Path) -> String {
     format!("{}:{INSIDE}:ro,z", path.display())
 }

@@ -35,7 +35,7 @@ pub(super) struct Made {
     pub prefix: u8,
 }
 
-/// An address range `[from, to]`.
+/// An inclusive range of IPv4 addresses.
 type Range = (u32, u32);
 
 pub(super) async fn create(docker: &Docker, run_id: &str, bridge: &str) -> Result<Made, HostError> {
@@ -159,7 +159,7 @@ fn routed(destination: Ipv4Addr, mask: Ipv4Addr) -> Option<Range> {
     (mask != 0).then_some((to & mask, to | !mask))
 }
 
-/// How many of each were removed.
+/// The numbers of containers and networks that a cleanup removed.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Removed {
     pub containers: usize,

@@ -18,15 +18,15 @@ use super::idle;
 use crate::host::error::HostError;
 use crate::host::running::address;
 
-/// The maximum number of placeholders. More free addresses than this below a container's own would
-/// mean that other containers have left the network.
+/// The most placeholder containers to start. Needing more would mean that other containers have
+/// left the network.
 const MOST: usize = 16;
 
 pub(in crate::host) struct Seats<'a> {
     pub engine: &'a Engine,
     pub run_id: &'a str,
     pub network: &'a str,
-    /// Any image that is present. None of its programs is run.
+    /// The placeholders' image. Any local image works, because none of its programs is run.
     pub image: &'a str,
 }
 

@@ -7,7 +7,7 @@ pub struct Recipe<'a> {
     pub name: &'a str,
     /// The service's release if there are recipes for several, and otherwise empty.
     pub release: &'a str,
-    /// Debian release that it is built on.
+    /// The Debian release on which the image is built.
     pub base: &'a str,
     pub packages: &'a [&'a str],
     /// The programs that the image provides. They are used for hints if one is missing from PATH.
@@ -65,7 +65,6 @@ impl Recipe<'_> {
     }
 }
 
-/// Looks up a recipe by name.
 #[must_use]
 pub fn recipe_of(name: &str) -> Option<&'static Recipe<'static>> {
     RECIPES.iter().find(|r| r.name == name)

@@ -33,7 +33,7 @@ use super::tls::Tls;
 use crate::host::docker::{self, DATA, Docker, Inside, docker_error};
 use crate::host::{Host, HostError, HostOptions, NodeSpec, Process, Unit, UnitId, data};
 
-/// The maximum bytes of one log in one response.
+/// The most bytes of one log that an agent sends in one response.
 const PIECE: u64 = 256 << 10;
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::host::docker::DATA;
 use crate::host::{DataFate, FileSpec, HostKind, NetMode, NodeSpec, ProcessSpec, Site, UnitId};
 
-/// An agent that does not respond for this long is considered lost. An agent waits twice as long
-/// for its controller.
+/// How long an agent may be silent before it counts as lost. An agent waits twice as long for its
+/// controller.
 pub(crate) const SILENCE: Duration = Duration::from_secs(10);
 const PORT: u16 = 7401;
 /// The offset of the first agent's address in the subnet. Agents use the addresses from here up to
@@ -23,7 +23,6 @@ const FIRST_AGENT: u32 = 768;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Brief {
     pub run_id: String,
-    /// The agents' image.
     pub image: String,
     /// The swarm's ids of the run's engines, `engine:0` first.
     pub engines: Vec<String>,

@@ -24,7 +24,7 @@ const SINCE: &str = "fencepost.since";
 /// The timeout for swarm operations, which normally take seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Labels of the run's network.
+/// The labels of the run's network, which record the run for a later cleanup.
 pub(crate) fn record(brief: &Brief) -> HashMap<String, String> {
     HashMap::from([
         (BRIEF.into(), brief.text()),
@@ -36,7 +36,7 @@ fn now() -> u64 {
     UNIX_EPOCH.elapsed().map_or(0, |d| d.as_secs())
 }
 
-/// Every run, with its age in seconds.
+/// Lists the runs that are recorded in network labels, each with its age in seconds.
 async fn records(docker: &Docker) -> Result<Vec<(Brief, u64)>, HostError> {
     let all = docker.list_networks(None::<ListNetworksOptions>).await;
     let read = |labels: HashMap<String, String>| {

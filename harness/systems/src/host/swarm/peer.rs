@@ -26,7 +26,7 @@ const HEARTBEAT: Duration = Duration::from_millis(250);
 
 pub(crate) struct Peer {
     pub agent: Agent,
-    /// The agent exits when this connection is closed.
+    /// The connection that keeps the agent alive. The agent exits when it is closed.
     stay: Mutex<Option<Wire>>,
     logs: PathBuf,
     /// The number of bytes fetched so far from each log.

@@ -24,7 +24,6 @@ pub(crate) const SOCKET: &str = "/var/run/docker.sock";
 pub(crate) const SECRET: &str = "/run/secrets/fencepost";
 pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// An engine of the swarm.
 pub(crate) struct Member {
     pub id: String,
     pub name: String,
@@ -33,7 +32,7 @@ pub(crate) struct Member {
     pub ready: bool,
 }
 
-/// All engines: this machine's first, the others by name.
+/// Lists the swarm's engines: this machine's first, then the others sorted by name.
 pub(crate) async fn members(docker: &Docker) -> Result<Vec<Member>, HostError> {
     let info = docker.info().await.map_err(|e| docker_error("info", &e))?;
     let manager = info.swarm.filter(|s| s.control_available == Some(true));

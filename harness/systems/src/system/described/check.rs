@@ -90,7 +90,7 @@ fn wrong(d: &Definition) -> Wrong {
         .or_else(|| unfilled_in_worker(d))
 }
 
-/// Refuses a key that the other keys leave without an effect.
+/// Finds a key that has no effect because of the other keys.
 fn without_effect(d: &Definition) -> Wrong {
     let (set, is_running) = (d.said(), d.running().is_some());
     let has_packages =
@@ -113,7 +113,7 @@ fn without_effect(d: &Definition) -> Wrong {
     None
 }
 
-/// A worker belongs to no node, and only its variables can have the servers' addresses.
+/// Finds a placeholder that `worker` cannot use. Addresses work only in its leading variables.
 fn unfilled_in_worker(d: &Definition) -> Wrong {
     let mut is_variable = true;
     for word in shlex::split(&d.worker)? {
@@ -136,7 +136,7 @@ pub(super) fn uses_placeholder(d: &Definition, name: &str) -> bool {
     used.any(|used| used == name)
 }
 
-/// The name of a maintenance hook must be usable in the name of a case.
+/// Finds a maintenance hook whose name cannot be part of a case's name.
 fn wrong_maintenance(d: &Definition) -> Wrong {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let is_wrong = |name: &&String| !(1..=40).contains(&name.len()) || !name.chars().all(is_plain);
@@ -145,7 +145,7 @@ fn wrong_maintenance(d: &Definition) -> Wrong {
     said(name, format!("a hook is named {name:?}; {rule}"))
 }
 
-/// Refuses a readiness check that could only time out.
+/// Finds a readiness check that could never succeed.
 fn wrong_readiness(d: &Definition) -> Wrong {
     let too_long = Some(std::time::Duration::from_secs(MAX_RECOVERY_S));
     if d.ready_checks().any(|ready| ready.recovery > too_long) {

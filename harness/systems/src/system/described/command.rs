@@ -27,7 +27,7 @@ pub(super) type Outcome = Result<String, String>;
 pub struct Command {
     pub run: Vec<String>,
     pub on: Place,
-    /// What its output must contain.
+    /// A text that the command's output must contain.
     pub says: Option<String>,
     #[serde(with = "humantime_serde")]
     pub within: Duration,
@@ -36,10 +36,10 @@ pub struct Command {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Place {
-    /// Next to the server, with its network, files and programs.
+    /// The command runs with the server's network, files and programs.
     #[default]
     Node,
-    /// On the controller's machine, which can reach every server.
+    /// The command runs on the controller's machine, which can reach every server.
     Controller,
     /// An HTTP request from this machine. Its words are the method, the URL or path, the body
     /// and the bearer token, of which the last two may be empty.

@@ -139,12 +139,12 @@ impl<'de> Deserialize<'de> for Nodes {
 pub struct Node {
     /// The node's role, which is part of its name and appears in reports.
     pub role: String,
-    /// This and `port` replace the system's keys of the same name.
+    /// The node's program. Like `port`, it overrides the system's key of the same name.
     pub program: String,
     pub port: u16,
     /// Arguments that follow the system's own.
     pub args: Vec<String>,
-    /// These three replace the system's keys of the same name.
+    /// The node's image. Like `packages` and `ready`, it overrides the system's key of that name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -157,10 +157,10 @@ pub struct Node {
     /// The user as which clients log in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login: Option<String>,
-    /// False if clients are not given its address.
+    /// Whether clients are given the node's address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<bool>,
-    /// Whether its port speaks TLS with the run's certificate.
+    /// Whether the node's port uses TLS with the run's certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
     /// Parameters for the worker, with this node's placeholders filled in.
@@ -189,22 +189,22 @@ pub struct First {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Hooks {
-    /// Runs once beside the first node, when all nodes are ready for the first time.
+    /// A command that runs once on the first node, when all nodes are ready for the first time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setup: Option<Command>,
-    /// Must succeed on every node after `setup`, and again after a restart.
+    /// A command that must succeed on every node after `setup`, and again after a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serves: Option<Command>,
     pub leader: Option<Command>,
     pub transfer: Option<Command>,
     pub promote: Option<Command>,
     pub clock: Option<Command>,
-    /// This and the following hooks control remote servers.
+    /// Pauses a remote server. `resume`, `kill` and `start` also control remote servers.
     pub pause: Option<Command>,
     pub resume: Option<Command>,
     pub kill: Option<Command>,
     pub start: Option<Command>,
-    /// This and the following fields are filled by [`move_added_keys`].
+    /// The maintenance tasks by name. [`move_added_keys`] fills this field and the next two.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) maintenance: BTreeMap<String, Command>,
     pub(crate) health_checks: Option<bool>,
@@ -295,7 +295,7 @@ impl Definition {
         })
     }
 
-    /// Whether only the command line can give it a worker.
+    /// Whether the system has no client or worker, so that the command line must supply one.
     pub(crate) fn lacks_client(&self) -> bool {
         self.like.is_empty() && self.client.is_empty() && self.worker.is_empty()
     }

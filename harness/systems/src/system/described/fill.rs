@@ -26,13 +26,13 @@ pub(super) fn role_placeholders(definition: &Definition) -> impl Iterator<Item =
     nodes.map(|node| format!("{}_ip", node.role.replace('-', "_")))
 }
 
-/// What is known of a system before anything runs.
+/// The facts about a system from a file that are known before anything runs.
 #[derive(Clone)]
 pub(crate) struct Known {
     pub definition: Arc<Definition>,
     /// The declared parameters, with their values for this run.
     pub params: Params,
-    /// The system that it inherits from.
+    /// The system that the file's `like` key inherits from.
     pub like: Option<Arc<dyn System>>,
     pub size: usize,
 }
@@ -198,7 +198,7 @@ fn pieces(text: &str) -> Vec<Piece<'_>> {
     all
 }
 
-/// The word of `{word}` at the beginning of a text.
+/// Returns `word` if the text begins with `{word}`.
 fn word(text: &str) -> Option<&str> {
     let inner = text.strip_prefix('{')?;
     let inner = &inner[..inner.find('}')?];
@@ -207,7 +207,6 @@ fn word(text: &str) -> Option<&str> {
         .then_some(inner)
 }
 
-/// The placeholders of a text.
 pub fn names(text: &str) -> impl Iterator<Item = &str> {
     pieces(text).into_iter().filter_map(|piece| match piece {
         Piece::Name(name) => Some(name),

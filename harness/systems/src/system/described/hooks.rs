@@ -50,7 +50,7 @@ struct Hooks {
 const MISSING: &str = "there is no such hook";
 
 impl Hooks {
-    /// Runs the leader hook on these nodes.
+    /// Runs the leader hook on these nodes, to learn which of them claim to be the leader.
     async fn claims_of(&self, nodes: Vec<usize>) -> LeaderClaims {
         let Some(command) = &self.system.definition.hooks.leader else {
             return LeaderClaims::default();

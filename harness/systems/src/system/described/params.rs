@@ -30,7 +30,7 @@ pub(in crate::system) fn split(d: &Definition, given: Params) -> (Params, Params
     })
 }
 
-/// Whether a parameter has an effect even if no server and no client knows it.
+/// Whether the system file itself uses a parameter, so that no server or client has to know it.
 pub(super) fn is_used_by_file(d: &Definition, name: &str) -> bool {
     d.params.contains_key(name) && (name == SNAPSHOT_WRITES || uses_placeholder(d, name))
 }

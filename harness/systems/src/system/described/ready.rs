@@ -14,7 +14,7 @@ use super::command::{Command, Place};
 use super::fill::Known;
 use crate::host::{Host, Running};
 
-/// The timeout of one attempt.
+/// The timeout of one readiness probe.
 pub(super) const ASK: Duration = Duration::from_secs(2);
 
 const AT_ONCE: Duration = Duration::from_millis(200);

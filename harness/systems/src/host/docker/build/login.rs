@@ -19,7 +19,7 @@ use crate::host::docker::config::{Config, variable};
 
 /// The name under which the Docker CLI saves a login to Docker Hub.
 const HUB: &str = "https://index.docker.io/v1/";
-/// A helper may wait for a keyring to be unlocked.
+/// The timeout of a credential helper, which may wait for a keyring to be unlocked.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The engine's `X-Registry-Auth` object. It has no `Debug`, so that it cannot be logged.
@@ -64,7 +64,7 @@ impl Login {
     }
 }
 
-/// The first component of a name is a registry if it looks like a host name.
+/// The registry of an image: the first component of its name, if that looks like a host name.
 fn registry_of(image: &str) -> &str {
     match image.split_once('/') {
         Some(("docker.io" | "index.docker.io", _)) => HUB,
@@ -73,7 +73,7 @@ fn registry_of(image: &str) -> &str {
     }
 }
 
-/// A key of `auths` may be a host or a URL.
+/// Extracts the host from a key of `auths`, which may be a host or a URL.
 fn host_of(key: &str) -> &str {
     let rest = key.split_once("://").map_or(key, |(_, rest)| rest);
     rest.split('/').next().unwrap_or(rest)

@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use super::login::Login;
 use crate::host::images::Say;
 
-/// A timeout, so that an unresponsive registry does not hold up a build.
+/// The timeout of a pull, so that an unresponsive registry does not hold up a build.
 const PULL_WITHIN: Duration = Duration::from_secs(30);
 
 /// Pulls `NAME`, `NAME:TAG`, `NAME@DIGEST` or `NAME:TAG@DIGEST`, with the saved login if there is
@@ -46,7 +46,7 @@ async fn download(docker: &Docker, name: &str, say: &Say) -> Result<(), String> 
     }
 }
 
-/// The repository, and the digest or else the tag. A colon before a slash starts a port.
+/// Splits an image name into repository and digest or tag. A colon before a slash starts a port.
 fn split_reference(name: &str) -> (&str, &str) {
     if let Some((tagged, digest)) = name.split_once('@') {
         return (split_reference(tagged).0, digest);
