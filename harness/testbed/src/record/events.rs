@@ -14,9 +14,9 @@ pub struct Ended {
     /// The server, such as `node:1`.
     pub node: String,
     pub name: String,
-    /// How it exited, such as `exit status: 1` or `signal: 9 (SIGKILL)`.
+    /// How the server exited, such as `exit status: 1` or `signal: 9 (SIGKILL)`.
     pub how: String,
-    /// The last lines of its log.
+    /// The last lines of the server's log.
     pub log: Vec<String>,
 }
 
@@ -70,12 +70,12 @@ pub fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Opt
     Some(invoke(&hold.key, call))
 }
 
-/// An invocation or a completion.
+/// Builds a client's invocation or completion event.
 pub fn of_client(process: u64, kind: EventType, f: F, key: &Arc<str>, body: Body) -> Event {
     event(Process::Client(process), kind, f, Some(key), body)
 }
 
-/// The completion of an operation.
+/// Builds the history event for an operation's response.
 pub fn completion(
     process: u64,
     f: F,
@@ -176,7 +176,7 @@ pub fn grant_event(
     }
 }
 
-/// The controller is about to ask a worker to release everything.
+/// The event that is recorded just before a worker is asked to release all its locks.
 pub fn close(worker: &Arc<str>) -> Event {
     note(worker, F::Close, None, Body::Close)
 }
@@ -199,12 +199,11 @@ pub fn call_event(
     Some(note(worker, f, Some(key), body))
 }
 
-/// The name of a worker in the history.
 pub fn worker_name(worker: usize) -> Arc<str> {
     format!("w{worker}").into()
 }
 
-/// A worker has stopped at a named point, or continues from it if `go` is true.
+/// The event for a worker that stops at a named pause point, or resumes from it if `go` is true.
 pub fn point(worker: &Arc<str>, key: &Arc<str>, name: &Arc<str>, process: u64, go: bool) -> Event {
     let state = if go {
         PointState::Go
@@ -219,12 +218,12 @@ pub fn point(worker: &Arc<str>, key: &Arc<str>, name: &Arc<str>, process: u64, g
     note(worker, F::Point, Some(key), body)
 }
 
-/// The run enters a phase.
+/// The event for the start of a phase of the run.
 pub fn phase(phase: Phase) -> Event {
     told_phase(phase, None)
 }
 
-/// The run ends early, because `check` is provably violated.
+/// The event for a run that ends early because `check` is provably violated.
 pub fn fail_fast(check: &str) -> Event {
     told_phase(Phase::FailFast, Some(check.into()))
 }
@@ -235,12 +234,12 @@ fn told_phase(phase: Phase, check: Option<Arc<str>>) -> Event {
     note(&names::CONTROLLER.into(), F::Phase, None, body)
 }
 
-/// The event for a report of the nemesis.
+/// The event for a report from the fault injector.
 pub fn fault(report: &Report) -> Event {
     note(&names::NEMESIS.into(), F::Fault, None, report.body())
 }
 
-/// A new leader was observed. `None` means that there is no leader.
+/// The event for a change of leader. `None` means that there is no leader.
 pub fn leader(node: Option<Arc<str>>) -> Event {
     note(
         &names::CONTROLLER.into(),
@@ -255,7 +254,7 @@ pub fn exit(worker: &Arc<str>, reason: &str, expected: bool) -> Event {
     note(worker, F::Exit, None, Body::Exit { reason, expected })
 }
 
-/// A server exited without being told to. In the history, `node:1` is `n1`, as worker 1 is `w1`.
+/// The event for a server's unexpected exit. The history writes `node:1` as `n1`.
 pub fn node_exit(ended: &Ended) -> Event {
     let exit = NodeExit {
         node: Some(ended.node.as_str().into()),

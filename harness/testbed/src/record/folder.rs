@@ -19,8 +19,7 @@ const FILES: [&str; 5] = [
     ".reserve",
 ];
 
-/// Masks the known secrets in what a run has recorded in `dir`. Its verdict and its reports are
-/// made afterwards.
+/// Masks the known secrets in a run's files. Call it before the verdict and reports are made.
 pub fn mask_secrets(dir: &Path) {
     for name in FILES.iter().chain(&["history.jsonl"]) {
         crate::passwords::mask_logs(&dir.join(name));

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 /// The size limit of each log of a run.
 const LIMIT: u64 = 16 << 20;
-/// How many of the last bytes are kept, because they explain a crash.
+/// How many bytes at the end of a trimmed log are kept, because they may explain a crash.
 const TAIL: u64 = 64 << 10;
 const INTERVAL: Duration = Duration::from_millis(50);
 

@@ -103,7 +103,7 @@ impl<W: Write> Recorder<W> {
         event
     }
 
-    /// The stamp of the last recorded event.
+    /// The index and time of the last recorded event.
     pub fn latest(&self) -> Stamp {
         Stamp {
             index: self.next.saturating_sub(1),

@@ -42,7 +42,6 @@ pub struct FaultEnv {
     pub ttl: Duration,
     pub host: Arc<dyn Host>,
     pub nodes: Vec<Arc<Unit>>,
-    /// The TCP port of each node.
     pub ports: Vec<Option<u16>>,
     pub service: Service,
     pub workers: Option<Box<dyn Workers>>,
@@ -229,7 +228,7 @@ impl Releases for FaultEnv {
     }
 }
 
-/// The same node in another release, if an image has that release.
+/// The spec of the same node in another release, if an image has that release.
 pub fn node_in(node: &NodeSpec, release: &Release) -> Option<NodeSpec> {
     let mut node = node.clone();
     node.image = release.image.clone().map(OwnImage::Named);

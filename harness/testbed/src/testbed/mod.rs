@@ -52,8 +52,8 @@ impl Testbed {
         })
     }
 
-    /// Starts the servers, and waits until they are ready. If a program is missing, the error has
-    /// the system file's instructions.
+    /// Starts the servers, and waits until they are ready. The error for a missing program includes
+    /// the system file's installation instructions.
     pub async fn start_servers(&mut self, system: &dyn System) -> Result<(), RunError> {
         let specs = system.nodes(self.host.site());
         let has_images = specs.iter().all(|spec| spec.image.is_some());

@@ -15,7 +15,7 @@ fn interrupts() -> impl Stream<Item = ()> + Unpin + Send {
     stream::select_all(signals.map(|mut one| stream::poll_fn(move |cx| one.poll_recv(cx))))
 }
 
-/// Whether the process runs under `nohup`, which a handler would undo.
+/// Whether SIGHUP is ignored, as under `nohup`. Installing a handler would undo that.
 fn ignores_hangup() -> bool {
     // SAFETY: all zeros is a valid `sigaction`, and without a new action the call only fills it.
     unsafe {

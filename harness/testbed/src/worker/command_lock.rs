@@ -25,7 +25,7 @@ use crate::system::fill;
 /// The environment variable with the name of the worker's socket. If it is set and there are no
 /// arguments, `fencepost` acts as `{hold}`.
 const SOCKET: &str = "FENCEPOST_HOLD";
-/// If this parameter is false, the command does not renew its lease.
+/// The parameter that declares whether the lock command renews its lease.
 pub const RENEWS: &str = "command_renews";
 /// The bounds of the time between two checks of whether a waiting command has exited.
 const SHORTEST_POLL: Duration = Duration::from_millis(4);
@@ -158,8 +158,7 @@ impl Lock for CommandLock {
         promises
     }
 
-    /// A command cannot be told how long to wait, so one that refuses runs again until the wait is
-    /// over.
+    /// Acquires the lock. A command takes no wait time, so it is rerun until the wait is over.
     fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Running>>> {
         let end = Instant::now() + ask.wait;
         loop {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fencepost_workloads::protocol::{Answer, Hello, VERSION};
 use thiserror::Error;
 
-/// Longest part of a line that a message shows.
+/// The maximum length of a worker's line that an error message quotes.
 const SHOWN: usize = 160;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -46,7 +46,7 @@ pub fn is_command_lock(words: &[String]) -> bool {
     uses(words, "hold")
 }
 
-/// Whether a command is given the lease to request.
+/// Whether a lock command has a placeholder for the lease.
 pub fn takes_lease(words: &[String]) -> bool {
     uses(words, "ttl") || uses(words, "ttl_ms")
 }

@@ -14,11 +14,11 @@ use tokio::process::{ChildStdin, ChildStdout};
 /// Bytes taken from a pipe at once; also a Linux pipe's default capacity.
 const CHUNK: usize = 64 << 10;
 
-/// The kits begin each line of the protocol with this white space, and then its brace. JSON has no
-/// raw tab in a string, and a parser that does not know the mark skips it.
+/// The prefix with which the worker kits mark a protocol line. A JSON string cannot contain a raw
+/// tab, and a parser that does not know the mark skips it as white space.
 const MARK: &[u8] = b" \t \t{";
 
-/// Which lines of a worker belong to the protocol. Its first response decides.
+/// How protocol lines are told apart from a worker's other output. Its first response decides.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Framing {
     Undecided,
@@ -136,7 +136,7 @@ impl Link {
         }
     }
 
-    /// Where requests are appended until the next [`send`](Self::send).
+    /// The buffer to which requests are appended until the next [`send`](Self::send).
     pub(crate) fn outbox(&mut self) -> &mut Vec<u8> {
         &mut self.outbox
     }

@@ -4,9 +4,9 @@
 
 #[derive(Clone, Debug, Default)]
 pub struct TestPromises {
-    /// The wall clocks of the worker's clients agree.
+    /// Whether the worker declares that its clients' wall clocks agree.
     pub synchronised_clocks: bool,
-    /// The worker promises `waits` as false: its acquire tries only once.
+    /// Whether the worker declared `waits` as false, so that its acquire tries only once.
     pub cannot_wait: bool,
     /// The name and version of the library under test.
     pub library: Option<String>,

@@ -25,8 +25,8 @@ use crate::passwords;
 /// start of the run, which can only shorten the time for which a grant is provably held.
 const STAMPS: usize = 1 << 16;
 
-/// The most lines that a worker may print in a burst. Each request allows it some more, so its part
-/// of the history is bounded by the load. Dropping lines instead could hide a violation.
+/// The most lines that a worker may print in a burst. Each request adds to the allowance, which
+/// bounds the history by the load. Dropping lines instead could hide a violation.
 const BURST: usize = 100_000;
 const LINES_PER_REQUEST: usize = 16;
 /// The further lines that each request allows for each of the worker's clients, because every
@@ -43,8 +43,8 @@ pub struct Asked {
     pub op: OpName,
     /// The client slot that waits for the response. It is `None` for init, ping and close.
     pub slot: Option<usize>,
-    /// The request's invocation event. If it has none, this is the preceding event with the time
-    /// of sending.
+    /// The index and time of the request's invocation event. If it has no such event, this is the
+    /// preceding event's index with the time of sending.
     pub stamp: Stamp,
     /// The timeout in nanoseconds, after which a worker that is not paused counts as hung.
     pub budget: i64,
@@ -61,7 +61,6 @@ impl Asked {
     }
 }
 
-/// A message from a worker.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Heard {
     /// A valid response to `init`.
@@ -77,13 +76,13 @@ pub enum Heard {
     },
     /// An event, with its `after` field resolved to a stamp.
     Event { event: WorkerEvent, after: Stamp },
-    /// A response that is not recorded, because it is to `stack` or to an abandoned request.
+    /// A response that is not recorded, because its request was `stack` or was abandoned.
     Late,
     /// A `point` or `queued` event, with the slot of the operation that it refers to.
     Of { event: WorkerEvent, slot: usize },
 }
 
-/// A running worker.
+/// The protocol state of the connection to one running worker.
 pub struct Session {
     pub worker: usize,
     link: Link,
@@ -191,7 +190,7 @@ impl Session {
         self.next_id - 1
     }
 
-    /// Stages a ping, unless one is open. A stopped worker's pipe must not fill with them.
+    /// Stages a ping unless one is unanswered, so that pings cannot fill a paused worker's pipe.
     pub fn ping(&mut self, stamp: Stamp, budget: i64) {
         if !std::mem::replace(&mut self.is_ping_open, true) {
             self.ask(Op::Ping, Asked::new(&Op::Ping, None, stamp, budget));
@@ -220,7 +219,6 @@ impl Session {
         ToWorker::Go(id).write_line(self.link.outbox());
     }
 
-    /// Whether the worker has closed its output.
     pub fn is_closed(&self) -> bool {
         self.closed
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use fencepost_reports::suite::Source;
 
-/// Lines that are kept on each side of a call.
+/// The number of source lines that are shown before and after a call.
 const CONTEXT: u32 = 3;
 const LINE_WIDTH: usize = 160;
 /// How many files of a project are searched for a Java source file.

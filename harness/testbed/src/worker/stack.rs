@@ -4,22 +4,22 @@
 use fencepost_reports::suite::Frame;
 use serde::Deserialize;
 
-/// A worker that supports the operation lists this among its `points`. Unlike a new field, that
-/// does not make an older controller reject the worker.
+/// The entry in `points` by which a worker declares support for `stack`. A new field would make an
+/// older controller reject the worker.
 pub const STACK: &str = "stack";
-/// A worker with this point can also name the client of each stack.
+/// The entry in `points` by which a worker declares that it names the client of each stack.
 pub const CLIENT_STACKS: &str = "client-stacks";
 
 /// One thread or task, without the frames of the kit and the standard library.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Stack {
-    /// The innermost call comes first.
+    /// The stack's frames, innermost call first.
     pub frames: Vec<Frame>,
-    /// It is in the network code of the standard library.
+    /// Whether the thread is in the standard library's network code.
     #[serde(default)]
     pub io: bool,
-    /// The client whose calls it runs, if the worker names one.
+    /// The client whose calls the thread runs, if the worker names one.
     pub client: Option<u32>,
 }
 

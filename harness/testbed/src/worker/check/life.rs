@@ -6,10 +6,10 @@ use fencepost_workloads::protocol::{Acquire, Answer, Init, Op};
 use super::talk::{Silence, Started, Talk, Wrong};
 use super::terms::{Found, Start, Terms, greet};
 
-/// No version of the protocol will ever have this number.
+/// A protocol version that will never exist.
 const NO_VERSION: u32 = 999_999;
 
-/// A worker must not claim to support an unknown protocol version.
+/// Checks that a worker does not claim to support an unknown protocol version.
 pub(crate) fn version(terms: &Terms, started: Started) -> Found {
     let mut talk = Talk::with(0, started, terms.timeout);
     let init = Init {

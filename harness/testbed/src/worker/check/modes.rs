@@ -10,7 +10,7 @@ use super::steps::{Bench, Step, hold_of, right, skipped};
 use super::talk::Wrong;
 use super::terms::Found;
 
-/// Every step, in order.
+/// The worker-check steps for lock modes and cancellation, in order.
 pub(crate) const STEPS: &[(&str, Step)] = &[
     ("shared", shared),
     ("semaphore", semaphore),
@@ -108,7 +108,7 @@ fn reentrant(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     right("taken twice, released twice")
 }
 
-/// A cancelled wait ends without a grant, and cancelling an acquire that has returned does nothing.
+/// Checks that a cancelled wait ends without a grant, and that a late cancellation does nothing.
 fn cancel(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.terms.facts.cancellable {
         return skipped("it cannot cancel an acquire (`promises`)");

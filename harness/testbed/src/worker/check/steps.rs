@@ -15,7 +15,7 @@ use super::terms::{Found, Terms};
 
 pub(crate) type Step = fn(&mut Bench<'_>) -> Result<Found, Wrong>;
 
-/// Every step, in order.
+/// The basic worker-check steps, in order.
 pub(crate) const STEPS: &[(&str, Step)] = &[
     ("acquire", acquire),
     ("busy", busy),
@@ -36,14 +36,14 @@ pub(crate) const STEPS: &[(&str, Step)] = &[
 const ESCAPES: &str =
     "\"\\/\u{8}\u{c}\n\r\t\u{0}\u{1f}\u{7f}\u{85}é\u{2028}\u{feff}漢😀'$`{}%s\\u0041";
 
-/// Longer than the usual 64 KiB buffer of a line reader, but well below the protocol's 1 MiB limit.
+/// The length of a long test value: above the usual 64 KiB line buffer, below the 1 MiB limit.
 const LONG: usize = 300_000;
 
 pub(crate) struct Bench<'a> {
     pub talk: Talk,
     pub terms: &'a Terms,
     hello: Hello,
-    /// `None` until the worker has been sent an acquire.
+    /// Whether the worker's first acquire succeeded, or `None` if none has been sent.
     pub first_acquire_succeeded: Option<bool>,
 }
 
@@ -180,8 +180,7 @@ fn write_of(hold: &Hold, value: Item, stop_at: Option<&str>) -> Op {
     })
 }
 
-/// A free lock is granted, appears in ping responses until it is released, and then gets a higher
-/// token.
+/// Checks that a free lock is granted, is claimed until released, and then gets a higher token.
 fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (number, before) = b.claims()?;
     b.talk.require(
@@ -224,7 +223,7 @@ fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     ))
 }
 
-/// Acquiring a lock that another client holds fails with `busy`.
+/// Checks that acquiring a lock that another client holds fails with `busy`.
 fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if let Some(skipped) = b.second_client() {
         return Ok(skipped);
@@ -257,7 +256,7 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     right("a lock that is held is refused")
 }
 
-/// A client that waits for a held lock does not block other requests, and gets the lock on release.
+/// Checks that a waiting client blocks no other request, and gets the lock on its release.
 fn wait(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if let Some(skipped) = b.second_client() {
         return Ok(skipped);
@@ -356,7 +355,7 @@ fn long_lines(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     b.kept("long-lines", values, "long lines are accepted")
 }
 
-/// The worker passes the grant's fencing token to the store.
+/// Checks that the worker passes the grant's fencing token to the store.
 fn fences(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (_, granted, hold) = b.take("fences")?;
     let Some(fence) = granted.fence else {
@@ -399,7 +398,7 @@ fn add(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     }
 }
 
-/// A pause point suspends only the one operation, until the worker receives `go`.
+/// Checks that a pause point suspends only one operation, until the worker receives `go`.
 fn point(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.hello.points.iter().any(|p| **p == *BEFORE_STORE_WRITE) {
         return skipped(
@@ -450,7 +449,7 @@ fn release_twice(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     }
 }
 
-/// A worker that checks its lease deadline must not write under a grant that has ended.
+/// Checks that a worker which enforces its lease deadline does not write after a grant ends.
 fn deadline(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if !b.hello.deadline {
         return skipped("the worker does not check its lease deadline");

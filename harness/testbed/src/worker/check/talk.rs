@@ -16,7 +16,7 @@ use crate::record::Stamp;
 /// The poll timeout for the worker's output, in milliseconds.
 const SLICE: u16 = 20;
 
-/// A worker's process.
+/// The process of a worker that has been started.
 pub struct Started {
     pub link: Link,
     pub exit: watch::Receiver<Option<ExitStatus>>,
@@ -109,7 +109,7 @@ impl Talk {
         number
     }
 
-    /// Whether the worker promises `waits` as false.
+    /// Whether the worker declared `waits` as false, so that its acquire tries only once.
     pub(crate) fn cannot_wait(&self) -> bool {
         self.session.test_promises.cannot_wait
     }

@@ -11,7 +11,6 @@ use crate::system::Facts;
 use crate::system::promises::merged;
 use crate::worker::error::greeting;
 
-/// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
     /// The step passed. The text briefly says what was verified.
@@ -38,7 +37,7 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// An exclusive acquire of the lock of one step.
+    /// Builds an exclusive acquire of the lock that the step `name` uses.
     pub fn acquire(&self, client: u32, name: &str, wait_ms: u64) -> Acquire {
         Acquire {
             client,
