@@ -17,9 +17,9 @@ pub(crate) struct Finding {
     pub ok: bool,
     /// What was found, or what is missing.
     pub detail: String,
-    /// The features that require it.
+    /// The features that require this tool or capability.
     pub needed_for: String,
-    /// How to install or enable it. Empty if nothing needs fixing.
+    /// How to install or enable the tool. It is empty if nothing needs fixing.
     pub fix: String,
 }
 

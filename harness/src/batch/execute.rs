@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::{folder, test};
 
-/// A run is killed if it has not exited this long after its interrupt.
+/// How long a run may take to exit after an interrupt, before it is killed.
 const ENDING: Duration = Duration::from_secs(120);
 
 /// Runs `fencepost` with the arguments `command`, and returns the run's row. The run is interrupted
@@ -57,8 +57,8 @@ pub(crate) async fn run(
     row
 }
 
-/// Completes after the first period of `limit` in which `progress` has not changed. A test may take
-/// many periods, depending on its lock. A scenario reports no progress, so it gets one period.
+/// Completes once `progress` has not changed for a whole period of `limit`. A test may take many
+/// periods. A scenario reports no progress, so it gets one period.
 async fn overdue<T: PartialEq>(limit: Duration, mut progress: impl FnMut() -> T) {
     let mut last = progress();
     loop {

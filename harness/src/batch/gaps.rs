@@ -8,7 +8,7 @@ use fencepost_history::body::{Body, Phase};
 use fencepost_history::{Reader, RunFile};
 use fencepost_reports::Outages;
 
-/// Each time is `None` if no fault was injected, or if no lock was granted afterwards.
+/// A run's outage and recovery times. Each is `None` if there was no fault, or no later grant.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Gaps {
     /// The longest of the faults' [`Outages`]. If the service never stopped granting locks, this

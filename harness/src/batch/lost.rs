@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use fencepost_reports::risk::{at_most, wilson};
 use fencepost_reports::row::Row;
 
-/// Lost and acknowledged updates of one run.
+/// The numbers of lost updates and of acknowledged updates in one run.
 type Run = (u64, u64);
 
 /// Returns one line for each kind of run and service version, for the runs that count updates.

@@ -18,13 +18,13 @@ use fencepost_reports::limits::Metric;
 use fencepost_reports::row::{Planned, Row};
 use serde::{Deserialize, Serialize};
 
-/// A figure must be worse by more than this factor to count.
+/// The factor by which a metric must be worse before it counts as a regression.
 const TOLERATED: f64 = 1.1;
 /// The highest acceptable false-positive rate, over all metrics of a comparison together.
 const WRONG: f64 = 0.01 + 1e-9;
 /// The most runs of one kind that are used from each side (docs/guides/ci.md).
 const MOST: usize = 40;
-/// Smaller figures are raised to this value, to avoid a division by zero.
+/// The lower bound to which measurements are raised, to avoid a division by zero.
 const NOTHING: f64 = 1e-6;
 
 /// Extracts a figure for which higher is worse, or `None` if the run did not measure it.
@@ -108,7 +108,7 @@ impl Compared {
     }
 }
 
-/// The old and the new values of one kind of run.
+/// The old and the new values of a metric for one kind of run.
 type Stratum = (Vec<f64>, Vec<f64>);
 
 /// How many leading parts of [`Planned::kind`] must be equal for an old and a new run to be

@@ -15,14 +15,13 @@ use crate::testbed::signals::interrupted;
 /// A run is considered hung if it takes this much longer than its load.
 const SLACK: Duration = Duration::from_secs(600);
 
-/// The settings for executing a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Pool {
-    /// The most runs at a time.
+    /// The maximum number of concurrent runs.
     pub jobs: usize,
     /// No run starts after this time.
     pub until: Option<Instant>,
-    /// How often a run is retried after a harness failure.
+    /// How many times a run is retried after a harness failure.
     pub retries: u32,
 }
 

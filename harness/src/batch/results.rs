@@ -15,7 +15,7 @@ use super::noise::{self, Compared};
 use super::{execute, folder, junit, summary};
 use crate::outputs::{self, Claim};
 
-/// `ci.json` or `matrix.json`.
+/// The contents of `ci.json` or `matrix.json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct File {
     format: u32,
@@ -31,7 +31,7 @@ struct File {
     again: BTreeMap<String, Vec<String>>,
 }
 
-/// The results file of a matrix, which also gets `matrix.html`.
+/// The name of a matrix's results file. A batch with this name also writes `matrix.html`.
 const MATRIX: &str = "matrix.json";
 
 pub struct Results {
@@ -41,7 +41,7 @@ pub struct Results {
     file: File,
     /// Further options of every `fencepost test` among the runs.
     pub(crate) test_options: Vec<String>,
-    /// Locks the folder, because two batches in it would treat each other's runs as leftovers.
+    /// A lock on the folder, so that a second batch cannot mistake this one's runs for leftovers.
     _lock: Claim,
 }
 

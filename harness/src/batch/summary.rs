@@ -17,7 +17,7 @@ use super::noise::Compared;
 use super::table::{HEADER, groups};
 pub use crate::quoting::shell;
 
-/// The most bytes in each of the summary's five parts.
+/// The size limit of each of the summary's five parts, in bytes.
 const PART: usize = 200_000;
 /// The most characters of a reason in a list.
 const REASON: usize = 1000;
@@ -82,7 +82,7 @@ fn beside(compared: &[Compared]) -> String {
     format!("\n| compared with the baseline | |\n|---|---|\n{lines}")
 }
 
-/// What was excused in the runs that passed, with the name of each run.
+/// Lists the violations that were excused in passing runs, each with the name of its run.
 pub(crate) fn excused(rows: &[Row]) -> Vec<String> {
     let mut lines = Vec::new();
     for row in rows.iter().filter(|r| r.code() == Some(exit::OK)) {
@@ -97,14 +97,13 @@ pub(crate) fn excused(rows: &[Row]) -> Vec<String> {
     lines
 }
 
-/// The share of lost updates, and what was excused.
+/// The summary's notes: the share of lost updates, and the excused violations.
 fn notes(rows: &[Row]) -> String {
     let lines = [lost::pooled(rows), excused(rows)].concat();
     let lines = lines.iter().map(|line| format!("\n{}\n", md(line)));
     lines.collect()
 }
 
-/// The runs that failed.
 fn bad(rows: &[Row]) -> impl Iterator<Item = &Row> {
     rows.iter()
         .filter(|r| r.code().is_some_and(|c| c != exit::OK))
@@ -117,7 +116,7 @@ fn own_summary(dir: &Path, run: &str) -> String {
     format!("\n{}", own.lines().map(demoted).collect::<String>())
 }
 
-/// Describes in full the first run that determines the exit code.
+/// Describes in full the first run whose outcome caused the batch's exit code.
 fn first(dir: &Path, rows: &[Row], code: u8, command: Command<'_>) -> String {
     let Some(row) = bad(rows).find(|r| r.code() == Some(code)) else {
         // A gate that passes still shows its known findings.

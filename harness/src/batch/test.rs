@@ -17,7 +17,7 @@ pub(crate) const NAME: &str = "test";
 /// The name that stands for `fencepost test --thorough`.
 pub(crate) const THOROUGH: &str = "test-thorough";
 
-/// Rough lengths of a test and of a thorough one, in leases. They also extend the batch's timeout.
+/// The approximate duration of a test, in leases. It also extends the batch's timeout.
 const LEASES: u64 = 30;
 const LEASES_THOROUGH: u64 = 180;
 const LEASES_OF_SERVERS: u64 = 600;

@@ -54,8 +54,7 @@ fn table(findings: &[Finding]) -> Table {
     table
 }
 
-/// The layout for a pipe. The texts share one column, because narrow ones would split paths and
-/// commands.
+/// Formats the findings for a pipe, in one text column so that paths and commands are not split.
 fn list(findings: &[Finding]) -> String {
     let mut table = Table::new();
     table

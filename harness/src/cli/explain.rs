@@ -99,7 +99,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// A class, such as `double-holder.limit`, is described with its check.
+/// Describes a check. A class such as `double-holder.limit` gets the description of its check.
 fn describe_check(name: &str) -> Option<String> {
     let check = result_names().find(|n| *n == name)?.split('.').next()?;
     Some(render(&format!("# Check {check}\n\n{}", meaning(check)?)))
@@ -127,8 +127,8 @@ fn describe_system(name: &str) -> Option<String> {
     )))
 }
 
-/// A symptom in a file of known findings, such as `two-holders`: the headlines that a test prints
-/// for it, each with the checks that detect it.
+/// Describes a symptom from a file of known findings, such as `two-holders`. It lists the headlines
+/// that a test prints for the symptom, each with the checks that detect it.
 fn describe_symptom(name: &str) -> Option<String> {
     let failure_of = |check: &str| Failure::new(check, "", String::new(), 0);
     // These checks are not the checker's, so only their symptoms describe them.

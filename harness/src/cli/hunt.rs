@@ -104,7 +104,7 @@ fn plan(args: &Args, s: &Scenario, found_by: &str, seed: u64) -> Planned {
     }
 }
 
-/// Returns whether the user interrupted the hunt.
+/// Runs the hunt, and returns whether the user interrupted it.
 async fn hunt(args: &Args, s: &Scenario, results: &mut Results) -> Result<bool, String> {
     let end = Instant::now() + args.budget;
     let pool = Pool {

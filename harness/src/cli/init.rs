@@ -237,8 +237,8 @@ fn write_all(files: &[(PathBuf, String)]) -> Result<(), InitError> {
     Ok(())
 }
 
-/// The file itself if it exists, or whatever takes the place of one of its folders. A dangling
-/// symlink counts as existing.
+/// Returns the path that prevents creating `file`: the file itself, or a non-directory in place of
+/// one of its folders. A dangling symlink counts.
 fn obstacle(file: &Path) -> Option<&Path> {
     file.ancestors()
         .find(|path| path.symlink_metadata().is_ok() && (*path == file || !path.is_dir()))

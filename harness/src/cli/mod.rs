@@ -117,7 +117,7 @@ fn refuse(error: &clap::Error) -> ! {
     std::process::exit(error.exit_code())
 }
 
-/// Runs the command of this process.
+/// Parses the command line, and runs the subcommand that it names.
 pub fn main() -> ExitCode {
     if let Some(held) = crate::worker::command_lock::hold() {
         return held.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);

@@ -224,9 +224,9 @@ fn options(mut args: Args) -> Result<Options, String> {
     })
 }
 
-/// Moves the scenario to the host on which its servers already run, if they do. If the system is
-/// not the scenario's `own`, waives the requirements that it does not promise, and returns the
-/// waivers. An invalid system is reported later, when the run starts.
+/// Adapts a scenario to its system. If the servers already run, the scenario moves to their host.
+/// If the system is not the scenario's `own`, requirements that it does not promise are waived and
+/// returned. An invalid system is reported when the run starts.
 fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
     let Ok(system) = s.system.open(s.params.clone()) else {
         return Vec::new();

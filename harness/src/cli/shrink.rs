@@ -67,7 +67,6 @@ struct Search<'a> {
     check: String,
     /// The original run's options that are not part of its scenario.
     like: Planned,
-    /// The first seed.
     seed: u64,
 }
 
@@ -75,9 +74,9 @@ struct Search<'a> {
 struct Shown {
     times: u64,
     of: u64,
-    /// The folder and seed of the last run that violated it.
+    /// The folder and seed of the last run that violated the check.
     last: Option<(PathBuf, u64)>,
-    /// The reason of the last run that gave no result.
+    /// Why the last inconclusive run gave no result.
     failed: Option<String>,
 }
 

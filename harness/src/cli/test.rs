@@ -241,7 +241,7 @@ fn conclude(dir: &Path, results: &Results, json: bool) -> ExitCode {
     ExitCode::from(results.exit_code())
 }
 
-/// The worker's command line, after its variables.
+/// The worker's command line, preceded by its environment assignments.
 fn worker(args: &Args) -> Result<Vec<String>, String> {
     let words = match args.command_lock.as_deref().map(shlex::split) {
         None => args.worker.clone(),
@@ -379,7 +379,7 @@ fn check_usage(options: &Options, system: Option<&dyn System>) -> Result<(), Str
     usage.check(which, system).map_err(|e| e.to_string())
 }
 
-/// A bar on standard error, if that is a terminal.
+/// A progress bar on standard error, if that is a terminal.
 fn progress_bar(hidden: bool) -> ProgressBar {
     if hidden {
         return ProgressBar::hidden();

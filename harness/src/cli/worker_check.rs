@@ -228,7 +228,7 @@ struct Report<'a> {
     json: bool,
     folder: &'a RunFolder,
     steps: Vec<serde_json::Value>,
-    /// The worker that was started last.
+    /// The index of the worker that was started last.
     started: usize,
     wrong: usize,
     skipped: usize,

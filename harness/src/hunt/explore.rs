@@ -21,7 +21,7 @@ const MOST: u32 = 8;
 /// The longest time that acquiring a free lock or releasing one is assumed to take, in TTLs.
 const BRIEF: f64 = 0.2;
 
-/// A situation to aim for: the fault, whom it hits, and how much of the lease has elapsed.
+/// A situation to aim for: the fault, its target, and how much of the lease has elapsed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Aim {
     fault: String,
@@ -44,7 +44,7 @@ pub(crate) struct Met {
 pub(crate) struct Explorer {
     scenario: Scenario,
     tried: BTreeMap<Situation, u64>,
-    /// Counts attempts as well as hits, so that an unreachable situation is not aimed at forever.
+    /// The attempts and hits per situation. Attempts count so that unreachable ones are given up.
     counted: BTreeMap<Aim, u64>,
 }
 
@@ -140,7 +140,7 @@ impl Explorer {
     }
 }
 
-/// The faults that a plan may install, each with its targets.
+/// The faults that a plan may inject, each with its targets.
 fn choices(plan: &Plan) -> Vec<Choice> {
     let own = plan.fault.iter().map(|fault| Choice {
         fault: fault.clone(),
@@ -180,7 +180,6 @@ fn first(plan: &Plan, s: &Scenario) -> Duration {
     first.map_or(Duration::ZERO, |span| longest(span, s.ttl()))
 }
 
-/// How often a plan fires.
 fn times(plan: &Plan) -> u32 {
     let once = plan.calm.is_none() && plan.on.as_ref().is_none_or(|on| on.point.is_some());
     plan.count.unwrap_or(if once { 1 } else { MOST })

@@ -14,7 +14,7 @@ use rand_chacha::rand_core::SeedableRng;
 
 use crate::scenario::Scenario;
 
-/// Durations are scaled by a random factor between 1/4 and 4.
+/// The largest factor by which a duration is randomly lengthened or shortened.
 const FACTOR: f64 = 4.0;
 
 /// Groups of targets that may be substituted for each other.
@@ -30,7 +30,7 @@ const WORKERS: [Target; 3] = [Target::Holder, Target::Waiter, Target::Workers];
 
 /// Violations that no lease can prevent. A longer or differently timed fault may cause them.
 const LIMITS: [&str; 2] = [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN];
-/// The consequences of those violations if the store ignores fencing tokens.
+/// The checks that such [`LIMITS`] also violate if the store ignores fencing tokens.
 const DAMAGE: [&str; 2] = [checks::STALE_FENCE_ACCEPTED, checks::LOST_UPDATE];
 
 /// Returns the scenario with different fault times, targets and durations, determined by `seed`.

@@ -12,7 +12,7 @@ use crate::system::{Requirement, Which, requirements};
 /// Programs that are always available if the self-test can run at all.
 const BROUGHT: [&str; 2] = ["fencepost", "python3"];
 
-/// What `fencepost doctor` found.
+/// The tools and capabilities of this machine, as `fencepost doctor` reports them.
 #[derive(Debug, Default)]
 pub(crate) struct Machine(Vec<Finding>);
 

@@ -23,19 +23,19 @@ pub(crate) struct Row {
     /// The checks that must be violated. If empty, no check may be violated.
     pub flagged: Vec<String>,
     pub state: State,
-    /// What went wrong, or why it could not be run.
+    /// Why the case failed or could not be run.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
     /// The number of buggy runs in which the bug was detected, out of `runs`.
     pub caught: u64,
     pub runs: u64,
-    /// The number of correct runs that passed, out of `twins`.
+    /// The number of runs of the correct version that passed, out of `twins`.
     pub clean: u64,
     pub twins: u64,
-    /// The folders of the runs with and without the bug.
+    /// The folders of the runs with the bug. `without` has those of the correct version.
     pub with: Vec<String>,
     pub without: Vec<String>,
-    /// The median time to detection over all seeds. With several checks, this is for the first.
+    /// The median time to detect the bug, over all seeds. It refers to the first flagged check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found: Option<Found>,
 }

@@ -24,7 +24,7 @@ pub(crate) struct Wish {
     pub quick: bool,
     /// The ids or names of the cases to run. Empty means all.
     pub only: Vec<String>,
-    /// `local` or `docker`.
+    /// The host for the runs: `local` or `docker`.
     pub on: String,
     pub seed: u64,
     pub seeds: u64,
@@ -40,15 +40,14 @@ pub(crate) struct Line {
     pub by: String,
     pub flagged: Vec<String>,
     pub never: Vec<String>,
-    /// The folders of the runs with and without the bug.
+    /// The folders of the runs with the bug. `without` has those of the correct version.
     pub with: Vec<String>,
     pub without: Vec<String>,
     /// Why the case cannot run on this machine.
     pub lacks: Option<String>,
 }
 
-/// All lines and their distinct runs. Cases with the same scenario share the run of the correct
-/// version.
+/// The self-test's lines and their runs. Cases with one scenario share the correct version's run.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub lines: Vec<Line>,

@@ -59,11 +59,11 @@ pub(crate) struct Way {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum By {
-    /// A client of `mistakes.py`, over the worker protocol.
+    /// The bug is in a client of `mistakes.py`, which uses the worker protocol.
     Python,
-    /// A client of `fencepost worker`.
+    /// The bug is in a built-in client of `fencepost worker`.
     Ours,
-    /// The lock service `store.py`.
+    /// The bug is in the lock service `store.py`.
     Service,
     /// The bug is in the scenario's own setup.
     Scenario,
@@ -96,8 +96,7 @@ pub(super) fn scenario(name: &str) -> Option<(&'static str, bool)> {
 }
 
 impl Control {
-    /// The name of the generated scenario in which the bug must be detected, for the way with this
-    /// index.
+    /// The name of the generated scenario that must detect the bug, for the [`Way`] at this index.
     pub(super) fn file(&self, way: usize) -> String {
         match way {
             0 => format!("flags-{}", self.name),

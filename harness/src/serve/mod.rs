@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 
 use self::shelf::Shelf;
 
-/// Bytes of a file that are read at a time.
+/// The number of bytes of a file that are read at a time.
 const PIECE: usize = 1 << 16;
 /// The maximum number of runs in one comparison.
 const BESIDE: usize = 8;

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::batch::{Row, folder};
 
-/// Limits on the number of listed runs and on their depth. A gate's runs are nested in its folder.
+/// The most runs that are listed. `DEPTH` limits how deeply their folders may be nested.
 const MOST: usize = 5_000;
 const DEPTH: usize = 4;
 

@@ -98,7 +98,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
 }
 
-/// Each system with its parameters.
+/// The systems to measure, each with its parameters.
 fn systems(args: &Args) -> Result<Vec<(String, Params)>, String> {
     let mut systems: Vec<(String, Params)> = Vec::new();
     for name in &args.systems {

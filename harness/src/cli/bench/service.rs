@@ -20,7 +20,7 @@ const TTL: Duration = Duration::from_secs(60);
 pub(crate) struct Service {
     pub name: String,
     pub version: String,
-    /// The lease of its locks, or `None` if they have none.
+    /// The lease of the service's locks, or `None` if they have none.
     pub ttl: Option<Duration>,
     pub nodes: usize,
     host: Arc<dyn Host>,
@@ -83,7 +83,6 @@ impl Service {
         (0..count).map(client).collect()
     }
 
-    /// Stops the servers.
     pub(crate) async fn stop(self) {
         if let Err(error) = self.host.stop().await {
             tracing::warn!("stopping {}: {error}", self.name);

@@ -24,7 +24,7 @@ pub(super) struct Answer {
     pub summary: Vec<String>,
     /// The field mapping that was used for the logs.
     pub fields: Vec<(String, String)>,
-    /// The events come from the lines of a log, so their numbers mean nothing to the reader.
+    /// Whether the events come from log lines, so that event numbers mean nothing to the user.
     pub is_lock_log: bool,
 }
 

@@ -16,7 +16,7 @@ use super::answer::{Answer, counted, named, outcome};
 use super::logs;
 use super::origin::Origin;
 
-/// The number of rows that are surveyed before a file is streamed.
+/// The number of rows that are inspected before a file is streamed.
 pub(super) const FIRST_ROWS: usize = 256;
 
 pub(super) enum Trouble {
@@ -36,9 +36,9 @@ pub(super) struct Job<'a> {
     pub options: Options,
     pub settings: Settings,
     pub leases: Leases,
-    /// The file is read as a log even if it could be streamed.
+    /// Whether to use the log importer even if the file could be streamed.
     pub must_import: bool,
-    /// The user knows that the logs lack no line.
+    /// Whether the user has declared, with `--complete`, that no log line is missing.
     pub is_complete: bool,
 }
 
@@ -290,7 +290,7 @@ fn out_of_time(mut report: Report, reason: String) -> Report {
     report
 }
 
-/// Gives an error about an event the file and line that the event came from.
+/// Adds the source file and line of an event to an error about that event.
 fn placed(error: CheckError, logs: &Imported) -> Trouble {
     if let CheckError::Malformed { index, what, .. } = &error
         && let Some(place) = logs.place(*index)

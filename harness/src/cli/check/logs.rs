@@ -51,8 +51,8 @@ pub(super) fn check(
     Ok(reviewed(logs, kind, is_complete, report))
 }
 
-/// Rewords a violation in terms of the overlapping holds. It is withdrawn instead if the first
-/// overlap may be harmless, for example because a clock stepped back.
+/// Rewords a violation in terms of the overlapping holds, or withdraws it if the first overlap may
+/// be harmless, for example because a clock stepped back.
 fn reviewed(logs: &Imported, kind: ModelKind, is_complete: bool, mut report: Report) -> Report {
     let Outcome::Violated(why) = &mut report.outcome else {
         return report;
@@ -117,8 +117,8 @@ fn events_of<'a>(logs: &'a Imported, key: Option<&str>) -> impl Iterator<Item = 
 }
 
 /// Finds two grants whose holds overlap. If the violation cites events, the later grant must be
-/// among them. Normally a line must show the earlier holder after the later grant. If the violation
-/// is `by_lease`, it is enough that it cites the earlier grant.
+/// among them. A log line must show the earlier holder after the later grant, unless `by_lease` is
+/// set and the violation cites the earlier grant.
 fn overlap<'a>(
     logs: &'a Imported,
     kind: ModelKind,
@@ -227,7 +227,7 @@ fn ignored_line(logs: &Imported, earlier: &Evidence<'_>, later: &Evidence<'_>) -
     ))
 }
 
-/// A last line without a newline may have lost digits of its token.
+/// Returns a warning if the violation cites a last line without a newline, which may be truncated.
 fn cut_line(logs: &Imported, why: &Explanation) -> Option<String> {
     let mut cited = why.evidence.iter().filter_map(|index| logs.place(*index));
     let place = cited.find(|place| logs.unended.contains(place))?;

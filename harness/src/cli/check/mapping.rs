@@ -53,7 +53,7 @@ pub(super) struct Mapping {
     time_zone: Vec<String>,
 }
 
-/// How the lines of a built-in mapping are recognised.
+/// The messages and patterns by which the log lines of a built-in mapping are recognised.
 struct Wording {
     name: &'static str,
     map: Vec<String>,
@@ -77,8 +77,8 @@ impl Wording {
 }
 
 impl Mapping {
-    /// The built-in mapping that reads these logs, unless an option says what their messages mean.
-    /// A mapping skips the lines that it does not match, so it must match every grant and release.
+    /// Picks the built-in mapping for these logs, unless the user's options map the messages. A
+    /// mapping skips unmatched lines, so it must match every grant and release.
     pub(super) fn built_in_for(
         &self,
         inputs: &[Input],

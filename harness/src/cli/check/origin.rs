@@ -12,7 +12,7 @@ use fencepost_history::{History, ReadError, Reader, Reading, read_file};
 /// The files of a history, which can be read again.
 pub(super) struct Origin {
     pub name: String,
-    /// The files. There is at least one.
+    /// The history's files. There is at least one.
     pub inputs: Vec<Input>,
     reading: Reading,
 }
@@ -42,13 +42,13 @@ impl Origin {
         Reader::of_file(self.inputs[0].rewound()?, &self.name, &self.reading)
     }
 
-    /// All of the first file, sorted.
+    /// Reads the whole first file into a sorted history.
     pub(crate) fn whole(&self) -> Result<History, ReadError> {
         read_file(self.inputs[0].rewound()?, &self.name, &self.reading)
     }
 }
 
-/// Opens an input. One that cannot be read twice is first copied to a temporary file.
+/// Opens an input. A pipe or other input that can be read only once is copied to a temporary file.
 fn input(path: &Path) -> Result<Input, String> {
     let stdin = path == Path::new("-");
     let name = match stdin {

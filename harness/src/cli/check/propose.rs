@@ -20,9 +20,9 @@ struct Seen {
     lease: bool,
     owner: bool,
     fenced_write: bool,
-    /// An invocation is `[key nil]` or `[key [old new]]`, as with Jepsen's independent keys.
+    /// Whether an invocation is `[key nil]` or `[key [old new]]`, like Jepsen's independent keys.
     keyed: bool,
-    /// An invocation is not a `[key value]` pair.
+    /// Whether some invocation is not a `[key value]` pair.
     unkeyed: bool,
 }
 

@@ -28,23 +28,23 @@ pub(crate) struct Gate {
     /// How many runs execute at once.
     #[serde(default = "one")]
     pub jobs: NonZeroUsize,
-    /// How often a run is repeated after a harness failure.
+    /// How many times a run is retried after a harness failure.
     #[serde(default = "one_more")]
     pub retries: u32,
-    /// The file of known findings for its tests.
+    /// The file of known findings for the gate's tests.
     pub known: Option<PathBuf>,
     #[serde(default)]
     pub strict_known: bool,
     pub runs: Vec<Runs>,
 }
 
-/// Scenarios × services × workers × seeds.
+/// A `[[runs]]` table, which combines each of its scenarios, systems, workers and seeds.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Runs {
-    /// Names or files of scenarios, and the reserved names of `fencepost test`.
+    /// Scenario names or files, or reserved names such as `test` that stand for `fencepost test`.
     scenarios: Vec<String>,
-    /// If empty, each scenario runs on its own system.
+    /// The systems to run on. If empty, each scenario runs on its own system.
     #[serde(default)]
     systems: Vec<String>,
     /// Worker command lines. If empty, the built-in client is used.
@@ -53,13 +53,13 @@ pub(crate) struct Runs {
     /// The number of consecutive seeds, starting at `seed`.
     seeds: Option<u64>,
     seed: Option<u64>,
-    /// For how long `test-servers` searches.
+    /// How long `test-servers` searches for bugs.
     #[serde(default, deserialize_with = "budget")]
     budget: Option<Duration>,
     on: Option<HostKind>,
     #[serde(default)]
     params: BTreeMap<String, Value>,
-    /// Variables for the workers.
+    /// Environment variables for the workers.
     #[serde(default)]
     env: BTreeMap<String, String>,
     rate: Option<f64>,
@@ -68,7 +68,7 @@ pub(crate) struct Runs {
     limits: Vec<Limit>,
     /// The lease that `fencepost test` requests.
     ttl: Option<String>,
-    /// The names and patterns of the only cases that it runs.
+    /// Names and patterns that select the cases of `fencepost test`.
     #[serde(default)]
     cases: Vec<String>,
 }
@@ -87,7 +87,7 @@ fn one_more() -> u32 {
     1
 }
 
-/// A test that names no system uses the system of this scenario, which needs nothing installed.
+/// The scenario whose system a test uses if it names none. That system needs nothing installed.
 const DEFAULT_SCENARIO: &str = "healthy";
 
 /// The maximum of `seeds`. A larger value is probably a typing error.
@@ -258,7 +258,7 @@ impl Runs {
     }
 }
 
-/// The runs of part `k` of `n`. Every part runs each search, with a seed of its own.
+/// Selects the runs of shard `k` of `n`. Every shard runs each search, with its own seed.
 pub(super) fn part(planned: Vec<Planned>, (k, n): (usize, usize)) -> Vec<Planned> {
     let (mut ours, mut parts) = (Vec::new(), (1..=n).cycle());
     for mut run in planned {

@@ -12,7 +12,7 @@ use fencepost_reports::words::clip;
 use crate::batch::{Results, Row, summary, table, test};
 use crate::out::raw;
 
-/// GitHub shows ten errors for each step, and silently drops the rest.
+/// The most errors that GitHub shows for one step. It silently drops the rest.
 const SHOWN: usize = 10;
 /// The maximum length of an annotation, in characters.
 const LONGEST: usize = 2000;

@@ -102,7 +102,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     gate(args).unwrap_or_else(|code| code)
 }
 
-/// Returns `Err` with the exit code if it has printed an error.
+/// Runs the gate. An `Err` holds the exit code of an error that has already been printed.
 fn gate(args: &Args) -> Result<ExitCode, ExitCode> {
     let usage = |e: String| fail(exit::USAGE, e);
     let harness = |e: String| fail(exit::HARNESS, e);

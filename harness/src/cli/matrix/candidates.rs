@@ -48,7 +48,7 @@ struct Candidate {
     ttl: Option<String>,
 }
 
-/// Every run of the review. The field `fault` of each has the name of its candidate.
+/// Plans every run of the review. Each run's `fault` field holds the name of its candidate.
 ///
 /// # Errors
 /// The first mistake in the options or in the file of candidates.

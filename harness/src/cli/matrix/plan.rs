@@ -165,7 +165,7 @@ fn known(what: &str, names: &[&str], words: &[String]) -> Result<(), String> {
     }
 }
 
-/// The number of servers that a service's clients can use, and whether one is a leader.
+/// How many servers a service's clients can use, and whether the service has a leader.
 #[derive(Clone, Copy)]
 pub(super) struct Shape {
     pub nodes: usize,

@@ -11,7 +11,7 @@ use crate::scenario::{self, Scenario};
 use crate::system::saved::Origin;
 use crate::system::{Params, Which};
 
-/// The scenario of the run in `dir`, with its system file and its secret parameters.
+/// Restores the scenario of the run in `dir`, including its system file and secret parameters.
 ///
 /// # Errors
 /// If a file or a variable that has them is missing.

@@ -30,11 +30,11 @@ use crate::suite::Options;
 use crate::system::System;
 use crate::testbed::signals;
 
-/// The start of each server case's id, and the folder of their batch within the test's.
+/// The prefix of each scenario case's id, and the name of their batch's subfolder in the test.
 pub(super) const PREFIX: &str = "server/";
 const BATCH_FILE: &str = "ci.json";
 
-/// A crash, a failover, a partition and clock jumps.
+/// The scenarios of `--thorough`: a crash, a failover, a partition and clock jumps.
 const SCENARIOS: [&str; 4] = [
     "service-down",
     "leader-kill",
@@ -202,7 +202,7 @@ fn wall_clock_demonstration(system: &dyn System) -> Option<String> {
         .map(|s| s.name)
 }
 
-/// Checks the server runs in the folder of a test, and replaces the server cases of `results`.
+/// Checks the scenario runs in a test's folder, and replaces the scenario cases of `results`.
 ///
 /// # Errors
 /// If the batch or one of its runs cannot be read.
