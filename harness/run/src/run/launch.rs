@@ -74,7 +74,7 @@ impl Launcher {
         tokio::spawn(async move {
             let how = match exit.wait_for(Option::is_some).await {
                 Ok(status) => status.map_or_else(String::new, |s| s.to_string()),
-                Err(_) => "it is no longer monitored".into(),
+                Err(_) => "its exit status is unknown".into(),
             };
             core.tell(Command::Exited { worker, how });
         });

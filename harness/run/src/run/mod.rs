@@ -121,7 +121,7 @@ async fn drive(
     match ending {
         Ok(Ok(ending)) => Ok(ending),
         _ => Err(RunError::Setup(
-            "the controller's core panicked; please report it".into(),
+            "the controller's event loop panicked; please report this as a bug in Fencepost".into(),
         )),
     }
 }

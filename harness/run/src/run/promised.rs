@@ -59,7 +59,7 @@ impl Promised {
     pub(crate) fn hear(&self, said: &Promises) -> Result<(), String> {
         let facts = merged(&self.service, &[said, &self.scenario.promises]);
         if *self.told.get_or_init(|| facts.clone()) != facts {
-            return Err("its lock declares different promises from another worker's".into());
+            return Err("its `init` response declares different promises from another worker's; all workers must declare the same".into());
         }
         let declared = facts.fence && said.fence == Some(true);
         self.fence_declared.fetch_or(declared, Ordering::Relaxed);

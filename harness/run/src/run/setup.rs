@@ -200,7 +200,7 @@ impl Setup {
                 let addrs: Vec<String> = client.endpoints.into_iter().map(|e| e.addr).collect();
                 if addrs.is_empty() || !client.name.starts_with(kind.name) {
                     return Err(RunError::Unfit(format!(
-                        "store `{}` needs a system of that kind, not `{}`",
+                        "store `{}` keeps its data in a system of the same kind, but the system is `{}`; change `store.kind` or --system",
                         kind.name, s.system
                     )));
                 }
@@ -232,7 +232,7 @@ impl Setup {
     }
 
     fn testbed(&self) -> Result<&Testbed, RunError> {
-        (self.testbed.as_ref()).ok_or_else(|| RunError::Setup("the host is not open".into()))
+        (self.testbed.as_ref()).ok_or_else(|| RunError::Setup("the run has no host yet".into()))
     }
 
     /// Creates the run's history and its core.
@@ -273,8 +273,9 @@ impl Setup {
         let own_log = self.store_kind.home == Home::Witness;
         let log = own_log.then(|| self.folder.file("store.jsonl"));
         let excuses = self.scenario.excuses();
-        fail_fast::observe(self.file.clone(), excuses, self.promised.clone(), log, core)
-            .map_err(RunError::io("starting the thread of the checks"))
+        fail_fast::observe(self.file.clone(), excuses, self.promised.clone(), log, core).map_err(
+            RunError::io("starting the thread for the `fail_fast` checks"),
+        )
     }
 
     /// Creates the launcher of the workers.

@@ -208,7 +208,7 @@ impl Clients {
     /// Draws the kind of the next cycle. If there is only one kind, no random number is used.
     fn kind<'a>(&mut self, kinds: &'a [Kind]) -> &'a Kind {
         let [rest @ .., last] = kinds else {
-            unreachable!("invariant: a load has a kind of cycle");
+            unreachable!("invariant: a load has at least one kind of cycle");
         };
         if rest.is_empty() {
             return last;

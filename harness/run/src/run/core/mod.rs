@@ -245,7 +245,7 @@ impl Core {
                 self.router.schedule.give_up();
                 self.router
                     .early
-                    .fail("faults were not healed in time".into());
+                    .fail("timed out while healing the faults".into());
                 self.enter(Phase::Calm);
             }
         }
