@@ -273,7 +273,7 @@ pub(super) fn resolve(mut text: &str, quote: fn(&str) -> String) -> Result<Strin
         let known = variables().into_iter().find(|(known, _)| known == name);
         let value = known.map(|(_, value)| value);
         let value = value.or_else(|| std::env::var(name).ok()).ok_or_else(|| {
-            format!("the variable {name} is not set; export the password that belongs in place of {REFERENCE}{name}}}")
+            format!("the variable {name} is not set; export it with the password that replaces {REFERENCE}{name}}}")
         })?;
         add(Some(name), &value);
         resolved.extend([before, &quote(&value)]);
