@@ -162,7 +162,7 @@ async fn take_back(undo: &Undo) -> Result<(), HostError> {
     match ran.map_err(HostError::io(&line))? {
         ran if ran.ok => Ok(()),
         ran => Err(HostError::Io {
-            what: format!("`{line}`, which a server waits for"),
+            what: format!("`{line}`, which undoes a fault on an external server"),
             source: io::Error::other(format!("{}: {}", ran.how, ran.output.trim())),
         }),
     }

@@ -213,7 +213,7 @@ fn node(
     }
     let stopped = |pid: &i32| Stat::of(*pid).is_some_and(|s| s.is_stopped());
     if proc::tree(pid).iter().any(stopped) {
-        return Err(refused(name, "some of its processes are already stopped"));
+        return Err(refused(name, "some of its processes are suspended"));
     }
     let own = seen.name.as_deref().unwrap_or(name).trim_start_matches('/');
     let unit = Unit::new(UnitId::Node(index), own.into(), addr, None);

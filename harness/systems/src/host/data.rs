@@ -42,7 +42,7 @@ pub(super) fn apply(
                 return Err(HostError::Unavailable {
                     what: format!("snapshot {label:?}"),
                     reason: "it was not taken".into(),
-                    hint: "take it before the node is started from it".into(),
+                    hint: "take the snapshot before restarting the node from it".into(),
                 });
             }
             empty(dir).map_err(HostError::io(dir.display()))?;

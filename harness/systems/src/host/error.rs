@@ -17,7 +17,7 @@ pub enum HostError {
     },
     #[error("{id} did not start: {reason}")]
     Start { id: UnitId, reason: String },
-    #[error("{id} is not there")]
+    #[error("{id} is not part of this run")]
     NoSuchUnit { id: UnitId },
     #[error("{what}: {source}")]
     Io {

@@ -18,7 +18,7 @@ pub struct Placement {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     untagged,
-    expecting = "an engine is named by its number or its host name"
+    expecting = "an engine must be given as its number or its host name"
 )]
 enum Named {
     Index(usize),

@@ -122,7 +122,7 @@ fn unusable(name: &str, reason: &str) -> HostError {
     HostError::Unavailable {
         what: format!("network {name}"),
         reason: reason.into(),
-        hint: "set `endpoints` instead of containers: faults then act on workers".into(),
+        hint: "set `endpoints` instead of `containers`; faults then act on the workers, not on the servers".into(),
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) fn validate(s: &Scenario) -> Result<(), String> {
         let locks = s.load.locks.min(MOST);
         if kind.holds == 0 || kind.holds > locks {
             let what = format!(
-                "{}; it must be from 1 to {locks}, and at most `load.locks`",
+                "{}; it must be from 1 to {locks}, because it cannot exceed `load.locks` or {MOST}",
                 kind.holds
             );
             return wrong("holds", what);

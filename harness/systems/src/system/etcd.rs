@@ -228,7 +228,7 @@ impl TransferLeader for Control {
             Some(other) => return Err(format!("{other} is not an etcd node")),
             None => ids.iter().copied().flatten().find(|id| *id != leader),
         };
-        let target = target.ok_or("no candidate for leadership responds")?;
+        let target = target.ok_or("no node that could become the leader responds")?;
         let body = json!({ "targetID": target.to_string() });
         post(
             self.0.addrs[from],

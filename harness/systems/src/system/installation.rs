@@ -39,7 +39,7 @@ pub fn requirements(system: &dyn System) -> Vec<Requirement> {
         let requirement = Requirement {
             missing: match find_program(&node.program) {
                 None => Some(format!("{} is not on PATH", node.program)),
-                Some(_) => absent.map(|path| format!("{path} is not there")),
+                Some(_) => absent.map(|path| format!("{path} does not exist")),
             },
             packages: packages(&node),
             program: node.program,

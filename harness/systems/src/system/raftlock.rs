@@ -171,10 +171,10 @@ async fn led(node: SocketAddr) -> Result<String, String> {
         other => other?,
     };
     if leaders(&status).contains(&None) {
-        return Err("a group has no leader yet".into());
+        return Err("a Raft group has no leader yet".into());
     }
     if status["map"]["version"] == 0 {
-        return Err("it does not know the bucket map yet".into());
+        return Err("the node does not know yet which Raft group serves which locks".into());
     }
     let said = status["version"].as_str();
     Ok(said.unwrap_or(env!("CARGO_PKG_VERSION")).to_string())

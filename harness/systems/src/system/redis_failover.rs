@@ -71,7 +71,7 @@ fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let client = client_params(&mut params, "redis-failover");
     let made: Failover = super::params("redis-failover", params)?;
     if client.get("master").is_some_and(|name| name != MASTER) {
-        let reason = format!("its primary is always named {MASTER}; remove `master`");
+        let reason = format!("the primary is always named {MASTER}; remove the parameter `master`");
         return Err(super::api::wrong_params("redis-failover", reason));
     }
     Ok(Box::new(Failover { client, ..made }))
@@ -223,7 +223,7 @@ async fn knows_all(sentinel: SocketAddr) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "sentinel {sentinel} knows of {seen:?} replicas and sentinels"
+        "sentinel {sentinel} has not found the whole cluster yet: its counts of replicas and other sentinels are {seen:?}"
     ))
 }
 

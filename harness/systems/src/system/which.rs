@@ -27,7 +27,7 @@ pub enum FileError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error(
-        "{path} is in a run's folder, and its commands are not run from there; copy it elsewhere if you trust it"
+        "{path} is in a run's folder, so Fencepost will not run its commands; copy it elsewhere if you trust it"
     )]
     OfARun { path: String },
 }

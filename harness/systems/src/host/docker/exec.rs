@@ -84,7 +84,7 @@ impl Exec<'_> {
             }
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
-        Err(failed("Docker reports no process for it".into()))
+        Err(failed("Docker reports no pid for the program".into()))
     }
 
     /// The program's arguments, with [`IMAGE_WORKDIR`] filled in.

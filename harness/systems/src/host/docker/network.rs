@@ -77,7 +77,7 @@ async fn in_free_subnet(
         taken.extend(configs.iter().filter_map(|c| cidr(c.subnet.as_deref()?)));
     }
     let name = format!("fencepost-{run_id}");
-    let mut last = "every candidate is in use".to_string();
+    let mut last = "every candidate subnet is in use; remove unused Docker networks".to_string();
     let overlay = kind.attachable == Some(true);
     let mut free: Vec<Ipv4Addr> = candidates(&taken).collect();
     if overlay {

@@ -104,7 +104,7 @@ async fn serve_engine(brief: &Brief, base: Ipv4Addr, index: usize) -> Result<(),
     let mut engine_gone = Box::pin(engine.wait_container(&name, None));
     tokio::select! {
         () = agent.dismissed.notified() => {}
-        () = accept => eprintln!("the agent accepts no more connections"),
+        () = accept => eprintln!("the agent is exiting, because it can no longer accept connections"),
         () = silence => eprintln!("the agent has lost contact with its controller"),
         _ = engine_gone.next() => {}
         _ = task.fill_buf() => {}

@@ -307,7 +307,7 @@ impl Host for Swarm {
         let lost = each.filter_map(|(peer, member)| Some((peer.lost()?, &member.name)));
         let ((heard, why), name) = lost.min_by_key(|((heard, _), _)| *heard)?;
         let what = format!(
-            "the agent on {name} was lost ({why}): what its nodes, workers and faults did since is unknown"
+            "the agent on {name} was lost ({why}): the later behaviour of its nodes, workers and faults is unknown"
         );
         Some(Lost { heard, what })
     }

@@ -123,7 +123,7 @@ fn unfilled_in_worker(d: &Definition) -> Wrong {
             is_address || *name == "here" || d.params.contains_key(*name)
         };
         if let Some(name) = fill::names(&word).find(|name| !is_filled(name)) {
-            let fix = "put a variable such as `URL={addr}` first, or use `worker_params`";
+            let fix = "start the command with an environment variable such as `URL={addr}`, or use `worker_params`";
             return said(&word, format!("`worker` cannot use `{{{name}}}`; {fix}"));
         }
     }
@@ -142,7 +142,7 @@ fn wrong_maintenance(d: &Definition) -> Wrong {
     let is_wrong = |name: &&String| !(1..=40).contains(&name.len()) || !name.chars().all(is_plain);
     let name = d.hooks.maintenance.keys().find(is_wrong)?;
     let rule = "use 1 to 40 lower-case letters, digits and dashes";
-    said(name, format!("a hook is named {name:?}; {rule}"))
+    said(name, format!("invalid hook name {name:?}; {rule}"))
 }
 
 /// Finds a readiness check that could never succeed.
@@ -155,13 +155,19 @@ fn wrong_readiness(d: &Definition) -> Wrong {
     for index in 0..d.size() {
         let ready = d.ready_check(index);
         if ready.says.is_some() && ready.run.is_empty() && ready.http.is_none() {
-            return said("says", "`ready.says` needs `run` or `http`; use `log`");
+            return said(
+                "says",
+                "`ready.says` needs `run` or `http`; to match a log line, use `log`",
+            );
         }
         let Some(path) = ready.http.as_ref().filter(|target| !is_url(target)) else {
             continue;
         };
         if !path.is_empty() && !path.starts_with(['/', '?']) {
-            return said(path, format!("`ready.http` is a path; write \"/{path}\""));
+            return said(
+                path,
+                format!("`ready.http` lacks a slash; write \"/{path}\""),
+            );
         }
         if d.like.is_empty() && d.port(index).is_none() {
             return said(

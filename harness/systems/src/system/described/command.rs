@@ -91,7 +91,9 @@ impl TryFrom<Table> for Command {
 
     fn try_from(t: Table) -> Result<Self, Self::Error> {
         let (run, on) = match t.http {
-            Some(_) if !t.run.is_empty() => return Err("it has both `run` and `http`; remove one"),
+            Some(_) if !t.run.is_empty() => {
+                return Err("a command has `run` and `http`; remove one");
+            }
             Some(url) => {
                 if !url.starts_with('/') && !is_url(&url) {
                     return Err("`http` must be a path such as \"/status\", or a whole URL");
@@ -102,7 +104,7 @@ impl TryFrom<Table> for Command {
                 (vec![method, url, body, token], Place::Http)
             }
             None if t.method.or(t.body).or(t.token).is_some() => {
-                return Err("`method`, `body` and `token` belong to a request; set `http` too");
+                return Err("`method`, `body` and `token` need an HTTP request; set `http` too");
             }
             None => (t.run, t.on),
         };

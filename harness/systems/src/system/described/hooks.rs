@@ -47,7 +47,7 @@ struct Hooks {
     host: Arc<dyn Host>,
 }
 
-const MISSING: &str = "there is no such hook";
+const MISSING: &str = "the system file has no hook for this action";
 
 impl Hooks {
     /// Runs the leader hook on these nodes, to learn which of them claim to be the leader.
@@ -125,7 +125,7 @@ impl Hooks {
             Some(other) => Err(format!("{other} is not a server")),
             None => (0..size)
                 .find(|i| Some(*i) != leads)
-                .ok_or_else(|| "there is no other server".into()),
+                .ok_or_else(|| "there is no other server that could become the leader".into()),
         }
     }
 }

@@ -121,7 +121,7 @@ impl Described {
             };
             let lacks_program = |node| d.program.is_empty() && d.node(node).program.is_empty();
             if d.running().is_none() && (count(like.as_ref())..wanted).any(lacks_program) {
-                let advice = "remove `nodes`, or give each further node a `program`";
+                let advice = "remove `nodes`, or give each additional node a `program`";
                 return Err(self.wrong(format!("{why}, because its servers differ; {advice}")));
             }
         }
@@ -130,7 +130,9 @@ impl Described {
         let is_unused = |port: &u16| (0..wanted).all(|node| self.port(node) != Some(*port));
         let stated = (0..wanted).filter_map(|node| d.port(node));
         if let Some(port) = stated.filter(|_| d.endpoints.is_empty()).find(is_unused) {
-            return Err(self.wrong(format!("`like` cannot use port {port}; remove `port`")));
+            return Err(self.wrong(format!(
+                "the system named in `like` does not listen on port {port}; remove `port`"
+            )));
         }
         Ok(())
     }
