@@ -27,9 +27,9 @@ const RESERVES: [i64; 2] = [4 << 20, 256 << 10];
 pub enum RecordError {
     #[error("cannot write {path}: {cause}")]
     Open { path: String, cause: io::Error },
-    #[error("the disk is full while recording {path}; the run ends here and keeps what it has")]
+    #[error("the disk is full while recording {path}; the run stops and keeps its history")]
     Full { path: String },
-    #[error("cannot write {path}: {cause}; the run ends here and keeps what it has")]
+    #[error("cannot write {path}: {cause}; the run stops and keeps its history")]
     Write { path: String, cause: io::Error },
 }
 

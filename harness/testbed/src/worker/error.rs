@@ -48,7 +48,7 @@ pub enum WorkerError {
         ms: u64,
     },
     #[error(
-        "worker:{worker} printed far more than its requests explain, and was stopped at line {line}: `{text}`; see `fencepost explain limits`"
+        "worker:{worker} printed far more output than its requests account for, and was stopped at line {line}: `{text}`; see `fencepost explain limits`"
     )]
     Flood {
         worker: usize,

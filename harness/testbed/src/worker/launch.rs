@@ -75,7 +75,7 @@ fn check(words: &[String], has_servers: bool) -> Result<(), String> {
         if let Some(name) = placeholders(word).find(|name| !known.contains(name)) {
             if SERVERS.contains(&name) {
                 return Err(format!(
-                    "{word:?} needs a server for {{{name}}}, but there is none; name the service with --system"
+                    "{word:?} needs a server for {{{name}}}, but there is none; choose a service with --system"
                 ));
             }
             let choices = match known.join(", ") {
@@ -88,9 +88,9 @@ fn check(words: &[String], has_servers: bool) -> Result<(), String> {
         }
     }
     match command.first() {
-        None => Err("the worker has only variables; add its command".into()),
+        None => Err("the worker's command line has only environment variables; add its command".into()),
         Some(_) if is_lock && !uses(words, "lock") => {
-            Err("the command must name its lock with {lock}".into())
+            Err("the lock command must contain the placeholder {lock}, which stands for the lock's name".into())
         }
         Some(program)
             if is_lock && !Path::new(program).is_file() && find_program(program).is_none() =>

@@ -61,11 +61,11 @@ fn shared(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let (_, first) = b.gets(0, "shared", Mode::Shared)?;
     let (_, second) = b.gets(1, "shared", Mode::Shared)?;
     b.free(second)?;
-    let why = "a reader has the lock, and a writer was granted it";
+    let why = "a writer was granted the lock while a reader held it";
     b.refused(1, "shared", Mode::Exclusive, why)?;
     b.free(first)?;
     let (_, writer) = b.gets(1, "shared", Mode::Exclusive)?;
-    let why = "a writer has the lock, and a reader was granted it";
+    let why = "a reader was granted the lock while a writer held it";
     b.refused(0, "shared", Mode::Shared, why)?;
     b.free(writer)?;
     right("readers share the lock, and a writer excludes them")
@@ -101,7 +101,8 @@ fn reentrant(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     }
     b.free(hold.clone())?;
     if b.second_client().is_none() {
-        let why = "the lock was taken twice and released once, and another was granted it";
+        let why =
+            "another client was granted a lock that was acquired twice and released only once";
         b.refused(1, "reentrant", Mode::Exclusive, why)?;
     }
     b.free(hold)?;

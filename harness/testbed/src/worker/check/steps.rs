@@ -186,13 +186,13 @@ fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     b.talk.require(
         before.is_empty(),
         number,
-        "claims a lock before it has acquired one",
+        "lists a lock in `ping` before acquiring any",
     )?;
     let (number, first, hold) = b.take("acquire")?;
     b.talk.require(
         !first.owner.is_empty(),
         number,
-        "`owner` is empty: name each grant",
+        "`owner` is empty; give each grant a unique owner id",
     )?;
     let (number, claims) = b.claims_while_holding()?;
     let claim = Claim {
@@ -200,12 +200,12 @@ fn acquire(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         owner: hold.owner.clone(),
         fence: hold.fence,
     };
-    let why = "does not claim the lock that it holds, as it was granted";
+    let why = "omits its held lock from `ping`, or lists it unlike the grant";
     b.talk.require(claims == [claim], number, why)?;
     b.free(hold)?;
     let (number, claims) = b.claims()?;
     b.talk
-        .require(claims.is_empty(), number, "claims a lock that was released")?;
+        .require(claims.is_empty(), number, "lists a released lock in `ping`")?;
     let (number, second, hold) = b.take("acquire")?;
     let why = "the fencing token of a later grant is not higher";
     b.talk.require(
@@ -233,7 +233,9 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     let Some(answer) = b.talk.answer_unless_blocked(number)? else {
         b.free(hold)?;
         let Answer::Granted(granted) = b.talk.answer(number)? else {
-            return Err(b.talk.wrong(number, "was refused long after its `wait_ms`"));
+            return Err(b
+                .talk
+                .wrong(number, "refused the acquire long after `wait_ms`"));
         };
         b.free(hold_of(1, "busy", &granted))?;
         return skipped("its acquire ignores `wait_ms` and blocks until the lock is free");
@@ -244,7 +246,7 @@ fn busy(b: &mut Bench<'_>) -> Result<Found, Wrong> {
         Answer::Info(why) => {
             b.free(hold)?;
             return skipped(format!(
-                "it reports a held lock as an error, which proves less: {why}"
+                "it reports a held lock as an error instead of `busy`, so the checks can prove less: {why}"
             ));
         }
         _ => {
