@@ -44,7 +44,7 @@ pub(crate) async fn run(
     };
     if row.outcome == Came::Judged(Outcome::Interrupted) && is_overdue {
         let what = match planned.test {
-            Some(_) => "the test started no case",
+            Some(_) => "the test started no new case",
             None => "the run did not finish",
         };
         row.outcome = Came::Judged(Outcome::HarnessFailure);
@@ -173,7 +173,7 @@ fn row(planned: &Planned, output: &Output, dir: &Path) -> Row {
         .rfind(|l| l.starts_with("error: "))
         .or(text.lines().last());
     let why = last
-        .unwrap_or("it exited without a message")
+        .unwrap_or("the run exited without an error message")
         .trim_start_matches("error: ");
     let came = match output.status.code().and_then(|c| u8::try_from(c).ok()) {
         Some(exit::INTERRUPTED) => Came::Judged(Outcome::Interrupted),

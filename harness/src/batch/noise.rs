@@ -230,7 +230,7 @@ pub(crate) fn can_tell(before: &[Row], now: &[Planned]) -> Result<(), String> {
         .filter(|(old, new)| *old > 0 && *new > 0);
     match least(both.map(|(old, new)| (old.min(MOST), new.min(MOST)))) <= WRONG / USUAL as f64 {
         true => Ok(()),
-        false => Err("with so few runs a change cannot be distinguished from noise: it takes 6 seeds of one scenario on both sides, or 3 seeds of two".into()),
+        false => Err("with so few runs a change cannot be distinguished from noise: the baseline and the new results each need 6 seeds of one scenario, or 3 seeds of two".into()),
     }
 }
 

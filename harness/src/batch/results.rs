@@ -67,7 +67,7 @@ pub fn clear(dir: &Path, name: &str) -> Result<(), String> {
         Some(Err(e)) => return Err(format!("{}: {e}", dir.display())),
         None => {
             return Err(format!(
-                "{} cannot be moved; name another --out",
+                "{} has earlier results and cannot be renamed; name another --out",
                 dir.display()
             ));
         }
@@ -250,7 +250,10 @@ impl Results {
                 Came::Judged(Outcome::Interrupted),
                 "interrupted before it began",
             ),
-            false => (Came::Not(Not::Run), "the budget was spent before it began"),
+            false => (
+                Came::Not(Not::Run),
+                "the time budget ran out before this run started",
+            ),
         };
         for planned in self.left() {
             self.file.rows.push(Row::new(&planned, came, why));

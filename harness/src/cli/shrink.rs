@@ -112,8 +112,12 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     let (ran, verdict) = (folder::ran(dir)?, folder::verdict(dir)?);
     let checks = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
     let first = told(checks).into_iter().next();
-    let (check, _) =
-        first.ok_or_else(|| format!("{}: this run violated no check", dir.display()))?;
+    let (check, _) = first.ok_or_else(|| {
+        format!(
+            "{}: this run violated no check, so there is nothing to shrink",
+            dir.display()
+        )
+    })?;
     let said = |flag: &str| {
         let at = ran.command.iter().position(|w| w == flag)?;
         ran.command.get(at + 1).cloned()

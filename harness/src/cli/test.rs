@@ -184,7 +184,7 @@ fn list_cases(results: &Results, json: bool) -> ExitCode {
         .filter(|case| case.folder.is_some() && case.status != CaseStatus::Passed)
     {
         eprintln!(
-            "warning: {} did not pass, so the cases of its requests may be missing",
+            "warning: {} did not pass, so the cases that disturb its requests may be missing",
             case.id
         );
     }

@@ -135,7 +135,7 @@ impl Explorer {
             .into_iter()
             .map(|(aim, choice)| (rank(&aim), rng.random::<u32>(), aim, choice));
         let least = ranked.min_by_key(|(rank, draw, ..)| (*rank, *draw));
-        let (.., aim, choice) = least.expect("invariant: a plan has a fault, and it a target");
+        let (.., aim, choice) = least.expect("invariant: a plan has a fault with a target");
         (aim, choice)
     }
 }

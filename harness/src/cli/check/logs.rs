@@ -222,7 +222,7 @@ fn ignored_line(logs: &Imported, earlier: &Evidence<'_>, later: &Evidence<'_>) -
     let needed = if seen.is_some() { 2 } else { 1 };
     let place = between.get(..needed)?[0];
     Some(format!(
-        "the ignored line {place} may be the release by {}, so an overlap is possible but not shown: give its meaning with --map, or use --complete if it is none",
+        "the ignored line {place} may be the release by {}, so an overlap is possible but not shown: give its meaning with --map, or use --complete if it is not a release",
         clip(earlier.owner)
     ))
 }
@@ -232,7 +232,7 @@ fn cut_line(logs: &Imported, why: &Explanation) -> Option<String> {
     let mut cited = why.evidence.iter().filter_map(|index| logs.place(*index));
     let place = cited.find(|place| logs.unended.contains(place))?;
     Some(format!(
-        "{}, but {place} may have been cut: if it is whole, end it with a newline",
+        "{}, but {place} may have been cut short: if that line is complete, end it with a newline",
         why.summary
     ))
 }

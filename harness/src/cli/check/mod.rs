@@ -122,7 +122,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         [path] => return files(&[origin::or_log(path)], args, false),
         paths => match paths.iter().find(|path| path.is_dir()) {
             Some(dir) => {
-                let what = format!("{}: a folder can only be checked alone", dir.display());
+                let what = format!("{}: pass a folder as the only path", dir.display());
                 return fail(exit::USAGE, what);
             }
             None => return files(paths, args, false),

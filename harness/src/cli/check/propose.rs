@@ -100,7 +100,7 @@ impl Seen {
     fn words(&self) -> String {
         let names: Vec<&str> = self.operations.iter().map(String::as_str).collect();
         if names.is_empty() {
-            return "a history needs --model, and this one has no operation of any client".into();
+            return "a history needs --model, and none can be suggested because this one has no client operations".into();
         }
         let held = names.join(", ");
         let has_keys = self.keyed && !self.unkeyed;

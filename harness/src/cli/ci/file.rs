@@ -122,7 +122,7 @@ impl Gate {
             runs.plan(workers, &mut all)?;
         }
         if all.is_empty() {
-            return Err("it has no runs; add a [[runs]] table with `scenarios`".into());
+            return Err("the gate has no runs; add a [[runs]] table with `scenarios`".into());
         }
         Ok(named(all))
     }

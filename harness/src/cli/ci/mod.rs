@@ -87,7 +87,7 @@ fn shard(text: &str) -> Result<(usize, usize), String> {
     let numbers = text.split_once('/').map(|(k, n)| (k.parse(), n.parse()));
     match numbers {
         Some((Ok(k), Ok(n))) if 1 <= k && k <= n => Ok((k, n)),
-        _ => Err("write it as 2/5: the second of five parts".into()),
+        _ => Err("write the shard as K/N, such as 2/5 for the second of five shards".into()),
     }
 }
 

@@ -61,7 +61,7 @@ pub(super) fn plan(args: &Args) -> Result<Vec<Planned>, String> {
         let name = candidate.name.as_ref().unwrap_or(&candidate.system);
         if name.trim().is_empty() || name.contains(fencepost_history::hostile) {
             return Err(format!(
-                "candidate {number} has the name {name:?}; give it a `name` of printable text"
+                "candidate {number} has the blank or unprintable name {name:?}; give it another `name`"
             ));
         }
         if !names.insert(name.clone()) {

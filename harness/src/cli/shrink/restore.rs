@@ -40,7 +40,7 @@ pub(super) fn scenario(dir: &Path, ran: &Ran) -> Result<Scenario, String> {
 
 fn system(path: &str, sha256: &str) -> Result<Which, String> {
     let system = Which::find(path, Path::new("")).map_err(|e| {
-        format!("{e}; a run does not save this file, so start shrink where the run was started")
+        format!("{e}; the run folder has no copy of this file, so run `fencepost shrink` in the directory where the run was started")
     })?;
     if Origin::at(path).sha256.as_deref() != Some(sha256) {
         eprintln!("warning: {path} has changed since the run");
@@ -52,7 +52,7 @@ fn unmask(saved: &mut Params, original: &Params) -> Result<(), String> {
     for (name, value) in saved {
         if value.to_string().contains(HIDDEN) {
             *value = original.get(name).cloned().ok_or_else(|| {
-                format!("the parameter `{name}` was masked, and the run's scenario file is missing or lacks it; start shrink where the run was started")
+                format!("the parameter `{name}` was masked, and the run's scenario file is missing or lacks it; run `fencepost shrink` in the directory where the run was started")
             })?;
         }
     }
