@@ -30,8 +30,7 @@ pub(crate) struct Load {
     pub figures: Figures,
     pub holders: Arc<Holders>,
     arrivals: Arrivals,
-    /// The clients' timers, each with its slot and process id. A timer whose id has changed is
-    /// stale.
+    /// The clients' timers, with slot and process id. A timer is stale if the id has changed.
     waits: Timers<(Wait, usize, u64)>,
 }
 
