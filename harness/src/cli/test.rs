@@ -200,7 +200,7 @@ pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
     if let Err(e) = outputs::check_files(dir, &outputs::REPORTS) {
         return fail(exit::USAGE, e);
     }
-    match suite::check_again(dir).and_then(|results| thorough::with_server_cases(dir, results)) {
+    match suite::check_again(dir).and_then(|results| thorough::with_scenario_cases(dir, results)) {
         Ok(results) => conclude(dir, &results, json),
         Err(e) => fail(exit::MALFORMED, e),
     }

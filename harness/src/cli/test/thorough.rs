@@ -67,12 +67,12 @@ pub(super) fn run(
             results.stopped_early = true;
             return Ok((dir, results));
         }
-        match server_stage(request, options, system, &dir, results.interrupted).await {
+        match scenario_stage(request, options, system, &dir, results.interrupted).await {
             Ok(interrupted) => results.interrupted = interrupted,
             Err(e) => results.failure = Some(e),
         }
         results.seconds = started.elapsed().as_secs_f64();
-        let results = with_server_cases(&dir, results.clone()).unwrap_or_else(|e| {
+        let results = with_scenario_cases(&dir, results.clone()).unwrap_or_else(|e| {
             results.failure.get_or_insert(e);
             results
         });
@@ -108,7 +108,7 @@ pub(super) fn print_first_stage((dir, results): (PathBuf, Results)) -> ExitCode 
 }
 
 /// Runs the scenarios as a batch, and returns whether the test has been interrupted.
-async fn server_stage(
+async fn scenario_stage(
     request: &Request<'_>,
     options: &Options,
     system: Option<&dyn System>,
@@ -206,13 +206,13 @@ fn wall_clock_demonstration(system: &dyn System) -> Option<String> {
 ///
 /// # Errors
 /// If the batch or one of its runs cannot be read.
-pub(super) fn with_server_cases(dir: &Path, mut results: Results) -> Result<Results, String> {
+pub(super) fn with_scenario_cases(dir: &Path, mut results: Results) -> Result<Results, String> {
     let file = dir.join(PREFIX).join(BATCH_FILE);
-    let is_server_case = |case: &CaseResult| case.id.starts_with(PREFIX);
-    if file.exists() || results.cases.iter().any(is_server_case) {
+    let is_scenario_case = |case: &CaseResult| case.id.starts_with(PREFIX);
+    if file.exists() || results.cases.iter().any(is_scenario_case) {
         let old: Vec<_> = results
             .cases
-            .extract_if(.., |case| is_server_case(case))
+            .extract_if(.., |case| is_scenario_case(case))
             .collect();
         for row in batch::Results::rows_of(&file)? {
             let mut case = case(dir, row)?;
