@@ -26,13 +26,13 @@ pub struct Options {
     pub fail_fast: bool,
     /// Test the service instead of the client.
     pub servers: bool,
-    /// For how long a test of the servers goes on searching.
+    /// How long `--servers` keeps searching for failures.
     pub budget: Option<Duration>,
     pub seed: u64,
     pub cases: Selection,
-    /// How often each selected case runs alone, if the user wants to know how often it fails.
+    /// How many times each selected case runs alone, to measure how often it fails.
     pub repeat: Option<u32>,
-    /// Run only the cases that reveal others.
+    /// Only list the cases. The cases that record requests still run, to discover the others.
     pub only_lists: bool,
     pub known: KnownFindings,
     /// Also combine steps and disturbances.

@@ -32,14 +32,14 @@ pub(in crate::suite) enum Action {
     /// Like `Acquire`, but the client first tries without waiting, so that a refusal exposes a
     /// leak.
     Obtain(Actor),
-    /// A client obtains and releases every other lock that A's process has held.
+    /// A client obtains and releases every other lock that client A's process has held.
     ObtainOthers(Actor),
-    /// Ensures that A holds the lock with most of its lease left. If it does not, all clients
+    /// Ensures that client A holds the lock with most of its lease left. If A does not, all clients
     /// release the lock and A acquires it again.
     Regain,
     /// A client tries for a lock. The evidence is its response, or that it waits.
     Try(Actor, Target),
-    /// The same, but the client may wait for this long.
+    /// Like `Try`, but the client may wait for the given time.
     TryFor(Actor, Target, Duration),
     /// A client tries for the lock of a holder that has just died. Some locks, such as Kubernetes
     /// Leases, expire only for a client that has seen them unchanged for a whole lease.
@@ -47,133 +47,132 @@ pub(in crate::suite) enum Action {
     /// These clients wait for a held lock, for at most this long. The evidence is that each is
     /// queued, or that its attempt has reached the server and it has not returned.
     Wait(Vec<Actor>, Target, Duration),
-    /// A client's wait goes on, although it has had time to react to the last action.
+    /// A client is still waiting, although it has had time to react to the previous action.
     StillWaits(Actor),
     /// A client's wait ends without a grant.
     TimesOut(Actor),
     /// One of the waiting clients is granted the lock.
     Served,
-    /// A client's open acquire is granted.
+    /// A client's pending acquire is granted.
     Granted(Actor),
     /// A client releases its grant, even if it has lost it. The evidence is the response, or that a
     /// fault blocks the call.
     Release(Actor, Name),
     /// A client releases a grant that it has released before.
     ReleaseAgain(Actor),
-    /// A acquires the lock that it holds, without the promise `reentrant`. If that succeeds, it
-    /// releases the inner hold.
+    /// Client A acquires the lock that it already holds, although the lock is not reentrant. If
+    /// that succeeds, A releases the inner hold.
     Nest,
-    /// The work that A runs under the lock throws. The evidence is that the library's call ends.
+    /// The callback that client A runs under the lock throws. The evidence is that its call ends.
     Throw,
-    /// All clients release the lock. A comes last.
+    /// All clients release the main lock. Client A releases last.
     Free,
-    /// The same for all locks.
+    /// Like `Free`, but for every lock of the case.
     ReleaseAll,
-    /// A is told to renew its last grant, even if it has lost it. A library that renews by itself
-    /// is given the time to do so.
+    /// Client A is told to renew its last grant, even if it has lost the lock. If the library
+    /// renews automatically, the driver waits for half a lease instead.
     Renew,
-    /// A renews its lease by itself.
+    /// Waits until client A renews its lease without being told to.
     Renews,
     /// A client provably holds a lock now.
     Holds(Actor, Name),
-    /// The case applies only if the client now holds the lock. The text is the reason.
+    /// The case applies only if the client now holds the lock. The text is the reason to skip it.
     NeedsHolder(Actor, &'static str),
     /// The case applies only if the client now does not hold the lock.
     NeedsNonHolder(Actor, &'static str),
-    /// The case gets this note if A does not hold the lock.
+    /// Adds this note to the case's result if client A does not hold the lock.
     NoteUnlessHeld(&'static str),
 
-    /// Rivals try for the lock until one is refused. The evidence is an answer that was requested
-    /// and received while the holder provably held the lock.
+    /// Rivals try for the lock until one is refused. The evidence is a response to a request that
+    /// began and ended while the holder provably held the lock.
     Probe,
-    /// B keeps trying for the lock for this long.
+    /// Client B keeps trying to acquire the lock for the given time.
     Contest(Duration),
     /// A rival keeps trying until it holds the lock with most of its lease left. The evidence is
     /// its grant, or its attempts until long after the latest possible expiry.
     TakeOver(Actor),
-    /// A reports that it has lost the lock, or is seen to claim it half a lease later.
+    /// Waits until client A reports losing the lock, or still claims it half a lease later.
     Notice,
-    /// If A's process holds a lock, A keeps it for more than a lease. Rivals then probe the lock.
+    /// If client A's process holds a lock, it keeps it for over a lease while rivals then probe it.
     Keep,
-    /// Time passes.
     Sleep(Duration),
-    /// Any lease that began before the last fault runs out.
+    /// Waits until every lease that began before the last fault has expired.
     Outlast,
-    /// The lease of the holder that was killed runs out.
+    /// Waits until the lease of the killed holder has expired.
     Expire,
     /// Waits until a lease has passed since the last fault, so that the fault excuses no later
     /// loss.
     Recover,
 
-    /// A begins the operation under test.
+    /// Client A begins the operation under test.
     Start(Operation),
-    /// B releases the lock once A waits for it, unless the proxy stops A first.
+    /// Client B releases the lock once client A waits for it, unless the proxy stops A first.
     HandOff,
-    /// A repeats its call until that no longer fails on a connection that was reset.
+    /// Client A repeats its call until the call no longer fails on a connection that was reset.
     Reconnect,
-    /// A's operation returns, or A waits for a lock that another client holds.
+    /// Waits until client A's operation returns, or is waiting for another client's lock.
     Finish,
-    /// A's operation returns, or this much time passes. The text is a note
-    /// for the second outcome.
+    /// Waits at most this long for client A's operation to return. The text becomes a note if the
+    /// operation does not return.
     Endure(Duration, Option<String>),
-    /// The proxy holds all of A's traffic from a request or its response on. For a response, the
-    /// evidence includes that the server has sent it.
+    /// The proxy holds back all of client A's traffic, starting at the given request or response.
+    /// For a response, the evidence includes that the server has sent it.
     Hold(Trap),
-    /// A stops waiting for the held response, or this much time passes.
+    /// Waits at most this long for client A to stop waiting for the response that is held back.
     GiveUp(Duration),
-    /// A makes calls that cannot reach a server, as many as it can in two leases.
+    /// Client A keeps making calls that cannot reach a server, for up to two leases.
     FailCalls,
-    /// If B holds the lock, it releases it. Otherwise C tries for it.
+    /// If client B holds the lock, B releases it. Otherwise client C tries to acquire it.
     ReleaseOrTry,
-    /// The proxy lets the given part of A's held traffic pass.
+    /// The proxy lets the given part of client A's traffic pass, and holds back the rest.
     Admit(Passage),
-    /// The proxy delivers what it held.
+    /// The proxy delivers the traffic that it held back.
     Deliver,
-    /// The proxy discards what it held, and resets A's connections.
+    /// The proxy discards the traffic that it held back, and resets client A's connections.
     Discard,
-    /// The held request gets an error reply. If that is lasting, so does every later one.
+    /// The held request gets an error reply. With `is_lasting`, so does every later request.
     Refuse {
         is_lasting: bool,
     },
     /// The held request gets an error reply, or a reset if its protocol has none. A held response
     /// is lost in a reset.
     Fail,
-    /// A's acquire is cancelled. The evidence is that its worker has read the cancellation.
+    /// Cancels client A's acquire. The evidence is that its worker has read the cancellation.
     Cancel,
-    /// The proxy closes A's connections to some servers, and refuses new ones.
+    /// The proxy closes client A's connections to some servers, and refuses new ones.
     Disconnect(Reach),
-    /// The proxy lets all of A's traffic pass again.
+    /// The proxy lets all of client A's traffic pass again.
     Heal,
 
-    /// Every process that a client's worker has started is gone.
+    /// Kills a client's worker and every process that the worker has started.
     Kill(Actor),
-    /// The killed A gets a new process with the same identity, which responds to `init`.
+    /// Starts a new process with the same identity for the killed client A.
     Respawn,
-    /// Every process that A's worker has started is stopped.
+    /// Suspends client A's worker and every process that the worker has started.
     Pause,
     Resume,
-    /// A's wall clock jumps by this many seconds, for the rest of the case.
+    /// Client A's wall clock jumps by this many seconds, for the rest of the case.
     Skew(f64),
-    /// All servers are killed, and serve again.
+    /// Kills all servers, restarts them, and waits until they are ready.
     Restart,
 
-    /// A begins a write, and stops just before the store.
+    /// Client A begins a write, and stops just before it reaches the reference store.
     BeginWrite,
-    /// A client writes to the store.
+    /// A client writes to the reference store.
     Write(Actor),
-    /// A's write goes on to the store.
+    /// Client A completes the write that `BeginWrite` stopped.
     FinishWrite,
-    /// A acquires other locks, until it holds this many or is refused.
+    /// Client A acquires other locks, until it holds this many or is refused.
     AcquireMany(usize),
-    /// A loop of actions whose outcome is left to chance. The evidence is the number of rounds, and
-    /// that more than one side won.
+    /// Repeats a race between clients. The evidence is the number of rounds, and that the race had
+    /// more than one outcome.
     Race(Race),
     /// The following actions use a new name for the lock.
     Rename,
 }
 
 impl Action {
-    /// Whether A is dead after these actions.
+    /// Whether these actions kill client A without restarting it.
     pub(super) fn leave_a_dead(actions: &[Action]) -> bool {
         let last = |wanted: Action| actions.iter().rposition(|action| *action == wanted);
         last(Action::Kill(Actor::A)) > last(Action::Respawn)
@@ -204,7 +203,7 @@ pub(in crate::suite) enum Name {
 /// How a lock is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) struct Terms {
-    /// Without it, A's process uses the mode of the case, and the rivals one that conflicts.
+    /// If `None`, client A's process uses the case's mode, and rivals use a conflicting mode.
     pub mode: Option<Mode>,
     /// Whether to request a lease that is `LONG_LEASE` times as long as usual.
     pub is_long: bool,
@@ -217,7 +216,7 @@ impl Terms {
     };
 }
 
-/// What an acquire requests.
+/// The lock that an acquire requests, with its mode and its length of lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) struct Target {
     pub name: Name,
@@ -237,7 +236,7 @@ impl Target {
     }
 }
 
-/// Where the proxy stops A's traffic.
+/// The request or response at which the proxy starts to hold back client A's traffic.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::suite) struct Trap {
     /// The request with its number in the operation, or `None` for whichever comes next.
@@ -247,22 +246,22 @@ pub(in crate::suite) struct Trap {
     pub fault: Option<&'static str>,
 }
 
-/// The part of A's traffic that passes while a fault goes on.
+/// The part of client A's traffic that the proxy lets pass during a fault.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(in crate::suite) enum Passage {
     /// Everything but the connection of the held request.
     OtherConnections,
-    /// The same, and the client's side of that connection is closed.
+    /// Like `OtherConnections`, but the client's side of the held connection is also closed.
     OtherConnectionsAfterReset,
     /// Everything but the responses on the connection of the held request.
     AllButResponse,
-    /// The responses, but no further request.
+    /// Responses pass, but further requests are held back.
     Responses,
-    /// Everything, with this delay for each response.
+    /// All traffic passes, but each response is delayed by this time.
     Slowly(Duration),
 }
 
-/// How many of the servers A can reach.
+/// How many of the servers client A can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) enum Reach {
     Nothing,
@@ -275,6 +274,6 @@ pub(in crate::suite) enum Race {
     TimeoutAtHandoff,
     CancelAtHandoff,
     Contention,
-    /// The rivals race for each of the other locks that a killed A has left.
+    /// The rivals race for each of the other locks that client A held when it was killed.
     StaleLocks,
 }

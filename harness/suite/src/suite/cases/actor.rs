@@ -14,7 +14,7 @@ pub(in crate::suite) enum Actor {
     C,
     C2,
     D,
-    /// A client of a server case, which has many, by its [`Actor::slot`].
+    /// One of the many clients of a server case, identified by its [`Actor::slot`].
     Numbered(u16),
 }
 
@@ -26,7 +26,7 @@ impl Actor {
     /// The number of clients of each worker, for `run.json`.
     pub(in crate::suite) const SLOTS: [u32; 4] = [2, 2, 2, 1];
 
-    /// The most clients that a worker of a server case has.
+    /// The maximum number of clients per worker in a server case.
     pub(in crate::suite) const CLIENTS: u32 = 32;
 
     pub(in crate::suite) fn numbered(worker: usize, client: u32) -> Actor {
@@ -38,7 +38,7 @@ impl Actor {
         (0..Actor::CLIENTS).map(move |client| Actor::numbered(worker, client))
     }
 
-    /// Its position among the clients of its case, which is its first process number.
+    /// The client's index in its case, which is also its first process number in the history.
     pub(in crate::suite) fn slot(self) -> usize {
         match self {
             Actor::Numbered(slot) => slot.into(),
@@ -49,7 +49,7 @@ impl Actor {
         }
     }
 
-    /// The number of its process.
+    /// The number of the worker process in which this client runs.
     pub(in crate::suite) fn worker(self) -> usize {
         match self {
             Actor::Numbered(_) => self.slot() / Actor::CLIENTS as usize,
@@ -57,7 +57,7 @@ impl Actor {
         }
     }
 
-    /// Whether it runs in the process under test.
+    /// Whether this client runs in the same process as A, the client under test.
     pub(in crate::suite) fn is_under_test(self) -> bool {
         self.worker() == Actor::A.worker()
     }

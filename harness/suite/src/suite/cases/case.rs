@@ -16,7 +16,7 @@ use super::operation::Operation;
 use super::sequences::{self, Lease, Sequence, Waiver};
 use crate::proxy::RequestId;
 
-/// One disturbance of one request.
+/// A disturbance together with the request that it is applied to.
 #[derive(Clone)]
 pub(in crate::suite) struct Injection {
     /// The request's position in its operation, from 1.
@@ -29,14 +29,14 @@ pub(in crate::suite) struct Injection {
 /// requests are disturbed.
 #[derive(Clone)]
 pub(in crate::suite) struct Case {
-    /// The mode in which A acquires the lock.
+    /// The mode in which the client under test acquires the lock.
     pub mode: Mode,
     /// The moves of a generated case, which also form its name.
     pub(super) list: Option<List>,
     pub(super) sequences: Vec<&'static Sequence>,
     pub(super) operation: Option<Operation>,
-    /// Without any, the operation runs undisturbed, and its requests are recorded. A second one
-    /// disturbs a request with which the client reacts to the first.
+    /// The requests to disturb. If empty, the operation runs undisturbed to record its requests. A
+    /// second injection disturbs a request with which the client reacts to the first.
     pub injections: Vec<Injection>,
     /// If set, the case is listed but never run, for this reason.
     pub omission: Option<&'static str>,
@@ -91,7 +91,7 @@ impl Case {
         list.map(|list| list.0.len())
     }
 
-    /// Whether it does everything that `smaller` does, so that it would repeat its failure.
+    /// Whether this case does everything that `smaller` does, and so would repeat its failure.
     pub(in crate::suite) fn contains(&self, smaller: &Case) -> bool {
         let begins_alike = (self.moves().zip(smaller.moves()))
             .is_some_and(|(own, other)| own.0.starts_with(&other.0));
@@ -105,7 +105,7 @@ impl Case {
         }
     }
 
-    /// Whether it is the undisturbed `acquire`, `renew` or `release`.
+    /// Whether this case is an `acquire`, `renew` or `release` without any fault.
     pub(in crate::suite) fn is_basic(&self) -> bool {
         let is_method = |(mode, operation): (Mode, Operation)| {
             mode == Mode::Exclusive && operation.name() == operation.method()
@@ -113,7 +113,7 @@ impl Case {
         self.records().is_some_and(is_method)
     }
 
-    /// What happens before the ending, in order.
+    /// The actions of the case in order, without the ending that all cases share.
     pub(in crate::suite) fn actions(&self, lock: &Lock) -> Vec<Action> {
         let mut actions = (self.list.as_ref()).map_or(Vec::new(), |list| list.actions(lock));
         if self.mode == Mode::Semaphore && self.moves().is_none() {
@@ -125,7 +125,7 @@ impl Case {
                 continue;
             };
             let mut own = list.actions(lock);
-            // A list starts from a free lock. If it can, A keeps the hold of the step before.
+            // A list starts from a free lock. If possible, A keeps its hold from the previous step.
             if !actions.is_empty() {
                 actions.push(Action::Release(A, Name::Other));
                 match own[0] {
@@ -243,7 +243,7 @@ impl Case {
         Some((self.mode, self.operation?))
     }
 
-    /// The operation whose requests it records, if it is an undisturbed one.
+    /// The operation whose requests this case records, or `None` if the case injects a fault.
     pub(in crate::suite) fn records(&self) -> Option<(Mode, Operation)> {
         self.operation().filter(|_| self.injections.is_empty())
     }
@@ -256,7 +256,7 @@ impl Case {
         is_listed || self.needs().contains(&Need::TwoClients)
     }
 
-    /// Whether no other case may run beside it.
+    /// Whether this case must run while no other case is running.
     pub(in crate::suite) fn is_alone(&self) -> bool {
         self.sequences.iter().any(|sequence| sequence.is_alone)
     }
@@ -265,7 +265,7 @@ impl Case {
         usize::from(self.list.is_some()) + self.sequences.len() + self.injections.len()
     }
 
-    /// Whether only `--thorough` has it.
+    /// Whether this case runs only with `--thorough`.
     pub(super) fn is_thorough(&self) -> bool {
         self.size() > 1
             || self.list_length() > Some(LENGTH)
@@ -291,13 +291,13 @@ impl Case {
             !self.sequences.iter().any(is_about_quorum),
             self.mode != Mode::Exclusive,
             order,
-            // An acquire is the suspect of last resort, and a release needs the fewest actions.
+            // Blame an acquire last. A release comes first, because it needs the fewest actions.
             Reverse(self.operation.filter(|_| self.is_basic())),
             self.operation,
         )
     }
 
-    /// Whether A's process cannot serve another case after this one.
+    /// Whether this case kills the process under test or skews its clock, which prevents reuse.
     pub(in crate::suite) fn ends_process(&self, lock: &Lock) -> bool {
         let is_final = |action: &Action| matches!(action, Action::Kill(A) | Action::Skew(_));
         self.actions(lock).iter().any(is_final)

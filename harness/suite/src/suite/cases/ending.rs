@@ -10,7 +10,7 @@ use super::actor::Actor::{A, B, C, C2};
 use super::lock::Lock;
 use super::operation::Operation;
 
-/// The actions that follow `earlier`, which A took in this mode.
+/// The ending of a case whose actions were `earlier`, and in which client A uses `mode`.
 pub(in crate::suite) fn actions(lock: &Lock, mode: Mode, earlier: &[Action]) -> Vec<Action> {
     // A client that has not taken part yet is in a clean state.
     let rival = match mode {
@@ -34,7 +34,7 @@ pub(in crate::suite) fn actions(lock: &Lock, mode: Mode, earlier: &[Action]) -> 
         actions.extend(other_mode.map(|target| Try(A, target)));
     }
     actions.push(Try(A, Target::LOCK));
-    // A long second hold shows whether the case has broken A's renewal. A command starts anew.
+    // A long second hold shows whether A still renews. A command has a new process per hold.
     if lock.renews && !lock.is_command {
         actions.extend([Recover, Release(rival, Name::Lock), Obtain(A), Keep]);
     } else {

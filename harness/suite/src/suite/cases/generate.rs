@@ -12,7 +12,7 @@ use super::list::{List, Move, PLAYERS, Verb};
 use super::lock::Lock;
 use super::model::Model;
 
-/// The most moves in a list of the plain test. `--thorough` has one more.
+/// The maximum number of moves in a generated list. `--thorough` allows one more.
 pub(super) const LENGTH: usize = 3;
 
 /// The lists of at most `length` moves that this lock can run, shortest first.
@@ -59,7 +59,7 @@ fn all_moves() -> Vec<Move> {
                     });
                 }
             }
-            // To request a second lock that is held would only mirror the same on the first.
+            // A request for a held second lock would only repeat the same move on the first lock.
             if matches!(verb, Verb::Acquire | Verb::Release) && who != B {
                 let name = Name::Other;
                 moves.push(Move { name, ..plain });
@@ -85,13 +85,13 @@ fn can_matter(list: &List, model: &Model, next: &Move) -> bool {
     if list.0[0].verb == Verb::Outage {
         return false;
     }
-    // The ending uses a lock that has become free.
+    // Every case's ending already tests a lock that has become free.
     if model.is_idle() {
         return false;
     }
-    // A and A2 mirror each other until one of them has moved.
+    // A and A2 are interchangeable until one of them has moved.
     let is_mirror = next.who == A2 && !list.has(|step| step.who == A);
-    // A second lock meets only what a client keeps for each of its holds.
+    // A second lock can only expose state that a client keeps for the locks that it holds.
     let has_other = list.has(|step| step.name == Name::Other);
     let is_unrelated = if next.name == Name::Other && next.verb == Verb::Acquire {
         let follows_grant = last.verb == Verb::Acquire && model.holds(A, Name::Lock);
@@ -99,7 +99,7 @@ fn can_matter(list: &List, model: &Model, next: &Move) -> bool {
     } else {
         has_other && next.verb.requests_lock()
     };
-    // What a refusal leaves behind shows in a release, or in the same process's next request.
+    // State left by a refusal shows in a release, or in the same process's next request.
     let is_futile = is_refusal(last)
         && match next.verb {
             Verb::Release => false,

@@ -16,7 +16,7 @@ use super::actor::Actor::{self, A, A2, B};
 /// The clients that a list can name.
 pub(super) const PLAYERS: [Actor; 3] = [A, A2, B];
 
-/// The most moves in a list.
+/// The maximum number of moves in a list that a user writes.
 const LONGEST: usize = 100;
 
 const OTHER: &str = "other";
@@ -45,7 +45,7 @@ impl Verb {
         matches!(self, Verb::Kill | Verb::Pause) || self.is_interruption()
     }
 
-    /// Whether it is a fault whose effects show in what A's process does next.
+    /// Whether this is an outage or a restart, whose effect shows only in the client's next move.
     pub(super) fn is_interruption(self) -> bool {
         matches!(self, Verb::Outage | Verb::Restart)
     }
@@ -61,7 +61,7 @@ pub(super) struct Move {
 }
 
 impl Move {
-    /// The move without any option.
+    /// A move on the main lock, in exclusive mode and with the usual lease.
     pub(super) fn plain(who: Actor, verb: Verb) -> Move {
         Move {
             who,
@@ -83,7 +83,7 @@ impl Move {
         }
     }
 
-    /// A sentence without its full stop.
+    /// Describes the move in a sentence without a full stop.
     pub(super) fn describe(self) -> String {
         let (who, target) = (self.who, self.target());
         match self.verb {
@@ -150,7 +150,6 @@ impl FromStr for Move {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::suite) struct List(pub(super) Vec<Move>);
 
-/// Why a list is not valid.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("action {number} ({text}) cannot happen: {why}")]
 pub(in crate::suite) struct InvalidMove {
@@ -165,7 +164,7 @@ impl List {
         name.contains('.')
     }
 
-    /// The mode in which the ending uses A.
+    /// The first non-exclusive mode in the list, or else exclusive. The case's ending uses it.
     pub(super) fn mode(&self) -> Mode {
         let mut modes = self.0.iter().map(|step| step.mode);
         modes

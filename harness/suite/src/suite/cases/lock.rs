@@ -27,16 +27,16 @@ pub(in crate::suite) const SLACK: Duration = Duration::from_secs(1);
 /// then sends nothing for longer than a usual lease.
 pub(in crate::suite) const LONG_LEASE: u32 = 20;
 
-/// A wait of this many leases lets a client see a lock unchanged for one of them.
+/// How many leases an acquire waits so that it can see a lock unchanged for one whole lease.
 pub(in crate::suite) const WATCHED_LEASES: u32 = 2;
 
-/// The permits of a semaphore. C2 holds one of them throughout a case.
+/// The number of permits of a semaphore. Client C2 holds one of them throughout a case.
 pub(in crate::suite) const PERMITS: u32 = 2;
 
-/// The longest pause that a client is taken to make between two requests, apart from its latency.
+/// The longest pause that a client is assumed to make between two requests, besides its latency.
 const THINKING: Duration = Duration::from_millis(250);
 
-/// Something without which a case does not apply to a lock.
+/// A feature that a lock must have for a case to apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) enum Need {
     Lease,
@@ -65,7 +65,7 @@ pub(in crate::suite) struct Measured {
     pub baseline: SetOnce<Baseline>,
     /// For how many leases a crashed holder's lock stays taken, if it ever becomes free.
     pub expiry: SetOnce<Option<f64>>,
-    /// Whether that lock becomes free only for an acquire that watches it for a whole lease.
+    /// Whether a crashed holder's lock expires only for an acquire that waits for a whole lease.
     pub needs_watching: SetOnce<bool>,
 }
 
@@ -87,10 +87,10 @@ pub(in crate::suite) struct Lock {
     /// Whether the worker's requests to the server contain the requested lease. That is the only
     /// proof, because a worker may report the requested lease while it uses the one from `init`.
     pub shows_lease: bool,
-    /// The worker has promised that its acquire does not wait.
+    /// The worker has declared that its acquire cannot wait.
     pub cannot_wait: bool,
     pub renews: bool,
-    /// The lease may be the client's own work, so faults must await [`Measured::needs_watching`].
+    /// Expiry may be implemented in the client, so faults wait for [`Measured::needs_watching`].
     pub may_need_watching: bool,
     /// How long it takes to acquire a free lock or to release it, whichever is longer.
     pub latency: Duration,
@@ -101,15 +101,15 @@ pub(in crate::suite) struct Lock {
     /// How long a try may wait. It is zero, unless the client cannot get even a free lock without
     /// waiting.
     pub least_wait: Duration,
-    /// The requests of an acquire show the name of the lock.
+    /// Whether the lock's name is visible in the requests of an acquire.
     pub shows_name: bool,
-    /// The requests of a renewal, if it can be requested, and of a release.
+    /// The requests that an explicit renewal sends, and those that a release sends.
     pub renewal: Vec<RequestId>,
     pub release: Vec<RequestId>,
-    /// The signatures of the requests with which the worker asks its library about a grant.
+    /// The signatures of the requests that the worker sends to check that it still holds a lock.
     pub polls: Vec<String>,
     pub endpoints: usize,
-    /// How many clients a worker can carry.
+    /// How many clients one worker process supports.
     pub clients: u32,
     pub stops_before_write: bool,
     /// The lock runs a callback, and the worker can make that throw.
@@ -120,13 +120,13 @@ pub(in crate::suite) struct Lock {
     pub synchronised_clocks: bool,
     pub owns_servers: bool,
     pub uses_quorum: bool,
-    /// The frames of the client that send every request.
+    /// The stack frames that all requests share. They are omitted from reported call sites.
     pub helpers: Vec<Frame>,
     pub measured: Arc<Measured>,
 }
 
 impl Lock {
-    /// What is known from the service alone.
+    /// Describes a lock from the service's facts alone, before any worker has started.
     pub(in crate::suite) fn of_service(
         facts: Facts,
         endpoints: usize,
@@ -180,7 +180,7 @@ impl Lock {
         self.facts.lease || self.facts.ends_with_connection
     }
 
-    /// How long an acquire must wait to take an abandoned lock over, if a try is not enough.
+    /// How long an acquire must wait to take over an abandoned lock, or `None` if a try suffices.
     pub(in crate::suite) fn watching(&self) -> Option<Duration> {
         (self.measured.needs_watching.get() == Some(&true)).then(|| self.lease * WATCHED_LEASES)
     }
@@ -192,17 +192,17 @@ impl Lock {
         self.facts.lease && !self.facts.ends_with_connection && can_try
     }
 
-    /// Whether its lease is so long that the machine's load cannot disturb a case.
+    /// Whether the lease is so long that load on the machine cannot affect a case.
     pub(in crate::suite) fn mostly_sleeps(&self) -> bool {
         self.lease >= 10 * SLACK
     }
 
-    /// A client that has sent no new command for this long has nothing more to send.
+    /// How long a client must send no new command before the driver assumes that it has finished.
     pub(in crate::suite) fn silence(&self) -> Duration {
         THINKING.min(self.lease / 4) + self.latency
     }
 
-    /// How long it takes to see that a client waits.
+    /// How long the driver needs to confirm that a client is waiting for the lock.
     pub(in crate::suite) fn queueing(&self) -> Duration {
         self.silence() + self.latency
     }
@@ -218,7 +218,7 @@ impl Lock {
         self.lease + Duration::from_millis(self.facts.lock_delay_ms + self.facts.granularity_ms)
     }
 
-    /// Why the lock does not meet `need`, if it does not.
+    /// Returns the reason why the lock does not meet `need`, or `None` if it does.
     pub(in crate::suite) fn lacks(&self, need: Need) -> Option<&'static str> {
         let facts = &self.facts;
         let (is_met, why) = match need {

@@ -13,7 +13,7 @@ use super::lock::{Lock, Need, PERMITS};
 pub(super) const NO_TAKEOVER_IN_PROCESS: &str =
     "a second caller cannot take over before the first releases";
 
-/// The state of the locks after some moves.
+/// The simulated holders and waiters of a case's locks after some moves.
 #[derive(Clone, Default)]
 pub(super) struct Model {
     /// The move with which each hold began. A re-entry is a hold of its own.
@@ -23,7 +23,7 @@ pub(super) struct Model {
     /// At most one client waits, because a lock need not serve waiters in order.
     waiter: Option<Move>,
     is_dead: bool,
-    /// Why no move can follow, if none can.
+    /// If set, the reason why no further move is valid.
     is_over: Option<&'static str>,
     /// Whether some lease has expired while another hold continued.
     has_aged: bool,
@@ -32,7 +32,7 @@ pub(super) struct Model {
 }
 
 impl Model {
-    /// Whether no client holds, waits or owes a release.
+    /// Whether no client holds a lock, waits for one, or still has to release a lost one.
     pub(super) fn is_idle(&self) -> bool {
         self.holds.is_empty() && self.lost.is_empty() && self.waiter.is_none()
     }
@@ -41,7 +41,7 @@ impl Model {
         self.holds.iter().any(|h| h.who == who && h.name == name)
     }
 
-    /// The other clients whose holds keep `request` out.
+    /// The other clients whose holds prevent `request` from being granted.
     fn blockers(&self, request: &Move) -> Vec<Actor> {
         let is_other = |hold: &&Move| hold.name == request.name && hold.who != request.who;
         let others = self.holds.iter().filter(is_other);
@@ -58,7 +58,7 @@ impl Model {
         blockers
     }
 
-    /// What the lock must offer for this move to happen now.
+    /// The features that the lock needs for the move `next` in the current state.
     pub(super) fn needs(&self, next: &Move) -> Vec<Need> {
         let reenters = next.verb == Verb::Acquire && self.holds(next.who, next.name);
         let has_holds = self.holds.iter().any(|hold| hold.who.is_under_test());
@@ -192,7 +192,7 @@ impl Model {
             .collect())
     }
 
-    /// Gives the lock to the waiter, if nothing keeps it out any more.
+    /// Grants the lock to the waiter, if no holder blocks it any more.
     fn serve(&mut self) -> Option<Action> {
         let waiter = self
             .waiter
@@ -270,7 +270,7 @@ impl Model {
 }
 
 impl List {
-    /// Checks the moves in order. Without a lock, everything is taken to be promised.
+    /// Checks that every move is possible. If `lock` is `None`, all features are assumed.
     ///
     /// # Errors
     /// The first move that cannot happen.
@@ -291,7 +291,7 @@ impl List {
         Ok(())
     }
 
-    /// The actions of a valid list.
+    /// Translates the list into actions. Panics if the list is not valid.
     pub(super) fn actions(&self, lock: &Lock) -> Vec<Action> {
         let (mut model, mut actions) = (Model::default(), Vec::new());
         for next in &self.0 {
@@ -307,7 +307,7 @@ impl List {
         actions
     }
 
-    /// Whether A holds the exclusive lock at the end, and nobody waits for it.
+    /// Whether the list ends with client A holding the exclusive lock and no client waiting.
     pub(super) fn leaves_holder(&self) -> bool {
         let (mut model, any) = (Model::default(), Lock::default());
         let is_valid = self.0.iter().all(|next| model.apply(*next, &any).is_ok());

@@ -49,7 +49,7 @@ impl Operation {
         }
     }
 
-    /// The actions of an undisturbed run.
+    /// The actions that set up this operation and run it to its end without a fault.
     pub(in crate::suite) fn undisturbed(self) -> Vec<Action> {
         let mut actions = self.opening();
         actions.extend(self.progress());

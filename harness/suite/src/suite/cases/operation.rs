@@ -41,7 +41,7 @@ impl Operation {
         }
     }
 
-    /// The method of the lock that it calls.
+    /// The lock method that this operation calls: `acquire`, `renew` or `release`.
     pub(crate) fn method(self) -> &'static str {
         match self {
             Operation::Renew | Operation::Release => self.name(),
@@ -73,7 +73,7 @@ impl Operation {
         }
     }
 
-    /// Whether it runs only in exclusive mode, and only the disturbances that name it apply.
+    /// Whether the operation runs only in exclusive mode, and only with disturbances that opt in.
     pub(super) fn is_special(self) -> bool {
         matches!(
             self,
@@ -81,12 +81,12 @@ impl Operation {
         )
     }
 
-    /// Whether it kills a worker, which makes it too costly to be recorded twice.
+    /// Whether the setup kills a worker, which makes the operation too costly to record twice.
     pub(in crate::suite) fn follows_crash(self) -> bool {
         matches!(self, Operation::Takeover | Operation::Reclaim)
     }
 
-    /// Whether B holds the lock when it begins.
+    /// Whether client B holds the lock when the operation begins.
     pub(super) fn starts_held(self) -> bool {
         matches!(
             self,
@@ -94,7 +94,7 @@ impl Operation {
         )
     }
 
-    /// How long its acquire may wait.
+    /// How long the operation's acquire may wait for the lock.
     pub(in crate::suite) fn wait(self, lock: &Lock) -> Duration {
         match self {
             Operation::Wait => lock.leases(3.0),

@@ -15,7 +15,7 @@ use super::selection::{Selection, is_pattern, matches};
 use super::sequences::{self, Sequence};
 use crate::proxy::RequestId;
 
-/// Occurrences of one command that are disturbed in one operation.
+/// The maximum number of occurrences of one command that are disturbed in one operation.
 const MOST_OCCURRENCES: usize = 8;
 
 const ONE_TIME: &str = "the client sends the request only once";
@@ -23,8 +23,8 @@ const TOO_OFTEN: &str = "the request has been disturbed eight times in this oper
 const NO_ERROR_REPLY: &str = "the request has no error reply";
 
 impl Selection {
-    /// Whether `case` is selected, or must run to discover one that is. A pattern selects only
-    /// cases of the plain test.
+    /// Whether `case` is selected, or must run to discover a selected case. A pattern never selects
+    /// a case that needs `--thorough`.
     pub(in crate::suite) fn needs(&self, case: &Case) -> bool {
         let id = case.id();
         let may_reveal = |word: &str| {
@@ -79,12 +79,12 @@ pub(in crate::suite) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
     lists.into_iter().map(Case::of_list).collect()
 }
 
-/// Whether the case with this name leaves the order of events to chance.
+/// Whether `id` names a case in which clients race, so that the order of events varies.
 pub(in crate::suite) fn is_race(id: &str) -> bool {
     race(id).is_some()
 }
 
-/// Whether it is such a case, and cancels acquires.
+/// Whether `id` names a race in which acquires are cancelled.
 pub(in crate::suite) fn is_cancel_race(id: &str) -> bool {
     race(id).is_some_and(|race| race.needs.contains(&Need::Cancellation))
 }
@@ -97,7 +97,7 @@ fn steps() -> impl Iterator<Item = &'static Sequence> {
     sequences::all().filter(|sequence| sequence.is_step)
 }
 
-/// The words of which the names of cases consist, apart from modes and request numbers.
+/// The words that can appear in case names, apart from modes and request numbers.
 pub(in crate::suite) fn words() -> impl Iterator<Item = &'static str> + Clone {
     (Operation::ALL.iter().map(|word| word.name()))
         .chain(
@@ -123,13 +123,13 @@ pub(in crate::suite) fn for_any_request(id: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// The request cases of an operation.
+/// The cases that disturb the requests of one operation, grouped by whether they run.
 #[derive(Default)]
 pub(in crate::suite) struct Disturbed {
     pub distinct: Vec<Case>,
     /// These repeat another case, so they run only with `--case` or `--thorough`.
     pub duplicates: Vec<Case>,
-    /// These cannot run, and each has its [`Case::omission`].
+    /// Cases that cannot run. [`Case::omission`] gives the reason for each.
     pub omitted: Vec<Case>,
 }
 
@@ -228,7 +228,7 @@ pub(in crate::suite) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> 
     }
 }
 
-/// Why this request cannot be disturbed in this way, if it cannot.
+/// The reason why `injection` cannot be applied to its request, or `None` if it can.
 fn omission(injection: &Injection) -> Option<&'static str> {
     let request = &injection.request;
     if request.is_one_time {

@@ -34,7 +34,7 @@ pub(super) fn without_polls(operation: Operation, requests: &[RequestId]) -> Vec
     kept.cloned().collect()
 }
 
-/// One round of a loop that begins a third round, or nothing.
+/// Finds requests that are sent twice in a row and then start again, and returns one round of them.
 fn repeated_round(requests: &[RequestId]) -> &[RequestId] {
     let is_round = |(start, length): &(usize, usize)| {
         let is_repeated = |at: usize| {

@@ -7,7 +7,7 @@ use super::list::List;
 use super::lock::Lock;
 use super::servers::ServerList;
 
-/// An empty selection has every case.
+/// The values of `--case`. An empty selection selects every case.
 #[derive(Default)]
 pub struct Selection(pub(in crate::suite) Vec<String>);
 
@@ -20,7 +20,7 @@ pub(in crate::suite) fn matches(word: &str, id: &str) -> bool {
     Pattern::new(word).is_ok_and(|pattern| pattern.matches(id))
 }
 
-/// The list that `word` spells, if it is meant as one.
+/// Parses and validates `word` as a list of moves. Returns `None` for other names and patterns.
 fn list_of(word: &str, lock: Option<&Lock>) -> Result<Option<List>, String> {
     if !List::is_spelt_by(word) || is_pattern(word) || word.contains('/') {
         return Ok(None);
@@ -73,7 +73,7 @@ impl Selection {
         Ok(selection)
     }
 
-    /// The lists that it spells out.
+    /// The lists of moves among the selected names.
     ///
     /// # Errors
     /// If this lock cannot run one of them.
@@ -86,7 +86,7 @@ impl Selection {
         self.0.is_empty() || self.0.iter().any(|word| matches(word, id))
     }
 
-    /// Whether it names one case, which then runs alone.
+    /// Whether the selection is exactly one case name. That case then runs alone.
     pub(in crate::suite) fn is_single(&self) -> bool {
         matches!(&self.0[..], [word] if !is_pattern(word))
     }

@@ -28,13 +28,13 @@ const DRIVERS: &str = "redis/ valkey/ aioredis/ coredis/ psycopg/ psycopg2/ psyc
 /// Many drivers have a lock of their own. A file whose name has one of these words is kept.
 const LOCK_WORDS: [&str; 5] = ["lock", "mutex", "semaphore", "elect", "session.go"];
 
-/// Words that contain one of those by accident.
+/// Words that contain one of `LOCK_WORDS` but have nothing to do with locks.
 const OTHER_WORDS: [&str; 3] = ["select", "block", "clock"];
 
 /// The function of etcd's client that writes renewals to a stream. It does not await the response.
 const STREAM_SENDER: &str = "sendKeepAliveLoop";
 
-/// The longest time for which a request is held while A reports its stack, in leases.
+/// The longest time, in leases, for which a request is held while its worker reports stacks.
 const PATIENCE: f64 = 0.2;
 
 pub(super) fn is_driver(frame: &Frame) -> bool {
@@ -92,7 +92,7 @@ fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
 }
 
 impl Driver {
-    /// Where A's process sent the request that the proxy is holding, innermost call first.
+    /// The call stack that sent the request which the proxy is holding, innermost frame first.
     pub(super) async fn call_site(&mut self, operation: Operation) -> Result<Vec<Frame>, Stop> {
         if !self.victim().ask_stacks() {
             return Ok(Vec::new());
@@ -115,8 +115,8 @@ impl Driver {
         frames
     }
 
-    /// The innermost frames that an acquire and a release share. They send any request, as a driver
-    /// does, and say nothing about a particular one. The acquire's frames are left in `sent_from`.
+    /// Returns the innermost frames that an acquire and a release share. Such helpers send every
+    /// request, so they do not identify a call site. Stores the acquire's frames in `sent_from`.
     pub(in crate::suite) async fn find_helpers(&mut self) -> Result<Vec<Frame>, Stop> {
         let (key, mut sites) = (self.name.clone(), Vec::new());
         if self.lock.endpoints == 0 || !self.victim().ask_stacks() {

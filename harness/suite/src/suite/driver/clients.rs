@@ -15,15 +15,15 @@ use super::state::{CallRecord, Grant};
 use crate::suite::cases::Actor::{self, A};
 use crate::suite::cases::{SLACK, Target, Terms};
 
-/// More calls than a typical pool has connections.
+/// The limit on calls in `FailCalls`. It exceeds the size of a typical connection pool.
 const FAILED_CALLS: usize = 100;
 
 const SPENT_BY_WAIT: &str = "The worker counts a lease from the start of its wait, so it gave up a \
     grant that came after a long one. Call `ask.stamp()` just before the request that is granted.";
 
 impl Driver {
-    /// The actor's open acquire of this lock, or else a new one. A client releases a grant that it
-    /// has lost before it acquires the lock again.
+    /// Returns the actor's pending acquire of this lock, or starts a new one. A client first
+    /// releases any grant of the lock that it has lost.
     pub(super) async fn acquiring(
         &mut self,
         actor: Actor,
@@ -45,8 +45,8 @@ impl Driver {
         self.start_acquire(actor, key, terms, wait)
     }
 
-    /// Acquires a lock that should be free, and first waits for `wait`. If that fails, the client
-    /// tries for long enough that the checks can call the lock stuck.
+    /// Acquires a lock that should be free. The first attempt may wait for `wait`. If it fails, the
+    /// client retries for long enough that the checks can report the lock as stuck.
     pub(in crate::suite) async fn acquire(
         &mut self,
         actor: Actor,
@@ -87,7 +87,7 @@ impl Driver {
         }
     }
 
-    /// Acquires a lock with the wait that an application would give it.
+    /// Acquires a lock that should be free, and lets the first attempt wait for two leases.
     pub(in crate::suite) async fn take(
         &mut self,
         actor: Actor,
@@ -146,8 +146,8 @@ impl Driver {
         has_released && last_call(actor).is_some_and(is_late_try)
     }
 
-    /// Has another client try once. That shows whether the lock is taken, or whether only `refused`
-    /// cannot get it.
+    /// Has another client try once, to show whether the lock is taken or only `refused` cannot get
+    /// it.
     async fn ask_bystander(&mut self, refused: Actor) -> Result<(), Stop> {
         let mut rivals = self.rivals().iter().rev().copied();
         let is_bystander =
@@ -173,14 +173,14 @@ impl Driver {
         Ok(Proved(ProofKind::Response, text))
     }
 
-    /// The other locks that A's process has held.
+    /// The names of the locks, other than the main one, that client A's process has held.
     pub(super) fn other_keys(&self) -> Vec<Arc<str>> {
         let is_other = |g: &&Grant| g.actor.is_under_test() && g.hold.key.contains(OTHER);
         let others = self.state.grants.iter().filter(is_other);
         others.map(|grant| grant.hold.key.clone()).collect()
     }
 
-    /// Whether a holder can be relied on for the next few actions.
+    /// Whether the actor's lease will last for the next few actions.
     pub(super) fn has_most_of_lease(&self, actor: Actor) -> bool {
         let grant = self.state.grant(actor, &self.name);
         self.lock.can_hold() || grant.is_some_and(|g| g.left(now()) >= self.lock.leases(0.6))
@@ -194,7 +194,7 @@ impl Driver {
         self.take(A, Target::LOCK).await
     }
 
-    /// One attempt, which may wait for `wait`.
+    /// Makes one attempt to acquire the lock, which may wait for `wait`.
     pub(super) async fn try_once(
         &mut self,
         actor: Actor,
@@ -342,7 +342,7 @@ impl Driver {
         }
     }
 
-    /// Tells A to renew its last grant.
+    /// Tells client A to renew its last grant, and returns the response.
     pub(in crate::suite) async fn request_renewal(&mut self) -> Result<Answer, Stop> {
         let ttl_ms = self.lock.ttl.map(|ttl| ttl.as_millis() as u64);
         let renew = |hold| Op::Renew(Renew { hold, ttl_ms });
@@ -362,8 +362,8 @@ impl Driver {
         }
     }
 
-    /// Has A make calls that cannot reach a server, each for a different lock. If a call waits for
-    /// the servers to return, no further call is made.
+    /// Has client A make calls that cannot reach a server, each for a different lock. If a call
+    /// blocks until the servers return, no further call is made.
     pub(super) async fn fail_calls(&mut self) -> Result<Proved, Stop> {
         let (end, mut returned) = (now() + self.lock.leases(2.0), 0);
         while returned < FAILED_CALLS && now() < end {

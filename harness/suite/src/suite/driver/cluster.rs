@@ -26,10 +26,10 @@ use crate::testbed::env::FaultEnv;
 use crate::testbed::{RunError, Testbed, programs};
 use crate::worker::command_lock::RENEWS;
 
-/// What a worker is started with.
+/// The settings with which a worker process is started.
 #[derive(Clone, Default)]
 pub(in crate::suite) struct WorkerSpec {
-    /// Its number in the histories.
+    /// The worker's number in the histories.
     pub number: usize,
     pub clients: u32,
     pub ttl: Option<Duration>,
@@ -37,16 +37,15 @@ pub(in crate::suite) struct WorkerSpec {
     pub timeout: Duration,
     pub log: PathBuf,
     pub activity: Arc<Notify>,
-    /// These replace the parameters of the same names.
+    /// Parameters that override the system's parameters of the same names.
     pub params: Params,
-    /// The nodes that refuse its connections.
+    /// The nodes to which the worker's proxy refuses connections.
     pub closed_nodes: Vec<usize>,
 }
 
 #[derive(Clone)]
 pub(in crate::suite) struct Cluster {
     pub run_id: String,
-    /// What the service promises.
     pub facts: Facts,
     /// Whether the worker is not one of the built-in clients.
     pub foreign_worker: bool,
@@ -55,7 +54,7 @@ pub(in crate::suite) struct Cluster {
     /// How many servers the test has started itself.
     pub own_nodes: usize,
     pub service: Option<Arc<dyn System>>,
-    /// The servers as faults see them.
+    /// The handle through which server faults reach the servers.
     pub env: Option<Arc<FaultEnv>>,
     system: SystemConf,
     /// The endpoints, followed by the other servers that a client may be sent to.
@@ -72,7 +71,6 @@ pub(in crate::suite) struct Cluster {
     _witness: Arc<Child>,
 }
 
-/// How many processor cores this process may use.
 pub(in crate::suite) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
@@ -124,7 +122,7 @@ impl Cluster {
         cluster.checked()
     }
 
-    /// Starts the servers to which its later workers connect.
+    /// Starts the servers. Workers that start after this call connect to them.
     pub(in crate::suite) async fn start_servers(
         &mut self,
         system: &Arc<dyn System>,
@@ -152,12 +150,12 @@ impl Cluster {
         Ok(self)
     }
 
-    /// From now on, the worker of a command gives a lock up when its first lease ends.
+    /// Makes workers that start later treat a command's lock as lost when its first lease ends.
     pub(in crate::suite) fn tell_commands_not_to_renew(&self) {
         self.is_unrenewed.store(true, Relaxed);
     }
 
-    /// The user as which clients log in to the servers that the test has started, if it is known.
+    /// The user name for logging in to the servers that the test has started, if it is known.
     pub(in crate::suite) fn login(&self) -> Option<String> {
         let service = self.service.as_ref()?;
         (0..self.own_nodes).find_map(|node| service.server_info(node).login)
@@ -168,7 +166,7 @@ impl Cluster {
         self.system.endpoints.len()
     }
 
-    /// The node behind a server of a worker's proxy.
+    /// The index of the node to which a worker's proxy forwards its server number `server`.
     pub(super) fn node_of(&self, server: usize) -> Option<usize> {
         let address = self.servers.get(server)?.address.ip();
         let mut nodes = self.env.as_ref()?.nodes.iter();

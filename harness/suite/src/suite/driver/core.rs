@@ -22,29 +22,29 @@ use crate::suite::cases::{Actor, Lock, Name, Operation, Trap};
 /// The other locks of a case are named after its main lock, followed by this suffix.
 pub(super) const OTHER: &str = "-other";
 
-/// How often a wait looks at conditions that no report announces, such as a period of silence.
+/// How often `Driver::wait` polls for conditions that no report announces, such as silence.
 const TICK: Duration = Duration::from_millis(25);
 
-/// The attempts of a case. A later one runs if the one before was not reached.
+/// The conditions of an attempt. A case moves to a later round if an action lacked evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::suite) enum Round {
     First,
-    /// After the other cases have ended.
+    /// A retry that runs when the machine is less busy.
     Quiet,
     LongerLease,
 }
 
-/// Why an action has no evidence.
+/// The reason why an action could not be completed, which stops its case.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(in crate::suite) enum Stop {
-    /// The evidence did not come.
+    /// The evidence that the action took place did not arrive.
     #[error("{0}")]
     Missing(String),
     /// A busy machine or a short lease may explain what was seen. An attempt in the given round
     /// rules that out.
     #[error("{1}")]
     Doubt(Round, String),
-    /// The client took another path. If it does so again, the case does not apply to it.
+    /// The client did not behave as the case requires. If that recurs, the case does not apply.
     #[error("{0}")]
     OtherPath(String),
     #[error("{0}")]
@@ -54,11 +54,11 @@ pub(in crate::suite) enum Stop {
     Stuck(String),
 }
 
-/// The evidence of an action.
+/// The evidence that an action took place: its kind, and a description for the user.
 #[derive(Debug)]
 pub(in crate::suite) struct Proved(pub ProofKind, pub String);
 
-/// The evidence of an action that found the lock in this state, and had nothing to do.
+/// The evidence for an action that had nothing to do, because `state` was already true.
 pub(super) fn already(state: impl Into<String>) -> Proved {
     Proved(ProofKind::State, state.into())
 }
@@ -66,7 +66,7 @@ pub(super) fn already(state: impl Into<String>) -> Proved {
 pub(super) struct Seat {
     pub process: Arc<dyn Process>,
     pub client: u32,
-    /// The lease that its acquires request.
+    /// The lease that this client requests when it acquires a lock.
     pub ttl: Option<Duration>,
     /// A call never returned, so the client cannot be used again.
     pub is_stuck: bool,
@@ -78,30 +78,30 @@ pub(super) struct Fault {
     pub ended: Option<Instant>,
 }
 
-/// The operation under test.
+/// The state of the lock operation that the case is testing.
 pub(super) struct Running {
     pub operation: Operation,
     /// A renewal has no call, because the client's own timer starts it.
     pub call: Option<Call>,
-    /// The position in A's capture from which its requests count.
+    /// The index of the operation's first exchange in the capture of client A's proxy.
     pub mark: usize,
-    /// A's renewals and closed connections so far.
+    /// How many renewals and closed connections client A had before the operation.
     pub renewals: u32,
     pub closed: u64,
     /// The case has let time pass on purpose since the operation began.
     pub was_prolonged: bool,
 }
 
-/// The request at which the proxy has stopped A's traffic.
+/// The request at which the proxy has stopped client A's traffic.
 #[derive(Clone, Copy)]
 pub(super) struct Held {
-    /// Its position in A's capture.
+    /// The request's index in the proxy's capture.
     pub exchange: usize,
     pub stop_at: StopAt,
     pub since: Instant,
-    /// The case relies on A's call being still open when the traffic goes on.
+    /// Whether the hold must end before client A's call times out.
     pub must_be_brief: bool,
-    /// A's call was cancelled while this traffic was held.
+    /// Whether client A's call was cancelled while this traffic was held.
     pub is_cancelled: bool,
 }
 
@@ -109,53 +109,53 @@ pub(super) struct Held {
 pub(in crate::suite) struct Driver {
     pub lock: Lock,
     pub state: State,
-    /// The names of all locks of the case start with this.
+    /// The prefix of the names of all locks in this case.
     pub prefix: Arc<str>,
     /// The name of the lock that the actions are about.
     pub name: Arc<str>,
-    /// The mode in which A acquires it.
+    /// The mode in which the client under test acquires the lock.
     pub mode: Mode,
     pub round: Round,
     /// The first round in which a busy machine or a short lease cannot explain what this attempt
     /// saw.
     pub settling_round: Round,
-    /// The lock cannot be tested without this case, so it applies whatever path the client takes.
+    /// Whether this is a basic case, which `Stop::OtherPath` must not turn into a skipped one.
     pub is_essential: bool,
-    /// What A's process is started with after a crash.
+    /// The settings for restarting client A's process after it is killed.
     pub spec_of_a: Option<WorkerSpec>,
     pub evidence: Evidence,
     /// Behaviour that is worth knowing, but is not a failure.
     pub notes: Vec<String>,
     /// The requests that the operation under test made after its last disturbance.
     pub requests: Vec<RequestId>,
-    /// That operation succeeded without any traffic through the proxy.
+    /// Whether the operation under test succeeded without any traffic through the proxy.
     pub was_silent: bool,
-    /// The code that sent the last disturbed request.
+    /// The stack frames that sent the last disturbed request.
     pub sent_from: Vec<Frame>,
-    /// Where each client is stuck whose call was given up.
+    /// For each client whose call never returned, the place in its code where the call is stuck.
     pub(super) hangs: Vec<(Actor, Hang)>,
-    /// The results of nested calls, which the history does not have.
+    /// Trace lines for the results of nested calls, which are not recorded in the history.
     pub(super) nested_results: Vec<TraceLine>,
     /// When the warm-up ended, in nanoseconds.
     pub(super) trace_from: i64,
-    /// A's proxy notifies this of its traffic.
+    /// Wakes the driver whenever client A's proxy sees traffic.
     pub activity: Arc<Notify>,
     pub(super) seats: Vec<Option<Seat>>,
-    /// The processes that A had before it restarted.
+    /// The processes that client A had before it was restarted.
     pub(super) predecessors: Vec<Arc<dyn Process>>,
     pub(super) servers: Option<Arc<Cluster>>,
     pub(super) faults: Vec<Fault>,
     /// The positions in `faults` of the active fault of the proxy, and of the active pause.
     pub(super) proxy_fault: Option<usize>,
     pub(super) pause: Option<usize>,
-    /// Keeps a skew of A's clock in place.
+    /// The handle that keeps client A's clock skewed.
     pub(super) skew: Mutex<Option<Box<dyn Handle>>>,
     pub(super) running: Option<Running>,
     pub(super) held: Option<Held>,
     /// The trap of the next [`Hold`](crate::suite::cases::Action::Hold). It must be set before the
-    /// action that lets A send its request.
+    /// action that lets client A send its request.
     pub(super) next_trap: Option<Trap>,
-    /// The calls that were told to wait.
+    /// The acquires that a `Wait` action has started.
     pub(super) waiters: Vec<Call>,
     /// Whether a rival had to wait for the lock during the last fault, which shows that the
     /// previous lease has ended.
@@ -165,7 +165,7 @@ pub(in crate::suite) struct Driver {
 }
 
 impl Driver {
-    /// A case without clients.
+    /// Creates a driver that has no clients yet. `Driver::seat` adds them.
     pub(in crate::suite) fn new(lock: &Lock, name: &str, servers: Option<Arc<Cluster>>) -> Driver {
         let (sender, reports) = unbounded_channel();
         Driver {
@@ -207,8 +207,8 @@ impl Driver {
         }
     }
 
-    /// Replaces the named actors by the many clients of a server case. Their claims would fill the
-    /// history, and tell about the service only if the lock renews by itself.
+    /// Replaces the named actors by the numbered clients of a server case. Their claims would fill
+    /// the history, so they are recorded only if the lock renews automatically.
     pub(super) fn use_numbered_clients(&mut self, workers: usize) {
         let actors: Vec<Actor> = (0..workers).flat_map(Actor::all_of).collect();
         self.seats = actors.iter().map(|_| None).collect();
@@ -216,7 +216,7 @@ impl Driver {
         self.state.keeps_claims = self.lock.facts.self_renewing;
     }
 
-    /// Replaces what is known about the lock.
+    /// Replaces the driver's description of the lock.
     pub(in crate::suite) fn learn(&mut self, lock: &Lock) {
         self.lock = lock.clone();
         self.state.granularity = Duration::from_millis(lock.facts.granularity_ms);
@@ -241,7 +241,6 @@ impl Driver {
         }
     }
 
-    /// Sets the lease that the acquires of these seated actors request.
     pub(in crate::suite) fn request_lease(&mut self, actors: &[Actor], ttl: Option<Duration>) {
         for actor in actors {
             if let Some(seat) = &mut self.seats[actor.slot()] {
@@ -263,7 +262,7 @@ impl Driver {
         seat.map(|seat| &seat.process)
     }
 
-    /// The process of A, which is the only one whose traffic is disturbed.
+    /// The process of the client under test, which is the only one whose traffic is disturbed.
     pub(super) fn victim(&self) -> &Arc<dyn Process> {
         let process = self.process(Actor::A);
         process.expect("invariant: A is seated before the first action")
@@ -273,7 +272,7 @@ impl Driver {
         self.victim().proxy()
     }
 
-    /// Whether the actor is alive, and not stuck in a call that was given up.
+    /// Whether the actor is alive, and not stuck in a call that the driver has abandoned.
     pub(super) fn is_usable(&self, actor: Actor) -> bool {
         let seat = self.seats[actor.slot()].as_ref();
         seat.is_some_and(|seat| !seat.is_stuck) && !self.state.has_exited[actor.worker()]
@@ -289,7 +288,7 @@ impl Driver {
         holders.any(|grant| grant.actor == actor)
     }
 
-    /// The clients that compete with A. C2 keeps one permit of a semaphore instead.
+    /// The clients that compete with client A. For a semaphore, C2 keeps one permit instead.
     pub(super) fn rivals(&self) -> &'static [Actor] {
         use Actor::{B, B2, C, C2};
         match self.mode {
@@ -305,7 +304,7 @@ impl Driver {
         }
     }
 
-    /// The name of another lock of this case.
+    /// The name of this case's extra lock with the given number.
     pub(in crate::suite) fn other_key(&self, number: usize) -> Arc<str> {
         format!("{}{OTHER}{number}", self.prefix).into()
     }
@@ -324,28 +323,27 @@ impl Driver {
         Ok(())
     }
 
-    /// Records the reports that have arrived.
+    /// Records all worker reports that have arrived, without waiting.
     pub(super) fn absorb(&mut self) {
         while let Ok(report) = self.reports.try_recv() {
             self.state.absorb(report);
         }
     }
 
-    /// Waits for the next report, and records it.
     pub(super) async fn absorb_next(&mut self) {
         if let Some(report) = self.reports.recv().await {
             self.state.absorb(report);
         }
     }
 
-    /// Records an event of the controller.
+    /// Appends an event of the controller to the history, after any pending worker reports.
     pub(in crate::suite) fn record(&mut self, event: Event) {
         self.absorb();
         self.state.record(event, now());
     }
 
-    /// Waits until `evidence` has a result. `missing` completes the sentence "no evidence came that
-    /// …".
+    /// Waits until `evidence` returns `Some`. `missing` describes the awaited event for the error
+    /// message, as in "the worker exits".
     ///
     /// # Errors
     /// If the deadline passes, or a worker fails first.
@@ -376,8 +374,8 @@ impl Driver {
         }
     }
 
-    /// Returns whether `event` happens before `end`. This is for actions whose subject is time, so
-    /// that both outcomes are evidence.
+    /// Waits for `event` until `end`, and returns whether it happened. Unlike in `wait`, reaching
+    /// the deadline is not an error.
     pub(in crate::suite) async fn observe(
         &mut self,
         end: Instant,

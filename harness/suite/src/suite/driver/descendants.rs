@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_millis(1);
 pub(super) struct Descendants(Vec<i32>);
 
 impl Descendants {
-    /// Signals the tree below `root`, which leads its process group, without waiting.
+    /// Sends SIGSTOP to the process group leader `root` and its descendants, without waiting.
     pub(super) fn signal_stop(root: Pid) -> Descendants {
         let _ = killpg(root, Signal::SIGSTOP);
         let found = Descendants(tree(root.as_raw()));
@@ -30,11 +30,11 @@ impl Descendants {
         found
     }
 
-    /// Stops the tree below `root`. A process can fork until it has stopped, so this repeats until
-    /// it finds no new one. It blocks.
+    /// Stops `root` and its descendants, and blocks until they have stopped. A process can fork
+    /// until it stops, so this repeats until no new process appears.
     ///
     /// # Errors
-    /// With the processes, if one of them did not stop.
+    /// If a process did not stop. The error includes the processes that were signalled.
     pub(super) fn stop(root: Pid) -> Result<Descendants, (Descendants, String)> {
         let mut found = Descendants::signal_stop(root);
         loop {
@@ -70,7 +70,7 @@ impl Descendants {
             .map_err(|pid| format!("process {pid} did not end"))
     }
 
-    /// Returns a process that does not meet the condition in time.
+    /// Waits until every process meets `condition`. On a timeout, returns the PID that did not.
     fn await_all(&self, condition: fn(i32) -> bool) -> Result<(), i32> {
         let end = Instant::now() + PATIENCE;
         for pid in &self.0 {

@@ -23,7 +23,7 @@ use crate::worker::stack::Stack;
 /// The owner and the expiry of each key.
 pub(super) type Server = Arc<Mutex<HashMap<Arc<str>, (Arc<str>, Instant)>>>;
 
-/// How a worker departs from a prompt one.
+/// The ways in which a fake worker is slow or faulty.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Quirks {
     /// The time before each acquire's request.
@@ -31,19 +31,19 @@ pub(super) struct Quirks {
     /// The time between the server's response and the worker's.
     pub lateness: Duration,
     pub never_responds: bool,
-    /// The server applies its `SET` only after this time.
+    /// The server applies the worker's `SET` only after this time.
     pub server_delay: Duration,
-    /// The same for its `DEL`.
+    /// The server applies the worker's `DEL` only after this time.
     pub delete_delay: Duration,
-    /// Its release sends only `DEL`.
+    /// A release sends only `DEL`.
     pub skips_get: bool,
-    /// Its release reports success, but leaves the key to expire.
+    /// A release reports success, but leaves the key to expire.
     pub leaks: bool,
-    /// It reaches the server without the proxy.
+    /// The worker reaches the server without the proxy.
     pub bypasses: bool,
-    /// It has just noticed that it lost its last grant, and reports that before the next ping.
+    /// The worker reports the loss of its last grant before it responds to the next ping.
     pub notices_loss: bool,
-    /// A child of it survives a kill or a pause.
+    /// A child process of the worker survives a kill or a pause.
     pub has_stray_child: bool,
 }
 

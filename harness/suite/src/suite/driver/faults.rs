@@ -18,7 +18,7 @@ use crate::record::events;
 use crate::suite::cases::Actor::{self, A, A2};
 use crate::suite::cases::SLACK;
 
-/// How long the servers may take to serve again.
+/// How long the servers may take to become ready after a restart.
 const RECOVERY: Duration = Duration::from_secs(60);
 
 fn target(actor: Actor) -> ProcId {
@@ -33,7 +33,7 @@ fn processes(count: usize, state: &str) -> String {
 }
 
 impl Driver {
-    /// Records the start of a fault, and returns its position.
+    /// Records the start of a fault, and returns its index in `faults`.
     pub(super) fn begin_fault(
         &mut self,
         name: String,
@@ -178,8 +178,8 @@ impl Driver {
         self.confirm(Some(fault), gone.map(|count| processes(count, "gone")))
     }
 
-    /// Gives the killed A a new process, which gets the same `init` apart from its seed and the
-    /// addresses of its proxy.
+    /// Starts a new process for the killed client A. The process gets the same `init`, apart from
+    /// its seed and the addresses of its proxy.
     pub(super) async fn respawn(&mut self) -> Result<Proved, Stop> {
         let (cluster, spec) = (self.servers.clone().zip(self.spec_of_a.clone()))
             .ok_or_else(|| Stop::NotApplicable("A cannot be started again".into()))?;
@@ -197,8 +197,8 @@ impl Driver {
         Ok(Proved(ProofKind::Heal, text.into()))
     }
 
-    /// Shifts A's wall clock for the rest of the case. A timer that was set under the skew may be
-    /// wrong for as long as it runs, so healing would not end the fault's effect.
+    /// Shifts client A's wall clock for the rest of the case. The skew is never healed, because a
+    /// timer that was set under it could stay wrong afterwards.
     pub(super) async fn skew(&mut self, seconds: f64) -> Result<Proved, Stop> {
         let impossible = |why: &dyn std::fmt::Display| {
             Stop::NotApplicable(format!(
@@ -261,7 +261,7 @@ impl Driver {
     }
 }
 
-/// The clock fault needs nothing of a run.
+/// An empty environment for the clock fault, which needs no information about a run.
 struct NoRun;
 
 impl Env for NoRun {

@@ -52,7 +52,7 @@ fn frames_of(stacks: Vec<Stack>, client: u32, method: &str) -> Vec<Frame> {
     }
 }
 
-/// The callers that all samples share, below the first line at which they differ.
+/// Locates a hung call: keeps the outer frames that all samples share, and the first that differs.
 fn common_place(samples: Vec<Vec<Frame>>) -> Option<Hang> {
     let mut samples = samples.into_iter().filter(|frames| !frames.is_empty());
     let (mut hang, mut frames) = (Hang::default(), samples.next()?);

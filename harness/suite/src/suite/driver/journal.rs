@@ -15,7 +15,7 @@ pub(in crate::suite) struct Journal {
 }
 
 impl Journal {
-    /// Begins the history in `dir` with the events so far.
+    /// Creates the history file in `dir`, and writes the events so far.
     pub(in crate::suite) fn create(dir: &Path, events: &[Event]) -> io::Result<Journal> {
         let history = File::create(dir.join("history.jsonl"))?;
         let mut journal = Journal {

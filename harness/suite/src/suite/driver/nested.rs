@@ -65,7 +65,7 @@ impl Driver {
                 return Ok(outcome);
             }
         }
-        // The client could not release its outer hold any more.
+        // The client is stuck in the nested call, so it could never release its outer hold.
         self.kill(A).await?;
         Err(Stop::OtherPath(format!("a nested {f}() blocks")))
     }

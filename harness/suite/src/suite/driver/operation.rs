@@ -13,14 +13,14 @@ use crate::proxy::{RequestId, Scope};
 use crate::suite::cases::Actor::{A, B, C};
 use crate::suite::cases::{Operation, SLACK, Target, Terms};
 
-/// For how many leases after a grant a request is not taken for a renewal. A library that renews by
-/// itself may first send others, such as a watch on its key.
+/// The time after a grant, in leases, during which a request does not count as a renewal. A library
+/// that renews automatically may first send other requests, such as a watch on its key.
 const AFTER_GRANT: f64 = 0.08;
 
-/// After how many leases without a new command an operation in the background has ended.
+/// The time without a new command, in leases, after which a background operation counts as ended.
 const AFTER_LAST_REQUEST: f64 = 0.1;
 
-/// How many leases pass between a rival's tries while a disturbed renewal has not ended.
+/// The pause, in leases, between repeated attempts to acquire the lock.
 const BETWEEN_TRIES: f64 = 0.05;
 
 const RELEASE_FAILS: &str = "release() ends in an error although nothing disturbs it.";
@@ -62,8 +62,8 @@ impl Driver {
         }))
     }
 
-    /// Decides which requests belong to the operation. Polls of `is_held` are excluded if A holds
-    /// the lock, unless the release sends the same request, because the two cannot be told apart.
+    /// Decides which requests belong to the operation. Polls of `is_held` are excluded while client
+    /// A holds the lock, unless a release sends the same request and so looks the same.
     pub(super) fn scope(&self, operation: Operation) -> Scope {
         let is_in_release = |poll: &String| self.lock.release.iter().any(|r| r.signature == *poll);
         let mut polls = self.lock.polls.clone();
@@ -81,8 +81,8 @@ impl Driver {
         }
     }
 
-    /// Repeats A's call until it no longer fails. A call on a reset connection may fail without
-    /// opening a new one.
+    /// Repeats client A's call until it no longer fails. A call on a reset connection may fail
+    /// without opening a new one.
     pub(super) async fn reconnect(&mut self) -> Result<Proved, Stop> {
         let (key, end) = (self.name.clone(), now() + self.lock.timeout());
         while let Some(call) = self.running()?.call {
@@ -105,7 +105,7 @@ impl Driver {
         Ok(already(format!("A has opened {accepted} connections")))
     }
 
-    /// Sets the trap of the next hold.
+    /// Tells the proxy at which request to stop for the next `Hold` action, if there is one.
     pub(super) fn arm(&mut self) {
         match self.next_trap.take() {
             Some(trap) => match trap.request {
@@ -168,8 +168,8 @@ impl Driver {
         }
     }
 
-    /// What has become of A's call. Its waiting counts only while another client holds the lock, or
-    /// a fault is active. Otherwise it must return, and the checks measure how long that takes.
+    /// The outcome of client A's call so far. Waiting counts as an outcome only while another
+    /// client holds the lock or a fault is active. Otherwise the call must return.
     pub(super) fn end_of(&self, call: Call, window: Duration) -> Option<Outcome> {
         let is_kept_out = self.state.holders(&self.name).any(|g| g.actor != A);
         let may_wait = is_kept_out || self.has_active_fault();
@@ -190,7 +190,7 @@ impl Driver {
                 let is_release = self.running()?.operation == Operation::Release;
                 if is_release && self.faults.is_empty() && outcome.is_error() {
                     self.requests = self.requests_so_far();
-                    // Whether it frees the lock all the same shows only with a longer lease.
+                    // Only a longer lease can show whether the failed release freed the lock.
                     let why = format!("A {outcome} in an undisturbed release");
                     self.doubt(Round::LongerLease, why)?;
                     self.notes.push(RELEASE_FAILS.into());
@@ -206,8 +206,8 @@ impl Driver {
         Ok(evidence)
     }
 
-    /// Adds the requests that an undisturbed release sends after it has returned, and says if an
-    /// operation has none.
+    /// Adds the requests that an undisturbed release sends after it has returned. Adds a note if
+    /// the operation sent no request.
     async fn complete_recording(&mut self) -> Result<(), Stop> {
         let operation = self.running()?.operation;
         if self.requests.is_empty() {
@@ -284,8 +284,8 @@ impl Driver {
         }
     }
 
-    /// Waits for a library's own renewal. Nothing reports its end, so this waits until A's requests
-    /// stop.
+    /// Waits for a library's automatic renewal. Nothing reports its end, so this waits until the
+    /// client stops sending requests.
     async fn await_own_renewal(&mut self) -> Result<(), Stop> {
         if self.faults.is_empty() {
             let has_begun = |d: &Driver| !d.holds(A) || !d.requests_so_far().is_empty();
@@ -306,7 +306,7 @@ impl Driver {
         self.wait(deadline, "A's requests end", is_silent).await
     }
 
-    /// Lets a fault go on until the operation has ended, but for no longer than `time`.
+    /// Keeps the fault active until the operation has ended, but for no longer than `time`.
     pub(super) async fn endure(
         &mut self,
         time: Duration,

@@ -22,7 +22,7 @@ pub(in crate::suite) fn now() -> Instant {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) struct Call(pub(super) usize);
 
-/// Something that a worker has written, or its end.
+/// A message from a worker to a case: a response, an event, or the worker's exit.
 pub(in crate::suite) enum Report {
     /// The response to a call. `after` is a lower bound on when the successful attempt was sent.
     Answer {
@@ -32,7 +32,7 @@ pub(in crate::suite) enum Report {
     },
     /// An event about an open call.
     Progress { call: Call, event: WorkerEvent },
-    /// A renewal or a loss. `output_empty` is the last moment at which it had not been reported.
+    /// A renewal or a lost lock. `output_empty` is the last time it was not yet reported.
     Grant {
         event: WorkerEvent,
         after: Instant,
@@ -44,7 +44,7 @@ pub(in crate::suite) enum Report {
     Exit {
         how: String,
         failure: Option<String>,
-        /// The process ended by itself, and was not ended for breaking the protocol.
+        /// Whether the process exited by itself, rather than being killed by the harness.
         is_crash: bool,
     },
 }
@@ -56,14 +56,14 @@ pub(super) type Envelope = (usize, Instant, Report);
 #[derive(Clone)]
 pub(in crate::suite) struct Subscriber {
     pub(super) channel: UnboundedSender<Envelope>,
-    /// The worker's number in that case.
+    /// The worker's number in the subscribing case.
     pub(super) worker: usize,
-    /// The names of the case's locks start with this.
+    /// The prefix of the names of the case's locks.
     pub(super) prefix: Arc<str>,
 }
 
 impl Subscriber {
-    /// A case that has ended needs no report.
+    /// Sends a report to the case. The report is dropped if the case has ended.
     pub(super) fn send(&self, report: Report) {
         let _ = self.channel.send((self.worker, now(), report));
     }
@@ -74,16 +74,16 @@ impl Subscriber {
 pub(in crate::suite) trait Process: Send + Sync {
     fn proxy(&self) -> &Proxy;
 
-    /// Sends this case its claims and events from now on.
+    /// Subscribes a case to the worker's claims and events.
     fn join(&self, subscriber: Subscriber);
 
-    /// Whether it has served only one case, so that all its requests belong to that case.
+    /// Whether the worker has served only one case, so that all its requests belong to that case.
     fn is_private(&self) -> bool;
 
     /// Sends an operation to an idle client, and returns the id of the request.
     fn call(&self, subscriber: &Subscriber, call: Call, op: Op) -> u64;
 
-    /// Gives up on a request, whose response is then ignored.
+    /// Stops waiting for a request. A later response to it is ignored.
     fn abandon(&self, id: u64);
 
     fn cancel(&self, id: u64);
@@ -91,13 +91,13 @@ pub(in crate::suite) trait Process: Send + Sync {
     /// Makes this client's next release end its callback with an exception.
     fn throw(&self, client: u32);
 
-    /// Lets a write continue from its point.
+    /// Lets a write continue that the worker has stopped just before the store.
     fn go(&self, id: u64);
 
-    /// Asks for its claims now, instead of at the next interval.
+    /// Asks the worker now which locks it holds, instead of at the next interval.
     fn ping(&self);
 
-    /// Asks for its stacks, and returns false if it does not offer them.
+    /// Asks the worker for its stack traces. Returns false if it does not support that.
     fn ask_stacks(&self) -> bool;
 
     fn stacks(&self) -> Option<Vec<Stack>>;
@@ -105,7 +105,7 @@ pub(in crate::suite) trait Process: Send + Sync {
     /// Describes the worker's processes as the target of a fault.
     fn proc(&self, number: usize) -> Proc;
 
-    /// Stops it with all its descendants, and returns their number.
+    /// Suspends the worker and all its descendants, and returns the number of processes.
     ///
     /// # Errors
     /// If the kernel does not show one of them as stopped.
@@ -113,10 +113,10 @@ pub(in crate::suite) trait Process: Send + Sync {
 
     fn resume(&self);
 
-    /// Kills it with all its descendants, and returns their number.
+    /// Kills the worker and all its descendants, and returns the number of processes.
     ///
     /// # Errors
-    /// If one of them is still there.
+    /// If one of them is still alive.
     async fn kill(&self) -> Result<usize, String>;
 }
 

@@ -1,6 +1,6 @@
 //! Implements the actions in which clients race, such as a timeout against a release. The server
-//! decides who wins, so each race is repeated many times. It has happened only if it had more than
-//! one outcome.
+//! decides who wins, so each race is repeated many times. A race counts as tested only if it had
+//! more than one outcome.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use crate::proxy::StopAt;
 use crate::suite::cases::Actor::{self, A, B, C};
 use crate::suite::cases::{Operation, Race, Target, Terms};
 
-/// A race is repeated for at least this long, and up to `LONGEST_RACING` if it lacks rounds.
+/// The minimum time for which a race is repeated. With too few rounds, it lasts `LONGEST_RACING`.
 const RACING: Duration = Duration::from_millis(1500);
 const LONGEST_RACING: Duration = Duration::from_secs(15);
 
-/// The rounds that a race at a handoff, and one for a free lock, should have.
+/// The target number of rounds for a race at a handoff, and for a race for a free lock.
 const HANDOFFS: u32 = 200;
 const CONTENTIONS: u32 = 20;
 
@@ -30,18 +30,18 @@ const FEWEST_ROUNDS: u32 = 5;
 /// the race stops.
 const AIMING_ROUNDS: u32 = 14;
 
-/// How many requests of one call the proxy pairs with those of a rival, at most.
+/// The maximum number of requests in one call that the proxy synchronises with a rival's.
 const ALIGNED_REQUESTS: usize = 8;
 
-/// How long the proxy holds a request for a rival's, beyond the client's latency.
+/// How long the proxy holds a request while it waits for the rival's, besides the latency.
 const ALIGNING: Duration = Duration::from_millis(20);
 
 /// How long a client waits in a race at a handoff.
 const WAIT: Duration = Duration::from_millis(5);
 
-/// The time between two events in seconds, which converges on the moment of a race. It is negative
-/// if the second event comes first. Its step doubles until the outcome changes, and halves whenever
-/// it does.
+/// Searches for the offset between two events, in seconds, at which a race can go either way. A
+/// negative offset puts the second event first. The step doubles until the outcome first changes,
+/// and then halves at every change.
 struct Aim {
     offset: f64,
     step: f64,
@@ -167,7 +167,7 @@ impl Driver {
         Ok(())
     }
 
-    /// B releases `offset` seconds after A's brief wait has begun. Returns the two calls.
+    /// Has rival B release `offset` seconds after A starts a short wait. Returns both calls.
     async fn time_out_at_release(&mut self, offset: f64) -> Result<(Call, Call), Stop> {
         let (key, mut early) = (self.name.clone(), None);
         if offset < 0.0 {
@@ -182,7 +182,7 @@ impl Driver {
         }
     }
 
-    /// A's wait is cancelled `offset` seconds after B's release has begun. Returns the two calls.
+    /// Cancels A's wait `offset` seconds after rival B starts to release. Returns both calls.
     async fn cancel_at_release(&mut self, offset: f64) -> Result<(Call, Call), Stop> {
         let (key, lease) = (self.name.clone(), self.lock.lease);
         let acquire = self.acquiring(A, &key, Terms::USUAL, lease).await?;
@@ -199,13 +199,13 @@ impl Driver {
         Ok((acquire, release))
     }
 
-    /// Rounds in which the clients race for the free lock alternate with rounds in which the winner
-    /// releases it while the others try again. A winner keeps the lock until all have an answer.
+    /// Alternates between two races: all clients try for the free lock, and then the winner
+    /// releases it while the others try again. A winner keeps the lock until all have a response.
     async fn contend(&mut self, score: &mut Score) -> Result<(), Stop> {
         let (mut racers, mut streak) = ([A, B, C], None);
         while !score.is_over(CONTENTIONS, RACING) {
             racers.rotate_left(1);
-            // Without a proxy to hold it back, C would beat the others to a server.
+            // C has no proxy of its own to hold it back, so it would always reach a server first.
             let are_even = |racer: &Actor| *racer != C || self.lock.endpoints == 0;
             let even: Vec<Actor> = racers.into_iter().filter(are_even).collect();
             self.act_together(&even, streak).await?;
@@ -222,9 +222,9 @@ impl Driver {
         Ok(())
     }
 
-    /// The proxies of A and B pass their requests on in pairs. C shares its proxy with other cases,
-    /// so it starts when the first pair is passed on. The client of a `handicap` is held back for
-    /// that many requests of its rival.
+    /// Has the racers acquire or release at once. The proxies of clients A and B forward their
+    /// requests in pairs. Client C shares its proxy with other cases, so it starts with the first
+    /// pair. `handicap` names a client to hold back for that many of its rival's requests.
     async fn act_together(
         &mut self,
         racers: &[Actor],

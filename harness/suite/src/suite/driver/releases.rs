@@ -77,8 +77,8 @@ impl Driver {
         Ok(proved(actor, &outcome))
     }
 
-    /// Has every client end its call, and release this lock or all that it has, even if it has lost
-    /// it. A releases last, so that a faulty release shows only in the cases that are about it.
+    /// Waits for all calls to end, and releases every grant (of the lock `only`, if given), even
+    /// lost ones. Client A releases last, so that a buggy release fails only the cases about it.
     pub(in crate::suite) async fn release_all(
         &mut self,
         only: Option<Arc<str>>,
@@ -115,8 +115,8 @@ impl Driver {
         }
     }
 
-    /// An application does not repeat a release that has failed, so a rival tries for as long as
-    /// the checks allow a lock to stay taken. Only then does a second call clean up.
+    /// Tests whether a lock becomes free after its release failed. Applications do not retry a
+    /// release, so a rival first tries for as long as the checks allow. Only then is it retried.
     async fn outlive_failed_release(&mut self, grant: usize) -> Result<(), Stop> {
         let failed = &mut self.state.grants[grant];
         let (actor, key) = (failed.actor, failed.hold.key.clone());

@@ -41,7 +41,7 @@ impl Driver {
         self.evidence.noise.stale_connections = self.has_stale_connections();
     }
 
-    /// The periods in which a server owed this case a response.
+    /// The periods during which a request of this case was waiting for a server's response.
     fn response_times(&self) -> Vec<Range<i64>> {
         let mut periods = Vec::new();
         for (actor, process) in [A, B, C].map(|actor| (actor, self.process(actor))) {
@@ -90,8 +90,8 @@ impl Driver {
         errors.any(names_connection_limit)
     }
 
-    /// Whether renewals have failed while A had not yet replaced all of its connections. A pool
-    /// grows as its process is reused, and after a reset each of its connections can fail once.
+    /// Whether renewals failed before client A had replaced all of its connections. A pool grows as
+    /// its process is reused, and after a reset each of its connections can fail once.
     pub(in crate::suite) fn has_stale_connections(&self) -> bool {
         let capture = self.proxy().capture();
         let failed = self.state.renewals - self.state.good_renewals;

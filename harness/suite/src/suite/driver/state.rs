@@ -14,7 +14,7 @@ use super::worker::PING;
 use crate::record::events::{self, worker_name};
 use crate::suite::cases::Actor;
 
-/// How often a rival tries a release that ends in an error. A calls it once, as applications do.
+/// How many times a rival tries a failing release. Client A tries once, as applications do.
 pub(super) const RELEASE_ATTEMPTS: u32 = 3;
 
 pub(in crate::suite) struct CallRecord {
@@ -27,10 +27,10 @@ pub(in crate::suite) struct CallRecord {
     pub invoked: Instant,
     /// How long an acquire may wait.
     pub(super) wait: Duration,
-    /// The position in its proxy's capture from which its requests count.
+    /// The index of the call's first exchange in the capture of its worker's proxy.
     pub(super) mark: usize,
     pub(super) is_queued: bool,
-    /// Its write stands at the point before the store.
+    /// Whether the call is a write that has stopped just before the store.
     pub(super) is_at_point: bool,
     pub result: Option<(Instant, Answer)>,
 }
@@ -41,19 +41,20 @@ pub(super) struct Grant {
     pub actor: Actor,
     pub hold: Hold,
     pub granted: Instant,
-    /// The earliest possible expiry of its lease, if it has one.
+    /// The earliest possible expiry of the lease, or `None` for a lock without one.
     pub earliest_expiry: Option<Instant>,
     /// The longest lease that this hold was granted.
     pub ttl: Option<Duration>,
-    /// When a release by A's process failed, until the lock is known to be free again.
+    /// When the process under test failed to release this grant, until a rival has tested the
+    /// lock.
     pub failed_release: Option<Instant>,
-    /// When the last ping was sent whose response claimed it.
+    /// The send time of the last ping in whose response the worker claimed this lock.
     pub claimed: Option<Instant>,
-    /// Its client has reported the loss, or has died.
+    /// Whether the client has reported losing the lock, or has died.
     pub is_lost: bool,
-    /// Its last release has been invoked.
+    /// Whether the client has invoked the release that ends its outermost hold.
     pub is_released: bool,
-    /// The case has let its lease run out.
+    /// Whether the case lets this lease expire on purpose.
     pub is_lapsing: bool,
     /// How many more releases must succeed. It exceeds 1 if the lock was re-entered.
     depth: u32,
@@ -62,7 +63,7 @@ pub(super) struct Grant {
 }
 
 impl Grant {
-    /// Whether its client believes that it holds the lock.
+    /// Whether the client believes that it still holds the lock.
     pub(super) fn is_held(&self) -> bool {
         !self.is_lost && !self.is_released
     }
@@ -71,7 +72,7 @@ impl Grant {
         self.depth > 0 && self.releases < RELEASE_ATTEMPTS
     }
 
-    /// How much of its lease is certainly left at `time`.
+    /// How much of the lease is provably left at `time`.
     pub(super) fn left(&self, time: Instant) -> Duration {
         self.earliest_expiry
             .map_or(Duration::MAX, |end| end.saturating_duration_since(time))
@@ -84,31 +85,30 @@ pub(in crate::suite) struct State {
     /// By how much the service may end a lease early.
     pub(super) granularity: Duration,
     pub(super) calls: Vec<CallRecord>,
-    /// The last call of each actor.
     last_calls: Vec<Option<Call>>,
     /// The process number of each actor, which changes after an unknown outcome.
     processes: Vec<u64>,
     /// The actors of the case, in the order of their slots.
     actors: Vec<Actor>,
-    /// Whether the history gets the workers' claims.
+    /// Whether to record in the history which locks the workers claim to hold.
     pub(super) keeps_claims: bool,
     pub(super) grants: Vec<Grant>,
-    /// The renewals that A's worker has reported, and how many of them succeeded.
+    /// The number of renewals that client A has reported, and how many of them succeeded.
     pub renewals: u32,
     pub(super) good_renewals: u32,
-    /// When the last ping that each worker has answered was sent. A worker reads its input in
-    /// order, so it has read every earlier line.
+    /// For each worker, the send time of the last ping that it responded to. A worker reads its
+    /// input in order, so it has read every earlier line.
     pub(super) read_up_to: Vec<Option<Instant>>,
     /// When each worker last answered a ping, or was resumed.
     pub(super) heard_at: Vec<Option<Instant>>,
     pub(super) meter: Meter,
     pub journal: Option<Journal>,
     pub(super) has_exited: Vec<bool>,
-    /// When A's process ended by itself, if that was the first failure.
+    /// When client A's process crashed, if that was the case's first failure.
     pub(super) crashed_at: Option<Instant>,
-    /// When something last happened to which a waiter might react.
+    /// The time of the last event to which a waiter might react, such as a release.
     pub(super) changed_at: Instant,
-    /// A worker died or broke the protocol.
+    /// Set to an explanation if a worker died or broke the protocol.
     pub failure: Option<String>,
 }
 
@@ -157,7 +157,7 @@ impl State {
         at.saturating_duration_since(self.origin).as_nanos() as i64
     }
 
-    /// A moment, with the index of the last event before it.
+    /// Converts `at` to a history time, together with the index of the last event before it.
     fn stamp(&self, at: Instant) -> Stamp {
         let time = self.time(at);
         let before = self.events.partition_point(|e| e.time <= time);
@@ -202,7 +202,7 @@ impl State {
         calls.rfind(|call| call.f == F::Release && *call.key == *key)
     }
 
-    /// Lets the clients of a worker that has exited go on, as new processes of the history.
+    /// Marks an exited worker as restarted, and gives its clients new process numbers.
     pub(super) fn revive(&mut self, worker: usize) {
         (self.has_exited[worker], self.heard_at[worker]) = (false, None);
         for actor in self.actors.iter().filter(|actor| actor.worker() == worker) {
@@ -283,7 +283,6 @@ impl State {
         Some(call)
     }
 
-    /// Records a worker's report.
     pub(super) fn absorb(&mut self, (worker, at, report): Envelope) {
         match report {
             Report::Answer {
@@ -321,7 +320,7 @@ impl State {
         }
     }
 
-    /// Records the result of a call, unless it has one.
+    /// Records the result of a call. A second result for the same call is ignored.
     pub(super) fn complete(
         &mut self,
         call: Call,
@@ -394,8 +393,8 @@ impl State {
         }
     }
 
-    /// The checker's bound for a lease that was requested at `sent`. A lease that is too long to
-    /// represent never ends.
+    /// The earliest possible expiry of a lease requested at `sent`, as the checker computes it.
+    /// Returns `None` if there is no lease, or if it is too long to represent.
     fn earliest_expiry(&self, sent: Instant, ttl_ms: Option<u64>) -> Option<Instant> {
         let ttl = Duration::from_millis(ttl_ms?);
         let margin = ttl / 100 + Duration::from_millis(5) + self.granularity;
@@ -472,7 +471,7 @@ impl State {
         }
     }
 
-    /// Records the end of a worker, whose clients then hold nothing.
+    /// Records a worker's exit. Its clients lose their locks, and their open calls end as unknown.
     fn exit(&mut self, worker: usize, how: &str, failure: Option<String>, at: Instant) {
         self.record(
             events::exit(&worker_name(worker), how, failure.is_none()),

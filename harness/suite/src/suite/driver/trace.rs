@@ -14,10 +14,10 @@ use crate::proxy::{Exchange, Purpose, Scope};
 use crate::suite::cases::{Actor, Operation};
 use crate::worker::source;
 
-/// Requests of one process that a trace keeps. The history is always complete.
+/// The maximum number of requests per process in a trace. The history is never truncated.
 const MAX_REQUESTS: usize = 5000;
 
-/// A request or response of A that the proxy held for longer is shown as delayed.
+/// A request or response that the proxy held for longer than this is shown as delayed.
 const NOTICEABLE: Duration = Duration::from_millis(100);
 
 impl Driver {
@@ -91,7 +91,7 @@ fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
     lines
 }
 
-/// One line for an exchange, and a second one if the proxy delayed it.
+/// The trace line for one request and its response, and a second line if the proxy delayed it.
 pub(super) fn of_exchange(
     driver: &Driver,
     actor: Actor,

@@ -61,7 +61,7 @@ impl Driver {
         Ok(evidence)
     }
 
-    /// The position in A's capture of the request at which the trap has stopped.
+    /// Waits until the proxy has stopped a request at `trap`, and returns its index in the capture.
     async fn trapped(&mut self, trap: &Trap) -> Result<usize, Stop> {
         let call = self.running()?.call;
         let has_ended = |driver: &Driver| match call {
@@ -83,7 +83,7 @@ impl Driver {
             stop_at: StopAt::Request,
             ..trap.clone()
         };
-        // A renewal that has kept the lock, and a call that has ended, went well without it.
+        // If the call ended, or the renewal kept the lock, the client did not need this request.
         let took_other_path = has_ended(self) == call.is_some();
         match self.proxy().capture().trapped {
             Some(position) => Ok(position),
@@ -158,8 +158,8 @@ impl Driver {
         Ok(Proved(ProofKind::State, text.into()))
     }
 
-    /// Waits until A gives up on the held request, which shows when its call returns or it reuses
-    /// the connection.
+    /// Waits until client A stops waiting for the held response, which shows when its call returns
+    /// or it reuses the connection.
     pub(super) async fn await_timeout(&mut self, time: Duration) -> Result<Proved, Stop> {
         let held = self.held()?;
         let connection = self.exchange(held.exchange).connection;
@@ -177,7 +177,7 @@ impl Driver {
         })
     }
 
-    /// Ends the proxy's fault by calling `undo`. The operation's requests then count anew.
+    /// Ends the proxy's fault by calling `undo`, and records the operation's requests from here on.
     fn end_proxy_fault(&mut self, undo: impl FnOnce(&Driver)) {
         self.arm();
         let mark = self.proxy().capture().exchanges.len();
@@ -189,7 +189,7 @@ impl Driver {
         self.heal(fault, undo);
     }
 
-    /// Ignores A's requests so far. After a reset, only new requests show that A is waiting again.
+    /// Ignores client A's requests so far. After a reset, only new ones show that it waits again.
     fn forget_requests(&mut self) {
         if let Some(call) = self.state.open_call(A) {
             let mark = self.proxy().capture().exchanges.len();
@@ -239,8 +239,8 @@ impl Driver {
         Ok(Proved(ProofKind::Heal, text))
     }
 
-    /// Gives the server a moment for all these late requests, and returns what became of the first.
-    /// That one needs a response, unless it is part of an acquire, which can wait for the lock.
+    /// Waits briefly for the server to handle the delayed requests, and describes what happened to
+    /// the first. That one must get a response, unless it is part of an acquire, which may block.
     async fn late_response(&mut self, late: Range<usize>) -> Result<String, Stop> {
         let are_done = |driver: &Driver| {
             let capture = driver.proxy().capture();
@@ -304,7 +304,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Whether the proxy has held up A's release for about as long as its lease.
+    /// Whether the proxy has held back client A's release for about a whole lease.
     pub(super) fn holds_release_past_lease(&self) -> bool {
         let is_release = (self.running.as_ref()).is_some_and(|r| r.operation == Operation::Release);
         let is_long = |held: Held| now() - held.since > self.lock.leases(0.9);

@@ -28,11 +28,11 @@ use crate::worker::promises::TestPromises;
 use crate::worker::stack::{CLIENT_STACKS, STACK, Stack};
 use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 
-/// How often a worker is asked for its claims.
+/// How often a worker is asked which locks it holds.
 pub(super) const PING: Duration = Duration::from_millis(100);
 
-/// A running worker is frozen if it ignores a ping for this long, and for four call timeouts more.
-/// A worker with one thread cannot respond to pings during a call.
+/// A worker counts as frozen if it ignores a ping for this long plus four call timeouts. The
+/// timeouts are added because a single-threaded worker cannot respond during a call.
 const FROZEN: Duration = Duration::from_secs(8);
 
 /// The size limit of a worker's log. It is lower than in a run, because every case has its own
@@ -48,7 +48,7 @@ pub(super) fn patience(timeout: Duration) -> Duration {
 enum Status {
     Starting,
     Ready(Hello),
-    /// With the reason, as a sentence without its subject.
+    /// The worker has ended. The text says how, such as "closed its output".
     Gone(String),
 }
 
@@ -56,25 +56,25 @@ struct State {
     session: Session,
     /// The open operations, by the id of their requests.
     calls: BTreeMap<usize, (Subscriber, Call, OpName)>,
-    /// The cases that it serves.
+    /// The cases that the worker currently serves.
     cases: Vec<Subscriber>,
-    /// How many cases it has served.
+    /// How many cases the worker has served in total.
     joined: usize,
     killed: bool,
-    /// Since when it has been able to run. `None` while it is paused.
+    /// When the worker became ready or was last resumed. `None` while it is paused.
     running_since: Option<Instant>,
-    /// Its processes, while it is paused.
+    /// The worker's stopped processes, while it is paused.
     stopped: Option<Descendants>,
 }
 
-/// Dropping a worker kills it.
+/// A running worker process and its proxy. Dropping this value kills the process.
 pub(in crate::suite) struct Worker {
     proxy: Proxy,
     group: Pid,
     log: PathBuf,
-    /// What the times in the session's stamps count from.
+    /// The origin of the times in the session's stamps.
     epoch: Instant,
-    /// How long it may ignore a ping.
+    /// How long the worker may ignore a ping before it counts as frozen.
     patience: Duration,
     state: Mutex<State>,
     status: watch::Sender<Status>,
@@ -127,7 +127,7 @@ impl Worker {
         }
     }
 
-    /// A sentence about the worker, followed by the end of its standard error.
+    /// Formats an error about the worker, and appends the end of its standard error.
     pub(in crate::suite) fn explain(&self, what: &str) -> String {
         let last = last_words(&self.log).map(|words| format!("; {words}"));
         let text = format!("the worker {what}{}", last.unwrap_or_default());
@@ -143,7 +143,7 @@ impl Worker {
         matches!(*self.status.borrow(), Status::Ready(_))
     }
 
-    /// Whether it runs, and its proxy has room for the requests of another case.
+    /// Whether the worker is running, and its proxy can record the requests of another case.
     pub(in crate::suite) fn can_serve_again(&self) -> bool {
         self.is_running() && self.proxy.capture().is_half_empty()
     }
@@ -197,7 +197,6 @@ impl Worker {
         since.is_some_and(|since| since.elapsed().min(self.lag()) > self.patience)
     }
 
-    /// Handles everything that the worker has written.
     fn read(&self) -> Result<Reading, String> {
         let mut state = self.state.lock();
         let (before, mut heard) = (Instant::now(), Vec::new());
@@ -265,7 +264,7 @@ impl Worker {
         }
     }
 
-    /// Reports its end to its cases, which fail unless it was killed on purpose.
+    /// Reports the worker's end to its cases, which fail unless it was killed on purpose.
     fn ended(&self, how: String, has_exited: bool) {
         let mut state = self.state.lock();
         self.kill_at_once();
@@ -322,7 +321,7 @@ impl Process for Worker {
     fn call(&self, subscriber: &Subscriber, call: Call, op: Op) -> u64 {
         let mut state = self.state.lock();
         let id = state.session.next_id();
-        // Otherwise the report of its exit is under way, and ends the call.
+        // If the worker has ended, the pending report of its exit completes the call.
         if self.is_running() {
             let open = (subscriber.clone(), call, op.name());
             state.calls.insert(id as usize, open);
@@ -392,7 +391,7 @@ impl Process for Worker {
     }
 
     fn resume(&self) {
-        // This read shows that it reported no loss while it was stopped.
+        // Reading first proves that the worker reported no loss before it was resumed.
         if let Err(why) = self.read() {
             return self.ended(why, false);
         }

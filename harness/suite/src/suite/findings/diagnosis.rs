@@ -17,46 +17,46 @@ use crate::suite::cases::{Actor, Operation, plan};
 /// A failure, and what had happened when it occurred.
 pub(super) struct Diagnosis {
     pub failure: Failure,
-    /// The checker's suspect, if it has one.
+    /// The role of the operation that the checker blames, such as a stale release.
     pub role: Option<Role>,
-    /// The fault that is likeliest to be the cause, without the prefix of a proxy's faults.
+    /// The name of the fault that is the likeliest cause, without the prefix of proxy faults.
     pub fault: Option<String>,
-    /// That fault began while A was inside an acquire.
+    /// Whether `fault` began while the client under test was inside an acquire.
     pub hit_acquire: bool,
-    /// The call that completed the failure had been waiting while another call gave up.
+    /// Whether the call that revealed the failure was waiting when an earlier acquire gave up.
     pub outlived_waiter: bool,
-    /// A release of A has ended in an error.
+    /// Whether a release by the client under test ended in an error.
     pub has_error: bool,
     /// The grant that the failure is about was requested after the last fault had ended.
     pub is_later_hold: bool,
-    /// A sent no request between that grant and the failure.
+    /// Whether the client under test sent no request between the affected grant and the failure.
     pub was_silent: bool,
-    /// An acquire was refused during that grant's hold.
+    /// Whether an acquire was refused while the affected grant was held.
     pub follows_refusal: bool,
     /// Two holds of the lock had unequal leases, and the failure came after only the shorter one
     /// had ended.
     pub was_cut_short: bool,
     /// The lock did become free, but a waiter got it late.
     pub ends_in_late_grant: bool,
-    /// Both grants that it involves went to callers in one process, and the second without a long
+    /// Whether both grants went to callers in one process, and the second came without a long
     /// wait.
     pub is_within_process: bool,
     /// A killed holder's lock was granted again when its lease ended, but the holder had reported
     /// a later expiry.
     pub counts_from_response: bool,
-    /// A was killed while a request was still to come.
+    /// Whether the client under test was killed before one of its requests reached the server.
     pub was_cut_off: bool,
-    /// The client asks several servers, of which some may have failed and others not.
+    /// Whether the client uses a quorum, so that a request may have failed on only some servers.
     pub uses_quorum: bool,
-    /// The case cancels acquires without a fault.
+    /// Whether the case races cancellations against grants, without a fault.
     pub is_cancel_race: bool,
     pub case: String,
-    /// The server applied a renewal of A while a rival held the lock.
+    /// Whether the server applied a renewal by the client under test while a rival held the lock.
     pub has_foreign_renewal: bool,
 }
 
 impl Diagnosis {
-    /// Corrects the suspect by what the server responded to A's requests.
+    /// Corrects which operation is blamed, using the server's responses in the trace.
     fn with_requests(mut self, dir: &Path, run: &RunFile, past: &Past) -> Diagnosis {
         let failure = &mut self.failure;
         let mut trace = read_trace(dir).unwrap_or_default();
@@ -82,7 +82,7 @@ impl Diagnosis {
     }
 }
 
-/// The diagnosis of one violated check of `verdict`. `dir` is the folder of `case`.
+/// Diagnoses one violated check of `verdict`. `dir` is the folder of `case`.
 pub(super) fn diagnose(
     dir: &Path,
     run: &RunFile,
@@ -154,7 +154,7 @@ pub(super) fn diagnose(
     diagnosis.with_requests(dir, run, &past)
 }
 
-/// Adds what depends on the kind of lock: whether a lease had expired, and whether it has permits.
+/// Records in `failure` whether a lease had expired, and whether the lock is a semaphore.
 fn classify(failure: &mut Failure, run: &RunFile, past: &Past, grants: &[GrantRecord]) {
     let has_expired = !run.system.self_renewing && past.has_expiry(grants);
     if has_expired && !past.was_cut_short(failure.time) {
@@ -198,7 +198,7 @@ fn is_leak(check: &str, verdict: &VerdictFile) -> bool {
     check.starts_with(checks::FREED_IN_TIME) && leaks.is_some_and(|leaks| !leaks.as_expected())
 }
 
-/// The operation that hangs. It is read from the history, because it is often a rival's.
+/// The operation that hung. It is read from the history, because it is often a rival's.
 fn hung_call(dir: &Path, result: &CheckResult) -> Option<Operation> {
     let index = *result.evidence.first()?;
     let mut records = Reader::open(&dir.join("history.jsonl")).ok()?.flatten();
@@ -244,7 +244,7 @@ fn refine(
             );
         }
         _ if is_double => {
-            // The case may end while both still hold it, so only the lower bound is of use.
+            // The case may end while both still hold the lock, so only the lower bound is useful.
             let leadership = verdict.leadership().first();
             let ms = leadership.map_or(0, |l| l.two_leaders.at_least.total / 1_000_000);
             if ms > 0 {

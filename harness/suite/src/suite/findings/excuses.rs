@@ -1,5 +1,5 @@
-//! Decides whether the noise of an attempt can explain one of its violations. Every excuse of
-//! `fencepost test` is in this file.
+//! Decides whether noise, such as an overloaded machine or a step of the wall clock, can explain a
+//! violation. Such an explanation is called an excuse. All those of `fencepost test` are here.
 
 use std::ops::Range;
 
@@ -15,12 +15,12 @@ use super::ledger::{is_proof, is_safety};
 const MILLISECOND: i64 = 1_000_000;
 const CONNECTION_LIMIT: &str = "a server had reached its limit of connections";
 
-/// The unit of a case's time limits, in nanoseconds. It is a second if the lock has no lease.
+/// The case's lease in nanoseconds, or one second if the lock has no lease.
 fn lease(evidence: &Evidence) -> i64 {
     (evidence.lease_ms.unwrap_or(1000) as i64).saturating_mul(MILLISECOND)
 }
 
-/// The time from the first event of a violation's trace until it was complete.
+/// The period from the first event that is involved in a violation until the violation occurred.
 fn period(failure: &Failure, check: &CheckResult, evidence: &Evidence) -> Range<i64> {
     let start = if failure.symptom == Some(Symptom::NoRecovery) {
         evidence.steps.iter().filter_map(|step| step.began).max()
@@ -36,7 +36,7 @@ fn period(failure: &Failure, check: &CheckResult, evidence: &Evidence) -> Range<
     start.unwrap_or(0)..failure.time
 }
 
-/// A clause that names the noise which can explain the failure of `result`.
+/// Describes the noise that can explain the failure of `result`, or returns `None`.
 pub(super) fn of_violation(
     result: &CaseResult,
     check: &CheckResult,
@@ -86,7 +86,7 @@ pub(super) fn of_violation(
     )
 }
 
-/// The clause for an overload in `period` that is about as long as `delay`.
+/// Describes an overload if workers or servers lost more than half of `delay` during `period`.
 fn overload(evidence: &Evidence, period: Range<i64>, delay: i64) -> Option<String> {
     let lost = evidence.noise.lost_in(period);
     let ms = lost / MILLISECOND;
@@ -115,7 +115,7 @@ pub(super) fn describe(step: &ClockStep) -> String {
     format!("the machine's wall clock stepped {direction} by {seconds:.1} s")
 }
 
-/// A clause that names the noise which can explain an error, or a lock that seemed to be stuck.
+/// Describes the noise that can explain an error or a lock that seemed stuck, if there was any.
 pub(super) fn of_outcome(status: CaseStatus, evidence: &Evidence) -> Option<String> {
     if evidence.noise.connection_limit {
         return Some(CONNECTION_LIMIT.into());
@@ -143,7 +143,7 @@ pub(super) fn chance(
         [holder, .., rival] => rival.acquire.time < holder.granted.time,
         _ => false,
     };
-    // A rival's grant within a recorded lease rules an expiry out.
+    // If the rival's grant came within the recorded lease, that lease cannot have expired.
     if longest > lease(evidence) / 2 && failure.check != checks::DOUBLE_HOLDER_SERVICE {
         return Some(Trigger::ExpiredLease);
     }

@@ -12,7 +12,7 @@ use super::past::ERRORS;
 use crate::suite::cases::Operation::{self, Acquire, Release, Renew};
 
 pub(super) struct Fix {
-    /// The name under which `test.json` and the track record refer to it.
+    /// The name of the fix in `test.json` and in the track record.
     pub name: &'static str,
     fits: fn(&Diagnosis) -> bool,
     pub text: &'static str,
@@ -41,12 +41,12 @@ impl Diagnosis {
         self.failure.check == checks::DOUBLE_HOLDER_CLIENT && self.shows("two-holders")
     }
 
-    /// This operation let a second client in, or took the lock from its holder.
+    /// Whether `operation` let a second client acquire the lock, or took it from its holder.
     fn breaks_exclusion(&self, operation: Operation) -> bool {
         self.failure.key() == Key::of("two-holders", operation.method())
     }
 
-    /// After this operation, nobody could get a lock that nobody held.
+    /// Whether clients could not acquire the lock after `operation`, although nobody held it.
     fn blocks(&self, operation: Operation) -> bool {
         let is_blocked = self.shows("stays-taken") || self.shows("refused");
         is_blocked && self.is_in(operation) && !self.ends_in_late_grant
@@ -62,7 +62,7 @@ const ATOMIC_RENEWAL: Fix = Fix {
     text: "Check that this client still holds the lock and extend the lease in one atomic step, and report success only if the server confirms both.",
 };
 
-/// The first row that fits applies.
+/// All fixes in order of precedence. The first one that fits a diagnosis is suggested.
 const FIXES: &[Fix] = &[
     Fix {
         fits: |d| d.has_foreign_renewal,

@@ -1,5 +1,5 @@
-//! Finds the request with which A changed a lock that a rival held. The history alone cannot show
-//! it, because a library's own renewals are no calls. For example, a renewal that overwrites the
+//! Finds the request with which client A, the client under test, changed a rival's lock. The
+//! history does not record automatic renewals as calls. For example, a renewal that overwrites the
 //! rival's token lets a correct release succeed, and the checker sees only that release.
 
 use fencepost_history::{EventType, F};
@@ -8,12 +8,12 @@ use fencepost_reports::suite::{LineKind, TraceLine};
 use super::past::{Call, Past};
 use crate::suite::cases::Actor;
 
-/// Responses that show that a request has changed something, and that it has not.
+/// The responses, separated by `|`, that mean that a server applied or rejected a write.
 const APPLIED: &str =
     "OK|1|UPDATE 1|DELETE 1|INSERT 0 1|OK, 1 changed|n=1|n=1 nModified=1|succeeded|200 true";
 const REJECTED: &str = "0|UPDATE 0|DELETE 0|OK, 0 changed|n=0|failed|200 false";
 
-/// A shorter word is unlikely to be an owner's token.
+/// The minimum length of a word in a request for it to count as an owner's token.
 const SHORTEST_TOKEN: usize = 6;
 
 fn has_response(line: &TraceLine, responses: &str) -> bool {
@@ -28,7 +28,7 @@ fn requests_of_a(trace: &[TraceLine]) -> impl Iterator<Item = &TraceLine> {
         .filter(|line| line.kind == LineKind::Request && line.actor == "A")
 }
 
-/// The renewal with A's token that the server applied while a rival held the lock.
+/// Finds a renewal with client A's token that the server applied while a rival held the lock.
 pub(super) fn renewal<'a>(trace: &'a [TraceLine], past: &Past) -> Option<&'a TraceLine> {
     let mut grants = past
         .calls
@@ -64,7 +64,7 @@ pub(super) fn renewal<'a>(trace: &'a [TraceLine], past: &Past) -> Option<&'a Tra
     (first.time < released || writes.any(|write| write.text != first.text)).then_some(first)
 }
 
-/// Whether the server rejected every request since A began its last release.
+/// Whether the server rejected every request since client A began its last release.
 pub(super) fn is_release_rejected(trace: &[TraceLine], past: &Past) -> bool {
     let release = past.calls_of_a().rfind(|call| call.f == F::Release);
     let since = release.map_or(i64::MAX, |call| call.invoked);

@@ -9,7 +9,7 @@ use fencepost_reports::suite::{LineKind, TraceLine, read_trace};
 
 use crate::suite::cases::Operation;
 
-/// Why the refusal at `time` in the case in `dir` is the refused client's own doing, if it is.
+/// Describes the evidence, if any, that the lock was free when a client was refused at `time`.
 pub(super) fn evidence(dir: &Path, time: i64) -> Option<&'static str> {
     if refuses_itself(&read_trace(dir).unwrap_or_default(), time) {
         return Some("the client refused the lock without sending a request");

@@ -21,7 +21,7 @@ pub(super) const NOT_REACHED: &str = CaseStatus::NotReached.name();
 pub struct KnownFindings {
     #[serde(default, rename = "finding")]
     pub entries: Vec<Entry>,
-    /// An entry that no longer occurs fails the test.
+    /// Whether an entry that no longer matches any failure makes the test fail.
     #[serde(skip)]
     pub is_strict: bool,
     /// The path of the file, as it was given.
@@ -33,7 +33,7 @@ pub struct KnownFindings {
 #[serde(deny_unknown_fields)]
 pub struct Entry {
     pub(super) symptom: String,
-    /// The method that does the damage. Files of release c98882d9 list cases instead.
+    /// The lock method that causes the failure. Files of release c98882d9 list cases instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) operation: Option<String>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -41,7 +41,7 @@ pub struct Entry {
     /// The kinds of fault that a finding of a server case needs, joined by `+`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) fault: Option<String>,
-    /// Without it, the entry applies to every system.
+    /// The system to which the entry applies. If `None`, it applies to every system.
     system: Option<String>,
     /// Names or patterns, in which `N` stands for any request number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -53,7 +53,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The entries that accept these cases: those of one finding, or those that were not reached.
+    /// Builds the entries that accept `cases`, which share one finding or were all not reached.
     pub fn accepting(system: &str, cases: &[&CaseResult]) -> Vec<Entry> {
         let mut entries: Vec<Entry> = Vec::new();
         for case in cases {
@@ -142,13 +142,13 @@ impl Entry {
         Key::of(&self.symptom, operation) == failure.key()
     }
 
-    /// Whether it covers a failure that it does not list. Timing can supply an accepted trigger by
-    /// chance, and a file that lists cases may be older than the generated ones.
+    /// Whether the entry covers a failure that it does not list. Timing can supply an accepted
+    /// trigger by chance, and a file that lists cases may predate the generated cases.
     fn covers_unlisted(&self, case: &CaseResult) -> bool {
         let Some(failure) = &case.failure else {
             return false;
         };
-        // The results of earlier releases record no chance.
+        // The results of earlier releases have no `chance` field.
         let chance = failure
             .chance
             .or(is_race(&case.id).then_some(Trigger::Fault));
@@ -181,7 +181,7 @@ impl KnownFindings {
         }
     }
 
-    /// What the file says about `case`.
+    /// The reason and link of the entry that accepts `case`, or `None` if no entry does.
     pub fn of(&self, system: &str, case: &CaseResult) -> Option<Known> {
         let entries = self.entries.iter();
         let mut alike = entries.filter(|entry| entry.is_for(system) && entry.has_key_of(case));

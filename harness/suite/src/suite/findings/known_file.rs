@@ -38,7 +38,7 @@ impl KnownFindings {
 }
 
 impl Entry {
-    /// What is wrong with the entry, if it could never match a failure.
+    /// Describes what is wrong with the entry, if it could never match a failure.
     fn mistake(&self) -> Option<String> {
         let mut symptoms = Failure::SYMPTOMS.iter().copied().chain(result_names());
         if self.symptom != NOT_REACHED && !symptoms.any(|name| name == self.symptom) {

@@ -42,12 +42,12 @@ pub(in crate::suite) fn is_proof(result: &CaseResult) -> bool {
     })
 }
 
-/// What else ran during an attempt. A failure in an earlier setting is easier to repeat.
+/// What else ran during an attempt. The variants are ordered from most to least reproducible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::suite) enum Setting {
-    /// Nothing else ran, and its processes were fresh.
+    /// No other case ran, and the attempt had fresh processes.
     Alone,
-    /// Nothing else ran, but its process had served other cases.
+    /// No other case ran, but the process under test had first served earlier cases again.
     Replay,
     Concurrent,
 }
@@ -56,21 +56,21 @@ pub(in crate::suite) enum Setting {
 pub(in crate::suite) struct Violation {
     /// The result of the case if this were its only failure.
     pub result: CaseResult,
-    /// A clause that names the noise which can explain it.
+    /// A description of the noise, such as an overload, that can explain this violation.
     pub excuse: Option<String>,
 }
 
 #[derive(Clone, Debug)]
 pub(in crate::suite) struct Attempt {
-    /// What its evidence shows, apart from the violations.
+    /// The attempt's result if its violations are ignored.
     pub outcome: CaseResult,
-    /// A clause that names the noise which can explain an error or an unknown outcome.
+    /// A description of the noise that can explain an error or an unknown outcome.
     pub excuse: Option<String>,
     pub violations: Vec<Violation>,
     pub setting: Setting,
-    /// It was not cut short.
+    /// Whether the attempt ran to its end.
     pub is_finished: bool,
-    /// A further attempt could close a gap in its evidence.
+    /// Whether another attempt could supply the evidence that this one lacks.
     pub can_retry: bool,
 }
 
@@ -87,7 +87,7 @@ impl Attempt {
         }
     }
 
-    /// An attempt that ended before its first action.
+    /// An attempt that failed before its first action, because its processes did not start.
     pub(in crate::suite) fn not_started(mut planned: CaseResult, why: String) -> Attempt {
         (planned.status, planned.reason, planned.folder) = (CaseStatus::Error, why, None);
         let excuse = Some("its processes did not start".into());
@@ -97,7 +97,7 @@ impl Attempt {
         }
     }
 
-    /// Marks it as unfinished. Part of a history can prove only a safety violation or a crash.
+    /// Marks the attempt as unfinished, and keeps only its safety violations and crashes.
     pub(in crate::suite) fn cut_short(&mut self) {
         self.violations.retain(|found| is_proof(&found.result));
         (self.is_finished, self.outcome.status) = (false, CaseStatus::Unknown);
@@ -120,9 +120,9 @@ impl Attempt {
 /// The attempt that a case needs next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) enum Next {
-    /// The last one had a gap in its evidence.
+    /// Run the case again, because an action of the last attempt lacked evidence.
     Retry,
-    /// One that runs alone, and on which the result depends.
+    /// Run the case alone. The result of the case depends on that attempt.
     Alone,
     /// The case has failed. An attempt in this setting may find a shorter way to repeat that.
     Reproduce(Setting),
@@ -131,9 +131,9 @@ pub(in crate::suite) enum Next {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing<'a> {
     Counts,
-    /// It has this excuse, and its case has not run alone since.
+    /// The violation has this excuse, and its case has not run alone since.
     Unconfirmed(&'a str),
-    /// It has this excuse, and did not recur alone.
+    /// The violation has this excuse, and did not recur when its case ran alone.
     Excused(&'a str),
 }
 
@@ -156,12 +156,11 @@ impl Ledger {
         self.attempts.push(attempt);
     }
 
-    /// Appends all attempts of another ledger.
     pub(in crate::suite) fn merge(&mut self, other: Ledger) {
         self.attempts.extend(other.attempts);
     }
 
-    /// The attempts at one case, in order.
+    /// The attempts at the case `id`, in order.
     pub(in crate::suite) fn of(&self, id: &str) -> Vec<&Attempt> {
         let is_own = |attempt: &&Attempt| attempt.outcome.id == id;
         self.attempts.iter().filter(is_own).collect()
@@ -209,7 +208,7 @@ impl Ledger {
         weighed
     }
 
-    /// What a case needs next, if anything. `repeat` is the number of runs that the user demands.
+    /// The attempt that a case needs next, if any. `repeat` is the value of `--repeat`.
     pub(in crate::suite) fn next(&self, id: &str, repeat: Option<u32>) -> Option<Next> {
         let attempts = self.of(id);
         let last = attempts.iter().rfind(|a| a.setting != Setting::Replay);
@@ -239,7 +238,7 @@ impl Ledger {
             .map(Next::Reproduce)
     }
 
-    /// The result of a case that has an attempt.
+    /// Derives a case's result from its attempts. Returns `None` if it has none.
     pub(in crate::suite) fn result(&self, id: &str, repeat: Option<u32>) -> Option<CaseResult> {
         let attempts = self.of(id);
         let (mut result, mut notes) = self.outcome(&attempts)?;
@@ -269,7 +268,7 @@ impl Ledger {
                 }
             }
         }
-        // An accepted failure must not stand for one that is undecided.
+        // An accepted failure must not hide one that is undecided.
         if failed
             .first()
             .is_some_and(|first| first.known.is_none() || !is_undecided)
@@ -282,7 +281,7 @@ impl Ledger {
         Some(result)
     }
 
-    /// The result apart from any violation, and a note for each attempt that noise has spoiled.
+    /// The case's result if violations are ignored, and a note for each attempt that noise spoiled.
     fn outcome(&self, attempts: &[&Attempt]) -> Option<(CaseResult, Vec<String>)> {
         let is_whole = |a: &&&Attempt| a.is_finished && a.setting != Setting::Replay;
         let mut chosen = *attempts.iter().rfind(is_whole).or(attempts.last())?;
@@ -308,8 +307,8 @@ impl Ledger {
         repeats
     }
 
-    /// The best setting in which the failure of `result` was seen. It is `None` while its case has
-    /// not run alone.
+    /// The most reproducible setting in which the failure of `result` occurred. Returns `None`
+    /// until its case has run alone.
     pub(in crate::suite) fn reproduced_in(&self, result: &CaseResult) -> Option<Setting> {
         let attempts = self.of(&result.id);
         let showing = attempts.iter().filter(|attempt| attempt.shows(result));
@@ -338,7 +337,7 @@ fn is_same_failure(one: &CaseResult, other: &CaseResult) -> bool {
         && failures.is_some_and(|(a, b)| a.key() == b.key() && a.trigger == b.trigger)
 }
 
-/// The note for a result that does not count.
+/// The note that tells the user why an attempt's result does not count.
 fn excused(result: &CaseResult, why: &str) -> String {
     let what = result
         .failure

@@ -27,9 +27,9 @@ pub(super) struct Call {
     pub f: F,
     pub key: Option<String>,
     pub invoked: i64,
-    /// When and how it returned, if it did before the failure.
+    /// When and how the call returned, if it did so before the failure.
     result: Option<(i64, EventType)>,
-    /// The lease that it was granted.
+    /// The lease that the call was granted, if it is a successful acquire.
     ttl_ms: Option<u64>,
     is_busy: bool,
 }
@@ -53,7 +53,7 @@ pub(super) struct Past {
     pub calls: Vec<Call>,
     /// The name and start of each fault.
     pub faults: Vec<(String, i64)>,
-    /// When the last of them ended, if it has.
+    /// When the last fault ended, or `None` if it is still active.
     healed: Option<i64>,
     /// The workers that have exited.
     pub dead: Vec<usize>,
@@ -200,7 +200,6 @@ impl Past {
         self.calls.iter().filter(|call| call.actor == Actor::A)
     }
 
-    /// Whether A was inside an acquire at `time`.
     pub(super) fn was_acquiring(&self, time: i64) -> bool {
         self.calls_of_a()
             .any(|call| call.f == F::Acquire && call.is_open_at(time))
@@ -225,8 +224,8 @@ impl Past {
         earlier.any(|call| call.is(F::Acquire, EventType::Fail) && last.is_open_at(call.ended()))
     }
 
-    /// Whether the call that ended at `end` is an acquire during which the last holder released the
-    /// lock, and no error or crash can have left an entry that blocks it.
+    /// Whether the call that ended at `end` is an acquire that missed the last holder's release.
+    /// This is false if an error or a crash could have left an entry that blocks the acquire.
     pub(super) fn has_missed_release(&self, end: i64) -> bool {
         let Some(wait) = self.call_ending_at(end).filter(|call| call.f == F::Acquire) else {
             return false;
@@ -255,7 +254,7 @@ impl Past {
         self.faults.is_empty() && calls.any(|call| call.f == F::Release && call.invoked > since)
     }
 
-    /// When the first of these grants was requested, or else the last grant of all.
+    /// When the earliest of `grants` was requested. Without any, uses the history's last grant.
     pub(super) fn start_of_round(&self, grants: &[GrantRecord]) -> Option<i64> {
         let last = self.calls.iter().rfind(|c| c.is(F::Acquire, EventType::Ok));
         let first = grants.iter().map(|grant| grant.acquire.time).min();
@@ -276,8 +275,8 @@ impl Past {
         self.healed.is_some_and(|end| end < grant.acquire.time)
     }
 
-    /// The last fault. If that ended before `grant` was requested, a skewed clock is likelier,
-    /// because it stays skewed.
+    /// The fault that most likely caused the failure, which is normally the last. If that ended
+    /// before `grant` was requested, a clock skew is preferred, because it is never healed.
     pub(super) fn likeliest_fault(&self, grant: Option<&GrantRecord>) -> Option<&(String, i64)> {
         let is_later = grant.is_some_and(|grant| self.is_later_hold(grant));
         let skew = self
@@ -314,8 +313,8 @@ impl Past {
         self.faults.is_empty() && grants.windows(2).any(is_cut_short)
     }
 
-    /// Whether the lease of `grant` had ended at `time` if it began with the last request for it,
-    /// but not if it began with the response.
+    /// Whether, at `time`, the lease of `grant` had expired if counted from the last request that
+    /// extended it, but not if counted from the response.
     pub(super) fn lasts_only_from_response(&self, grant: &GrantRecord, time: i64) -> bool {
         let holder = Actor::of_process(grant.who.process);
         let extends = |c: &&Call| c.is(F::Acquire, EventType::Ok) || c.is(F::Renew, EventType::Ok);

@@ -1,5 +1,5 @@
-//! Rebuilds the ledger of a test that ended without results, from the folders of its attempts. A
-//! test saves what that needs before it starts a case.
+//! Rebuilds the ledger of a test that was killed, from the folders of its attempts. A test saves
+//! the files needed for this before it starts a case.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -59,7 +59,7 @@ fn attempt(dir: &Path) -> Option<Attempt> {
     Some(attempt)
 }
 
-/// The results of the unfinished test in `dir`, if it had got as far as its cases.
+/// Rebuilds the results of the unfinished test in `dir`. Returns `None` if no case had started.
 pub fn salvage(dir: &Path) -> Option<Results> {
     let Started { mut results, known } = read(&dir.join(TEST_FILE))?;
     let mut ledger = Ledger::new(&known, &results.lock.name);

@@ -8,10 +8,10 @@ use fencepost_reports::suite::{Evidence, Failure, SERVICE};
 
 use crate::suite::cases::{FAILOVER, ServerFault};
 
-/// The kind of fault of a failure that came before any.
+/// The value of a failure's `fault` field if the failure occurred before any fault.
 pub(super) const NO_FAULT: &str = "none";
 
-/// The failure for a violated check, which concerns `lock`.
+/// Builds the `Failure` for a check that a server case violated on `lock`.
 pub(super) fn describe(
     run: &RunFile,
     (check, result): (&str, &CheckResult),
@@ -46,7 +46,7 @@ pub(super) fn describe(
     failure
 }
 
-/// What the service does not promise, if these faults can lose a write for that reason.
+/// The guarantee that the service does not promise, if these faults can therefore lose a write.
 fn unpromised(run: &RunFile, kinds: &[&str]) -> Option<&'static str> {
     use ServerFault::{Isolate, Kill, Pause, PowerCut, Stall};
     let has = |faults: &[ServerFault]| faults.iter().any(|fault| kinds.contains(&fault.kind()));

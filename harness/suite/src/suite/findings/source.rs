@@ -13,8 +13,8 @@ pub(in crate::suite) fn attach(cases: &mut [CaseResult]) {
     resolve(cases.iter_mut().filter_map(|case| case.source.as_mut()));
 }
 
-/// The name and version of the installed library that has the first of these frames. Python and Go
-/// record them beside their files.
+/// The name and version of the installed library that contains the first of `frames`. They are read
+/// from a Go module's path, or from a Python package's `dist-info` folder.
 pub(in crate::suite) fn library(frames: &[Frame]) -> Option<String> {
     let file = &frames.first()?.file;
     if let Some((_, module)) = file.rsplit_once("/pkg/mod/") {

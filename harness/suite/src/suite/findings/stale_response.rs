@@ -1,5 +1,5 @@
-//! Finds a client that took a late response for that of its next request. If the late response
-//! looks like a grant, the checker sees two holders. If it is an error, only the trace shows it.
+//! Finds a client that mistook a late response for the response to its next request. If the late
+//! response looks like a grant, the checker sees two holders. An error shows only in the trace.
 
 use fencepost_reports::suite::{Effect, Failure, LineKind, STALE_RESPONSE, TraceLine};
 

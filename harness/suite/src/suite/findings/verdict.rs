@@ -36,7 +36,7 @@ pub(in crate::suite) fn examine(
     check_history(dir, planned, &evidence, waiver)
 }
 
-/// Writes the folder's `verdict.json`, and adds what it shows to `outcome`.
+/// Runs the checker, writes `verdict.json`, and combines its violations with `outcome`.
 fn check_history(
     dir: &Path,
     mut outcome: CaseResult,

@@ -17,7 +17,7 @@ use super::ledger::{Violation, is_safety};
 use super::{excuses, fixes, server_failure};
 use crate::suite::cases::plan::is_race;
 
-/// How often a history is checked without the locks that have failed.
+/// The maximum number of times that a history is checked again without the locks that failed.
 const PASSES: usize = 4;
 
 struct Search<'a> {
@@ -26,13 +26,13 @@ struct Search<'a> {
     events: &'a [Event],
     evidence: &'a Evidence,
     outcome: &'a CaseResult,
-    /// The verdict of the whole history, which alone applies the excuses that a system promises.
+    /// The verdict on the whole history. Only this one applies the excuses that a system declares.
     whole: &'a VerdictFile,
     failed_locks: Vec<String>,
     found: Vec<Violation>,
 }
 
-/// The violations in `dir`, with the most telling first.
+/// The distinct violations of the attempt in `dir`, with the most informative first.
 pub(super) fn find(
     dir: &Path,
     mut verdict: VerdictFile,
@@ -134,7 +134,6 @@ impl Search<'_> {
         cited.find_map(|event| event.key.as_deref().map(Into::into))
     }
 
-    /// Describes the violation of the check `name`, which concerns `lock`.
     fn describe(
         &self,
         verdict: &VerdictFile,
@@ -166,7 +165,7 @@ impl Search<'_> {
     }
 }
 
-/// The result of a case with this failure.
+/// Turns `outcome` into a failed result, and adds the trigger from `evidence` to the failure.
 pub(super) fn failed(
     outcome: &CaseResult,
     mut failure: Failure,

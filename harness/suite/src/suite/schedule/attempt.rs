@@ -18,8 +18,8 @@ use crate::suite::driver::{Driver, Round, Stop};
 use crate::suite::findings::ledger::{Attempt, Setting};
 
 impl Round {
-    /// Which processes a case needs in this round. A recording needs fresh ones, because it could
-    /// include the leftover requests of earlier cases.
+    /// Which processes a case needs in this round. A case that records requests needs fresh ones,
+    /// because a reused process may still send requests for earlier cases.
     fn demand(self, case: &Case) -> Demand {
         match self {
             Round::First if case.records().is_none() => Demand::Any,
@@ -28,13 +28,13 @@ impl Round {
         }
     }
 
-    /// Whether the case gets servers of its own. If it must run again, it does so alone on the
-    /// usual ones, so a second set that does not start costs only time.
+    /// Whether the case gets its own set of servers. A retry runs alone on the shared servers, so a
+    /// second set that fails to start costs only time.
     fn has_spare_servers(self, case: &Case, cx: &Context) -> bool {
         self == Round::First && cx.spare.are_possible() && case.needs().contains(&Need::OwnServers)
     }
 
-    /// Whether no other case may run beside this attempt.
+    /// Whether this attempt must run while no other case is running.
     pub(super) fn is_alone(self, case: &Case, cx: &Context) -> bool {
         case.is_alone() && !self.has_spare_servers(case, cx)
     }
@@ -51,29 +51,29 @@ impl Round {
 /// What the schedule learns from an attempt, besides its entry in the ledger.
 #[derive(Default)]
 pub(super) struct Observed {
-    /// The requests that A made after the last disturbance.
+    /// The requests that the client under test made after the last disturbance.
     pub requests: Vec<RequestId>,
-    /// Every action before the ending has its evidence.
+    /// Whether every action before the case's ending provably took place.
     pub reached: bool,
-    /// It had a safety violation by the first probe of its ending.
+    /// Whether a safety violation had occurred by the first probe of the case's ending.
     pub failed_early: bool,
-    /// Its undisturbed operation succeeded without any traffic through the proxy.
+    /// Whether the undisturbed operation succeeded without any traffic through the proxy.
     pub was_silent: bool,
-    /// The cases that A's process had served before.
+    /// The cases that the process under test had served before this one.
     pub earlier_cases: Vec<Case>,
-    /// A's renewals failed on pooled connections that a reset had closed.
+    /// Whether renewals failed on pooled connections that a reset had closed.
     pub has_stale_connections: bool,
-    /// The round that follows if it was not reached.
+    /// The round in which to retry the case if an action lacked evidence.
     pub next_round: Option<Round>,
 }
 
-/// An attempt that is to be made.
+/// A planned attempt at a case.
 #[derive(Clone)]
 pub(super) struct Job {
     pub case: Case,
     pub round: Round,
     pub setting: Setting,
-    /// Cuts it short.
+    /// Cancelling this token ends the attempt early.
     pub stop: CancellationToken,
 }
 
@@ -93,7 +93,7 @@ impl Drop for Starting {
     }
 }
 
-/// Makes an attempt in the processes that its round and its setting demand.
+/// Runs one attempt, in fresh or reused processes as its round and its setting require.
 pub(super) async fn run(starting: Starting, job: &Job) -> (Attempt, Observed) {
     let (cx, Job { case, round, .. }) = (starting.0.clone(), job);
     let demand = match job.setting {
@@ -119,7 +119,7 @@ pub(super) async fn run(starting: Starting, job: &Job) -> (Attempt, Observed) {
     (attempt, observed)
 }
 
-/// Runs a case under a lock name of its own.
+/// Gets the processes that `demand` asks for, runs the case in them, and saves its folder.
 async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Observed) -> Attempt {
     let (cx, case) = (&*starting.0.clone(), &job.case);
     let mut planned = planned(cx, case);
@@ -229,8 +229,8 @@ fn prepare(driver: &mut Driver, case: &Case, round: Round) {
     driver.measure_waits();
 }
 
-/// Warms up A's clients. If that fails in a reused process, the failure gets the trigger of the
-/// `earlier` cases.
+/// Warms up the clients under test. If that fails in a reused process, the failure gets the trigger
+/// of the `earlier` cases.
 async fn warm_up(driver: &mut Driver, case: &Case, earlier: &[Case]) -> Result<(), Stop> {
     let mut result = driver.warm_up(Actor::A).await;
     if result.is_ok() && case.has_second_caller() {
@@ -271,8 +271,8 @@ fn has_recorded(played: &Result<(), Stop>) -> bool {
     matches!(played, Ok(()) | Err(Stop::Doubt(..)))
 }
 
-/// Runs the operation again on a new name. A request that it does not repeat, such as one that
-/// loads a script, cannot be disturbed reliably.
+/// Runs the operation again on a new lock, and marks the requests that do not recur. Such a
+/// request, for example one that loads a script, cannot be disturbed reliably.
 async fn mark_one_time_requests(driver: &mut Driver, operation: Operation) -> Result<(), Stop> {
     let mut requests = std::mem::take(&mut driver.requests);
     let mut actions = vec![Action::Probe, Action::ReleaseAll, Action::Rename];

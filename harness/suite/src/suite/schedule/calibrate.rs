@@ -97,8 +97,8 @@ async fn handoffs(driver: &mut Driver, baseline: &mut Baseline) -> Result<(), St
     Ok(())
 }
 
-/// Returns how long B had to wait for a dead holder's lock that no try could get. Some locks, such
-/// as pglock, expire only for a waiter that has seen them unchanged for a whole lease.
+/// Returns how long client B must wait for a dead holder's lock that no single try could get. Some
+/// locks, such as pglock, expire only for a waiter that sees them unchanged for a lease.
 async fn watch(driver: &mut Driver) -> Option<Duration> {
     let (began, lease) = (now(), driver.lock.lease);
     let wait = Action::TryFor(B, Target::LOCK, lease * WATCHED_LEASES);
@@ -107,7 +107,7 @@ async fn watch(driver: &mut Driver) -> Option<Duration> {
     (driver.holds(B) && waited >= lease).then_some(waited)
 }
 
-/// Kills A, and returns how long its lock stayed taken.
+/// Kills client A, and returns how long its lock stayed taken, or `None` if longer than `limit`.
 pub(super) async fn expiry(driver: &mut Driver, limit: Duration) -> Option<Duration> {
     let killed: Instant = now();
     let actions = [Action::Kill(A), Action::Contest(limit)];

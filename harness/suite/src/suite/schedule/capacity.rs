@@ -11,14 +11,14 @@ use procfs::{Current, Meminfo, WithCurrentSystemInfo};
 
 use crate::suite::driver::{Process as _, Worker, cores};
 
-/// Cases that run at once even on an overloaded machine.
+/// The number of cases that may run at once even on an overloaded machine.
 pub(super) const FEWEST: usize = 4;
 /// How many cases may start at once. Further ones start one per `RAMP`, so that their load shows in
 /// the lag.
 const AT_ONCE: usize = 12;
 const RAMP: Duration = Duration::from_millis(80);
-/// No case starts while the rivals or the servers respond later than this, or with a long lease
-/// later than `1 / LAGS_PER_LEASE` of it.
+/// No new case starts while the rivals or the servers lag by more than this. With a long lease, the
+/// threshold is `1 / LAGS_PER_LEASE` of the lease instead.
 const LAG: Duration = Duration::from_millis(25);
 const LAGS_PER_LEASE: u32 = 100;
 /// How many leases a typical case lasts.
@@ -28,7 +28,7 @@ const RESERVE: u64 = 256 << 20;
 /// The memory that the workers may use by default, for each core and each second of the lease.
 /// Cases with a longer lease sleep for longer, so more of them are needed to keep a core busy.
 const WORKER_MEMORY: u64 = 600 << 20;
-/// The workers that run besides A's: two shared rivals, and about two that a case has to itself.
+/// Workers besides those under test: two shared rivals, and about two that belong to single cases.
 const OTHER_WORKERS: usize = 4;
 
 pub(super) struct Capacity {
@@ -44,7 +44,7 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    /// At most `jobs` cases. The process of each costs what `worker` did.
+    /// Allows at most `jobs` cases at once, and estimates the cost of a process from `worker`.
     pub(super) fn new(jobs: usize, worker: &Worker, lease: Duration) -> Capacity {
         let usage = Usage::of(worker.proc(0).pids().unwrap_or_default());
         Capacity {
@@ -67,12 +67,12 @@ impl Capacity {
             .min(workers.saturating_sub(OTHER_WORKERS).max(FEWEST));
     }
 
-    /// Whether A has more `processes` than cases may run at once.
+    /// Whether there are more `processes` under test than cases that may run at once.
     pub(super) fn has_surplus(&self, processes: usize) -> bool {
         processes > self.jobs
     }
 
-    /// Records the start of a case, after which `running` are under way.
+    /// Records that a case has started. `running` includes that case.
     pub(super) fn started(&mut self, running: usize) {
         self.last_start = Instant::now();
         self.peak = self.peak.max(running);
@@ -107,10 +107,10 @@ impl Capacity {
     }
 }
 
-/// What some processes have used so far.
+/// The processor time and the memory that a set of processes has used so far.
 #[derive(Clone, Copy)]
 pub(super) struct Usage {
-    /// Their processor time, which is at least one tick.
+    /// The total processor time, rounded up to at least one clock tick.
     time: Duration,
     bytes: u64,
 }
@@ -126,7 +126,7 @@ impl Usage {
         }
     }
 
-    /// Whether such processes can start again without starving the holders of this lease.
+    /// Whether a second set of these processes fits in memory, and can start within half a lease.
     pub(super) fn is_affordable(self, lease: Duration) -> bool {
         let has_memory = free_bytes().is_some_and(|free| free > 2 * (RESERVE + self.bytes));
         has_memory && self.time / (cores() as u32) < lease / 2

@@ -21,16 +21,15 @@ pub(super) struct Context {
     pub cluster: Arc<Cluster>,
     pub lock: Lock,
     pub rivals: Rivals,
-    /// The rivals of the attempts with a longer lease.
+    /// The rival processes for attempts that use a longer lease.
     pub slow_rivals: Rivals,
     pub victims: Pool,
     pub spare: SpareServers,
     pub dir: PathBuf,
-    /// How many attempts have started.
     pub started: AtomicUsize,
-    /// How many of them still wait for their workers.
+    /// How many started attempts are still waiting for their workers.
     pub starting: AtomicUsize,
-    /// Cuts every attempt short.
+    /// Cancelling this token ends every attempt early.
     pub stop: CancellationToken,
     /// Receives the requests of each undisturbed operation, before the ending of its case.
     pub recorded: UnboundedSender<Recording>,
@@ -62,7 +61,7 @@ impl Context {
         }
     }
 
-    /// Gives the next case fresh rivals.
+    /// Stops reusing the current rival processes, so that the next case starts new ones.
     pub(super) async fn retire_rivals(&self) {
         self.rivals.retire().await;
         self.slow_rivals.retire().await;

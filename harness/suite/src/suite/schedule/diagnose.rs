@@ -35,7 +35,7 @@ fn is_refused_login(error: &str) -> bool {
     REFUSED_LOGIN.iter().any(|words| error.contains(words))
 }
 
-/// `error`, and before it the user that the server expects, if the error is a refused login.
+/// If `error` is a refused login, adds advice that names the expected user, if that is known.
 pub(super) fn with_login(error: String, cluster: &Cluster) -> String {
     if !is_refused_login(&error) {
         return error;
@@ -48,9 +48,9 @@ pub(super) fn with_login(error: String, cluster: &Cluster) -> String {
     format!("{server} refused the worker's login. {advice}. The error was: {error}")
 }
 
-/// What the worker's first acquire came to.
+/// The outcome of the worker's first acquire, used to explain why a worker cannot be tested.
 pub(super) struct FirstGrant {
-    /// Why it was not granted, if it was not.
+    /// The reason why the acquire failed, or `None` if it succeeded.
     failure: Option<String>,
     pub has_connected: bool,
     has_rewritten_address: bool,
@@ -113,7 +113,7 @@ impl FirstGrant {
     }
 }
 
-/// Why a test stops if this method succeeds without a request through the proxy.
+/// The error message for a `method` that succeeded without any request through the proxy.
 pub(super) fn bypass(method: &str, lock: &Lock, options: &Options) -> String {
     let advice = if launch::is_command_lock(&options.worker) {
         "The command must connect only to {addr} or {addrs}"

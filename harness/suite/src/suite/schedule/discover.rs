@@ -22,15 +22,15 @@ use crate::worker::launch;
 /// machine.
 const ATTEMPTS: u32 = 3;
 
-/// How often a free lock is acquired and released to measure that.
+/// How many times a free lock is acquired and released to measure the latency.
 const CYCLES: usize = 2;
 
 /// A client counts as blocking if its try has not returned after this long, or after a lease.
 const BLOCKS_AFTER: Duration = Duration::from_secs(2);
 
-/// The first process of the test, and what it has shown.
+/// The test's first worker process, which is used to learn the lock's features and timing.
 pub(in crate::suite) struct Probe {
-    /// Its `lock` has the result.
+    /// The driver of the trial. Its `lock` field holds what was learned.
     pub driver: Driver,
     pub worker: Arc<Worker>,
     pub hello: Hello,
@@ -38,7 +38,7 @@ pub(in crate::suite) struct Probe {
     needed_lease: Duration,
 }
 
-/// What an examination needs of the test.
+/// The parts of the test that are needed to try out a lock.
 struct Setting<'a> {
     cluster: &'a Arc<Cluster>,
     options: &'a Options,
@@ -86,7 +86,7 @@ pub(in crate::suite) async fn discover(
     Ok(probe)
 }
 
-/// The lease of a command that is not told which one to request.
+/// The measured lease of a command whose arguments do not let the test choose one.
 #[derive(Clone, Copy)]
 struct FixedLease {
     lease: Duration,
@@ -94,10 +94,10 @@ struct FixedLease {
     lasted: Duration,
 }
 
-/// Why an examination has failed.
+/// The reason why the trial of a lock failed.
 struct Failure {
     why: String,
-    /// How long the last attempt to acquire took, and whether that is much of a lease.
+    /// How long the last acquire took, and whether it failed after more than half a lease.
     took: Duration,
     is_slow: bool,
 }
@@ -132,7 +132,7 @@ impl Setting<'_> {
         })
     }
 
-    /// Tries the lock with this lease, or with the default.
+    /// Starts a worker, and measures the lock with the lease `ttl` or with the default lease.
     async fn examine(&self, ttl: Option<Duration>, number: u32) -> Result<Probe, Failure> {
         let (cluster, options) = (self.cluster, self.options);
         // A lease that the test chooses is a whole number of seconds, which every service grants.
@@ -224,7 +224,7 @@ impl Setting<'_> {
         }
     }
 
-    /// Notes what the lock may be asked for, and which servers its first acquire has used.
+    /// Records in `lock` what the worker promises, and what its first acquire has shown.
     fn learn_setting(&self, lock: &mut Lock, probe: &Probe, granted: &Granted) {
         // A user's lock need not have the modes that its service has.
         if !self.options.worker.is_empty() {
@@ -260,7 +260,7 @@ impl Setting<'_> {
         lock.shows_name = (0..probe.worker.proxy().addresses().len()).any(is_asked);
     }
 
-    /// Measures the command's own lease. There is none if it cannot acquire a free lock.
+    /// Measures the command's own lease. Returns `None` if the command cannot acquire a free lock.
     async fn fixed_lease(&self) -> Result<Option<FixedLease>, String> {
         const LONGEST: Duration = Duration::from_secs(90);
         let lock = Lock::of_service(self.cluster.facts.clone(), self.cluster.endpoints(), None);
@@ -280,7 +280,7 @@ impl Setting<'_> {
     }
 }
 
-/// What is measured only to choose the lease.
+/// Measurements from the trial of a lock that the cases themselves do not need.
 #[derive(Default)]
 struct Times {
     /// The shortest first acquire of a client, which includes its connection.
@@ -331,8 +331,8 @@ async fn take(driver: &mut Driver, actor: Actor) -> Result<Granted, String> {
     Err(format!("{actor} could not acquire a free lock: {error}"))
 }
 
-/// Measures the operations of A, which holds its first lock. Each cycle has a name of its own,
-/// because a broken release may leave the last one taken.
+/// Measures client A's operations without rivals. A must hold its first lock. Each cycle uses a new
+/// lock name, because a broken release may leave the previous lock taken.
 async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Stop> {
     driver.lock.renews = driver.lock.facts.lease && renews(driver).await?;
     if driver.lock.facts.self_renewing && driver.lock.endpoints > 0 {
@@ -357,7 +357,7 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
             refusals += 1;
         }
         let acquire = last_duration(driver, A);
-        // A number that the usual acquire has too is not the long lease.
+        // If the usual acquire contains the same number, that number is not the long lease.
         let has_number = names_long_lease(driver, mark);
         if terms.is_long {
             driver.lock.shows_lease = has_number && driver.lock.takes_any_lease;
@@ -384,8 +384,8 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
     Ok(())
 }
 
-/// The requests with which A's worker asks its library whether it holds the lock. It does that
-/// before each response to a ping, and so more often than any library renews.
+/// Finds the requests that the worker sends to check whether it still holds the lock. It checks
+/// before each response to a ping, which is more often than any library renews.
 async fn find_polls(driver: &mut Driver) -> Result<Vec<String>, Stop> {
     const PINGS: usize = 5;
     const MOST_RENEWALS_PER_LEASE: f64 = 12.0;
@@ -400,7 +400,7 @@ async fn find_polls(driver: &mut Driver) -> Result<Vec<String>, Stop> {
     Ok(polls.map(|request| request.signature).collect())
 }
 
-/// Whether a request of A from `mark` on has the long lease, in seconds or in milliseconds.
+/// Whether a request from index `mark` on contains the long lease, in seconds or milliseconds.
 fn names_long_lease(driver: &Driver, mark: usize) -> bool {
     let long = driver.lock.ttl.unwrap_or_default() * LONG_LEASE;
     let numbers = [long.as_secs().to_string(), long.as_millis().to_string()];
@@ -412,7 +412,7 @@ fn names_long_lease(driver: &Driver, mark: usize) -> bool {
     requests.any(|request| request.text.split(is_separator).any(is_lease))
 }
 
-/// Whether A renews the lease that it holds: on request, or else by itself before it runs out.
+/// Whether client A renews its lease, either on request or automatically before it expires.
 async fn renews(driver: &mut Driver) -> Result<bool, Stop> {
     if driver.lock.facts.self_renewing {
         return Ok(true);

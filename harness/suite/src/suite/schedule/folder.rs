@@ -33,7 +33,7 @@ const NOT_FAILURES: [&str; 8] = [
     checks::COVERAGE,
 ];
 
-/// Checks of a client, which a server case leaves to the plain test.
+/// The checks of client behaviour, which do not fail a server case.
 const OF_CLIENTS: [&str; 3] = [
     checks::DOUBLE_HOLDER_CLIENT,
     checks::RETURNS_IN_TIME,
@@ -64,13 +64,13 @@ fn scenario(options: &Options, name: String, about: String, lock: &Lock) -> Scen
     s
 }
 
-/// The name under which the first uses of the lock are reported, if they show a violation.
+/// The case name for the initial trial of the lock, which is reported only if it goes wrong.
 pub const SURVEY: &str = "survey";
 
-/// The most characters of a case's name that its folder has. File systems limit a name's length.
+/// The maximum length of a case's name in its folder name, because file systems limit names.
 const LONGEST_NAME: usize = 200;
 
-/// Gives an attempt at the case `planned` a folder in that of the test, and returns its path.
+/// Chooses an unused folder under `test` for an attempt at `planned`, and returns its path.
 pub(super) fn assign(test: &Path, planned: &mut CaseResult) -> PathBuf {
     let name: String = planned
         .id
@@ -86,7 +86,7 @@ pub(super) fn assign(test: &Path, planned: &mut CaseResult) -> PathBuf {
     test.join(planned.folder.insert(folder))
 }
 
-/// What is saved of one attempt.
+/// Writes the folder of one attempt: its settings, history, trace and evidence.
 pub(super) struct Folder<'a> {
     options: &'a Options,
     cluster: &'a Cluster,
@@ -139,7 +139,7 @@ impl<'a> Folder<'a> {
 
     pub(super) fn for_servers(mut self, lock: &Lock) -> Folder<'a> {
         let s = &mut self.scenario;
-        // Only through its claims does a lock that renews by itself show a lost renewal.
+        // If a lock renews automatically, a lost renewal shows only in the client's claims.
         let is_of_client =
             |check: &&str| *check != checks::DOUBLE_HOLDER_CLIENT || !lock.facts.self_renewing;
         let of_clients = OF_CLIENTS.into_iter().filter(is_of_client);
@@ -197,7 +197,7 @@ impl<'a> Folder<'a> {
         driver.state.journal = journal.ok();
     }
 
-    /// Saves and checks an attempt, and ends the processes that only it has used.
+    /// Saves and checks an attempt. Dropping `driver` ends the processes that no other case uses.
     pub(super) fn finish(
         &self,
         mut driver: Driver,
@@ -234,7 +234,7 @@ impl<'a> Folder<'a> {
         };
         let baseline = driver.lock.measured.baseline.get();
         let events = &mut driver.state.events;
-        // The placeholder for the baseline.
+        // Replace the placeholder with the measured baseline, or remove it.
         if let Some(at) = events.iter().position(|e| Baseline::of(e).is_some()) {
             match baseline {
                 Some(measured) => events[at].value = measured.to_event().value,
@@ -245,7 +245,7 @@ impl<'a> Folder<'a> {
         for event in &driver.state.events {
             fencepost_history::json::write_event(&mut lines, event);
         }
-        // The journal stays in place until its replacement is whole.
+        // Replace the journal atomically, so that a crash never leaves a partial history.
         std::fs::write(dir.join(".history.jsonl"), lines)?;
         std::fs::rename(dir.join(".history.jsonl"), dir.join("history.jsonl"))?;
         let mut lines = Vec::new();
@@ -265,7 +265,7 @@ impl<'a> Folder<'a> {
     }
 }
 
-/// The result under which the first uses of the lock are reported.
+/// The initial result for the survey, which is the trial of the lock before the cases run.
 pub(super) fn planned_survey(options: &Options, method: &str) -> CaseResult {
     let about = "The test tries the lock out, to learn its features and its timing.";
     let mut planned = CaseResult::new(SURVEY, about.into(), method);
@@ -274,7 +274,7 @@ pub(super) fn planned_survey(options: &Options, method: &str) -> CaseResult {
 }
 
 impl<'a> Folder<'a> {
-    /// Begins the folder of the driver that has tried the lock out.
+    /// Creates the survey's folder, and starts to save the history of `probe` in it.
     pub(super) fn of_probe(
         options: &'a Options,
         cluster: &'a Cluster,

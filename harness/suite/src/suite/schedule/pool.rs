@@ -19,17 +19,17 @@ use crate::suite::driver::Worker;
 /// A worker process for A, the client under test. It may serve several cases in turn.
 pub(super) struct Victim {
     pub worker: Arc<Worker>,
-    /// Its proxy notifies this of each request and response.
+    /// Notified by the worker's proxy of each request and response.
     pub activity: Arc<Notify>,
-    /// The log that it goes on writing, and how much of that earlier cases have written.
+    /// The worker's log file, and how many bytes of it belong to earlier cases.
     pub log: PathBuf,
     pub logged: u64,
-    /// The cases that it has passed, in order.
+    /// The cases that have passed in this process, in order.
     pub served: Vec<Case>,
 }
 
 impl Victim {
-    /// Copies what it has logged since the last call into the log of a case.
+    /// Copies what the worker has logged since the last call to the file `to`.
     pub(super) fn copy_log(&mut self, to: &Path) -> io::Result<()> {
         let mut log = File::open(&self.log)?;
         // A log that grows too long is trimmed.

@@ -9,10 +9,10 @@ use indicatif::ProgressBar;
 /// How often the progress is printed if there is no terminal for a bar.
 const INTERVAL: Duration = Duration::from_secs(20);
 
-/// The time that is left is estimated once this many cases have run.
+/// How many cases must have run before the remaining time is estimated.
 const SAMPLE: usize = 20;
 
-/// `, about 40 s left`, if the other cases end at the same rate as those so far.
+/// Formats an estimate such as `, about 40 s left`, from the rate of the cases so far.
 fn time_left(elapsed: Duration, has_run: usize, left: usize) -> String {
     if has_run < SAMPLE || left == 0 {
         return String::new();
@@ -23,7 +23,7 @@ fn time_left(elapsed: Duration, has_run: usize, left: usize) -> String {
     }
 }
 
-/// `; running a, b and 3 more`.
+/// Formats the names of the running cases, as in `; running a, b and 3 more`.
 fn names(running: impl ExactSizeIterator<Item = String>) -> String {
     const NAMED: usize = 2;
     let count = running.len();
@@ -71,7 +71,7 @@ impl Progress {
         }
     }
 
-    /// Prints a failure that is not known, unless it belongs to a finding that was printed already.
+    /// Prints a failure, unless it is accepted or belongs to a finding that was already printed.
     pub(super) fn confirmed(&mut self, result: &CaseResult) {
         if let Some(failure) = &result.failure
             && result.known.is_none()

@@ -24,10 +24,10 @@ use crate::suite::cases::{Case, List, Need, plan};
 use crate::suite::driver::Round;
 use crate::suite::findings::ledger::{Attempt, Ledger, Next, Setting, is_proof};
 
-/// How often the schedule looks whether the machine has room for another case.
+/// How often the scheduler checks whether the machine has room for another case.
 const TICK: Duration = Duration::from_millis(20);
 
-/// How many cases of one finding are tried in search of one that fails alone.
+/// The maximum number of cases per finding that are run again to find one that fails alone.
 const CANDIDATES: usize = 3;
 
 const NEEDS_OTHERS: &str = "A failure did not recur when its case ran alone in fresh processes. It needs the other cases' traffic, or rare timing, so its command repeats the whole test.";
@@ -43,7 +43,7 @@ pub(super) struct Schedule {
     tried: Vec<Tried>,
     recordings: UnboundedReceiver<Recording>,
     pub recorded: Recordings,
-    /// The failed cases whose failure any larger case would only repeat.
+    /// The cases that have failed. Larger cases that contain one of them are skipped.
     broken: Vec<Case>,
     /// An undisturbed operation hangs or ends its worker, so every other case would do the same.
     is_hopeless: bool,
@@ -94,8 +94,8 @@ impl Schedule {
         schedule
     }
 
-    /// Whether thorough cases are generated. They also are if `--case` has an exact name, which may
-    /// be one of them.
+    /// Whether to generate the cases of `--thorough`. An exact name in `--case` also enables them,
+    /// because it may name one.
     fn is_thorough(&self) -> bool {
         self.cx.options.thorough || self.cx.options.cases.has_name()
     }
@@ -128,14 +128,13 @@ impl Schedule {
         }
     }
 
-    /// How often the user wants this case to run.
+    /// The value of `--repeat`, if it applies to the case `id`.
     fn repeat(&self, id: &str) -> Option<u32> {
         let options = &self.cx.options;
         options.repeat.filter(|_| options.cases.has(id))
     }
 
-    /// Runs until no case is left, or until a finding ends the test early, and returns whether it
-    /// did.
+    /// Runs cases until none is left. Returns true if the test stopped early instead.
     pub(super) async fn run(&mut self) -> bool {
         let cx = self.cx.clone();
         loop {
@@ -173,7 +172,7 @@ impl Schedule {
             || (self.is_hopeless && !self.awaits_basics())
     }
 
-    /// Whether a case has a result that no early end of the test has cut short.
+    /// Whether a case's last attempt ran to its end, and needs no retry.
     fn has_finished(&self, tried: &Tried) -> bool {
         let id = &tried.result.id;
         self.ledger
@@ -197,7 +196,7 @@ impl Schedule {
         }
     }
 
-    /// The attempts that the ledger wants for a case, beside which no other may run.
+    /// The next attempts that the ledger requires for `tried[at]`. They must run one at a time.
     fn due(&self, at: usize) -> Option<Vec<Job>> {
         let Tried {
             case,
@@ -226,7 +225,7 @@ impl Schedule {
         }
     }
 
-    /// Whether the finding of a case still needs a command that repeats it.
+    /// Whether to keep looking for a single case that reproduces the finding of `tried[at]`.
     fn lacks_command(&self, at: usize) -> bool {
         let better = self.tried[..at].iter().map(|tried| &tried.result);
         let alike = better.filter(|other| other.explains(&self.tried[at].result));
@@ -247,9 +246,9 @@ impl Schedule {
         }
     }
 
-    /// The waiting case that may start beside the running ones, and is the most urgent. A case
-    /// that was not reached waits until the machine is quiet. Its retries mostly sleep, so a few of
-    /// them run at once. The retry of a basic case holds up all others, which would only repeat it.
+    /// The index of the most urgent waiting case that may start now. Retries wait until the machine
+    /// is quiet, and only a few run at once. The retry of a basic case blocks all other cases,
+    /// because they would only repeat its failure.
     fn next(&self) -> Option<usize> {
         let mut running = self.running.values();
         if running.any(|job| job.round.is_alone(&job.case, &self.cx)) {
@@ -270,7 +269,7 @@ impl Schedule {
         (!needs_quiet || self.running.len() < retries).then_some(at)
     }
 
-    /// The cases that wait or run, with their rounds.
+    /// The waiting and running cases, with their rounds.
     fn unfinished(&self) -> impl Iterator<Item = (&Case, Round)> {
         let running = self.running.values().map(|job| (&job.case, job.round));
         let waiting = self.waiting.entries().iter();
@@ -299,7 +298,7 @@ impl Schedule {
         self.capacity.started(self.running.len());
     }
 
-    /// Returns when no case is running.
+    /// Starts waiting cases as capacity allows, and returns when no case is running.
     async fn run_waiting(&mut self) {
         loop {
             while let Ok(recording) = self.recordings.try_recv() {
@@ -415,10 +414,9 @@ impl Schedule {
         self.broken.push(failed.clone());
     }
 
-    /// Whether the undisturbed `acquire`, `renew` or `release` has no result that counts yet. Until
-    /// then, any other failure may only be a repetition of theirs. With `--fail-fast`, a failure
-    /// that counts does not wait for their retries, because their first attempts would have
-    /// shown it.
+    /// Whether the undisturbed `acquire`, `renew` or `release` is still unfinished. Any other
+    /// failure may only repeat theirs. With `--fail-fast`, their retries are not awaited after a
+    /// failure, because their first attempts would have shown it.
     fn awaits_basics(&self) -> bool {
         let is_hurried = self.cx.options.fail_fast && !self.broken.is_empty();
         let is_awaited = |round| round == Round::First || !is_hurried;
@@ -442,7 +440,7 @@ impl Schedule {
         }
     }
 
-    /// Adds the cases that a recording makes possible.
+    /// Adds the cases that disturb the requests in `recording`.
     fn record(&mut self, recording: Recording) {
         let cases = self.recorded.add(recording, &self.cx.options);
         if self.is_thorough() {
@@ -453,8 +451,8 @@ impl Schedule {
         self.add(cases);
     }
 
-    /// The results. A case that was stopped for another's failure is listed only if it has proved a
-    /// violation. A finding begins with a case that fails alone, if it has one.
+    /// The results of all cases. A case that was stopped because of another's failure is listed
+    /// only if it proved a violation. Within a finding, cases that fail alone come first.
     pub(super) fn results(&mut self) -> Vec<CaseResult> {
         self.tried.sort_by_cached_key(Tried::rank);
         let mut results = Vec::new();

@@ -8,14 +8,13 @@ use crate::suite::cases::{Case, plan};
 use crate::suite::driver::Round;
 use crate::suite::findings::ledger::is_safety;
 
-/// A case that has an attempt.
+/// A case that has been attempted or skipped, with its current result.
 pub(super) struct Tried {
     pub case: Case,
-    /// What the ledger derives for it at present.
     pub result: CaseResult,
-    /// The round of its next attempt.
+    /// The round of the case's next attempt.
     pub round: Round,
-    /// What its first failed attempt observed, or else its last attempt.
+    /// The observations of the first failed attempt, or of the last attempt if none failed.
     pub observed: Observed,
 }
 

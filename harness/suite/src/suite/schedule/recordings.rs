@@ -23,7 +23,7 @@ impl Recordings {
         recording.map(|(_, requests)| &requests[..])
     }
 
-    /// Keeps the first recording of an operation, and returns the cases that it makes possible.
+    /// Stores the first recording of an operation, and returns the cases that disturb its requests.
     pub(super) fn add(&mut self, recording: Recording, options: &Options) -> Vec<Case> {
         let selection = &options.cases;
         let ((mode, new), mut cases) = (recording.0, Vec::new());

@@ -12,22 +12,22 @@ use tokio::sync::Mutex;
 use crate::suite::cases::{Actor, Lock};
 use crate::suite::driver::{Cluster, Driver, Process, Worker, WorkerSpec};
 
-/// Cases that share one pair of processes at a time. Only a passed case hands its clients on,
-/// because any other may leave them stuck in a call.
+/// How many cases share one pair of rival processes at a time. Clients are reused only after a case
+/// has passed, because other cases may leave them stuck in a call.
 const CASES: u32 = 16;
 
-/// One case's clients in the processes of B and C.
+/// The clients that one case uses in the two shared rival processes.
 #[derive(Clone)]
 pub(super) struct Seats {
     workers: [Arc<Worker>; 2],
     first_client: u32,
     clients: u32,
-    /// How often the rivals had been retired when these processes started.
+    /// The value of `Rivals::generation` when these processes started. Retiring increments it.
     generation: u32,
 }
 
 impl Seats {
-    /// Seats the rivals in their shared processes, unless they have a process of their own.
+    /// Assigns these clients to the driver's rivals, except those that have their own process.
     pub(super) fn assign(&self, driver: &mut Driver) {
         use Actor::{B, B2, C, C2};
         for (actors, worker) in [[B, B2], [C, C2]].iter().zip(&self.workers) {
@@ -41,9 +41,9 @@ impl Seats {
 
 pub(super) struct Rivals {
     logs: PathBuf,
-    /// The seats of the last case.
+    /// The most recently allocated seats. The next case gets the clients that follow them.
     last: Mutex<Option<Seats>>,
-    /// The seats that passed cases have left.
+    /// Seats that can be reused, because their cases have passed.
     vacant: parking_lot::Mutex<Vec<Seats>>,
     generation: AtomicU32,
 }
@@ -58,7 +58,7 @@ impl Rivals {
         }
     }
 
-    /// How late the newest rivals or their servers respond. While they start, that is unknown.
+    /// How late the newest rivals or their servers respond, or `None` while rivals are starting.
     pub(super) fn lag(&self) -> Option<Duration> {
         let last = self.last.try_lock().ok()?;
         let workers = last.iter().flat_map(|seats| &seats.workers);
@@ -67,7 +67,7 @@ impl Rivals {
         Some(lags.max().unwrap_or_default())
     }
 
-    /// Gives the next case new processes.
+    /// Stops reusing the current processes, so that the next case starts new ones.
     pub(super) async fn retire(&self) {
         *self.last.lock().await = None;
         self.generation.fetch_add(1, Ordering::Relaxed);

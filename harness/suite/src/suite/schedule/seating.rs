@@ -16,20 +16,20 @@ use crate::suite::cases::Actor::{self, A, A2, B, D};
 use crate::suite::cases::{Action, Case, Lease, Lock, Need, Race};
 use crate::suite::driver::{Cluster, Driver, Worker, WorkerSpec};
 
-/// A fractional lease exceeds the usual one by this much. Both truncation and rounding to whole
-/// seconds lose it.
+/// The time added to the usual lease to make it fractional. A client loses this part whether it
+/// truncates or rounds to whole seconds.
 const FRACTION: Duration = Duration::from_millis(450);
 
 /// The lease of a client that must keep the lock throughout a case, in ordinary leases.
 const LASTING_LEASE: u32 = 6;
 
-/// The lease of the last attempt, in ordinary leases.
+/// The lease in `Round::LongerLease`, as a multiple of the ordinary lease.
 const LONGER_LEASE: u32 = 3;
 
-/// That lease is at least this long, so that a leak outlasts what the check `usable` allows.
+/// The minimum lease in `Round::LongerLease`, so that a leak outlasts what `usable` allows.
 const TELLING_LEASE: Duration = Duration::from_secs(3);
 
-/// The processes of a case that may serve another.
+/// The worker processes of a running case, which a later case may reuse.
 pub(super) struct Cast {
     victim: Victim,
     rivals: Seats,
@@ -38,17 +38,17 @@ pub(super) struct Cast {
 }
 
 impl Cast {
-    /// Gives the case's folder its part of A's log.
+    /// Copies this case's part of client A's log into the case's folder.
     pub(super) fn save_log(&mut self, dir: &Path) -> std::io::Result<()> {
         self.victim.copy_log(&dir.join("logs/worker-0.log"))
     }
 
-    /// The cases that A's process has served before this one.
+    /// The cases that the process under test has served before this one.
     pub(super) fn earlier_cases(&self) -> Vec<Case> {
         self.victim.served.clone()
     }
 
-    /// Hands the processes of a passed case on, unless it has changed them for good.
+    /// Returns a passed case's processes for reuse, unless the case has changed them permanently.
     pub(super) fn hand_on(mut self, cx: &Context, case: &Case) {
         if case.needs().contains(&Need::OwnServers) || !self.has_usual_rivals {
             return;
@@ -72,7 +72,7 @@ pub(super) enum Demand {
     SpareServers,
 }
 
-/// A driver with all clients of the case, whose folder is `dir`.
+/// Starts or reuses the workers of `case`, and returns a driver that has all its clients.
 pub(super) async fn open(
     cx: &Context,
     case: &Case,
@@ -174,7 +174,7 @@ async fn new_victim(
     })
 }
 
-/// The leases that A and B request.
+/// The leases that clients A and B request in this case.
 fn leases(case: &Case, lock: &Lock) -> (Option<Duration>, Option<Duration>) {
     let Some(usual) = lock.ttl.filter(|_| !lock.has_fixed_lease) else {
         return (lock.ttl, lock.ttl);
@@ -190,7 +190,7 @@ fn leases(case: &Case, lock: &Lock) -> (Option<Duration>, Option<Duration>) {
     (Some(of_a), Some(of_b))
 }
 
-/// The clients in a process that belongs to `actor`. A2 shares that of A.
+/// The clients that run in `actor`'s own process. Client A2 shares the process of client A.
 fn clients(actor: Actor, lock: &Lock) -> &'static [Actor] {
     match actor {
         A if lock.clients > 1 => &[A, A2],

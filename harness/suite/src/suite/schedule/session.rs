@@ -25,15 +25,14 @@ use crate::suite::options::Options;
 use crate::system::System;
 use crate::testbed::{RunError, Testbed, signals};
 
-/// The most cases that run at once. Each has several connections, and servers limit those.
+/// The default limit on concurrent cases. Each has several connections, which servers limit.
 const JOBS: usize = 48;
-/// The same on servers that Fencepost has not configured.
+/// The default limit on concurrent cases for servers that Fencepost has not configured.
 const EXTERNAL_JOBS: usize = 24;
 
-/// The same for a command with a long lease, which has connections only while it runs.
+/// The default limit for a command with a long lease, which has connections only while it runs.
 const SLEEPING_JOBS: usize = 256;
 
-/// Runs the cases, and returns their results.
 pub(in crate::suite) async fn test(
     options: Options,
     system: Option<&Arc<dyn System>>,
@@ -130,7 +129,7 @@ fn has_lost_worker(case: &CaseResult) -> bool {
     case.status == CaseStatus::Error || case.failure.iter().any(|f| f.check == CLIENT_CRASH)
 }
 
-/// Runs the schedule beside the calibration of `probe`, and returns whether it stopped early.
+/// Runs the cases and the calibration of `probe` concurrently. Returns whether they stopped early.
 ///
 /// # Errors
 /// If the calibration shows that the lock cannot be tested.

@@ -14,10 +14,10 @@ use crate::system::{Params, Which};
 use crate::testbed::{self, Testbed};
 
 pub(super) struct SpareServers {
-    /// The system, if it can be started twice.
+    /// The system to start, or `None` if a second set of servers is impossible or saves no time.
     system: Option<Which>,
     params: Params,
-    /// It is kept here, so that the servers of an aborted case can still be stopped in order.
+    /// The running servers. They are stored here so that they can be stopped if their case aborts.
     testbed: Mutex<Option<Testbed>>,
 }
 

@@ -4,7 +4,7 @@
 use crate::suite::cases::{Case, Lock};
 use crate::suite::driver::Round;
 
-/// A case with the round of its next attempt.
+/// A waiting case, with the round of its next attempt.
 pub(super) struct Entry {
     pub case: Case,
     pub round: Round,
@@ -13,7 +13,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Every first attempt comes before every retry.
+    /// A sort key that puts all first attempts before any retry, and then sorts by priority.
     fn rank(&self) -> (bool, u8) {
         (self.round != Round::First, self.priority)
     }
@@ -35,7 +35,7 @@ impl Waiting {
         self.0.insert(at, entry);
     }
 
-    /// The most urgent comes first.
+    /// The waiting cases, with the most urgent first.
     pub(super) fn entries(&self) -> &[Entry] {
         &self.0
     }
@@ -52,7 +52,6 @@ impl Waiting {
         self.0.remove(at)
     }
 
-    /// Removes the cases that contain `failed`.
     pub(super) fn remove_larger(&mut self, failed: &Case) {
         self.0.retain(|entry| !entry.case.contains(failed));
     }

@@ -10,7 +10,7 @@ pub(super) use crate::suite::cases::actor::Actor::{A, B, C};
 pub(super) use crate::suite::cases::lock::{Lock, Need, SLACK};
 pub(super) use crate::suite::cases::operation::Operation;
 
-/// Something that happens to one request of A.
+/// A fault that is applied to one request of client A, the client under test.
 pub(in crate::suite) trait Disturbance: Sync {
     fn about(&self) -> About;
 
@@ -19,13 +19,13 @@ pub(in crate::suite) trait Disturbance: Sync {
         at.is_new
     }
 
-    /// Whether another case leaves the servers and A in the same state. The plain test skips
-    /// such a case.
+    /// Whether another case leaves the servers and the client in the same state. Such a case runs
+    /// only with `--thorough` or `--case`.
     fn is_duplicate(&self, _at: &Position) -> bool {
         false
     }
 
-    /// What happens once the proxy holds all of A's traffic. It must end the fault, or kill A.
+    /// The actions once the proxy holds client A's traffic. They must end the fault or kill A.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action>;
 }
 
@@ -38,19 +38,19 @@ pub(in crate::suite) struct About {
     pub stop_at: StopAt,
     pub needs: &'static [Need],
     pub needs_error_reply: bool,
-    /// Its first action begins a fault of its own, so the hold is not recorded as one.
+    /// Whether the first action records its own fault, so that holding the request is not one.
     pub has_own_fault: bool,
-    /// The operation, if any, in which B must hold the lock with a longer lease than A's.
+    /// The operation, if any, in which client B needs a longer lease than client A.
     pub long_lease_in: Option<Operation>,
-    /// `--thorough` disturbs the requests with which a client reacts to it.
+    /// Whether `--thorough` also disturbs the requests that a client sends after this fault.
     pub starts_pair: bool,
-    /// `--thorough` applies it to such requests.
+    /// Whether `--thorough` uses this disturbance as the second fault of such a pair.
     pub ends_pair: bool,
-    /// It finds many of the bugs of the track record, so its cases start early.
+    /// Whether this disturbance has found many real bugs, so that its cases should start early.
     pub is_fruitful: bool,
 }
 
-/// Where a request stands in its operation.
+/// Facts about a request's place in its operation, which decide whether a disturbance applies.
 pub(in crate::suite) struct Position {
     pub operation: Operation,
     pub is_first: bool,
@@ -61,26 +61,26 @@ pub(in crate::suite) struct Position {
     pub is_new: bool,
     /// An earlier request of this operation can get an error reply.
     pub follows_refusable: bool,
-    /// The request changes nothing on the server.
+    /// Whether the request changes nothing on the server.
     pub is_read: bool,
-    /// The request before it in this operation changes nothing on the server.
+    /// Whether the operation's previous request changes nothing on the server.
     pub follows_read: bool,
 }
 
-/// The rival that acts while A is held up. If B holds the lock, it releases it to C.
+/// The rival that tries for the lock while client A is blocked: C if B holds the lock, or else B.
 pub(super) fn rival(operation: Operation) -> Actor {
     if operation.starts_held() { C } else { B }
 }
 
-/// B releases the lock if it holds it, and a rival then tries for it.
+/// The actions in which client B releases the lock if it holds it, and a rival then tries for it.
 pub(super) fn rival_tries(operation: Operation) -> Vec<Action> {
     let release = operation.starts_held().then_some(Release(B, Name::Lock));
     let attempt = Try(rival(operation), Target::LOCK);
     release.into_iter().chain([attempt]).collect()
 }
 
-/// The same, before a failure that A should survive. During a renewal the rival would only be
-/// refused, which could use up the rest of A's lease and hide how A reacts to the failure.
+/// Like `rival_tries`, but does nothing during a renewal. A rival would only be refused then, which
+/// could use up client A's lease and hide how A reacts to the fault.
 pub(super) fn rival_tries_within_lease(operation: Operation) -> Vec<Action> {
     if operation == Operation::Renew {
         return Vec::new();
@@ -88,8 +88,8 @@ pub(super) fn rival_tries_within_lease(operation: Operation) -> Vec<Action> {
     rival_tries(operation)
 }
 
-/// While A is out of reach, B takes the lock, and A has time to give it up. A lock without a lease
-/// need not pass to B, so B only tries.
+/// The actions in which client B takes the lock from the unreachable client A, and A gets time to
+/// notice. A lock without a lease may never pass to B, so B then only tries.
 pub(super) fn outlast_holder(lock: &Lock) -> Vec<Action> {
     if lock.facts.lease {
         vec![TakeOver(B), Notice]

@@ -20,7 +20,7 @@ impl Disturbance for Delay {
             description,
             stop_at: self.0,
             needs: &[Need::Lease],
-            // A late renewal can cut a rival's lease down to A's.
+            // A late renewal can shorten a rival's lease to the length of A's.
             long_lease_in: (self.0 == StopAt::Request).then_some(Operation::Renew),
             ends_pair: self.0 == StopAt::Request,
             is_fruitful: true,

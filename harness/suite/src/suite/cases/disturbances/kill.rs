@@ -31,7 +31,7 @@ impl Disturbance for Kill {
     }
 
     fn is_duplicate(&self, at: &Position) -> bool {
-        // B's release comes between two requests of a wait.
+        // During a wait, B's release changes the state between two requests.
         if at.operation == Operation::Wait {
             return false;
         }

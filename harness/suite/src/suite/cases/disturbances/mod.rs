@@ -20,7 +20,7 @@ mod slow_servers;
 pub(super) use self::api::{Disturbance, Position};
 use crate::proxy::StopAt::{Request, Response};
 
-/// Every disturbance. The simplest to understand comes first.
+/// Every disturbance, ordered from the easiest to understand to the hardest.
 pub(super) const ALL: &[&dyn Disturbance] = &[
     &interleave::Interleave,
     &interleave_cycle::InterleaveCycle,

@@ -1,6 +1,6 @@
 //! Delays the response to a request that sets up a connection, until the client has stopped waiting
-//! for it. This exposes a client that uses the connection all the same, and takes the late response
-//! for that of its next request.
+//! for it. This exposes a client that keeps using the connection, and mistakes the late response
+//! for the response to its next request.
 
 use std::time::Duration;
 

@@ -14,32 +14,30 @@ pub(super) const LOCK: Target = Target::LOCK;
 
 /// A named list of actions. It asserts nothing and need not clean up, because the ending follows.
 pub(in crate::suite) struct Sequence {
-    /// The name of its case.
     pub name: &'static str,
-    /// A sentence without its full stop.
+    /// One sentence that describes the case, without a full stop.
     pub description: &'static str,
     pub actions: fn(&Lock) -> Vec<Action>,
-    /// If set, the sequence has no actions of its own, and is a released name for this generated
-    /// list.
+    /// If set, the sequence has no actions of its own, and is an alias of this list of moves.
     pub list: Option<&'static str>,
     pub needs: &'static [Need],
-    /// The method of the lock that it is about.
+    /// The lock method that the sequence tests.
     pub method: Operation,
-    /// The mode in which A acquires the lock.
+    /// The mode in which the client under test acquires the lock.
     pub mode: Mode,
     pub lease: Lease,
     pub waiver: fn(&Lock) -> Option<Waiver>,
-    /// It also runs in each other mode that the worker promises.
+    /// Whether the sequence also runs in every other mode that the worker promises.
     pub in_every_mode: bool,
-    /// `--thorough` puts it before other such sequences, and before disturbances.
+    /// Whether `--thorough` also runs the sequence before other steps and before disturbances.
     pub is_step: bool,
-    /// Only `--thorough` runs it.
+    /// Whether the sequence runs only with `--thorough`.
     pub is_thorough: bool,
-    /// No other case may run beside it.
+    /// Whether the sequence must run while no other case is running.
     pub is_alone: bool,
-    /// It leaves the order of some events to chance.
+    /// Whether clients race in the sequence, so that the order of events varies.
     pub is_race: bool,
-    /// It finds many of the bugs of the track record, so it starts early.
+    /// Whether the sequence has found many real bugs, so that it should start early.
     pub is_fruitful: bool,
 }
 
@@ -68,16 +66,16 @@ pub(super) const PLAIN: Sequence = Sequence {
     is_fruitful: false,
 };
 
-/// Which client requests another lease than the usual one.
+/// Which client of a case, if any, requests an unusual lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) enum Lease {
     Usual,
-    /// A's lease is not a whole number of seconds.
+    /// Client A's lease is not a whole number of seconds.
     Fractional,
-    /// A's lease is long enough to need no renewal.
+    /// Client A's lease is long enough to need no renewal.
     LongForA,
     LongForB,
-    /// B has a long lease if it cannot renew.
+    /// Client B gets a long lease only if the lock cannot renew.
     LastingForB,
 }
 

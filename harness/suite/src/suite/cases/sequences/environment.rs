@@ -5,7 +5,7 @@ use fencepost_checker::checks;
 
 use super::api::*;
 
-/// By how many leases a clock is wrong.
+/// The size of a clock skew, in leases.
 const SKEW: f64 = 5.0;
 
 const RELIES_ON_CLOCKS: Waiver = Waiver {

@@ -7,7 +7,7 @@ use crate::suite::cases::model::NO_TAKEOVER_IN_PROCESS;
 
 const NO_EXPIRY: &str = "the lock does not expire while its holder is paused";
 
-/// A is paused until B holds its lock. The actions `then` follow once A has been resumed.
+/// Pauses client A until client B holds the lock, resumes A, and appends the actions `then`.
 fn expire(then: &[Action]) -> Vec<Action> {
     let pause = [
         Regain,
@@ -95,7 +95,7 @@ pub(super) const ALL: &[Sequence] = &[
                 Outlast,
                 TakeOver(B),
                 Resume,
-                // If A still counts on its place, it and C are both granted the lock.
+                // If A relies on its expired place in the queue, both A and C get the lock.
                 Wait(vec![C], LOCK, wait),
                 Release(B, Name::Lock),
                 Served,

@@ -12,7 +12,7 @@ mod renewal;
 pub(super) use self::api::Sequence;
 pub(in crate::suite) use self::api::{Lease, Waiver};
 
-/// Every sequence. The simplest to understand comes first.
+/// Every sequence, ordered from the easiest to understand to the hardest.
 pub(super) fn all() -> impl Iterator<Item = &'static Sequence> + Clone {
     let groups = [
         ordinary::ALL,

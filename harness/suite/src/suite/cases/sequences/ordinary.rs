@@ -6,13 +6,13 @@ use fencepost_checker::checks;
 
 use super::api::*;
 
-/// More than the 256 slots of a typical table of local locks.
+/// How many locks `many-names` holds. A typical table of local locks has only 256 slots.
 const MANY_NAMES: usize = 300;
 
-/// One probe tries this many other locks.
+/// How many extra locks `several-names` holds, which is as many as one probe tries.
 const OTHER_NAMES: usize = 4;
 
-/// The lock of a session or an elector is meant to be granted to its own holder again.
+/// A waiver for session locks and leader elections, which by design grant a holder its lock again.
 const IDEMPOTENT: Waiver = Waiver {
     checks: &[
         checks::DOUBLE_HOLDER_SERVICE,

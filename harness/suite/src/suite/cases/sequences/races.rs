@@ -3,7 +3,7 @@
 
 use super::api::*;
 
-/// One crash leaves enough stale locks for this many rounds.
+/// How many locks the killed client leaves behind. The rivals race once for each.
 const STALE_LOCKS: usize = 100;
 
 pub(super) const ALL: &[Sequence] = &[

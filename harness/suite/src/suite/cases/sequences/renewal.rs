@@ -7,7 +7,7 @@
 use super::api::*;
 use crate::proxy::StopAt;
 
-/// Holds the first request of A's next renewal.
+/// The actions that make the proxy hold back the first request of client A's next renewal.
 fn hold_renewal(lock: &Lock, fault: Option<&'static str>) -> Vec<Action> {
     let trap = Trap {
         request: lock.renewal.first().map(|request| (1, request.clone())),
