@@ -23,8 +23,8 @@ fn until_held(driver: &Driver, id: &str) -> Vec<Action> {
 }
 
 #[test]
-fn only_a_slow_server_or_worker_is_recorded_as_a_stall() {
-    for (delay, is_stall) in [(0, false), (300, true)] {
+fn only_a_slow_server_or_worker_is_recorded_as_a_delay() {
+    for (delay, is_recorded) in [(0, false), (300, true)] {
         let quirks = only(A, |a| a.server_delay = millis(delay));
         with_driver(quirks, async |mut driver| {
             driver
@@ -32,13 +32,13 @@ fn only_a_slow_server_or_worker_is_recorded_as_a_stall() {
                 .await
                 .unwrap();
             driver.record_noise();
-            assert_eq!(driver.evidence.stall_ms.is_some(), is_stall);
+            assert_eq!(driver.evidence.stall_ms.is_some(), is_recorded);
         });
     }
 }
 
 #[test]
-fn a_late_response_to_a_waiter_is_no_stall() {
+fn a_late_response_to_a_waiter_is_not_recorded_as_a_delay() {
     let quirks = only(A, |a| a.server_delay = millis(300));
     with_driver(quirks, async |mut driver| {
         let wait = Wait(vec![A], LOCK, millis(600));

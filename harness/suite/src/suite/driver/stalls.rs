@@ -13,8 +13,8 @@ use super::process::{names_connection_limit, now};
 use super::state::CallRecord;
 use crate::suite::cases::Actor::{A, B, C};
 
-/// A delay of more than a lease divided by this counts as a stall.
-pub(super) const STALLS_PER_LEASE: u32 = 20;
+/// A delay is long enough to affect a case if it exceeds the lease divided by this.
+pub(super) const NOTABLE_DELAYS_PER_LEASE: u32 = 20;
 
 impl Driver {
     /// Reads how long A's process has waited for a processor.
@@ -34,7 +34,7 @@ impl Driver {
             .stalls()
             .map(|delay| delay.waited as u64 / 1_000_000)
             .max();
-        let least_ms = (self.lock.lease / STALLS_PER_LEASE).as_millis() as u64;
+        let least_ms = (self.lock.lease / NOTABLE_DELAYS_PER_LEASE).as_millis() as u64;
         self.evidence.stall_ms = longest_ms.filter(|ms| *ms > least_ms);
         self.evidence.noise = noise;
         self.evidence.noise.connection_limit = self.has_met_connection_limit();

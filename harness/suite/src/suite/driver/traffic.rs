@@ -9,7 +9,7 @@ use fencepost_reports::suite::ProofKind;
 
 use super::core::{Driver, Held, Proved, Round, Stop};
 use super::process::now;
-use super::stalls::STALLS_PER_LEASE;
+use super::stalls::NOTABLE_DELAYS_PER_LEASE;
 use crate::proxy::{Exchange, Refused, StopAt};
 use crate::suite::cases::Actor::{A, B};
 use crate::suite::cases::{Operation, Passage, Reach, SLACK, Trap};
@@ -296,7 +296,7 @@ impl Driver {
     /// excuse a library that never tries again.
     fn require_time_to_retry(&mut self) -> Result<(), Stop> {
         let is_renewal = self.running()?.operation == Operation::Renew;
-        let is_late = now() - self.held()?.since > self.lock.lease / STALLS_PER_LEASE;
+        let is_late = now() - self.held()?.since > self.lock.lease / NOTABLE_DELAYS_PER_LEASE;
         if is_renewal && self.lock.facts.self_renewing && is_late {
             let why = "the error reply left A too little time to renew again";
             return self.doubt(Round::Quiet, why);

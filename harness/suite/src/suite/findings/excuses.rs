@@ -125,8 +125,8 @@ pub(super) fn of_outcome(status: CaseStatus, evidence: &Evidence) -> Option<Stri
     noise.filter(|_| status == CaseStatus::Unknown)
 }
 
-/// The trigger that timing may have supplied in a client case. A race or a stall acts like a
-/// delayed request, and a long stall can end a lease.
+/// The trigger that timing may have supplied by chance in a client case. A race, or a process that
+/// makes no progress, acts like a delayed request. If that lasts long, a lease can expire.
 pub(super) fn chance(
     failure: &Failure,
     check: &CheckResult,
@@ -134,11 +134,11 @@ pub(super) fn chance(
     is_race: bool,
 ) -> Option<Trigger> {
     let period = period(failure, check, evidence);
-    let stalls = evidence
+    let delays = evidence
         .noise
         .stalls()
         .filter(|d| d.start < period.end && d.end > period.start);
-    let longest = stalls.map(|delay| delay.waited).max().unwrap_or(0);
+    let longest = delays.map(|delay| delay.waited).max().unwrap_or(0);
     let have_raced = match &check.details.grants[..] {
         [holder, .., rival] => rival.acquire.time < holder.granted.time,
         _ => false,
