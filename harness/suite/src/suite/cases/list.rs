@@ -126,7 +126,7 @@ impl FromStr for Move {
             .find(|actor| Some(&*actor.to_string()) == who);
         let who = *who.ok_or("it must begin with A, A2 or B")?;
         let verbs: Vec<&str> = Verb::ALL.iter().map(|verb| verb.name()).collect();
-        let verb = verb.ok_or_else(|| format!("{who} can only {}", verbs.join(", ")))?;
+        let verb = verb.ok_or_else(|| format!("expected one of {}", verbs.join(", ")))?;
         let mut parsed = Move::plain(who, verb);
         for option in words {
             match (option, Mode::of(option)) {

@@ -104,7 +104,9 @@ impl Model {
         if next.verb.requests_lock()
             && *self.is_semaphore.get_or_insert(is_semaphore) != is_semaphore
         {
-            return Err("either all requests of a list are for a semaphore, or none is".into());
+            return Err(
+                "the list mixes modes; use `.semaphore` on every request or on none".into(),
+            );
         }
         match next.verb {
             Verb::Acquire => self.acquire(next, lock),
@@ -131,7 +133,10 @@ impl Model {
             ));
         }
         if let Some(waiter) = self.waiter.filter(|w| w.name == name && own.is_none()) {
-            return Err(format!("{} is waiting, and may come first", waiter.who));
+            return Err(format!(
+                "{} is waiting, and may get the lock first",
+                waiter.who
+            ));
         }
         let stale = self.lost.iter().find(is_neighbour).map(|hold| hold.who);
         if let Some(stale) = stale.filter(|_| name == Name::Other) {
@@ -155,17 +160,22 @@ impl Model {
     fn request_held(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
         let (who, target, blockers) = (next.who, next.target(), self.blockers(&next));
         if self.holds(who, next.name) {
-            return Err(format!("{who} holds the lock itself"));
+            return Err(format!("{who} already holds the lock; release it first"));
         }
         if blockers.is_empty() {
-            return Err("no holder keeps it out; use acquire".into());
+            return Err("no holder blocks this request; use acquire".into());
         }
         self.lost
             .retain(|hold| hold.who != who || hold.name != next.name);
         let mut actions = match (next.verb, self.waiter) {
             (Verb::Try, _) => vec![Try(who, target)],
             (Verb::Timeout, _) => vec![TryFor(who, target, lock.leases(0.3)), TimesOut(who)],
-            (_, Some(waiter)) => return Err(format!("{} is waiting already", waiter.who)),
+            (_, Some(waiter)) => {
+                return Err(format!(
+                    "{} is already waiting, and a list allows only one waiter at a time",
+                    waiter.who
+                ));
+            }
             (_, None) => {
                 self.waiter = Some(next);
                 let wait = lock.expiry() * 3 + lock.leases(2.0);
@@ -204,7 +214,7 @@ impl Model {
 
     fn disturb(&mut self, next: Move) -> Result<Vec<Action>, String> {
         if next.who != A {
-            return Err("only A's process can have a fault; give this part to A".into());
+            return Err("faults can only hit A; swap the roles of the clients".into());
         }
         let is_hit = |hold: &mut Move| hold.who.is_under_test();
         let ended: Vec<Move> = self.holds.extract_if(.., is_hit).collect();
@@ -229,10 +239,10 @@ impl Model {
             return Ok(actions);
         }
         if ended.iter().any(|hold| hold.is_long) {
-            return Err("the fault does not outlast a long lease".into());
+            return Err("the fault ends before a long lease expires; remove `.long`".into());
         }
         if was_waiting {
-            self.is_over = Some("after its fault, A's process may or may not be waiting");
+            self.is_over = Some("a fault during a wait must be the last action of the list");
         }
         self.lost.extend(ended);
         let meanwhile = match served {

@@ -34,7 +34,7 @@ fn list_of(word: &str, lock: Option<&Lock>) -> Result<Option<List>, String> {
 
 fn check_patterns(words: &[String]) -> Result<(), String> {
     for word in words {
-        Pattern::new(word).map_err(|e| format!("--case {word:?} is not a pattern: {}", e.msg))?;
+        Pattern::new(word).map_err(|e| format!("--case {word:?} is an invalid glob: {}", e.msg))?;
     }
     Ok(())
 }

@@ -236,7 +236,7 @@ fn servers(
             .to_socket_addrs()
             .map_err(RunError::io(&what))?;
         let first = resolved.next();
-        servers.push(first.ok_or_else(|| RunError::Setup(format!("{what} has no address")))?);
+        servers.push(first.ok_or_else(|| RunError::Setup(format!("cannot resolve {what}")))?);
     }
     let mut encrypted = Vec::new();
     for (index, node) in nodes.iter().enumerate() {

@@ -318,7 +318,7 @@ impl Driver {
         }
         let why = why.into();
         self.notes.push(format!(
-            "An action counts as done, although this doubt remained in its last attempt: {why}."
+            "An action counts as done, although the last attempt could not confirm it: {why}."
         ));
         Ok(())
     }

@@ -99,7 +99,7 @@ impl Driver {
         let request = exchange.request.map(|r| r.text).unwrap_or_default();
         match exchange.forwarded {
             None => Ok(format!("the proxy has not forwarded {request}")),
-            Some(_) => Err(Stop::Missing("the request passed the proxy".into())),
+            Some(_) => Err(Stop::Missing("the proxy failed to hold the request".into())),
         }
     }
 
@@ -132,7 +132,9 @@ impl Driver {
         }
         match self.exchange(exchange).delivered {
             None => Ok("the server has responded, and the proxy has the response".into()),
-            Some(_) => Err(Stop::Missing("the response passed the proxy".into())),
+            Some(_) => Err(Stop::Missing(
+                "the proxy failed to hold the response".into(),
+            )),
         }
     }
 
@@ -329,7 +331,7 @@ impl Driver {
             let why = "the request arrives in pieces, so the proxy cannot refuse it";
             return Err(Stop::OtherPath(why.into()));
         }
-        let why = "A gives the request up before it can get an error reply";
+        let why = "A abandons the request before the error reply can arrive";
         let response = self.exchange(exchange).response;
         let response = response.ok_or_else(|| Stop::OtherPath(why.into()))?;
         Ok(Proved(ProofKind::Heal, format!("A got {response}")))
@@ -357,7 +359,7 @@ impl Driver {
 
     pub(super) async fn cancel(&mut self) -> Result<Proved, Stop> {
         let Some(call) = self.state.open_call(A) else {
-            let why = "A's acquire returns before its response does";
+            let why = "A's acquire returns without waiting for the server's response";
             return Err(Stop::OtherPath(why.into()));
         };
         self.victim().cancel(self.state[call].id);

@@ -93,7 +93,7 @@ impl Worker {
         start_timeout: Duration,
     ) -> Result<(Arc<Worker>, Hello), String> {
         let (link, output) =
-            pipes(&mut child, &log).map_err(|e| format!("the worker's pipes: {e}"))?;
+            pipes(&mut child, &log).map_err(|e| format!("cannot open the worker's pipes: {e}"))?;
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
         let worker = Arc::new(Worker {
             proxy,

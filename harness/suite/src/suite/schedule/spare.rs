@@ -65,7 +65,7 @@ impl SpareServers {
         if let Some(testbed) = &*slot
             && let Err(e) = testbed.host.stop().await
         {
-            eprintln!("warning: stopping the servers of the restart: {e}");
+            eprintln!("warning: cannot stop the extra servers of `server-restart`: {e}");
         }
         *slot = None;
     }
