@@ -27,6 +27,7 @@ mod hang;
 mod journal;
 mod meter;
 mod nested;
+mod noise;
 mod operation;
 #[cfg(test)]
 mod overload_tests;
@@ -37,7 +38,6 @@ mod releases;
 mod run;
 mod sender;
 mod servers;
-mod stalls;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use fencepost_reports::suite::ProofKind;
 
 use super::core::{Driver, Held, Proved, Round, Stop};
+use super::noise::NOTABLE_DELAYS_PER_LEASE;
 use super::process::now;
-use super::stalls::NOTABLE_DELAYS_PER_LEASE;
 use crate::proxy::{Exchange, Refused, StopAt};
 use crate::suite::cases::Actor::{A, B};
 use crate::suite::cases::{Operation, Passage, Reach, SLACK, Trap};
