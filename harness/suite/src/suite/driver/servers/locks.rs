@@ -50,9 +50,10 @@ impl Stage {
         let count = holders.len() * RENEWED as usize;
         for (nth, holder) in holders.iter().cycle().take(count).enumerate() {
             let offset = lease.mul_f64(nth as f64 / (3 * count) as f64);
-            // Some libraries cannot renew during a write, so half of the locks have none.
-            let writes_slowly = self.lock.stops_before_write && nth < holders.len();
-            self.spawn_load(self.clone().keep_renewing(*holder, offset, writes_slowly));
+            // Some libraries cannot renew during a write, so half of their locks have none.
+            let is_spared = self.cluster.foreign_worker && nth >= holders.len();
+            let writes_slowly = self.lock.stops_before_write && !is_spared;
+            self.spawn(self.clone().keep_renewing(*holder, offset, writes_slowly));
         }
         if has_races && renews_on_request(&self.lock) && clients > 4 * LATE {
             for offset in [Duration::ZERO, lease / 2] {
@@ -84,12 +85,17 @@ impl Stage {
         }
     }
 
-    /// Holds one lock after another, while rivals try it through each server in turn.
+    /// Holds one lock after another, while rivals try it through each server in turn. During the
+    /// last audit, they try it only if the service has taken it away.
     async fn keep_renewing(self: Arc<Self>, holder: usize, offset: Duration, writes_slowly: bool) {
         sleep(offset).await;
         let mut turn = holder;
-        loop {
-            self.until_noisy().await;
+        while self
+            .settled
+            .run_until_cancelled(self.until_noisy())
+            .await
+            .is_some()
+        {
             if let Some(held) = self.take(holder, "renewed", Lease::Ordinary).await.held() {
                 self.remote.write(&held).await;
                 if writes_slowly {
@@ -103,7 +109,7 @@ impl Stage {
                     let rival = rivals.get(turn % rivals.len().max(1)).map_or(RIVAL, |r| *r);
                     if self.remote.is_lost_early(&held).await {
                         self.probe(rival, &held).await;
-                    } else {
+                    } else if !self.settled.is_cancelled() {
                         let (stage, held) = (self.clone(), held.clone());
                         self.spawn(async move { drop(stage.probe(rival, &held).await) });
                     }
