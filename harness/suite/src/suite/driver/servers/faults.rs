@@ -359,9 +359,9 @@ impl Stage {
     }
 
     /// Waits until the holder that has just been killed has little of its lease left. Its expiry
-    /// is then one of the last writes that the next fault interrupts.
+    /// is then one of the first writes under the next fault, which can take a second to begin.
     pub(super) async fn lapse(&self) -> Proved {
-        let time = (self.lock.lease * self.servers.expiry_factor).saturating_sub(SLACK / 2);
+        let time = (self.lock.lease * self.servers.expiry_factor).saturating_sub(SLACK);
         tokio::time::sleep(time).await;
         Proved(
             ProofKind::Time,
