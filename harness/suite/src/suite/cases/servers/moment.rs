@@ -11,7 +11,7 @@ use fencepost_nemesis::layer::breakpoint::{Breakpoint, Mutation, Operation};
 /// How many crash points stand for the repeats of one operation. Syncs get more, because each
 /// one ends a durable state.
 const POINTS_PER_OPERATION: usize = 2;
-const POINTS_PER_SYNC: usize = 6;
+const POINTS_PER_SYNC: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) enum Phase {
@@ -83,9 +83,9 @@ impl Moment {
     /// The positions of the points to try, of `count` in all. They are spread over the phase, and
     /// each next seed moves them on by one.
     pub(in crate::suite) fn choose(self, count: usize, seed: u64) -> Vec<usize> {
-        const TRIES: usize = 8;
+        const TRIES: usize = 12;
         if let Some(point) = self.point {
-            return vec![point.get() - 1; TRIES / 2];
+            return vec![point.get() - 1; TRIES / 3];
         }
         let (tries, offset) = (TRIES.min(count), (seed % count.max(1) as u64) as usize);
         (0..tries)
@@ -119,18 +119,12 @@ impl FromStr for Moment {
 }
 
 /// The crash points of a phase in which a server made these operations, in their order. The
-/// leading operations that it shares with `start` belong to that phase.
+/// repeats that `start` also has belong to that phase. They are counted and not compared in order,
+/// because a server's threads start in any order.
 pub(in crate::suite) fn crash_points(
     operations: &[Operation],
     start: &[Operation],
 ) -> Vec<Breakpoint> {
-    // The number of writes in a row depends on the data, so it is ignored in this comparison.
-    let pairs = operations
-        .chunk_by(Operation::eq)
-        .zip(start.chunk_by(Operation::eq));
-    let shared = pairs.map_while(|(own, other)| (own[0] == other[0]).then_some(own.len()));
-    let shared: usize = shared.sum();
-    let first = if shared < operations.len() { shared } else { 0 };
     let mut positions: HashMap<String, Vec<usize>> = HashMap::new();
     for (position, operation) in operations.iter().enumerate() {
         positions
@@ -145,7 +139,8 @@ pub(in crate::suite) fn crash_points(
             Mutation::Sync => POINTS_PER_SYNC,
             _ => POINTS_PER_OPERATION,
         };
-        let skipped = repeats.partition_point(|position| *position < first);
+        let of_start = start.iter().filter(|other| *other == operation).count();
+        let skipped = of_start.min(repeats.len());
         let left = repeats.len() - skipped;
         for skip in (0..most.min(left)).map(|nth| skipped + nth * left / most.min(left)) {
             points.insert(repeats[skip], Breakpoint::new(operation.clone(), skip));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fencepost_nemesis::layer::breakpoint::{Mutation, Operation};
+use fencepost_nemesis::layer::breakpoint::{Breakpoint, Mutation, Operation};
 
 use super::*;
 
@@ -191,10 +191,6 @@ fn repeats_on_one_kind_of_file_are_few_points_and_a_rare_operation_is_one() {
     let write = |segment| Operation::new(Mutation::Write, &format!("wal/{segment}.log"));
     let mut operations: Vec<Operation> = (0..100).map(write).collect();
     operations.insert(10, Operation::new(Mutation::Rename, "state.tmp"));
-    assert_eq!(
-        crash_points(&operations, &[write(0)])[0].operation.kind,
-        Mutation::Rename
-    );
     let points = crash_points(&operations, &[]).into_iter();
     let points: Vec<String> = points
         .map(|p| format!("{} {}", p.operation, p.skip))
@@ -207,6 +203,17 @@ fn repeats_on_one_kind_of_file_are_few_points_and_a_rare_operation_is_one() {
             "write wal/*.log 50"
         ]
     );
+}
+
+#[test]
+fn the_operations_of_a_start_are_no_points_in_whichever_order_they_come() {
+    let (create, sync) = (
+        Operation::new(Mutation::Create, "pid"),
+        Operation::new(Mutation::Sync, "db"),
+    );
+    let start = [sync.clone(), create.clone()];
+    let points = crash_points(&[create, sync.clone(), sync.clone()], &start);
+    assert_eq!(points, [Breakpoint::new(sync, 1)]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use fencepost_nemesis::layer::control::Control;
 use fencepost_reports::suite::{CrashPoint, ProofKind};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use procfs::process::Process;
 use tokio::time::sleep;
 
 use super::stage::Stage;
@@ -46,6 +47,18 @@ impl Drop for Disk {
     fn drop(&mut self) {
         let _ = self.ask(&Request::Resume);
     }
+}
+
+/// Whether a process has been sent SIGSTOP. A thread that waits for its disk does not stop yet.
+fn is_stopping(pid: i32) -> bool {
+    let tasks = Process::new(pid).and_then(|process| process.tasks());
+    let mut threads = tasks
+        .into_iter()
+        .flatten()
+        .flatten()
+        .flat_map(|task| task.status());
+    let stop_bit = 1 << (Signal::SIGSTOP as i32 - 1);
+    threads.any(|thread| thread.state.starts_with('T') || thread.shdpnd & stop_bit != 0)
 }
 
 #[derive(Clone, Copy)]
@@ -121,16 +134,14 @@ impl Stage {
     /// The operations with which a server starts. They end at its last creation, rename or removal,
     /// because the writes and syncs after that already store what it has missed.
     async fn record_start(self: &Arc<Self>, aim: Aim) -> Result<Vec<Operation>, Stop> {
-        let pass = self
-            .pass(
-                Aim {
-                    phase: Phase::Start,
-                    ..aim
-                },
-                None,
-            )
+        let node = self.bind_again(aim).await?;
+        let disk = self.disk_of(node)?;
+        self.begin((ServerFault::Kill, Role::Node(node)), &[node])
             .await?;
-        let mut operations = pass.recording.operations;
+        disk.ask(&Request::Arm(None))?;
+        self.end_fault(Role::Same).await?;
+        self.await_recovery().await?;
+        let mut operations = disk.ask(&Request::Resume)?.operations;
         let is_structural = |op: &Operation| !matches!(op.kind, Mutation::Write | Mutation::Sync);
         operations.truncate(
             operations
@@ -141,6 +152,12 @@ impl Stage {
         Ok(operations)
     }
 
+    fn disk_of(&self, node: usize) -> Result<Disk, Stop> {
+        let control = self.env.nodes[node].data_dir().map(Control::open);
+        let disk = control.and_then(Result::ok).map(Disk);
+        disk.ok_or(Stop::Missing(format!("server {node} has no FUSE disk")))
+    }
+
     /// Puts a server through the phase once. `point` has the number of the crash point.
     async fn pass(
         self: &Arc<Self>,
@@ -148,15 +165,18 @@ impl Stage {
         point: Option<(usize, &Breakpoint)>,
     ) -> Result<Pass, Stop> {
         let (began, node) = (now(), self.bind_again(aim).await?);
-        let control = self.env.nodes[node]
-            .data_dir()
-            .and_then(|dir| Control::open(dir).ok());
-        let disk = Disk(control.ok_or(Stop::Missing(format!("server {node} has no FUSE disk")))?);
+        let disk = self.disk_of(node)?;
         if aim.fault == ServerFault::PowerCut {
             self.track_writes(&[node]).await?;
         }
         let burst = Arc::new(Burst::for_phase(aim.phase));
         self.prepare_phase(aim.phase, node, &burst).await?;
+        // An election has few disk operations, which the clients' writes would renumber.
+        let mut no_tries = None;
+        if aim.phase == Phase::Takeover {
+            no_tries = Some(self.tries.write().await);
+            sleep(2 * RUN_AHEAD).await;
+        }
         disk.ask(&Request::Arm(point.map(|(_, point)| point.clone())))?;
         self.begin_phase(aim.phase).await?;
         let operations = || disk.ask(&Request::Poll).map(|seen| seen.count);
@@ -164,6 +184,7 @@ impl Stage {
             ended = self.run_phase(aim.phase, node, &burst, operations) => ended.map(|()| false)?,
             frozen = disk.until_frozen() => frozen.map(|()| true)?,
         };
+        drop(no_tries);
         let mut recording;
         if let Some((number, _)) = point.filter(|_| is_frozen) {
             sleep(RUN_AHEAD).await;
@@ -205,7 +226,12 @@ impl Stage {
         // A process cannot exit or stop while it waits for its disk, so the fault needs the thaw.
         let thaw = async {
             if !aim.fault.kills() {
-                sleep(RUN_AHEAD).await;
+                // If the thaw came any later, the pause would give up waiting and resume the server
+                // for a moment.
+                let is_due = || self.env.nodes[node].pids().into_iter().any(is_stopping);
+                while aim.fault == ServerFault::Pause && !is_due() && frozen.elapsed() < SLACK {
+                    sleep(POLL / 10).await;
+                }
                 return disk.ask(&Request::Resume);
             }
             while !self.env.down.lock().contains(&(node as u32)) {

@@ -68,6 +68,7 @@ impl ServerCase {
             prefix: driver.prefix.clone(),
             seed,
             transition: Default::default(),
+            tries: Default::default(),
             locks: Mutex::default(),
             faults: Mutex::default(),
             log_sizes: Mutex::new(vec![Vec::new(); servers.nodes]),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_nemesis::Nemesis;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, SetOnce};
+use tokio::sync::{Notify, RwLock, SetOnce};
 use tokio_util::sync::CancellationToken;
 
 use super::cast::{Cast, Lease, RIVAL};
@@ -33,6 +33,8 @@ pub(super) struct Stage {
     pub seed: u64,
     /// Notified when a fault is about to begin or end.
     pub transition: Notify,
+    /// No client tries a lock while this is held for writing.
+    pub tries: RwLock<()>,
     pub locks: Mutex<Locks>,
     pub faults: Mutex<Faults>,
     /// The size of each node's log at the moments when it had grown.
@@ -136,6 +138,7 @@ impl Stage {
 
     /// Has a free client of this worker try a lock, without waiting for it.
     pub(super) async fn try_lock(&self, worker: usize, key: &Arc<str>, lease: Lease) -> Attempt {
+        drop(self.tries.read().await);
         let ttl = self.cast.ttl(worker, lease);
         // Calls that a fault blocks must not use up the worker's clients.
         let choose = move |driver: &Driver, key: &str| {
