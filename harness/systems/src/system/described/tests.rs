@@ -45,7 +45,7 @@ fn a_hook_can_be_an_http_request() {
         ("leader = { http = 'status' }", "must be a path"),
         (
             "leader = { http = '/', run = ['true'] }",
-            "both `run` and `http`",
+            "has `run` and `http`",
         ),
         ("leader = { run = ['true'], body = 'x' }", "set `http` too"),
         ("resume = { http = '/resume' }", "must be a command"),
@@ -341,7 +341,7 @@ fn maintenance_hooks_are_added_to_the_inherited_ones() {
     let system = made(&file("compact = ['true']\nback-up.http = '/save'"), "{}").unwrap();
     assert_eq!(system.maintenance(), ["back-up", "compact", "defragment"]);
     for (hook, expected) in [
-        ("Back_up = ['true']", "3:1: a hook is named"),
+        ("Back_up = ['true']", "3:1: invalid hook name"),
         ("save = ['{adr}']", "3:10: unknown placeholder"),
         ("save = []", "3:8: the command is empty"),
     ] {
