@@ -152,8 +152,9 @@ impl<'a> Page<'a> {
         let was_overloaded = candidates.iter().any(|candidate| {
             candidate.load_was_overloaded || candidate.tests.iter().any(|test| test.was_overloaded)
         });
-        let headline = if was_overloaded {
-            "The machine was overloaded, so this review reaches no conclusion".into()
+        let has_grade = cells.iter().flatten().any(|c| c.grade != Grade::NotTested);
+        let headline = if was_overloaded && has_grade {
+            "The machine was overloaded, so this review does not compare the candidates".into()
         } else {
             headline(&named)
         };
@@ -339,6 +340,6 @@ const LEGEND: [&str; 4] = [
     "A cell with a count depends on a race inside the service. It was tried several times, and the worst try gives its grade. A safe cell is evidence and not a proof.",
 ];
 
-const OVERLOAD: &str = "Other programs kept the processors busy during this review. The page omits the times and the failures that this can explain, and shows only violations that no delay can cause. Run it again on an idle machine.";
+const OVERLOAD: &str = "Other programs kept the processors busy during this review. The page omits the latencies, outages and stuck locks that this can explain. The remaining grades hold, because no delay can cause a safety violation. Run it again on an idle machine.";
 
 const LOAD: &str = "Each candidate ran the scenario \"healthy\" without faults, while no other candidate ran. A † marks a run that did not reach its target rate, so the machine or the service was overloaded.";

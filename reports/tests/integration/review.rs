@@ -118,7 +118,13 @@ fn an_overloaded_machine_excuses_a_stuck_lock_but_no_safety_violation() {
             std::fs::write(folder.path().join("1").join(review::OVERLOAD_FILE), "{}").unwrap();
         }
         let (cell, overview) = pause_row(folder.path(), &[run]);
-        assert_eq!(overview.headline.contains("overloaded"), is_overloaded);
+        let page = std::fs::read_to_string(folder.path().join("review.md")).unwrap();
+        assert_eq!(page.contains("kept the processors busy"), is_overloaded);
+        let has_grade = !cell.starts_with('?');
+        assert_eq!(
+            overview.headline.contains("overloaded"),
+            is_overloaded && has_grade
+        );
         cell
     };
     assert!(cell("freed-in-time", false).starts_with("! Failed"));

@@ -92,18 +92,27 @@ impl<'a> Cell<'a> {
             .filter(|cell| cell.case_id() == decisive.case_id());
         let grades = Vec::from_iter(alike.map(|cell| cell.grade));
         let count = |limit| grades.iter().filter(|grade| **grade < limit).count();
-        let untested = tries.iter().filter(|cell| cell.grade == Grade::NotTested);
-        let untested = untested.filter(|cell| cell.case_id() != decisive.case_id());
-        let gap = |cell: &Cell| format!("{} was not tested: {}.", cell.case_id(), cell.answers[0]);
-        let gaps = Vec::from_iter(untested.map(gap));
+        let others = tries
+            .iter()
+            .filter(|cell| cell.case_id() != decisive.case_id());
+        let others = Vec::from_iter(others.map(Cell::summary));
         let mut cell = tries.swap_remove(worst.unwrap_or(0));
         cell.tries = (count(Grade::Safe), count(Grade::NotTested));
-        cell.evidence.extend(gaps);
+        cell.evidence.extend(others);
         cell
     }
 
     fn case_id(&self) -> &str {
         self.source.map_or("", |(_, case)| &case.id)
+    }
+
+    /// The sentence for a case of the row that has not decided the grade.
+    fn summary(&self) -> String {
+        let (case, answers) = (self.case_id(), self.answers.join(". "));
+        format!(
+            "The row also has the case {case} ({}): {answers}.",
+            self.grade.label()
+        )
     }
 
     fn of_try(event: Event, test: &Test, case: &CaseResult) -> Cell<'a> {
@@ -185,7 +194,7 @@ impl<'a> Cell<'a> {
         let reason = violation.and_then(|(_, reason)| reason).or(explanation);
         evidence.extend(reason.map(|text| format!("Violation: {}.", with_lock_alias(&text))));
         evidence.extend(store_evidence(record.late));
-        evidence.extend(failed_checks(record));
+        evidence.extend(failed_checks(record).filter(|_| !was_overloaded));
         let unavailable = fault.and_then(|step| unavailable(event, step, record));
         Cell {
             grade,
