@@ -211,10 +211,9 @@ impl Run {
     }
 
     fn read_logs(&self, folder: &Path) -> Vec<Log> {
-        let steps = self.story.iter().flat_map(|t| &t.steps).map(|s| s.time);
-        match (steps.clone().min(), steps.max()) {
-            (Some(from), Some(to)) => logs::between(folder, &self.facts.started, from, to),
-            _ => Vec::new(),
+        match self.trace_span() {
+            Some((from, to)) => logs::between(folder, &self.facts.started, from, to),
+            None => Vec::new(),
         }
     }
 

@@ -73,6 +73,12 @@ impl Run {
         Some(&self.verdicts.as_ref()?.told()?.result.details)
     }
 
+    /// The earliest and latest times in the violation's trace.
+    pub(crate) fn trace_span(&self) -> Option<(i64, i64)> {
+        let times = self.story.as_ref()?.steps.iter().map(|step| step.time);
+        times.clone().min().zip(times.max())
+    }
+
     /// For how long each lock of an election had two leaders, or none.
     pub(crate) fn leadership(&self) -> Vec<&Leadership> {
         let checks = self.verdicts.iter().flat_map(|verdicts| &verdicts.checks);

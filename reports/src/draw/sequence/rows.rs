@@ -6,6 +6,7 @@ use fencepost_checker::verdict::{Culprit, Role};
 use fencepost_history::{FaultKind, Refusal};
 
 use super::model::{Client, Hold, Place, Row, Sequence, Tone, Weight, What};
+use super::requests;
 use crate::read::Run;
 use crate::read::scan::excerpt::{Act, Answer};
 use crate::words::{about, clip, targets};
@@ -151,15 +152,7 @@ impl Excerpt<'_> {
     }
 
     fn hold(&self, g: &Grant) -> Option<Hold> {
-        Some(Hold {
-            client: self.client(g.process, None)?,
-            from: g.ok,
-            until: Some(g.certain_until()).filter(|time| *time < i64::MAX),
-            believed: g.end.map_or(g.believed.time, |(_, at)| at.time),
-            fence: g.fence,
-            lock: g.name.clone(),
-            is_exclusive: g.mode == fencepost_history::Mode::Exclusive,
-        })
+        Some(requests::hold(self.client(g.process, None)?, g))
     }
 
     fn act(&self, act: &Act, client: usize, rows: &mut Vec<Row>) {
@@ -324,13 +317,7 @@ impl Excerpt<'_> {
         let expiry = g
             .earliest_expiry()
             .filter(|time| g.release.is_none_or(|r| *time < r.time))?;
-        let after = self
-            .run
-            .story
-            .iter()
-            .flat_map(|t| &t.steps)
-            .map(|s| s.time)
-            .max()?;
+        let (_, after) = self.run.trace_span()?;
         (expiry <= after).then(|| Row {
             at: Stamp {
                 index: g.ok.index,
@@ -360,8 +347,7 @@ impl Excerpt<'_> {
         let Some((from, to)) = fault.span() else {
             return;
         };
-        let steps = self.run.story.iter().flat_map(|t| &t.steps).map(|s| s.time);
-        let (Some(begin), Some(end)) = (steps.clone().min(), steps.max()) else {
+        let Some((begin, end)) = self.run.trace_span() else {
             return;
         };
         if from.time > end || to.is_some_and(|t| t.time < begin) {

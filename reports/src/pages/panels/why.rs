@@ -33,8 +33,7 @@ struct Body<'a> {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    let steps = || run.story.iter().flat_map(|t| &t.steps).map(|s| s.time);
-    let (Some(from), Some(to)) = (steps().min(), steps().max()) else {
+    let Some((from, to)) = run.trace_span() else {
         return Ok(None);
     };
     let last = run.scan.last;

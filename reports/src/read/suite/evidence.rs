@@ -191,14 +191,15 @@ impl Evidence {
         Some(self.gap.clone().unwrap_or(unexplained))
     }
 
+    /// The steps that had begun by this time.
+    fn begun_by(&self, time: i64) -> impl Iterator<Item = &Step> {
+        let has_begun = move |step: &&Step| step.began.is_some_and(|began| began <= time);
+        self.steps.iter().filter(has_begun)
+    }
+
     /// The trigger of a failure at this time. A later action can have played no part in it.
     pub fn trigger_at(&self, time: i64) -> Trigger {
-        let has_begun = |step: &&Step| step.began.is_some_and(|began| began <= time);
-        let triggers = self
-            .steps
-            .iter()
-            .filter(has_begun)
-            .filter_map(|step| step.trigger);
+        let triggers = self.begun_by(time).filter_map(|step| step.trigger);
         let of_stall = self.stall_is_fault.then_some(Trigger::Fault);
         (triggers.chain(of_stall).max()).unwrap_or(Trigger::OrdinaryUse)
     }
@@ -212,14 +213,8 @@ impl Evidence {
 
     /// The distinct kinds of fault that had been injected into the servers by this time.
     pub fn faults_at(&self, time: i64) -> Vec<&str> {
-        let has_begun = |step: &&Step| step.began.is_some_and(|began| began <= time);
         let mut kinds = Vec::new();
-        for kind in self
-            .steps
-            .iter()
-            .filter(has_begun)
-            .filter_map(|step| step.fault.as_deref())
-        {
+        for kind in self.begun_by(time).filter_map(|step| step.fault.as_deref()) {
             if !kinds.contains(&kind) {
                 kinds.push(kind);
             }
