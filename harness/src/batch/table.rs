@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use comfy_table::{Cell, ContentArrangement, LineStyle, Table};
+use comfy_table::{Cell, ContentArrangement, LineStyle, Table, TableStyle};
 use fencepost_checker::checks::LOST_UPDATE;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
@@ -207,16 +207,22 @@ pub fn line(row: &Row) -> String {
     }
 }
 
+/// An empty table that wraps the text of its cells to fit its width.
+pub(crate) fn wrapping(style: TableStyle) -> Table {
+    let mut table = Table::new();
+    table
+        .load_style(style)
+        .set_content_arrangement(ContentArrangement::Dynamic);
+    table
+}
+
 /// Builds a table that is at most as wide as the terminal.
 pub fn plain<'a>(
     header: impl IntoIterator<Item = &'a str>,
     rows: impl IntoIterator<Item = Vec<String>>,
 ) -> Table {
-    let mut table = Table::new();
-    table
-        .load_style(UTF8_HORIZONTAL_ONLY.row_separator(LineStyle::none()))
-        .set_content_arrangement(ContentArrangement::Dynamic)
-        .set_header(header);
+    let mut table = wrapping(UTF8_HORIZONTAL_ONLY.row_separator(LineStyle::none()));
+    table.set_header(header);
     if table.width().is_none() {
         table.set_width(REDIRECTED_WIDTH);
     }

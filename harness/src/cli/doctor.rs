@@ -2,11 +2,12 @@
 
 use std::process::ExitCode;
 
+use comfy_table::Table;
 use comfy_table::presets::{NOTHING, UTF8_HORIZONTAL_ONLY};
-use comfy_table::{ContentArrangement, Table};
 
 use super::manual::DEFAULT_WIDTH;
 use super::process::block_on;
+use crate::batch::table::wrapping;
 use crate::doctor::{self, Finding};
 use crate::out::raw;
 
@@ -43,11 +44,8 @@ fn mark(finding: &Finding) -> &'static str {
 
 /// Lays out the findings in five columns that fill the terminal's width.
 fn table(findings: &[Finding]) -> Table {
-    let mut table = Table::new();
-    table
-        .load_style(UTF8_HORIZONTAL_ONLY)
-        .set_content_arrangement(ContentArrangement::Dynamic)
-        .set_header(["", "requirement", "status", "needed for", "how to fix"]);
+    let mut table = wrapping(UTF8_HORIZONTAL_ONLY);
+    table.set_header(["", "requirement", "status", "needed for", "how to fix"]);
     for f in findings {
         table.add_row([mark(f), &f.name, &f.detail, &f.needed_for, &f.fix]);
     }
@@ -56,11 +54,8 @@ fn table(findings: &[Finding]) -> Table {
 
 /// Formats the findings for a pipe, in one text column so that paths and commands are not split.
 fn list(findings: &[Finding]) -> String {
-    let mut table = Table::new();
-    table
-        .load_style(NOTHING)
-        .set_content_arrangement(ContentArrangement::Dynamic)
-        .set_width(DEFAULT_WIDTH);
+    let mut table = wrapping(NOTHING);
+    table.set_width(DEFAULT_WIDTH);
     for f in findings {
         let mut text = format!("{}\nneeded for: {}", f.detail, f.needed_for);
         if !f.fix.is_empty() {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use comfy_table::ColumnConstraint;
 use comfy_table::presets::NOTHING;
-use comfy_table::{ColumnConstraint, ContentArrangement, Table};
 use fencepost_checker::checks::CHECKS;
 use fencepost_checker::{MODELS, ModelEntry, exit};
 use fencepost_nemesis::registry::FAULTS;
@@ -14,6 +14,7 @@ use fencepost_workloads::stores::STORES;
 
 use super::manual::PAGES;
 use super::process::fail;
+use crate::batch::table::wrapping;
 use crate::out::raw;
 use crate::scenario::{self, Purpose, builtins};
 use crate::system;
@@ -191,10 +192,7 @@ fn all_kinds(scenarios: Rows) -> [(Kind, &'static str, Rows); 9] {
 }
 
 fn print_section(title: &str, rows: &Rows) {
-    let mut table = Table::new();
-    table
-        .load_style(NOTHING)
-        .set_content_arrangement(ContentArrangement::Dynamic);
+    let mut table = wrapping(NOTHING);
     for (name, about) in rows {
         table.add_row([&format!("  {name}"), about]);
     }

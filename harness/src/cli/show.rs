@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use comfy_table::{ContentArrangement, LineStyle, Table};
+use comfy_table::{LineStyle, Table};
 use fencepost_checker::exit;
 use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::{Expected, VerdictFile};
@@ -160,10 +160,7 @@ pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
 }
 
 fn verdicts(file: &VerdictFile, digest: &Digest) -> Table {
-    let mut table = Table::new();
-    table
-        .load_style(UTF8_HORIZONTAL_ONLY.row_separator(LineStyle::none()))
-        .set_content_arrangement(ContentArrangement::Dynamic);
+    let mut table = table::wrapping(UTF8_HORIZONTAL_ONLY.row_separator(LineStyle::none()));
     table.set_header(["check", "verdict", "expected", "", "reason"]);
     for (name, c) in &file.checks {
         let met = match c.expected {

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use comfy_table::Table;
 use comfy_table::presets::NOTHING;
-use comfy_table::{ContentArrangement, Table};
 use fencepost_checker::exit;
 use fencepost_run::bench::{Outcome, Plan, Work, drive};
 use serde_json::{Value, json};
@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use self::service::Service;
 use super::process::{block_on, fail};
 use super::run;
+use crate::batch::table::wrapping;
 use crate::host::{self, HostKind};
 use crate::out::raw;
 use crate::system::Params;
@@ -206,20 +207,17 @@ fn round(value: f64) -> f64 {
 }
 
 fn table(cases: &[Value]) -> Table {
-    let mut table = Table::new();
-    table
-        .load_style(NOTHING)
-        .set_content_arrangement(ContentArrangement::Dynamic)
-        .set_header([
-            "locks",
-            "clients",
-            "service",
-            "cycles/s",
-            "p50 ms",
-            "p99 ms",
-            "the first does",
-            "failures",
-        ]);
+    let mut table = wrapping(NOTHING);
+    table.set_header([
+        "locks",
+        "clients",
+        "service",
+        "cycles/s",
+        "p50 ms",
+        "p99 ms",
+        "the first does",
+        "failures",
+    ]);
     let text = |value: &Value| match value {
         Value::String(text) => text.clone(),
         Value::Array(each) => {
