@@ -1,6 +1,5 @@
 //! PostgreSQL. A lock has no lease: it ends with the connection that took it.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,8 +11,8 @@ use tokio_postgres::Config;
 
 use super::api::{ServerInfo, cause, password};
 use super::{
-    Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
-    until_ready,
+    Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, addr, client_params,
+    servers, until_ready,
 };
 use crate::host::{Host, NodeSpec, Prepare, RunAs, Site};
 
@@ -42,10 +41,6 @@ fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
     let mut made: Postgres = super::params("postgres", params)?;
     made.password = password(&mut client);
     Ok(Box::new(Postgres { client, ..made }))
-}
-
-fn addr(site: &Site) -> SocketAddr {
-    (site.node_addr(0), PORT).into()
 }
 
 #[async_trait]
@@ -117,10 +112,7 @@ impl System for Postgres {
     fn client(&self, site: &Site) -> SystemConf {
         SystemConf {
             name: "postgres".into(),
-            endpoints: vec![Endpoint {
-                name: "postgres-0".into(),
-                addr: addr(site).to_string(),
-            }],
+            endpoints: servers("postgres", 1, site, PORT),
             params: self.client.clone(),
         }
     }
@@ -141,7 +133,7 @@ impl System for Postgres {
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
-        let (addr, mut config) = (addr(host.site()), Config::new());
+        let (addr, mut config) = (addr(host.site(), 0, PORT), Config::new());
         config.host(addr.ip().to_string()).port(addr.port());
         config.user("postgres");
         if let Some(password) = &self.password {
