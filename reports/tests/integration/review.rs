@@ -1,5 +1,6 @@
 //! The page of a design review, made from saved results.
 
+use fencepost_checker::checks;
 use fencepost_history::run::Facts;
 use fencepost_reports::review;
 use fencepost_reports::suite::{
@@ -68,9 +69,9 @@ fn save_try(folder: &std::path::Path, run: &str, violated: &[&str]) -> serde_jso
     save(EVIDENCE_FILE, json!({"steps": [step]}));
     let mut case = CaseResult::new(CASE, String::new(), SERVICE);
     (case.status, case.folder) = (CaseStatus::Passed, Some("case".into()));
-    if violated.contains(&"freed-in-time") {
+    if let [check @ ("freed-in-time" | checks::SERVERS_RUN_ON)] = violated {
         case.status = CaseStatus::Failed;
-        case.failure = Some(Failure::new("freed-in-time", SERVICE, String::new(), 3));
+        case.failure = Some(Failure::new(check, SERVICE, String::new(), 3));
     }
     let mut results = Results::new(Vec::new(), lock);
     results.cases.push(case);
@@ -110,7 +111,7 @@ fn a_race_is_tried_again_and_its_worst_try_gives_the_grade() {
 }
 
 #[test]
-fn an_overloaded_machine_excuses_a_stuck_lock_but_no_safety_violation() {
+fn an_overloaded_machine_excuses_a_stuck_lock_but_no_safety_violation_or_crash() {
     let cell = |check: &str, is_overloaded: bool| {
         let folder = tempfile::tempdir().unwrap();
         let run = save_try(folder.path(), "1", &[check]);
@@ -130,4 +131,5 @@ fn an_overloaded_machine_excuses_a_stuck_lock_but_no_safety_violation() {
     assert!(cell("freed-in-time", false).starts_with("! Failed"));
     assert_eq!(cell("freed-in-time", true), "? Not tested");
     assert!(cell("fence-monotonic", true).starts_with("✗ Unsafe"));
+    assert!(cell(checks::SERVERS_RUN_ON, true).starts_with("! Failed"));
 }

@@ -164,7 +164,7 @@ impl<'a> Cell<'a> {
                 let (grade, data) = data(record.late, lock.fence, tokens_rise);
                 (grade, vec![*holders, data])
             }
-            (None, Some(_)) if was_overloaded => {
+            (None, Some(failure)) if was_overloaded && !failure.is_crash() => {
                 return Cell::not_tested(event, "the machine was overloaded");
             }
             (None, Some(failure)) if failed_before => {

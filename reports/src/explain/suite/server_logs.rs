@@ -6,7 +6,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use fencepost_checker::checks;
 use fencepost_history::printable;
 
 use super::aliases::with_lock_alias;
@@ -69,7 +68,7 @@ fn choose<'a>(
         .find(|line| line.lock.is_some() && line.lock == failure.lock);
     let start = first.map_or(0, |line| line.invoked.unwrap_or(line.time));
     // The explanation of a crash quotes its dump.
-    let is_crash = failure.check == checks::SERVERS_RUN_ON && failure.symptom.is_none();
+    let is_crash = failure.is_crash();
     let end = failure
         .time
         .saturating_add(if is_crash { -LAST_BURST } else { LATENESS });

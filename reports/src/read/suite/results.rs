@@ -2,8 +2,8 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use fencepost_checker::exit;
 use fencepost_checker::verdict::Symptom;
+use fencepost_checker::{checks, exit};
 use fencepost_history::run::Facts;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
@@ -237,6 +237,13 @@ impl Failure {
             unpromised: None,
             hang: None,
         }
+    }
+
+    /// Whether a server or the client under test has exited by itself. No delay can cause that.
+    pub fn is_crash(&self) -> bool {
+        let is_exit =
+            self.check == checks::SERVERS_RUN_ON && self.symptom != Some(Symptom::NoRecovery);
+        is_exit || self.check == CLIENT_CRASH
     }
 }
 

@@ -10,9 +10,8 @@
 //! | an error or an unknown outcome | an overload | It runs again alone, and that attempt decides. |
 //! | a gap in its evidence | | It runs again, and after the last attempt it is not reached. |
 
-use fencepost_checker::verdict::Symptom;
 use fencepost_checker::{checks, exit};
-use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus, Failure, Repeats, Results};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Repeats, Results};
 
 use super::known::KnownFindings;
 
@@ -35,11 +34,8 @@ pub(in crate::suite) fn is_safety(check: &str) -> bool {
 
 /// Whether a case has failed with a safety violation or a crash.
 pub(in crate::suite) fn is_proof(result: &CaseResult) -> bool {
-    result.failure.as_ref().is_some_and(|failure| {
-        let is_exit =
-            failure.check == checks::SERVERS_RUN_ON && failure.symptom != Some(Symptom::NoRecovery);
-        is_safety(&failure.check) || failure.check == CLIENT_CRASH || is_exit
-    })
+    let failure = result.failure.as_ref();
+    failure.is_some_and(|failure| is_safety(&failure.check) || failure.is_crash())
 }
 
 /// What else ran during an attempt. The variants are ordered from most to least reproducible.
