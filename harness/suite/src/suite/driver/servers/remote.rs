@@ -182,32 +182,34 @@ impl Remote {
     /// Replaces the lock's value in the reference store, as a holder that has just read it would.
     pub(super) async fn write(&self, held: &Held) {
         let value = Item::str(&format!("{}-{:08x}", held.actor, rand::random::<u32>()));
-        let (written, prev) = (value.clone(), self.values.lock().get(&held.key).cloned());
-        let write = move |hold| {
+        let write = self.write_of(held, value.clone(), None);
+        if !matches!(self.under(held, write).await, None | Some(Answer::Fail(_))) {
+            self.values.lock().insert(held.key.clone(), value);
+        }
+    }
+
+    /// The operation that replaces the last value of this lock.
+    fn write_of(
+        &self,
+        held: &Held,
+        value: Item,
+        stop_at: Option<&'static str>,
+    ) -> impl Fn(Hold) -> Op + Send + use<> {
+        let prev = self.values.lock().get(&held.key).cloned();
+        move |hold| {
             Op::Write(Write {
                 hold,
                 value: value.clone(),
                 prev: prev.clone(),
-                stop_at: None,
+                stop_at: stop_at.map(Into::into),
             })
-        };
-        if !matches!(self.under(held, write).await, None | Some(Answer::Fail(_))) {
-            self.values.lock().insert(held.key.clone(), written);
         }
     }
 
     /// Has a holder begin a write that stops just before the store, like one that is delayed on its
     /// way. A worker begins no write after it has lost its lock, so only such a write can be late.
     pub(super) async fn begin_slow_write(&self, held: &Held) {
-        let (value, prev) = (slow_value(held), self.values.lock().get(&held.key).cloned());
-        let write = move |hold| {
-            Op::Write(Write {
-                hold,
-                value,
-                prev,
-                stop_at: Some(BEFORE_STORE_WRITE.into()),
-            })
-        };
+        let write = self.write_of(held, slow_value(held), Some(BEFORE_STORE_WRITE));
         let Held { actor, key } = held.clone();
         self.with(move |driver| drop(driver.start_under_grant(actor, &key, write)))
             .await;
