@@ -30,11 +30,10 @@ impl Stage {
     pub(super) async fn audit(self: &Arc<Self>) -> Result<Proved, Stop> {
         self.locks.lock().is_audited = true;
         self.find_leader().await;
-        let freed = self.audit_released().await?;
-        let abandoned = self.locks.lock().abandoned.clone();
-        try_join_all(abandoned.iter().map(|key| self.compare_servers(key))).await?;
-        self.locks.lock().is_quiet = false;
+        let freed = self.audit_free().await;
+        // A stuck lock must not hide a second holder, so the held locks are tried in either case.
         let mut refusals = self.audit_held().await;
+        let freed = freed?;
         // A lock that ends with its connection may not have survived the faults.
         if refusals == 0 {
             self.add_locks().await;
@@ -47,6 +46,15 @@ impl Stage {
             "{refusals} tries of held locks were refused, and {freed} released locks were granted"
         );
         Ok(Proved(ProofKind::Probe, text))
+    }
+
+    /// Checks the locks that nobody should hold, and returns how many released ones were granted.
+    async fn audit_free(&self) -> Result<usize, Stop> {
+        let freed = self.audit_released().await?;
+        let abandoned = self.locks.lock().abandoned.clone();
+        try_join_all(abandoned.iter().map(|key| self.compare_servers(key))).await?;
+        self.locks.lock().is_quiet = false;
+        Ok(freed)
     }
 
     pub(super) fn at_once(&self) -> usize {
