@@ -177,6 +177,7 @@ impl Engine {
                 done,
             } => {
                 if replica.raft().offer(from, term, &snapshot.meta) {
+                    tracing::info!(group = self.parts.group, from, "received a snapshot");
                     self.save(move |file| {
                         let Snapshot { meta, snapshot } = snapshot;
                         let machine = Machine::from_bytes(&snapshot).map_err(io::Error::other)?;

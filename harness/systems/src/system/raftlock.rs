@@ -133,6 +133,14 @@ impl System for Raftlock {
         Params::from_iter(settings.map(|(name, value)| (name.into(), value.into())))
     }
 
+    fn server_info(&self, _node: usize) -> super::ServerInfo {
+        super::ServerInfo {
+            retained_writes: 200,
+            snapshot_message: Some("received a snapshot".into()),
+            ..Default::default()
+        }
+    }
+
     fn parameters(&self) -> Vec<String> {
         super::api::field_names(self)
     }
