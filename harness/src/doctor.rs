@@ -162,7 +162,7 @@ fn docker_workers() -> Finding {
     )
 }
 
-/// The servers that the local host would start from PATH.
+/// Checks for each server program whether it is on PATH, as a run on the local host requires.
 fn servers() -> Vec<Finding> {
     let mut seen: Vec<&str> = Vec::new();
     let mut all = Vec::new();
@@ -181,7 +181,7 @@ fn servers() -> Vec<Finding> {
     all
 }
 
-/// One finding for each built-in system that a file defines.
+/// Checks the programs of each built-in system that is defined in a system file, such as `s3`.
 fn systems_in_files() -> Vec<Finding> {
     let examine = |name: &str| {
         let system = system::open(name, Params::new()).ok()?;

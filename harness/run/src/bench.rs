@@ -40,7 +40,7 @@ pub struct Plan {
     pub length: Duration,
 }
 
-/// Longest wait for a contended lock.
+/// How long an acquire may wait for a contended lock.
 const WAIT: Duration = Duration::from_secs(30);
 /// How long a client waits after a failure before it retries.
 const AGAIN: Duration = Duration::from_millis(5);
@@ -84,7 +84,7 @@ impl Outcome {
         self.why.get_or_insert_with(|| error.to_string());
     }
 
-    /// What went wrong, if anything did.
+    /// The first error, or a hint if no cycle completed. It is `None` if the measurement went well.
     pub fn trouble(&self) -> Option<String> {
         let short = || "no lock cycle completed during the measurement; raise --seconds".to_owned();
         let none = self.cycles == 0 && self.failures == 0;

@@ -10,7 +10,7 @@ use fencepost_reports::row::Row;
 /// The numbers of lost updates and of acknowledged updates in one run.
 type Run = (u64, u64);
 
-/// Returns one line for each kind of run and service version, for the runs that count updates.
+/// Returns a line about lost updates for each scenario, service, version and set of settings.
 pub(crate) fn pooled(rows: &[Row]) -> Vec<String> {
     let mut groups: BTreeMap<String, Vec<Run>> = BTreeMap::new();
     for row in rows.iter().filter(|r| r.is_measured()) {

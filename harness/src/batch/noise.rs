@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 const TOLERATED: f64 = 1.1;
 /// The highest acceptable false-positive rate, over all metrics of a comparison together.
 const WRONG: f64 = 0.01 + 1e-9;
-/// The most runs of one kind that are used from each side (docs/guides/ci.md).
+/// The most old runs, and the most new runs, that are compared in one group (docs/guides/ci.md).
 const MOST: usize = 40;
 /// The lower bound to which measurements are raised, to avoid a division by zero.
 const NOTHING: f64 = 1e-6;
@@ -65,7 +65,7 @@ pub enum Found {
 pub struct Compared {
     pub metric: String,
     pub found: Found,
-    /// The median ratio of new to old cost. Below 1, the new runs are better.
+    /// How many times worse the new runs are, as a median. Below 1, the new runs are better.
     pub times_worse: f64,
     /// The p-value: the probability that noise alone causes at least this difference.
     pub chance: f64,
@@ -108,7 +108,7 @@ impl Compared {
     }
 }
 
-/// The old and the new values of a metric for one kind of run.
+/// The old and the new values of a metric, for one group of comparable runs.
 type Stratum = (Vec<f64>, Vec<f64>);
 
 /// How many leading parts of [`Planned::kind`] must be equal for an old and a new run to be
@@ -188,7 +188,7 @@ pub fn compare(before: &[Row], now: &[Row], either: bool) -> Vec<Compared> {
     measured.into_iter().map(one).collect()
 }
 
-/// Compares with several earlier batches. A metric is worse only if it is worse than in each.
+/// Compares with several earlier batches. A metric counts as worse only if it is worse than in all.
 pub(crate) fn against(sessions: &[Vec<Row>], now: &[Row]) -> Vec<Compared> {
     let mut mildest: Vec<Compared> = Vec::new();
     for c in sessions
@@ -271,7 +271,7 @@ pub fn by_count(strata: &[Stratum]) -> f64 {
     )
 }
 
-/// The probability that the statistic, summed over the strata, is at least the observed sum.
+/// The probability that `seen`, summed over all groups of runs, is by chance at least as high.
 fn tail(
     strata: &[Stratum],
     seen: impl Fn(&Stratum) -> usize,
@@ -284,7 +284,7 @@ fn tail(
     all[seen..].iter().sum()
 }
 
-/// The median of new / old, over all pairs within each stratum.
+/// The median ratio of a new value to an old one, over all such pairs within each group of runs.
 fn times_worse(strata: &[Stratum]) -> f64 {
     let pairs = strata
         .iter()

@@ -12,7 +12,7 @@ use crate::outputs::file_name;
 use crate::passwords;
 use crate::scenario::{Scenario, Workload, longest};
 
-/// Plans one run of a scenario with its own service and load. `found_by` is how the user named it.
+/// Plans one run of a scenario, without overrides. `found_by` is its name or path, as given.
 pub fn planned(s: &Scenario, found_by: &str, seed: u64) -> Planned {
     let ttl = s.ttl();
     let load = longest(&s.load.duration, ttl) + longest(&s.load.calm, ttl);

@@ -19,11 +19,9 @@ use crate::outputs::{self, Claim};
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct File {
     format: u32,
-    /// All planned runs, in order.
     #[serde(default)]
     planned: Vec<Planned>,
     rows: Vec<Row>,
-    /// The comparison with the baseline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     compared: Vec<Compared>,
     /// The earlier harness failures of each run that is being repeated.
@@ -39,7 +37,7 @@ pub struct Results {
     name: &'static str,
     title: String,
     file: File,
-    /// Further options of every `fencepost test` among the runs.
+    /// Extra command-line options for each run that is a `fencepost test`, such as `--known`.
     pub(crate) test_options: Vec<String>,
     /// A lock on the folder, so that a second batch cannot mistake this one's runs for leftovers.
     _lock: Claim,
@@ -79,7 +77,7 @@ fn locked(dir: &Path) -> Result<Claim, String> {
     outputs::claim(dir).map_err(|e| e.to_string())
 }
 
-/// Checks the reports that are written beside the JSON file `name`.
+/// Checks that the reports of the results file `name` would not replace any of the user's files.
 fn check_reports(dir: &Path, name: &str) -> Result<(), String> {
     let mut reports = match name {
         REVIEW_FILE => PAGES.to_vec(),
@@ -172,7 +170,7 @@ impl Results {
         })
     }
 
-    /// Clears away the folders of the runs that must be repeated.
+    /// Prepares to resume: keeps the final results, and clears the folders of the runs to repeat.
     fn take_up(&mut self) -> Result<(), String> {
         let (done, again): (Vec<Row>, Vec<Row>) = std::mem::take(&mut self.file.rows)
             .into_iter()
@@ -225,7 +223,7 @@ impl Results {
         &self.file.rows
     }
 
-    /// The runs that have no row yet.
+    /// The planned runs that have no result yet.
     pub fn left(&self) -> Vec<Planned> {
         let done = |p: &Planned| self.file.rows.iter().any(|r| r.planned.run == p.run);
         self.file
@@ -270,13 +268,13 @@ impl Results {
         &self.file.compared
     }
 
-    /// The exit code of the whole batch, including the comparison.
+    /// The exit code of the whole batch, which includes the comparison with the baseline.
     pub(crate) fn exit_code(&self) -> u8 {
         let worse = self.file.compared.iter().map(Compared::code);
         first([exit_code(&self.file.rows)].into_iter().chain(worse))
     }
 
-    /// Adds a row in the order of the plan, and rewrites all files.
+    /// Adds the result of a run at its place in the plan, and rewrites the results files.
     ///
     /// # Errors
     /// If a file cannot be written.

@@ -19,7 +19,7 @@ pub use crate::quoting::shell;
 
 /// The size limit of each of the summary's five parts, in bytes.
 const PART: usize = 200_000;
-/// The most characters of a reason in a list.
+/// The most characters that the summary shows of a run's reason or of a table cell.
 const REASON: usize = 1000;
 
 pub fn summary(title: &str, dir: &Path, rows: &[Row], compared: &[Compared]) -> String {
@@ -109,7 +109,7 @@ fn bad(rows: &[Row]) -> impl Iterator<Item = &Row> {
         .filter(|r| r.code().is_some_and(|c| c != exit::OK))
 }
 
-/// The summary of one run, with its headings two levels down.
+/// The `summary.md` of one run, with each heading demoted by two levels so that it can be nested.
 fn own_summary(dir: &Path, run: &str) -> String {
     let own = std::fs::read_to_string(dir.join(run).join("summary.md")).unwrap_or_default();
     let demoted = |line: &str| format!("{}{line}\n", if line.starts_with('#') { "##" } else { "" });

@@ -11,7 +11,7 @@ use fencepost_reports::limits::Figures;
 use fencepost_reports::row::{EXCUSED, Row};
 use fencepost_reports::terminal::wrap;
 
-/// Columns of [`Group::cells`].
+/// The column headings for [`Group::cells`].
 pub(crate) const HEADER: [&str; 8] = [
     "scenario",
     "service",
@@ -31,7 +31,7 @@ const REDIRECTED_WIDTH: u16 = 100;
 /// The most seeds that a cell lists.
 const NAMED: usize = 10;
 
-/// Runs that differ by their seed alone.
+/// The results of runs that differ only in their seed.
 pub struct Group<'a>(pub Vec<&'a Row>);
 
 /// Groups the rows, in the order of each group's first run.
@@ -191,7 +191,7 @@ fn label(row: &Row) -> String {
     }
 }
 
-/// One line for a run that has just ended.
+/// Formats the outcome of a run that has just ended as one line.
 pub fn line(row: &Row) -> String {
     let p = &row.planned;
     let said = row.said();

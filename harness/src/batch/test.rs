@@ -17,7 +17,7 @@ pub(crate) const NAME: &str = "test";
 /// The name that stands for `fencepost test --thorough`.
 pub(crate) const THOROUGH: &str = "test-thorough";
 
-/// The approximate duration of a test, in leases. It also extends the batch's timeout.
+/// The approximate duration of `fencepost test`, in leases. It also extends the run's timeout.
 const LEASES: u64 = 30;
 const LEASES_THOROUGH: u64 = 180;
 const LEASES_OF_SERVERS: u64 = 600;
@@ -71,7 +71,7 @@ pub(super) fn progress(dir: &Path) -> usize {
     count("cases") + count("server")
 }
 
-/// The row of a test, or `None` if `dir` has no `test.json`.
+/// The batch's result row for the test in `dir`, or `None` if `dir` has no `test.json`.
 pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
     if !dir.join(RESULTS_FILE).exists() {
         return None;
@@ -195,7 +195,7 @@ pub(super) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
     Some(Row::new(planned, Came::Judged(Outcome::Violated), reason))
 }
 
-/// What `fencepost test` prints for this run of the batch in `batch`, if it is a finished test.
+/// The text that `fencepost test` prints for this run, or `None` if it is not a finished test.
 pub(crate) fn text(planned: &Planned, batch: &Path) -> Option<String> {
     let dir = batch.join(&planned.run);
     Some(suite::text(&dir, &Results::read(&dir).ok()?))

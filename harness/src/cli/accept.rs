@@ -87,7 +87,7 @@ fn accept(args: &Args) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads the results of the test in `dir`, or of all tests if `dir` holds a gate.
+/// Reads the results of the test in `dir`, or of every test if `fencepost ci` wrote `dir`.
 fn tests_in(dir: &Path) -> Result<Vec<Results>, String> {
     let rows = batch::Results::rows_of(&dir.join("ci.json")).unwrap_or_default();
     let folders = rows

@@ -15,17 +15,17 @@ use crate::hunt::{Explorer, to_toml};
 use crate::run::fits::undemand;
 use crate::scenario::{self, Scenario};
 
-/// Tracks which situations the runs have covered, for each combination of scenario, service and
-/// settings.
+/// Tracks which lock states the faults have hit so far, for each combination of scenario, service
+/// and settings.
 #[derive(Default)]
 pub(crate) struct Explored {
     of: BTreeMap<[String; 3], Explorer>,
-    /// The number of rows already processed.
+    /// How many of the batch's results [`learn`](Self::learn) has already processed.
     known: usize,
 }
 
 impl Explored {
-    /// Records the situations covered by the rows that are new since the last call.
+    /// Records the lock states that faults hit, from the results that are new since the last call.
     pub(crate) fn learn(&mut self, rows: &[Row]) {
         for row in &rows[self.known..] {
             if let Some(explorer) = self.of.get_mut(&row.planned.kind()) {
@@ -35,7 +35,7 @@ impl Explored {
         self.known = rows.len();
     }
 
-    /// Returns the explorer for runs of this kind, creating it if necessary.
+    /// Returns the explorer for this run's scenario, service and settings, creating it if needed.
     ///
     /// # Errors
     /// If the scenario does not exist.

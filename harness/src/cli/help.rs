@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use clap::Command;
 
-/// Each heading and its commands. Clap itself can only print one flat list.
+/// The headings of `--help`, each with its commands. Clap itself can only print one flat list.
 const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Test a lock",

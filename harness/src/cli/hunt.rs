@@ -185,7 +185,7 @@ fn found(row: &Row) -> bool {
     row.code() == Some(exit::VIOLATED)
 }
 
-/// A hunt without a finding counts as a pass only if most of its runs passed.
+/// Whether a hunt without a finding counts as a pass. Most of its runs must have passed.
 fn is_conclusive(rows: &[Row]) -> bool {
     let passed = rows.iter().filter(|r| r.code() == Some(exit::OK)).count();
     passed * 2 > rows.len() && !is_over(rows)

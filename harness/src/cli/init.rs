@@ -20,7 +20,7 @@ use super::process::fail;
 /// The path below `templates/init/` and the text of each template.
 const TEMPLATES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/templates.rs"));
 
-/// The folder of the worker and its kit.
+/// The folder into which `fencepost init` writes the worker and its support library (the kit).
 const FOLDER: &str = "lock-test";
 const GATE: &str = "gate.toml";
 const WORKFLOW: &str = ".github/workflows/fencepost.yml";
@@ -94,7 +94,7 @@ impl Toolchain {
             .expect("each language has a toolchain without needs")
     }
 
-    /// The template of the worker with this name, which is a system or `skeleton`.
+    /// The text of the worker template `name`, which is the name of a system or `skeleton`.
     fn source(&self, name: &str) -> Option<&'static str> {
         let (language, _) = self.folders.first()?.split_once('/')?;
         let (_, extension) = self.worker.rsplit_once('.')?;
@@ -196,7 +196,7 @@ fn go_module() -> String {
     path.unwrap_or_default().trim_matches(['"', '`']).into()
 }
 
-/// Appends `runs/` to `.gitignore`, unless that has it.
+/// Appends `runs/` to `.gitignore`, unless the file already lists it.
 fn ignore_runs() -> io::Result<()> {
     let text = fs::read(".gitignore").unwrap_or_default();
     if String::from_utf8_lossy(&text)

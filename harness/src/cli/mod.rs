@@ -106,7 +106,7 @@ fn arguments() -> Result<Vec<OsString>, String> {
     Ok(words)
 }
 
-/// Exits with clap's message, which may repeat an argument.
+/// Exits with clap's error message. Secrets are masked, because the message may quote an argument.
 fn refuse(error: &clap::Error) -> ! {
     let text = error.to_string();
     let shown = process::presentable(&text);

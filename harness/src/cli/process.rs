@@ -11,7 +11,7 @@ pub(crate) fn fail(code: u8, error: impl std::fmt::Display) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// An error without secrets, and without the middle of any long input that it repeats.
+/// Masks the secrets in an error message, and shortens it if it quotes a very long input.
 pub(super) fn presentable(error: &str) -> String {
     let masked = crate::passwords::mask_error(error);
     let words = masked.split(' ').map(|word| without_middle(word, 400));

@@ -155,8 +155,7 @@ fn planned(args: &Args, dir: &Path) -> Result<Vec<Planned>, String> {
     Ok(named(all))
 }
 
-/// Writes the risk map as JSON and HTML. Returns the total number of times that a holder was
-/// paused.
+/// Writes `risk.json` and `risk.html`. Returns how many times a holder was paused in all runs.
 fn map(args: &Args, results: &Results) -> Result<u64, String> {
     let mut map = Map {
         format: 1,

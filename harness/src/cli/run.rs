@@ -225,8 +225,8 @@ fn options(mut args: Args) -> Result<Options, String> {
 }
 
 /// Adapts a scenario to its system. If the servers already run, the scenario moves to their host.
-/// If the system is not the scenario's `own`, requirements that it does not promise are waived and
-/// returned. An invalid system is reported when the run starts.
+/// If the system differs from `own`, which the scenario names, checks that it does not promise are
+/// waived, and notes on them are returned. An invalid system is reported when the run starts.
 fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
     let Ok(system) = s.system.open(s.params.clone()) else {
         return Vec::new();

@@ -111,8 +111,8 @@ fn report_line(dir: &Path) -> Option<String> {
     page.is_file().then(|| format!("Report: {}", near(&page)))
 }
 
-/// Prints many runs: a table, the changes from a baseline, each failure with the command that
-/// repeats it, and last the result. The failures of the runs in `explained` were printed already.
+/// Prints a batch: a table, the changes from a baseline, each failure with the command that repeats
+/// it, and the result. It omits the failures of the runs in `explained`, which were printed before.
 pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
     let rows = results.rows();
     println!("\n{}", table::fitted(&table::of(rows)));
@@ -186,7 +186,7 @@ fn expectation(e: Expected) -> &'static str {
     }
 }
 
-/// The achieved rate, if the run had a load.
+/// Formats the achieved and the target rate of the load, or returns `None` if the run had no load.
 fn load(figures: &Figures, target: f64) -> Option<String> {
     if target <= 0.0 {
         return None;

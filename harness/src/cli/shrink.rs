@@ -42,14 +42,13 @@ pub(crate) struct Args {
     out: Option<PathBuf>,
 }
 
-/// The file for the smallest scenario found.
 const SHRUNK: &str = "shrunk.toml";
 
 /// Why the search ended without a result.
 enum Stop {
     Interrupted,
     Failed(String),
-    /// The violation did not recur. The text has the reason if the runs themselves failed.
+    /// The violation did not recur. The text is the runs' own error if they failed, or else a hint.
     NeverAgain(String),
 }
 
@@ -70,7 +69,7 @@ struct Search<'a> {
     seed: u64,
 }
 
-/// How many runs of a scenario violated the check.
+/// The result of repeating a scenario: it violated the check in `times` out of `of` runs.
 struct Shown {
     times: u64,
     of: u64,
@@ -165,7 +164,7 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     Ok((search, scenario))
 }
 
-/// Claims the folder, unless the search would replace or delete a user's files in it.
+/// Locks the output folder, unless shrinking would replace or delete a user's files in it.
 fn claim(out: &Path) -> Result<Claim, Occupied> {
     let claim = outputs::claim(out)?;
     outputs::check_files(out, &[SHRUNK, "shown"])?;
@@ -174,7 +173,7 @@ fn claim(out: &Path) -> Result<Claim, Occupied> {
 }
 
 impl Search<'_> {
-    /// Prints the smallest scenario found, and how often it violates the check.
+    /// Shrinks the scenario `from`, and prints the result and how often it violates the check.
     async fn shrink(&self, from: &Scenario) -> Result<(), Stop> {
         let end = Instant::now() + self.args.budget;
         let first = self.shows(from, None).await?;
@@ -288,8 +287,8 @@ impl Search<'_> {
         }
     }
 
-    /// Repeats a scenario. With `enough`, stops once that many violations are reached or
-    /// impossible.
+    /// Runs a scenario up to `--repeats` times, and counts the violations. If `enough` is given, it
+    /// stops as soon as that count is reached or can no longer be reached.
     async fn shows(&self, s: &Scenario, enough: Option<u64>) -> Result<Shown, Stop> {
         let tries = self.out.join("tries");
         if tries.exists() {

@@ -195,7 +195,7 @@ fn list_cases(results: &Results, json: bool) -> ExitCode {
     })
 }
 
-/// `fencepost check` on the folder of a test.
+/// Implements `fencepost check` for the folder of a finished test, by repeating its checks.
 pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
     if let Err(e) = outputs::check_files(dir, &outputs::REPORTS) {
         return fail(exit::USAGE, e);
@@ -206,7 +206,7 @@ pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
     }
 }
 
-/// `fencepost check` on the folder of a test that was killed.
+/// Implements `fencepost check` for a test that was killed, by reporting its recovered `results`.
 pub(super) fn conclude_salvaged(dir: &Path, results: &Results, json: bool) -> ExitCode {
     match outputs::check_files(dir, &outputs::REPORTS) {
         Ok(()) => conclude(dir, results, json),
@@ -260,7 +260,7 @@ fn worker(args: &Args) -> Result<Vec<String>, String> {
     Ok([args.env.clone(), words].concat())
 }
 
-/// Opens a system. For a test of its servers, `params` gets that test's defaults.
+/// Opens a system. If `servers` is set, the defaults for `--servers` are first added to `params`.
 fn open(which: &Which, params: &mut Params, servers: bool) -> Result<Box<dyn System>, String> {
     let open = |params: &Params| {
         which.open(params.clone()).map_err(|e| match e {

@@ -15,7 +15,7 @@ use rand_chacha::rand_core::SeedableRng;
 use super::vary::{factor, stretched, vary};
 use crate::scenario::{Scenario, Workload, longest};
 
-/// The number of firings per run for a plan that would otherwise repeat without limit.
+/// How many times a run injects a fault whose plan would otherwise repeat without limit.
 const MOST: u32 = 8;
 
 /// The longest time that acquiring a free lock or releasing one is assumed to take, in TTLs.
@@ -29,7 +29,7 @@ struct Aim {
     lease: Lease,
 }
 
-/// How often one fault hit one kind of target.
+/// How often one fault hit one kind of target, such as the holder of a lock.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Met {
     /// The counts by stage of the lease. A stage that is possible but was never hit has 0.
@@ -44,7 +44,7 @@ pub(crate) struct Met {
 pub(crate) struct Explorer {
     scenario: Scenario,
     tried: BTreeMap<Situation, u64>,
-    /// The attempts and hits per situation. Attempts count so that unreachable ones are given up.
+    /// How often each aim was tried or hit. Tries count so that an unreachable aim is given up.
     counted: BTreeMap<Aim, u64>,
 }
 
@@ -111,8 +111,8 @@ impl Explorer {
         all
     }
 
-    /// Picks the least covered aim. It compares first by fault, then by target and whether the lock
-    /// is free, and then by stage of the lease.
+    /// Picks the situation that has been tried and hit least often. It compares first by fault,
+    /// then by target and whether the lock is free, and then by stage of the lease.
     fn choose(&self, plan: &Plan, rng: &mut ChaCha8Rng) -> (Aim, Choice) {
         let mut all = Vec::new();
         for choice in choices(plan) {
@@ -196,7 +196,7 @@ fn calm(plan: &Plan, s: &Scenario) -> Duration {
     calm.map_or(s.ttl() / 2, |span| longest(span, s.ttl()))
 }
 
-/// Builds a plan for one firing of a fault. It is triggered, from `start` on, by the event that
+/// Builds a plan that injects a fault once. It is triggered, from `start` on, by the event that
 /// leads to the situation `aim`.
 fn aimed(
     s: &Scenario,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::scenario::{Scenario, ScenarioError, parse};
 
-/// One cell of the risk map.
+/// One combination of lease, pause length and request rate that `fencepost risk` measures.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Place {
     pub ttl: Duration,

@@ -9,7 +9,6 @@ use fencepost_nemesis::schedule::{Plan, Span};
 
 use crate::scenario::{Scenario, longest};
 
-/// The measures of a scenario's size, which shrinking reduces.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Size {
     pub faults: usize,
@@ -51,7 +50,6 @@ impl fmt::Display for Size {
     }
 }
 
-/// A reduced scenario, and a description of the reduction.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Smaller {
     pub what: String,

@@ -48,7 +48,7 @@ fn system_key(system: &Definition) -> serde_json::Value {
     table
 }
 
-/// In a system's table an absent field means the same as a null, which TOML lacks.
+/// Removes the null fields from a system's table. TOML has no null, and omission means the same.
 fn drop_nulls(value: &mut serde_json::Value) {
     if let Some(fields) = value.as_object_mut() {
         fields.retain(|_, field| !field.is_null());

@@ -17,7 +17,7 @@ use crate::scenario::Scenario;
 /// The largest factor by which a duration is randomly lengthened or shortened.
 const FACTOR: f64 = 4.0;
 
-/// Groups of targets that may be substituted for each other.
+/// The server targets that may replace each other. [`WORKERS`] is the same for worker targets.
 const NODES: [Target; 6] = [
     Target::One,
     Target::Minority,
@@ -30,7 +30,7 @@ const WORKERS: [Target; 3] = [Target::Holder, Target::Waiter, Target::Workers];
 
 /// Violations that no lease can prevent. A longer or differently timed fault may cause them.
 const LIMITS: [&str; 2] = [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN];
-/// The checks that such [`LIMITS`] also violate if the store ignores fencing tokens.
+/// The checks that a violation of [`LIMITS`] also breaks if the store ignores fencing tokens.
 const DAMAGE: [&str; 2] = [checks::STALE_FENCE_ACCEPTED, checks::LOST_UPDATE];
 
 /// Returns the scenario with different fault times, targets and durations, determined by `seed`.

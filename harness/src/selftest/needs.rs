@@ -21,13 +21,12 @@ impl Machine {
         Machine(doctor::examine().await)
     }
 
-    /// A machine that lacks nothing, for tests.
     #[cfg(test)]
     pub(super) fn able() -> Self {
         Machine::default()
     }
 
-    /// Whether nothing has to be installed for the run.
+    /// Whether the run's servers need only the programs in [`BROUGHT`].
     pub(super) fn brings(&self, run: &Planned) -> bool {
         let programs = read(run).and_then(|s| programs(&s, run));
         programs.is_ok_and(|all| all.iter().all(|r| BROUGHT.contains(&&*r.program)))

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::plan::Line;
 use crate::batch::{self, folder};
 
-/// One row of the self-test's results.
+/// The result of one self-test case, for one client or service that has its bug.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
     pub ids: Vec<String>,
@@ -32,10 +32,11 @@ pub(crate) struct Row {
     /// The number of runs of the correct version that passed, out of `twins`.
     pub clean: u64,
     pub twins: u64,
-    /// The folders of the runs with the bug. `without` has those of the correct version.
+    /// The folders of the runs with the bug.
     pub with: Vec<String>,
+    /// The folders of the runs of the correct version.
     pub without: Vec<String>,
-    /// The median time to detect the bug, over all seeds. It refers to the first flagged check.
+    /// The median time, over all seeds, until the first check in `flagged` detected the bug.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found: Option<Found>,
 }
@@ -53,11 +54,11 @@ pub(crate) enum State {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Found {
     pub seconds: f64,
-    /// The number of operations invoked until then.
+    /// The number of operations that were invoked until the violation was proven.
     pub operations: u64,
 }
 
-/// Builds one row for each line of the plan. The runs are folders in `dir`.
+/// Builds the result of each planned case from its `runs`, whose folders are in `dir`.
 pub(crate) fn rows(lines: &[Line], runs: &[batch::Row], dir: &Path) -> Vec<Row> {
     lines.iter().map(|line| row(line, runs, dir)).collect()
 }

@@ -13,7 +13,7 @@ use crate::batch::{self, Planned, named};
 use crate::scenario;
 use crate::system::Params;
 
-/// The system file for the real server that `store.py` imitates.
+/// The name of the system file for real Redis, which the self-test's `store.py` imitates.
 const REAL: &str = "redis-server";
 const STORE: &str = "store";
 
@@ -30,7 +30,7 @@ pub(crate) struct Wish {
     pub seeds: u64,
 }
 
-/// One way of running one self-test case, with its runs for each seed.
+/// One self-test case for one client or service that has its bug, with the runs for all seeds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Line {
     pub ids: Vec<String>,
@@ -40,14 +40,15 @@ pub(crate) struct Line {
     pub by: String,
     pub flagged: Vec<String>,
     pub never: Vec<String>,
-    /// The folders of the runs with the bug. `without` has those of the correct version.
+    /// The folders of the runs with the bug.
     pub with: Vec<String>,
+    /// The folders of the runs of the correct version.
     pub without: Vec<String>,
     /// Why the case cannot run on this machine.
     pub lacks: Option<String>,
 }
 
-/// The self-test's lines and their runs. Cases with one scenario share the correct version's run.
+/// The planned cases and their runs. Cases with the same scenario share the correct version's run.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub lines: Vec<Line>,
@@ -170,7 +171,7 @@ fn add_run(plan: &mut Plan, run: Planned) -> String {
     key
 }
 
-/// One case of `fencepost test`, for the client with the bug or for the correct one.
+/// Plans a `fencepost test` of one case: `buggy` if `errs` is set, and otherwise `correct`.
 fn test_case([buggy, correct]: &[String; 2], errs: bool, system: &str) -> Result<Planned, String> {
     let mut run = batch::test::planned(batch::test::NAME, system, None, None)?;
     let case = if errs { buggy } else { correct };
@@ -260,7 +261,7 @@ fn by(way: &Way, system: &str) -> String {
     }
 }
 
-/// Gives the runs their final names, and replaces the temporary keys in the lines.
+/// Gives the runs their final names, and replaces the keys from [`add_run`] in `plan.lines`.
 fn name(plan: &mut Plan) {
     let keys: Vec<String> = plan.runs.iter().map(|r| r.run.clone()).collect();
     plan.runs = named(std::mem::take(&mut plan.runs));

@@ -11,7 +11,7 @@ use crate::refusal::{self, Refusal};
 use crate::scenario::builtin;
 use crate::system::Params;
 
-/// Name and text of each file of `scenarios/controls/`, and of the Python kit.
+/// The name and text of each file in `scenarios/controls/` and in the Python kit.
 const FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/controls.rs"));
 
 const LIST: &str = "controls.toml";

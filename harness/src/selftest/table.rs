@@ -30,7 +30,6 @@ pub(crate) fn text(rows: &[Row]) -> String {
     text + &tally(rows)
 }
 
-/// Summarises how many cases passed and how many were skipped.
 pub(crate) fn tally(rows: &[Row]) -> String {
     let count = |state| rows.iter().filter(|r| r.state == state).count();
     let (proven, failed, skipped) = (

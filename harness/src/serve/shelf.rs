@@ -11,8 +11,9 @@ use serde_json::Value;
 
 use crate::batch::{Row, folder};
 
-/// The most runs that are listed. `DEPTH` limits how deeply their folders may be nested.
+/// The most runs that the index page lists.
 const MOST: usize = 5_000;
+/// How many levels of folders are searched for runs.
 const DEPTH: usize = 4;
 
 pub(crate) struct Shelf {
@@ -172,7 +173,7 @@ impl Found {
     }
 }
 
-/// The row of a run, and the names of its violated checks.
+/// Reads a run's entry for the index page, and the names of its violated checks.
 fn listed(dir: &Path, path: &str) -> (Listed, Vec<String>) {
     let json = |name: &str| -> Value {
         let text = fs::read(dir.join(name)).unwrap_or_default();

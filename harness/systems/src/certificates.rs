@@ -75,7 +75,7 @@ impl Authority {
         signed.expect(INFALLIBLE)
     }
 
-    /// The settings of a server at this address.
+    /// Builds the TLS configuration of a server, with a certificate for this address.
     pub fn server_config(&self, address: IpAddr) -> ServerConfig {
         let key = PrivatePkcs8KeyDer::from(self.server_key.serialize_der());
         ServerConfig::builder_with_provider(Arc::new(default_provider()))
@@ -86,7 +86,7 @@ impl Authority {
             .expect(INFALLIBLE)
     }
 
-    /// The settings of a client that trusts only this authority.
+    /// Builds the TLS configuration of a client that trusts only this authority.
     pub fn client_config(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(self.issuer.der().clone()).expect(INFALLIBLE);

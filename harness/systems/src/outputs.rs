@@ -42,8 +42,8 @@ pub struct Claim {
     _lock: File,
 }
 
-/// Creates and claims a folder. Check its contents afterwards, because another command may write to
-/// it until then.
+/// Creates a folder and locks it against other commands. Check its contents only after this call,
+/// because another command may write to it until it is locked.
 ///
 /// # Errors
 /// If another command has claimed it, or it cannot be created.
@@ -68,7 +68,7 @@ pub fn check_finished(dir: &Path) -> Result<(), Occupied> {
     }
 }
 
-/// Checks a path to which an HTML page will be written.
+/// Checks that an HTML page may be written to `path`.
 ///
 /// # Errors
 /// If it holds anything but one of our pages.
@@ -96,7 +96,7 @@ pub fn check_files(dir: &Path, names: &[&str]) -> Result<(), Occupied> {
     })
 }
 
-/// Checks a path at which a command will create a file or a folder.
+/// Checks that nothing exists at a path where a command will create a file or a folder.
 ///
 /// # Errors
 /// If anything is there.
@@ -107,7 +107,7 @@ pub fn check_absent(path: &Path) -> Result<(), Occupied> {
     Ok(())
 }
 
-/// Checks a folder that a command will delete. `marks` are files that only our folder would have.
+/// Checks that a command may delete a folder. `marks` are files that show that Fencepost made it.
 ///
 /// # Errors
 /// If the folder has files, but none of the marks.
@@ -120,7 +120,7 @@ pub fn check_disposable(dir: &Path, marks: &[&str]) -> Result<(), Occupied> {
     Ok(())
 }
 
-/// Writes a file that is new or already has this text.
+/// Writes `text` to a file, unless that would replace different contents.
 ///
 /// # Errors
 /// If the file has other contents, or cannot be written.

@@ -44,8 +44,8 @@ pub fn is_path(word: &str) -> bool {
     word.contains('/') || word.to_ascii_lowercase().ends_with(".toml")
 }
 
-/// The text of a TOML file, which is UTF-8, or UTF-16 with a byte order mark as PowerShell writes
-/// it.
+/// Reads the text of a TOML file. The file must be UTF-8, or UTF-16 with a byte order mark, which
+/// PowerShell writes.
 ///
 /// # Errors
 /// If the file cannot be read, is too large, or has another encoding.

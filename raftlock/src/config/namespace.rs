@@ -61,8 +61,8 @@ impl Namespace {
         if self.safety == Safety::Correctness && !(said(&self.fenced_resource) && said(&self.check))
         {
             return Err(format!(
-                "namespace {name} has class correctness: set fenced_resource to the protected \
-                 resource, and check to how that resource verifies the token"
+                "namespace {name} has the class correctness: set `fenced_resource` to the protected \
+                 resource, and `check` to how that resource verifies the token"
             ));
         }
         if self.ops_per_s == Some(0) {

@@ -22,7 +22,7 @@ use crate::host::external;
 
 /// How many random aliases the proxy tries before it uses an ordinary port.
 const ATTEMPTS: usize = 20;
-/// How long a request that ends inside an alias waits for its next bytes.
+/// How long the proxy waits for more bytes if a read from a client ends partway through an alias.
 const REST_OF_ALIAS: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
@@ -96,8 +96,8 @@ impl Aliases {
         has_changed
     }
 
-    /// Reads from a client, and replaces each alias by its server's address. If the bytes end with
-    /// the start of an alias, this also reads the rest of it.
+    /// Reads from a client, and replaces each alias by its server's address. If the bytes end
+    /// partway through an alias, this also reads the rest of that alias.
     pub(super) async fn read_restored(
         &self,
         from: &mut (impl AsyncRead + Unpin),
@@ -146,7 +146,7 @@ fn occurrences(bytes: &[u8], address: &str) -> Vec<Range<usize>> {
         .collect()
 }
 
-/// Replaces the address `old` in a text by one of any length.
+/// Replaces the address `old` in `text` with `new`, which may have a different length.
 pub fn replace_address(text: &mut String, old: &str, new: &str) {
     for range in occurrences(text.as_bytes(), old).into_iter().rev() {
         text.replace_range(range, new);

@@ -31,15 +31,15 @@ pub struct Exchange {
     pub delivered: Option<Instant>,
 }
 
-/// Identifies a request within an operation. A bare count would be shifted by handshakes and
-/// keepalives.
+/// Identifies one request of a lock operation across runs. Its position alone would not do, because
+/// handshakes and keepalives would shift it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestId {
     pub command: String,
     /// See [`Request::signature`].
     pub signature: String,
-    /// 1 for the first request with this signature that goes to a server. A client that sends the
-    /// same request to five servers has made one request.
+    /// Numbers the requests with this signature, from 1. Each server is counted separately, so the
+    /// same request to five servers counts as one request.
     pub occurrence: usize,
     pub has_error_reply: bool,
     /// Whether the request was absent when the operation ran a second time. Such a request is
@@ -54,7 +54,7 @@ impl RequestId {
     }
 }
 
-/// Where the traffic stops once a request has been seen.
+/// Where the proxy stops the traffic when the request that a test case has chosen arrives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StopAt {
     /// The server never receives the request.
@@ -71,7 +71,7 @@ pub struct Scope {
     pub is_handshake: bool,
     /// The signatures of the requests that the library sends when the worker polls `is_held`.
     pub polls: Vec<String>,
-    /// The prefix of all lock names in the test, and the prefix of those in the current case.
+    /// The prefix of all lock names in the test, and the prefix of the current case's lock names.
     pub prefixes: Option<(String, String)>,
 }
 
@@ -121,13 +121,13 @@ pub struct Capture {
     pub exchanges: Vec<Exchange>,
     /// The number of exchanges that were forwarded but not stored.
     pub omitted: usize,
-    /// The exchange at which the last trap stopped the traffic.
+    /// The index in `exchanges` of the request at which the proxy last stopped the traffic.
     pub trapped: Option<usize>,
-    /// Why the last refused TLS handshake was refused.
+    /// The error of the last TLS handshake that failed because of invalid data.
     pub tls_error: Option<String>,
     /// Whether a response had a server's address, which the proxy replaced by its own.
     pub has_rewritten_address: bool,
-    /// How many connections the proxy has accepted, and how many of them are closed.
+    /// The number of connections that the proxy has accepted, including the closed ones.
     pub accepted: u64,
     pub closed: u64,
     /// The server's index for each open connection. Connections are numbered as they are accepted.
@@ -184,7 +184,7 @@ impl Capture {
         });
     }
 
-    /// Adds an exchange. Returns its position, and where to stop if it is the awaited request.
+    /// Stores an exchange. Returns its index, and where to stop if the trap awaits this request.
     pub(super) fn add(
         &mut self,
         (server, connection): (usize, u64),
@@ -219,7 +219,7 @@ impl Capture {
         Some((position, sprung.map(|trap| trap.stop_at)))
     }
 
-    /// The distinct requests from position `from` of the capture on, in order.
+    /// Lists the distinct requests in `exchanges[from..]` that are in the [`Scope`], in order.
     pub fn requests(&self, from: usize, with_keepalives: bool) -> Vec<RequestId> {
         let mut counter = Counter::default();
         let mut distinct = Vec::new();

@@ -37,8 +37,9 @@ pub(super) struct Gate {
     pub unreachable: Vec<usize>,
     /// How many times the proxy has reset all of its connections.
     pub resets: u64,
-    /// The one connection whose traffic is held, and whether its client's side is closed.
+    /// The number of the one connection whose traffic is held in both directions.
     pub held_connection: Option<u64>,
+    /// Whether the proxy closes the client's side of `held_connection`.
     pub is_cut: bool,
     /// The one connection whose responses are held.
     pub held_responses_of: Option<u64>,
@@ -47,7 +48,7 @@ pub(super) struct Gate {
     pub latency: Duration,
 }
 
-/// The requests that get an error reply, if their protocol has one.
+/// Which requests the proxy answers with an error, if their protocol has an error reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
     /// The exchange at this position of the capture.
@@ -60,9 +61,9 @@ pub(super) struct Shared {
     pub gate: watch::Sender<Gate>,
     pub capture: Mutex<Capture>,
     pub aliases: Aliases,
-    /// The server that an error reply has last declared to be shutting down.
+    /// The index of the last server for which the proxy sent a simulated shutdown error.
     pub shutdown: watch::Sender<usize>,
-    /// Wakes its waiter at each request and response.
+    /// Is notified of each request, response and closed connection.
     pub activity: Arc<Notify>,
 }
 
@@ -80,7 +81,7 @@ struct Connection<'a> {
     id: u64,
     redirect: Redirect<'a>,
     decoder: Mutex<Box<dyn Decoder>>,
-    /// The position in the capture of each unanswered request.
+    /// Maps the id of each unanswered request to its position in the capture.
     unanswered: Mutex<HashMap<u64, usize>>,
     /// The position in the capture of the request whose body is still to come.
     partial: Mutex<Option<usize>>,

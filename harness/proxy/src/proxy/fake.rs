@@ -10,7 +10,7 @@ use super::{Proxy, decode};
 pub struct Reset;
 
 impl Proxy {
-    /// Sends a Redis command on a connection of its own to server 0, where `server` responds to it.
+    /// Simulates a Redis command on a new connection to server 0. `server` produces the response.
     pub async fn simulate(
         &self,
         command: &str,

@@ -32,7 +32,6 @@ use self::connection::{Gate, Route, Shared};
 pub use self::decode::{Purpose, UNDECODED};
 use self::tls::Terminator;
 
-/// A server behind a proxy.
 #[derive(Clone, Copy)]
 pub struct Server {
     pub address: SocketAddr,
@@ -114,8 +113,8 @@ impl Proxy {
         self.shared.capture.lock()
     }
 
-    /// Stops the traffic when the client sends this request, counting from now. `None` removes the
-    /// trap.
+    /// Stops the traffic when the client sends this request. Its occurrences are counted from this
+    /// call on. `None` cancels the stop.
     pub fn set_trap(&self, at: Option<(RequestId, StopAt)>) {
         self.capture()
             .set_trap(at.map(|(request, stop_at)| (Some(request), stop_at)));

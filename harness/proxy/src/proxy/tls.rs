@@ -37,7 +37,7 @@ impl Terminator {
         }
     }
 
-    /// Returns the sessions with the client and with the server, which use the same protocol.
+    /// Opens a TLS session with the client and one with the server, with the same ALPN protocol.
     pub(super) async fn handshake<'a>(
         &self,
         client: &'a mut TcpStream,

@@ -83,7 +83,6 @@ fn begins_load(event: &Event) -> bool {
     matches!(Body::decode(event), Body::Phase { phase: told, .. } if told == phase)
 }
 
-/// Follows a log file as it grows.
 struct Tail {
     path: PathBuf,
     file: Option<File>,

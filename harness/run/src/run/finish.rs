@@ -18,7 +18,7 @@ use super::setup::Setup;
 use crate::record::{RunFolder, events};
 use crate::testbed::RunError;
 
-/// The timeout of one final read.
+/// The timeout for reading the value of one lock from the store at the end of a run.
 const READ: Duration = Duration::from_secs(5);
 
 /// Reads the final state, stops all processes, checks the run and writes the reports.

@@ -16,7 +16,7 @@ use crate::scenario::{Mode, Scenario};
 use crate::system::{Facts, Which};
 use crate::testbed::RunError;
 
-/// Rejects faults on external servers, unless a hook can inject them.
+/// Rejects faults on external servers, unless their system file has commands that inject them.
 pub(super) fn may_touch(s: &Scenario, running: Option<&Running>) -> Result<(), RunError> {
     let hook = |deed| match &s.system {
         Which::Described(d) => d.can(deed),
@@ -118,8 +118,8 @@ pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
     why
 }
 
-/// Allows a late write if the scenario relies on a longer lock-delay than the service has, and
-/// returns why.
+/// Allows a write after the lease if the service's lock-delay is shorter than `own_delay_ms`, that
+/// of the scenario's own service. Returns a note about the waived check.
 pub fn undelay(s: &mut Scenario, facts: &Facts, own_delay_ms: u64) -> Option<String> {
     if !facts.lease || facts.lock_delay_ms >= own_delay_ms || !demanded(s, checks::LEASE_OVERRUN) {
         return None;

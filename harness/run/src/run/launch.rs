@@ -11,7 +11,6 @@ use super::core::{Command, CoreHandle};
 use crate::host::{Host, HostKind, Process, ProcessSpec, Unit, UnitId};
 use crate::worker::Link;
 
-/// Starts workers, and keeps track of the running ones.
 pub(crate) struct Launcher {
     host: Arc<dyn Host>,
     program: Vec<String>,
@@ -35,13 +34,12 @@ impl Launcher {
         }
     }
 
-    /// The processes of all running workers.
     pub(crate) fn procs(&self) -> impl Iterator<Item = Proc> + use<> {
         let units = self.units.lock().clone();
         units.into_iter().filter_map(|unit| unit?.proc(None))
     }
 
-    /// Starts a worker and hands its pipes to the core.
+    /// Starts a worker and hands its pipes to the event loop (`core`).
     ///
     /// # Errors
     /// When the host cannot start it.

@@ -93,7 +93,7 @@ async fn drive(
     let thread = std::thread::Builder::new()
         .name("core".into())
         .spawn(move || core.run())
-        .map_err(RunError::io("starting the core's thread"))?;
+        .map_err(RunError::io("starting the controller's event loop"))?;
     for worker in 0..options.scenario.workers as usize {
         if let Err(e) = workers.start(worker, &handle).await {
             handle.tell(Command::Fail(e));

@@ -39,7 +39,6 @@ pub struct Report {
     pub warnings: Vec<String>,
     pub undemanded: Vec<String>,
     pub failure: Option<String>,
-    /// The machines, if the run used several.
     pub machines: Vec<fencepost_history::run::MachineFacts>,
 }
 

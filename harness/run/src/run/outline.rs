@@ -200,7 +200,7 @@ fn words(targets: &Targets) -> String {
         .join(", ")
 }
 
-/// Describes the keys of a plan that set its start and its duration.
+/// Formats the keys of a fault plan that set when it starts and how long it lasts.
 fn when(plan: &Plan) -> String {
     let Ok(Value::Object(said)) = serde_json::to_value(plan) else {
         return String::new();

@@ -26,7 +26,7 @@ impl LeaderHint for OnlyServer {
     }
 }
 
-/// Returns the plans, without the choices of a `mix` that are impossible on these servers.
+/// Returns the fault plans, without the choices of a `mix` that are impossible on these servers.
 ///
 /// # Errors
 /// If a plan could never take effect.
@@ -46,7 +46,7 @@ pub(crate) fn possible(
     plans.iter().map(|plan| cluster.of_plan(plan)).collect()
 }
 
-/// Rejects targets on an engine that a run with `count` engines does not have.
+/// Rejects a fault that targets a Docker engine beyond the `count` engines that the run has.
 pub(crate) fn engines(plans: &[Plan], count: usize) -> Result<(), String> {
     let missing = |t: &&Target| matches!(t, Target::Engine(n) | Target::EngineNodes(n) if *n as usize >= count);
     let mut targets = plans
@@ -144,7 +144,7 @@ impl Cluster<'_> {
 }
 
 /// Rejects faults that are impossible on external servers, which is known before anything starts.
-/// `can` reports which hooks exist.
+/// `can` reports whether the system file has a command for an action, such as killing a server.
 ///
 /// # Errors
 /// If a plan could never take effect.

@@ -235,7 +235,7 @@ impl Setup {
         (self.testbed.as_ref()).ok_or_else(|| RunError::Setup("the run has no host yet".into()))
     }
 
-    /// Creates the run's history and its core.
+    /// Creates the run's history file and its event loop (the core).
     ///
     /// # Errors
     /// If the history cannot be created.
@@ -259,7 +259,7 @@ impl Setup {
             self.holders.clone(),
             progress,
         )
-        .map_err(RunError::io("the core's waker"))
+        .map_err(RunError::io("creating a socket pair for the event loop"))
     }
 
     /// Starts the thread that checks events during the run.

@@ -15,12 +15,12 @@ const EVERY: Duration = Duration::from_millis(100);
 
 /// The shortest interval between two queries for the leader.
 const LEADER: Duration = Duration::from_millis(250);
-/// The timeout of a query for the leader. It exceeds that of a hook, so that one paused server does
-/// not hide the responses of the others.
+/// The timeout of a query for the leader. It exceeds the timeout of a system file's commands, so
+/// that one paused server does not hide the responses of the others.
 const LEADER_QUERY: Duration = Duration::from_secs(10);
 
-/// Polls for the leader, and reports each change. The interval is twenty times the fastest query so
-/// far. A slow hook thus uses little of the time, and one timeout does not delay later queries.
+/// Polls for the leader, and reports each change. It waits twenty times as long as the fastest
+/// query so far, so that slow queries use little time and one timeout does not delay later ones.
 pub(crate) async fn leader(env: Arc<FaultEnv>, core: CoreHandle) {
     let Some(hint) = env.leader_hint().filter(|_| env.nodes.len() > 1) else {
         return;

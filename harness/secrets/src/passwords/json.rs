@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use super::patterns::closing_quote;
 
-/// The fields whose values come from other programs. They are masked even if they look like
-/// identifiers.
+/// The JSON fields whose values come from other programs. Secrets in them are masked even if the
+/// value looks like an identifier.
 const FOREIGN: [&str; 6] = ["error", "failure", "reason", "response", "text", "version"];
 
 /// Whether a value is spelled like the names of cases, checks, faults and statuses.
@@ -15,8 +15,8 @@ pub(super) fn is_identifier(field: &str, text: &str) -> bool {
     !FOREIGN.contains(&field) && text.chars().all(is_allowed)
 }
 
-/// Replacements for the string values that contain one of the `secrets`, in a JSON document or in
-/// JSON lines. `mask` gets the name of a field and its text.
+/// Returns a replacement for each string value that contains one of the `secrets`, in a JSON
+/// document or in JSON lines. `mask` gets the name of a field and its text.
 pub(super) fn changes(
     json: &[u8],
     secrets: &[Range<usize>],

@@ -40,8 +40,8 @@ static SUSPECTS: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
 /// The names and paths of systems and scenarios, which [`publish`] has declared not to be secret.
 static PUBLIC: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
 
-/// Declares a name by which results are identified. A secret that is part of such a name is masked
-/// only where its context shows that it is a credential.
+/// Declares the name or path of a system or scenario to be public. A secret that is part of such a
+/// name is masked only where its context shows that it is a credential.
 pub fn publish(name: &str) {
     // A URL that was given in place of a name must not make its password public.
     if patterns::find(name.as_bytes()).is_empty() {
@@ -53,7 +53,7 @@ fn is_masked_anywhere(value: &str) -> bool {
     is_distinctive(value) && !PUBLIC.read().iter().any(|name| name.contains(value))
 }
 
-/// Whether one of the user's settings is a credential. A setting never holds a fencing token.
+/// Whether a user's setting is a credential. Here, a name such as `lock_token` counts as one too.
 fn is_secret_setting(name: &str, value: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     is_secret(name.as_bytes(), value.as_bytes())
@@ -166,7 +166,7 @@ fn is_jvm_flag(word: &str) -> bool {
     word.starts_with("-XX:") || word.starts_with("-Xm")
 }
 
-/// Masks a whole value in logs and error messages, if it is long enough to be a passphrase.
+/// Marks a whole value to be masked in logs and errors, if it is long enough to be a passphrase.
 pub fn suspect(value: &str) {
     if value.len() >= 12
         && !value.starts_with('/')
@@ -255,13 +255,13 @@ pub(super) fn reference(spelled: &str) -> String {
     format!("{REFERENCE}{}}}", variable().unwrap_or_default())
 }
 
-/// The variables that a child process needs to resolve the references.
+/// The name and value of each variable that a child process needs to resolve `{secret:NAME}`.
 pub fn variables() -> Vec<(String, String)> {
     let pair = |secret: &Secret| (secret.variable.clone(), secret.value.clone());
     SECRETS.read().iter().map(pair).collect()
 }
 
-/// Replaces each reference by its secret, which `quote` can escape.
+/// Replaces each `{secret:NAME}` in `text` by its secret, after applying `quote` to the secret.
 ///
 /// # Errors
 /// If a variable is not set.

@@ -99,7 +99,7 @@ pub fn masked<T: Serialize + DeserializeOwned>(results: T) -> T {
     serde_json::from_str(&mask_json(&text)).unwrap_or(results)
 }
 
-/// The name in an argument such as `--user=root` or `-pSECRET`. Everything else is hidden.
+/// Keeps an option's name and hides its value, so `--user=root` becomes `--user=***`.
 pub fn option_name(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_lowercase() || "-_.".contains(c);
     let name = match word.split_once('=') {
@@ -121,7 +121,7 @@ pub fn outline(words: &[String]) -> String {
     shown.join(" ")
 }
 
-/// Replaces the secrets of the user's inputs by references, in a command line or a TOML file.
+/// Replaces each known secret in a command line or a TOML file by a `{secret:NAME}` reference.
 pub fn refer(text: &str) -> String {
     let found = known::find(text.as_bytes(), &patterns::find(text.as_bytes()));
     let referred = found.into_iter().map(|range| {
@@ -146,7 +146,7 @@ pub fn mask_words(words: &[String]) -> Vec<String> {
     across(words, mask)
 }
 
-/// Replaces the references in one word of a command by their secrets.
+/// Replaces each `{secret:NAME}` reference in one word of a command by its secret.
 ///
 /// # Errors
 /// If a variable is not set.

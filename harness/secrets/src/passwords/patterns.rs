@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use memchr::memmem::find_iter;
 
-/// Parts of the names of fields that hold a credential.
+/// A field whose name contains one of these words is assumed to hold a credential.
 const SECRET_NAMES: [&str; 13] = [
     "password",
     "passwd",
@@ -22,14 +22,14 @@ const SECRET_NAMES: [&str; 13] = [
     "identified",
 ];
 
-/// Parts of the names of tokens that belong to the lock.
+/// A token whose name contains one of these words belongs to the lock, and is not a credential.
 const LOCK_TOKENS: [&str; 5] = ["fenc", "owner", "lock", "lease", "holder"];
 
 /// Suffixes of names that refer to a credential without holding one, such as
 /// `InvalidPasswordError`.
 const ABOUT: [&str; 6] = ["error", "exception", "file", "path", "dir", "method"];
 
-/// Settings of Redis whose value follows after a space.
+/// Redis configuration directives that are followed by a space and a password.
 const DIRECTIVES: [&[u8]; 3] = [b"requirepass", b"masterauth", b"primaryauth"];
 
 const NO_VALUES: [&str; 6] = ["null", "none", "true", "false", "yes", "no"];

@@ -17,7 +17,7 @@ pub(super) fn quoted_forms(value: &str) -> [String; 3] {
     [value.into(), escaped(value), value.replace('\'', r"'\''")]
 }
 
-/// The quoted forms of a value, and of its URL-decoded forms.
+/// The [`quoted_forms`] of a value and of its URL-decoded variants, without duplicates.
 pub(super) fn forms(value: &str) -> Vec<String> {
     let decoded = |value: &str| percent_decode_str(value).decode_utf8_lossy().into_owned();
     let values = [
@@ -42,8 +42,8 @@ pub(super) fn find(text: &[u8], forms: &[String]) -> Vec<Range<usize>> {
     found
 }
 
-/// The length of `value` at the start of `text`. Encoders differ in which bytes they encode, so
-/// each byte may be either literal or encoded. Python escapes `'`, and PHP's JSON escapes `/`.
+/// If `text` starts with some encoding of `value`, returns its length. Each byte may be literal or
+/// encoded, because encoders differ. Python escapes `'`, and PHP's JSON escapes `/`.
 fn encoded_length(text: &[u8], value: &[u8]) -> Option<usize> {
     let mut length = 0;
     for byte in value {
@@ -58,7 +58,7 @@ fn encoded_length(text: &[u8], value: &[u8]) -> Option<usize> {
     Some(length)
 }
 
-/// Whether a text is unlikely to occur by chance. The password `postgres` is not.
+/// Whether a value is unlikely to occur in a text by chance, unlike the password `postgres`.
 pub(super) fn is_distinctive(value: &str) -> bool {
     let is_word = value.len() <= 10 && value.bytes().all(|byte| byte.is_ascii_lowercase());
     value.len() >= 6 && !is_word && value.parse::<f64>().is_err()
@@ -73,7 +73,7 @@ pub(super) fn may_be_credential(word: &str) -> bool {
     word.len() >= 8 && !word.starts_with(['-', '/', '.']) && (has_digits || has_capitals)
 }
 
-/// Whether a word names a Java class with its package, or a program's or a configuration file.
+/// Whether a word is a qualified Java class name, or the name of a program or configuration file.
 pub(super) fn names_code(word: &str) -> bool {
     const EXTENSIONS: &str = "jar py sh js mjs ts xml json yaml yml toml conf cfg properties";
     let Some((stem, last)) = word

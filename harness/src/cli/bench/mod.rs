@@ -121,8 +121,8 @@ fn systems(args: &Args) -> Result<Vec<(String, Params)>, String> {
     Ok(systems)
 }
 
-/// Keeps all services running throughout, so that the load from idle ones is the same for every
-/// measurement.
+/// Starts all services, measures each, and stops them. They all keep running throughout, so that
+/// the load from idle ones is the same for every measurement.
 async fn measure(
     args: &Args,
     systems: Vec<(String, Params)>,
@@ -181,7 +181,7 @@ async fn all_cases(args: &Args, services: &[Service]) -> Result<Vec<Value>, RunE
     Ok(cases)
 }
 
-/// Summarises one service as JSON. Each list has one value per turn. `first_is` is the first
+/// Summarises one service as JSON. Each list has one value per round. `first_is` is the first
 /// service's throughput divided by this one's.
 fn figures(service: &Service, mine: &[Outcome], first: &[Outcome]) -> Value {
     let each = |of: fn(&Outcome) -> f64| -> Vec<f64> { mine.iter().map(of).map(round).collect() };

@@ -13,10 +13,9 @@ use crate::testbed::{self, RunError, Testbed};
 
 /// The timeout for a client's call.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The lease to request. It is longer than a turn, so that no renewal is needed.
+/// The lease to request. It is longer than a usual measurement, so that no renewal is needed.
 const TTL: Duration = Duration::from_secs(60);
 
-/// A lock service that was started for the benchmark.
 pub(crate) struct Service {
     pub name: String,
     pub version: String,

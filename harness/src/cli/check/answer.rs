@@ -18,11 +18,12 @@ use crate::out::raw;
 pub(super) struct Answer {
     pub report: Report,
     pub warnings: Vec<String>,
-    /// The names of the clients that the input identifies by text.
+    /// The number and the name of each client that the input identifies by name.
     pub names: Vec<(u64, Arc<str>)>,
     /// A description of how the logs were read. The report's notes repeat it.
     pub summary: Vec<String>,
-    /// The field mapping that was used for the logs.
+    /// Each field of an event, paired with the name of the field in the logs that it was read
+    /// from.
     pub fields: Vec<(String, String)>,
     /// Whether the events come from log lines, so that event numbers mean nothing to the user.
     pub is_lock_log: bool,

@@ -16,7 +16,7 @@ use super::answer::{Answer, counted, named, outcome};
 use super::logs;
 use super::origin::Origin;
 
-/// The number of rows that are inspected before a file is streamed.
+/// How many rows of a file are inspected to decide whether it can be checked as a stream.
 pub(super) const FIRST_ROWS: usize = 256;
 
 pub(super) enum Trouble {
@@ -221,7 +221,7 @@ impl Job<'_> {
         }
     }
 
-    /// Checks the events that have one of these sources.
+    /// Checks only the events whose origin, such as a log line, is one of `sources`.
     fn check_sources(&self, logs: &Imported, sources: &[Source]) -> Result<Report, CheckError> {
         // The import has applied these options.
         let mut options = self.options.clone();
@@ -262,8 +262,8 @@ fn unread_in_time(model: &str, reason: String) -> Result<Answer, CheckError> {
     ))
 }
 
-/// Ends the process soon after the time limit, unless the result is dropped first. The readers look
-/// at the clock only between lines, and one line may have many megabytes.
+/// Ends the process soon after the time limit, unless the returned sender is dropped first. The
+/// file readers look at the clock only between lines, and one line may have many megabytes.
 pub(super) fn watchdog(limit: Duration, model: Option<String>, json: bool) -> mpsc::Sender<()> {
     let (running, finished) = mpsc::channel();
     let grace = Duration::from_secs(2) + limit / 10;

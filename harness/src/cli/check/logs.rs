@@ -16,7 +16,7 @@ use fencepost_history::import::{Evidence, Imported, Place};
 
 use super::answer::key_words;
 
-/// One hour in nanoseconds, which local time repeats when summer time ends.
+/// One hour in nanoseconds. Local time steps back by this much when summer time ends.
 const HOUR: u64 = 3_600_000_000_000;
 const READERS: &str = "two readers held the lock together: to allow that, use --model shared";
 

@@ -17,7 +17,7 @@ const HEADING: &str =
 
 /// The name and text of each mapping file that is built in.
 const BUILT_IN: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/mappings.rs"));
-/// The number of lines about locks after which the search for a library's wording ends.
+/// After this many log lines about locks, the search for a matching built-in mapping gives up.
 const MOST_SEARCHED: usize = 2000;
 
 #[derive(Clone, Default, clap::Args, Serialize, Deserialize)]

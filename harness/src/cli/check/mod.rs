@@ -334,7 +334,6 @@ fn refused(trouble: &Trouble, origin: &Origin) -> ExitCode {
     fail(code, what)
 }
 
-/// The exit code and message for a file that could not be checked.
 fn refusal(trouble: &Trouble, origin: &Origin, here: &Path) -> (u8, String) {
     let named = |e: &dyn std::fmt::Display| format!("{}: {e}", origin.name);
     match trouble {

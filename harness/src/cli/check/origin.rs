@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use fencepost_history::import::Input;
 use fencepost_history::{History, ReadError, Reader, Reading, read_file};
 
-/// The files of a history, which can be read again.
+/// The input files of `fencepost check`, opened so that they can be read more than once.
 pub(super) struct Origin {
     pub name: String,
     /// The history's files. There is at least one.
@@ -102,7 +102,7 @@ fn together(parts: &[PathBuf]) -> io::Result<File> {
     Ok(file)
 }
 
-/// The files of a store folder that may have its history, in the order of preference.
+/// The files of a Jepsen store folder that may hold its history, in the order of preference.
 const NAMES: [&str; 6] = [
     "history.edn",
     "history.json",

@@ -53,7 +53,7 @@ pub(super) fn model(origin: &Origin, mut settings: Settings) -> Result<String, T
     Ok(seen.words())
 }
 
-/// Reads the history until `is_enough` holds.
+/// Collects the features of the history, and stops reading once `is_enough` returns true.
 fn streamed(origin: &Origin, is_enough: fn(&Seen) -> bool) -> Result<Seen, ReadError> {
     let (mut seen, mut records) = (Seen::default(), origin.reader()?);
     while let Some(record) = records.next().filter(|_| !is_enough(&seen)) {

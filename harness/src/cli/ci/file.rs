@@ -22,10 +22,9 @@ use crate::worker::launch;
 pub(crate) struct Gate {
     /// A shell command that builds the workers.
     pub build: Option<String>,
-    /// No run starts after this time.
+    /// No run starts once the gate has been running for this long.
     #[serde(default, deserialize_with = "budget")]
     pub budget: Option<Duration>,
-    /// How many runs execute at once.
     #[serde(default = "one")]
     pub jobs: NonZeroUsize,
     /// How many times a run is retried after a harness failure.
@@ -94,7 +93,7 @@ const DEFAULT_SCENARIO: &str = "healthy";
 const SEEDS: u64 = 1000;
 
 impl Gate {
-    /// A gate that consists of `fencepost test` on each of these systems.
+    /// A gate that runs only `fencepost test`, once on each of these systems.
     pub(crate) fn of_test(systems: &[String], thorough: bool) -> Gate {
         let name = if thorough { test::THOROUGH } else { test::NAME };
         Gate {
@@ -222,7 +221,7 @@ impl Runs {
         Ok(planned)
     }
 
-    /// One run for each seed, on the scenario's own system.
+    /// Plans one run of the scenario `word` for each seed, on the scenario's own system.
     fn scenario(&self, word: &str, worker: Option<&str>) -> Result<Vec<Planned>, String> {
         let seeds = self.seeds.unwrap_or(1);
         if seeds == 0 || seeds > SEEDS {
@@ -258,7 +257,7 @@ impl Runs {
     }
 }
 
-/// Selects the runs of shard `k` of `n`. Every shard runs each search, with its own seed.
+/// Selects shard `k` of `n`. A test with a search `budget` runs in every shard, with its own seed.
 pub(super) fn part(planned: Vec<Planned>, (k, n): (usize, usize)) -> Vec<Planned> {
     let (mut ours, mut parts) = (Vec::new(), (1..=n).cycle());
     for mut run in planned {

@@ -175,7 +175,7 @@ fn build(command: &str) -> Result<(), String> {
     }
 }
 
-/// The options that give the file of known findings to each test.
+/// The `--known` and `--strict-known` options that the gate passes to each of its tests.
 fn known_options(args: &Args, gate: &Gate) -> Result<Vec<String>, String> {
     let is_strict = args.strict_known || gate.strict_known;
     let Some(path) = args.known.as_ref().or(gate.known.as_ref()) else {

@@ -26,10 +26,10 @@ const COLUMNS: &[(&str, &str)] = &[
     ("partition", "minority-partition"),
 ];
 
-/// Columns that need several servers.
+/// The names in [`COLUMNS`] whose faults need several servers.
 const CLUSTER: [&str; 2] = ["leader", "partition"];
 
-/// The runs of one round, with each cell's seeds together. Each round uses the next seeds.
+/// Plans one pass over the matrix, cell by cell. Each `round` uses the next `--seeds` seeds.
 ///
 /// # Errors
 /// If a fault, system or scenario is unknown.
@@ -191,7 +191,7 @@ fn shape(system: &str, params: &Params) -> Result<Shape, String> {
     Ok(Shape::of(&*made.map_err(|e| e.to_string())?))
 }
 
-/// Whether a column applies to a service of this shape.
+/// Whether the fault `word` of [`COLUMNS`] applies to a service with these servers.
 fn suits(word: &str, shape: Shape) -> bool {
     let several = !CLUSTER.contains(&word) || shape.nodes > 1;
     several && (word != "leader" || shape.led)

@@ -21,12 +21,12 @@ use crate::suite::probe_overload;
 use crate::system::Which;
 use crate::testbed::signals;
 
-/// How often a race is tried.
+/// How many times the review runs a case whose result depends on timing (a race).
 const TRIES: u64 = 5;
-/// How many tests with one cluster run at once. They mostly wait for leases.
+/// The fewest short tests that may run at once. Each has one cluster and mostly waits for leases.
 const LIGHT_JOBS: usize = 5;
 
-/// An unsafe cell is a result of the review, so it does not affect the exit code.
+/// Runs the review. An unsafe lock is a valid result, so it does not affect the exit code.
 pub(super) fn main(args: &Args) -> ExitCode {
     let mut results = match candidates::plan(args).and_then(|planned| open(args, planned)) {
         Ok(results) => results,
@@ -113,9 +113,9 @@ struct Stages<'a> {
     results: &'a mut Results,
     is_quiet: bool,
     started: Instant,
-    /// The result of the last measurement.
+    /// The delay that the last measurement found, if the machine was overloaded.
     overload: Option<Delay>,
-    /// Keeps a signal that arrives between two groups.
+    /// Receives Ctrl-C and other signals, so that one that arrives between two groups is not lost.
     interrupts: UnboundedReceiver<()>,
     is_interrupted: bool,
 }

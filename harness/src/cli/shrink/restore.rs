@@ -14,7 +14,7 @@ use crate::system::{Params, Which};
 /// Restores the scenario of the run in `dir`, including its system file and secret parameters.
 ///
 /// # Errors
-/// If a file or a variable that has them is missing.
+/// If the system file, the scenario file or an environment variable with a secret is missing.
 pub(super) fn scenario(dir: &Path, ran: &Ran) -> Result<Scenario, String> {
     let mut restored = ran.scenario.clone();
     let original = ran

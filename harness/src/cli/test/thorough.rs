@@ -30,7 +30,7 @@ use crate::suite::Options;
 use crate::system::System;
 use crate::testbed::signals;
 
-/// The prefix of each scenario case's id, and the name of their batch's subfolder in the test.
+/// The prefix of the case id of each scenario. It also names the subfolder that holds their runs.
 pub(super) const PREFIX: &str = "server/";
 const BATCH_FILE: &str = "ci.json";
 

@@ -40,7 +40,7 @@ use crate::record::{FolderError, LogLimiter, RunFolder};
 use crate::system::System;
 use crate::testbed::{self, RunError, Testbed};
 
-/// Runs a test. Returns its folder, to which the results have not been written yet.
+/// Runs a test, and returns its folder and its results. The caller must save the results.
 ///
 /// # Errors
 /// If the service or the worker does not start. Everything that was started is stopped.

@@ -11,7 +11,7 @@ use crate::host::HostKind;
 use crate::system::{Params, Which};
 
 pub struct Options {
-    /// `None` for a lock that needs no server.
+    /// The lock service, or `None` for a lock that needs no server.
     pub system: Option<Which>,
     pub params: Params,
     pub host: HostKind,
@@ -22,7 +22,6 @@ pub struct Options {
     pub start_timeout: Duration,
     /// The most cases that run at once, if the user has set a limit.
     pub jobs: Option<usize>,
-    /// Stop at the first finding.
     pub fail_fast: bool,
     /// Test the service instead of the client.
     pub servers: bool,
@@ -35,7 +34,7 @@ pub struct Options {
     /// Only list the cases. The cases that record requests still run, to discover the others.
     pub only_lists: bool,
     pub known: KnownFindings,
-    /// Also combine steps and disturbances.
+    /// Also run the cases that combine two faults or sequences, and longer generated cases.
     pub thorough: bool,
     pub out: Option<PathBuf>,
     /// The words between `fencepost test` and `--` that select the lock.

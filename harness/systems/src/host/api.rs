@@ -32,8 +32,8 @@ pub struct HostOptions {
     pub running: Option<Running>,
     /// Receives progress messages from slow steps, such as building an image.
     pub say: Say,
-    /// The number of workers. A multi-machine host uses this and `placement` to prepare their
-    /// machines.
+    /// The number of workers. A host with several machines uses this number and `placement` to
+    /// prepare the workers' machines.
     pub workers: usize,
     pub placement: Placement,
 }

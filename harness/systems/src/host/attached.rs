@@ -272,7 +272,7 @@ impl Host for Attached {
         &self.machine.site
     }
 
-    /// Returns the existing unit, since the container is already running.
+    /// Returns the node's existing [`Unit`], because its container is already running.
     async fn start_node(&self, index: usize, _spec: NodeSpec) -> Result<Arc<Unit>, HostError> {
         self.node(index).map(|n| Arc::clone(&n.unit))
     }

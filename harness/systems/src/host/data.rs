@@ -23,7 +23,7 @@ pub(super) fn write_files(dir: &Path, files: &[FileSpec]) -> Result<(), HostErro
     Ok(())
 }
 
-/// Keeps, wipes or restores the data directory of a stopped node. Snapshots are read from `aside`.
+/// Keeps, wipes or restores a stopped node's data directory. `aside` is the folder of snapshots.
 pub(super) fn apply(
     dir: &Path,
     aside: &Path,

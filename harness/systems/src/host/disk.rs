@@ -20,7 +20,7 @@ use super::{HostError, NodeSpec, RunAs, UnitId};
 const SOON: Duration = Duration::from_secs(10);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// The mounts for a node's data directory, in the order in which they were mounted.
+/// The file systems that are mounted for a node's data directory, and their FUSE server, if any.
 #[derive(Default)]
 pub(super) struct Disk {
     mounts: Vec<PathBuf>,
@@ -67,7 +67,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Mounts a layered disk over a container's data directory, for the life of the container.
+    /// Mounts the FUSE disk for faults over a container's data directory, for the container's life.
     pub(crate) async fn in_container(
         machine: &Machine,
         id: UnitId,
@@ -123,8 +123,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Simulates a power cut after a node is killed. If its disk was ignoring fsyncs, those writes
-    /// are lost.
+    /// Simulates a power cut after a node is killed. The node loses any writes whose fsync its disk
+    /// was ignoring.
     pub(crate) async fn cut_power(&self, dir: &Path) -> Result<(), HostError> {
         if self.layer.is_none() {
             return Ok(());

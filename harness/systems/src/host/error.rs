@@ -8,7 +8,7 @@ use super::id::UnitId;
 /// An error from a host. Its message is one line, and says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
-    /// This machine lacks something that the run needs. This says nothing about the service.
+    /// This machine lacks something that the run needs. The service under test is not to blame.
     #[error("{what}: {reason}; {hint}")]
     Unavailable {
         what: String,

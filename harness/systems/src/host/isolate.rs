@@ -40,7 +40,7 @@ const STEPS: [(Step, &str); 7] = [
     (Step::UnitNamespace, "creating a second network namespace"),
 ];
 
-/// The step that the kernel refused.
+/// The step of entering the namespaces that the kernel refused, and its error.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("{}: {}", STEPS[self.step as usize].1, self.errno.desc())]
 pub(super) struct Refusal {
@@ -89,7 +89,7 @@ pub(super) fn write_id_maps(uid_map: &str, gid_map: &str) -> Result<(), Refusal>
     write(c"/proc/self/gid_map", gid_map).map_err(at(Step::GidMap))
 }
 
-/// Runs [`enter`] in a child process, and uses the capabilities that a run needs there.
+/// Tries [`enter`] in a child process, and checks that the child has the capabilities for a run.
 pub(super) fn probe(ids: Option<&IdMaps>) -> Result<(), Refusal> {
     let failed = at(Step::Probe);
     let (mut reader, mut writer) = std::io::pipe().map_err(|_| failed(Errno::last()))?;

@@ -23,8 +23,8 @@ static PIPES: Mutex<Vec<(Pid, [OwnedFd; 2])>> = Mutex::new(Vec::new());
 pub(super) struct Lifeline([OwnedFd; 2]);
 
 impl Lifeline {
-    /// Creates a pipe whose closing kills the process group of `command`. The child arms it before
-    /// `exec`, so that no descendant can escape. The child must lead its group by then.
+    /// Creates a pipe whose closing kills the process group of `command`. The child sets this up
+    /// before `exec`, so that no descendant can escape. It must be its group's leader by then.
     pub(super) fn attach(command: &mut Command) -> io::Result<Lifeline> {
         let (reader, writer) = io::pipe()?;
         let ends = [reader.as_raw_fd(), writer.as_raw_fd()];

@@ -6,12 +6,13 @@ use std::path::Path;
 
 use fencepost_history::without_colours;
 
-/// The number of log lines to quote, and the maximum characters of each.
+/// The number of log lines that an error message quotes.
 const LINES: usize = 3;
+/// The most characters that are quoted of one line.
 const WIDTH: usize = 300;
 const TAIL: u64 = 64 << 10;
 
-/// What a program that failed to start has printed. The first line is included, because many
+/// Quotes the log of a program that failed to start. The first line is included, because many
 /// programs name a wrong flag first and then print their usage.
 pub(crate) fn excerpt(path: &Path) -> String {
     let last = last_lines(path);
@@ -102,7 +103,7 @@ fn last_of(lines: &[String]) -> Vec<String> {
     lines.split_off(lines.len().saturating_sub(LINES))
 }
 
-/// The lines at the end of a log that are not empty.
+/// The non-empty lines in the last [`TAIL`] bytes of a log.
 fn tail(path: &Path) -> Vec<String> {
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = std::fs::File::open(path)?;
@@ -120,7 +121,7 @@ fn tail(path: &Path) -> Vec<String> {
         .collect()
 }
 
-/// Removes colours and other control sequences from a line.
+/// Prepares a log line for quoting: removes control codes, masks secrets and limits its length.
 fn plain(line: &str) -> String {
     let text = without_colours(line.into()).replace(char::is_control, "");
     crate::passwords::mask(text.trim())

@@ -57,7 +57,7 @@ impl Machine {
         self.register.lock().scratch.clone()
     }
 
-    /// Creates a network namespace with the unit's address. Returns `None` if there is no bridge.
+    /// Creates the network namespace of a node, worker or store. Returns `None` without a bridge.
     pub(crate) async fn namespace(&self, id: UnitId) -> Result<Option<Arc<NetNs>>, HostError> {
         let NetMode::Bridge { bridge, prefix, .. } = self.site.net.clone() else {
             return Ok(None);
@@ -121,7 +121,7 @@ impl Machine {
         let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
             return Err(HostError::Start {
                 id: spec.id,
-                reason: "no pipes".into(),
+                reason: "its standard input and output are not connected".into(),
             });
         };
         let unit = Arc::new(Unit::new(
@@ -140,7 +140,7 @@ impl Machine {
         })
     }
 
-    /// Kills every unit, and any other process that has the run's id in its environment.
+    /// Kills every node, worker and store, and any process with the run's id in its environment.
     pub(crate) async fn kill_everything(&self) -> Result<(), HostError> {
         let units = std::mem::take(&mut *self.units.lock());
         let mut left = Vec::new();

@@ -27,8 +27,8 @@ pub enum Isolation {
     Root,
     /// The process has its own namespaces, as root of a new user namespace.
     User,
-    /// Namespaces were refused, so the units share the machine's network and use loopback
-    /// addresses.
+    /// Namespaces are refused or disabled, so the run's processes share the machine's network and
+    /// use loopback addresses.
     Loopback { reason: String },
 }
 

@@ -10,7 +10,7 @@ use rtnetlink::{Error, Handle, LinkBridge, LinkUnspec, LinkVeth};
 use super::HostError;
 use super::namespace::NetNs;
 
-/// Describes a unit's connection to the bridge.
+/// Describes how the network namespace of a node, worker or store is connected to the bridge.
 #[derive(Debug, Clone)]
 pub(crate) struct Plug<'a> {
     /// The bridge's name in this process's namespace.
@@ -64,7 +64,7 @@ pub(super) fn plug(ns: &NetNs, at: &Plug<'_>) -> Result<(), HostError> {
     .map_err(|e| failed(format!("address {}", at.addr), &e))
 }
 
-/// Moves the `eth0` of a namespace into this process's, under another name.
+/// Moves `eth0` from the namespace `from` into this process's, as `name` with the address `addr`.
 pub(super) fn take_link(
     from: &NetNs,
     name: &str,
@@ -130,7 +130,7 @@ async fn index_of(h: &Handle, name: &str) -> Result<u32, Error> {
     link.map(|l| l.header.index).ok_or(Error::RequestFailed)
 }
 
-/// Talks to the kernel from the calling thread's network namespace.
+/// Runs `ask` with an rtnetlink connection in the calling thread's network namespace.
 fn netlink<T>(ask: impl AsyncFnOnce(Handle) -> Result<T, Error>) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::error::HostError;
 use super::id::UnitId;
 
-/// A scenario's `[placement]` table. Each list is used round-robin, and an empty list means all
-/// engines.
+/// A scenario's `[placement]` table, which assigns nodes and workers to a swarm's Docker engines.
+/// Each list is used round-robin, and an empty list means all engines.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Placement {
@@ -26,8 +26,8 @@ enum Named {
 }
 
 impl Placement {
-    /// Returns the index of a unit's engine, given the engines' host names. The reference store is
-    /// always on the first engine, with the controller.
+    /// Returns the index of the engine that runs `id`, given the engines' host names. The reference
+    /// store is always on the first engine, with the controller.
     pub(super) fn of(&self, id: UnitId, engines: &[&str]) -> Result<usize, HostError> {
         let (list, n) = match id {
             UnitId::Node(n) => (&self.nodes, n),

@@ -6,7 +6,7 @@ use std::ffi::OsStr;
 use fencepost_nemesis::Stat;
 use procfs::process::Process;
 
-/// Whether the process runs or could run again: zombies are dead.
+/// Whether the process exists and has not exited. A paused process is alive, and a zombie is not.
 #[must_use]
 pub fn alive(pid: i32) -> bool {
     Stat::of(pid).is_some_and(|s| s.is_alive())

@@ -46,7 +46,7 @@ pub struct Head {
     pub run_id: String,
     pub host: String,
     pub controller: Born,
-    /// Data directories of local nodes.
+    /// The run's scratch directory, which holds the data directories of local nodes.
     pub scratch: PathBuf,
 }
 
@@ -81,7 +81,7 @@ pub struct Entry {
     pub file: PathBuf,
 }
 
-/// The entry of a run in progress in the on-disk register, from which a crash is cleaned up.
+/// A run's open file in the register. It records what to clean up if the controller is killed.
 #[derive(Debug)]
 pub struct Registration {
     path: PathBuf,

@@ -28,7 +28,7 @@ use super::ran::{OUTPUT, Ran, late};
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Task {
-    /// Forwards the connections of the listening socket in the descriptor to the server `to`.
+    /// Accepts connections on the listening socket sent with this task, and forwards them to `to`.
     Carry { to: String },
     /// Runs a command, and writes the resulting [`Ran`] to the descriptor.
     Run {

@@ -26,7 +26,6 @@ pub struct Containers {
     pub network: Option<String>,
 }
 
-/// A Docker bridge network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Network {
     pub name: String,

@@ -8,12 +8,12 @@ use fencepost_history::HostKind;
 
 use super::UnitId;
 
-/// How units reach one another.
+/// How the nodes, the workers and the reference store of a run reach one another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NetMode {
-    /// Each unit has its own namespace, and one bridge connects them all.
+    /// Each node, worker and store has its own network namespace, and one bridge connects them all.
     Bridge {
-        /// The interface's name in this process's namespace.
+        /// The name of the bridge interface in this process's network namespace.
         bridge: String,
         /// This process's own address on the bridge.
         gateway: Ipv4Addr,
@@ -22,11 +22,11 @@ pub enum NetMode {
     /// Nodes and workers use the namespaces of containers on a swarm's overlay network. The
     /// reference store uses this process's namespace.
     Overlay,
-    /// Units use loopback addresses, so network faults are impossible. `reason` says why.
+    /// All processes use loopback addresses, so network faults are impossible. `reason` says why.
     Loopback { reason: String },
 }
 
-/// The network layout of a run. Each address depends only on the unit's id, so a system can write
+/// The network layout of a run. Each address depends only on the [`UnitId`], so a system can write
 /// its configuration before anything starts.
 #[derive(Debug, Clone)]
 pub struct Site {
@@ -36,13 +36,13 @@ pub struct Site {
     pub base: Ipv4Addr,
     /// The path of a node's data directory as its program sees it, with `{}` for the node's index.
     pub(crate) data_dir: String,
-    /// The addresses of servers that were already running. If there are any, the run's own
-    /// addresses follow `base` without gaps.
+    /// The addresses of servers that were already running. If there are any, the reference store
+    /// gets `base`, and the workers get the addresses after it.
     pub nodes: Vec<Ipv4Addr>,
 }
 
 impl Site {
-    /// A placeholder site, for asking a system what it would start.
+    /// A placeholder layout, with which a system can describe its servers without a run.
     #[must_use]
     pub fn planned(kind: HostKind) -> Self {
         Self {
@@ -56,8 +56,8 @@ impl Site {
         }
     }
 
-    /// Returns a unit's address. Relative to the base, the controller is .1, the reference store is
-    /// .2, nodes start at .11, and workers start after 256.
+    /// Returns the address of a node, worker or store. If the run starts the servers, the offsets
+    /// from `base` are 1 (controller), 2 (store), 11 and up (nodes), and 257 and up (workers).
     #[must_use]
     pub fn addr(&self, id: UnitId) -> Ipv4Addr {
         let offset = match (id, self.nodes.first()) {

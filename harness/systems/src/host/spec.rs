@@ -14,12 +14,13 @@ pub(crate) const IMAGE_WORKDIR: &str = "{image-workdir}";
 /// Describes one server of a lock service, independently of the host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {
-    /// The host name and log file name, such as `redis-0`. It is unique in the run.
+    /// The node's name, such as `redis-0`. It is unique in the run, and is its host name on
+    /// Docker.
     pub name: String,
     /// The node's role in the service, such as `server` or `sentinel`, for reports and targets.
     pub role: String,
-    /// The recipe of its image (see `images`), used by the docker host unless the run names
-    /// another.
+    /// The name of the recipe from which the node's Docker image is built (see `images`), unless
+    /// the run names another image.
     pub recipe: String,
     /// An image to use instead of the recipe's.
     pub image: Option<OwnImage>,
@@ -39,7 +40,7 @@ pub struct NodeSpec {
     pub needs: Vec<String>,
     /// If set, the data directory is on a tmpfs of this size, which the `disk` fault can fill.
     pub tmpfs_bytes: Option<u64>,
-    /// Whether the data is on a layered disk, where faults can delay or fail I/O and drop fsyncs.
+    /// Whether the data is on a FUSE disk, where faults can delay or fail I/O and drop fsyncs.
     pub layered: bool,
     /// The port on which clients reach the server, if it is external.
     pub port: Option<u16>,

@@ -27,7 +27,8 @@ pub struct Unit {
     netns_path: Mutex<Option<PathBuf>>,
     data_dir: Option<PathBuf>,
     main: Mutex<Option<Born>>,
-    /// For a unit on another machine, its agent and its pid there while it runs.
+    /// For a unit on another machine: that machine's agent, and the unit's pid there while it
+    /// runs.
     far: Option<(Agent, Mutex<Option<i32>>)>,
 }
 

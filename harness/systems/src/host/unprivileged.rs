@@ -11,9 +11,9 @@ use super::isolate::write_id_maps;
 /// allocate.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Drop {
-    /// We are the machine's real root, so switch to `nobody`.
+    /// The process is the machine's real root, so it switches to `nobody`.
     To { uid: u32, gid: u32 },
-    /// We are root only in a user namespace, so enter a nested one as an ordinary user.
+    /// The process is root only in a user namespace, so it enters a nested one as an ordinary user.
     NestedUser { map: &'static str },
 }
 

@@ -3,7 +3,6 @@
 /// The name and text of each built-in scenario, sorted by name.
 const BUILTIN: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
 
-/// Text of a built-in scenario.
 pub fn builtin(name: &str) -> Option<&'static str> {
     BUILTIN
         .iter()
@@ -11,7 +10,6 @@ pub fn builtin(name: &str) -> Option<&'static str> {
         .map(|(_, text)| *text)
 }
 
-/// The name and text of every built-in scenario.
 pub fn builtins() -> impl Iterator<Item = (&'static str, &'static str)> {
     BUILTIN.iter().copied()
 }

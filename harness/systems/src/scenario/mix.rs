@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Mode;
 use super::types::{Scenario, longest};
 
-/// The upper limit of both `holds` and `takes`.
+/// The maximum of `holds` and of `takes` in a `[[load.mix]]` entry.
 const MOST: u32 = 16;
 
 impl Scenario {

@@ -16,15 +16,15 @@ fn lengthened(span: &Span, by: Duration, ttl: Duration) -> Span {
     }
 }
 
-/// The time before which the plan does not start, if it has one.
+/// The earliest time at which a planned fault may start, if the plan sets one.
 fn start(plan: &mut Plan) -> Option<&mut Span> {
     let trigger = plan.on.as_mut().and_then(|on| on.not_before.as_mut());
     plan.at.as_mut().or(trigger)
 }
 
 impl Scenario {
-    /// Raises `allow.recovery` and each `serves = "within …"` to `recovery`. Faults with `serves`
-    /// are lengthened equally, so that availability is still tested. Later faults are delayed.
+    /// Raises `allow.recovery` and each `serves = "within …"` to `recovery`. A fault with `serves`
+    /// lasts longer by the same amount, so availability is still tested. Later faults are delayed.
     pub fn allow_recovery(&mut self, recovery: Duration) {
         let ttl = self.ttl();
         if longest(&self.allow.recovery, ttl) < recovery {

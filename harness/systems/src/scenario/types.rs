@@ -62,7 +62,7 @@ pub struct Load {
     pub wait: Span,
     pub duration: Span,
     pub calm: Span,
-    /// The kinds of cycle. If it is empty, all cycles use the scenario's settings.
+    /// The kinds of lock cycle to mix. If there are none, all cycles use the scenario's settings.
     pub mix: Vec<Kind>,
     /// Whether each worker also holds one lock throughout, and tries to take those of the others.
     pub held: bool,
@@ -95,7 +95,7 @@ pub struct Kind {
     pub ordered: bool,
     /// How many times the cycle acquires and releases each lock.
     pub takes: u32,
-    /// Whether the cycle repeats its release some time later.
+    /// Whether the client sends the release a second time, before its next cycle.
     pub again: bool,
 }
 
@@ -115,7 +115,7 @@ impl Default for Kind {
     }
 }
 
-/// Extra clients that compete for one lock, so that a takeover is certain to happen.
+/// The `[story]` table: extra clients that compete for one lock, so that a takeover is certain.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoryTable {
@@ -137,7 +137,7 @@ pub struct Allow {
     pub freed_factor: f64,
     pub recovery: Span,
     pub min_grants: u64,
-    /// The reasons for which a fault may excuse a violation.
+    /// The reasons for which a violation that a fault caused is not counted as a failure.
     pub excuses: Vec<Excuse>,
 }
 
@@ -236,7 +236,7 @@ const fn millis(ms: u64) -> Span {
 }
 
 impl Scenario {
-    /// The excuses that the scenario allows, and those that follow from its system's promises.
+    /// The accepted reasons to excuse a violation: `allow.excuses`, and the system's health checks.
     pub fn excuses(&self) -> Vec<Excuse> {
         let mut excuses = self.allow.excuses.clone();
         if self.system.has_health_checks() && !excuses.contains(&Excuse::HealthCheck) {

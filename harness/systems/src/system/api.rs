@@ -76,8 +76,8 @@ pub trait System: Send + Sync {
         None
     }
 
-    /// The names of the system's own parameters, without those of a built-in client and those that
-    /// every system has.
+    /// The names of the system's own parameters. This excludes the parameters of a built-in client,
+    /// and those that every system accepts.
     fn parameters(&self) -> Vec<String> {
         Vec::new()
     }
@@ -156,7 +156,7 @@ pub struct Service {
     pub server_version: Option<Arc<dyn ServerVersion>>,
     pub membership: Option<Arc<dyn Membership>>,
     pub admin: Option<Arc<dyn Admin>>,
-    /// Set if the servers are external rather than processes on this machine.
+    /// The hooks that pause, resume, kill and start the servers, if these are remote.
     pub elsewhere: Option<Arc<dyn Elsewhere>>,
 }
 
@@ -215,7 +215,7 @@ pub(super) fn wrong_params(system: &str, reason: impl Into<String>) -> SystemErr
     SystemError::Params { system, reason }
 }
 
-/// Parses the parameters of a quorum-based cluster, and returns them with those for its clients.
+/// Parses a quorum-based cluster's parameters. Returns its settings and its clients' parameters.
 pub(crate) fn voting<T: serde::de::DeserializeOwned>(
     system: &str,
     mut given: Params,
@@ -227,7 +227,7 @@ pub(crate) fn voting<T: serde::de::DeserializeOwned>(
     Ok((made, client))
 }
 
-/// Where a server of a cluster listens.
+/// The socket address of node `index` at `port`.
 pub(crate) fn addr(site: &Site, index: usize, port: u16) -> SocketAddr {
     (site.node_addr(index), port).into()
 }
@@ -279,7 +279,7 @@ where
     }
 }
 
-/// Applies a timeout to a request to a server.
+/// Awaits a request to the server `node`, and fails if it takes longer than `within`.
 pub(super) async fn bounded<T>(
     node: SocketAddr,
     within: Duration,

@@ -32,7 +32,8 @@ pub(super) struct Common {
     release: Option<String>,
     /// A third-party image, by name and tag.
     image: Option<String>,
-    /// A program that replaces that of the first server, and of all servers with the same program.
+    /// A program to run instead of the first server's, on every server that would run that
+    /// program.
     program: Option<String>,
     disk_mb: Option<NonZero<u64>>,
     disk: Disk,
@@ -66,7 +67,7 @@ impl Common {
         Ok(Box::new(Configured { common, inner }))
     }
 
-    /// The recipe for the requested release, or the default recipe `plain` if there is none.
+    /// The image recipe for the requested release. Without such a release or recipe, it is `plain`.
     fn recipe(&self, plain: &str) -> String {
         // A recipe is for a series such as 3.4, of which the release may name a patch.
         let series = |release: &String| Vec::from_iter(release.split('.').take(2)).join(".");
@@ -150,7 +151,7 @@ impl System for Configured {
         self.inner.maintain(host, name, node).await
     }
 
-    /// Waits for the service unless a server exits, and checks that it is the requested release.
+    /// Waits until the service is ready, and checks its release. Fails at once if a server exits.
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let nodes = self.inner.nodes(host.site());
         let service = tokio::select! {

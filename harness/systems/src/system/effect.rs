@@ -23,7 +23,7 @@ pub struct Usage<'a> {
 }
 
 impl Usage<'_> {
-    /// `system` is `which`, opened with these parameters.
+    /// Checks that every setting has an effect. `system` is `which`, opened with `self.params`.
     ///
     /// # Errors
     /// If a setting would have no effect.

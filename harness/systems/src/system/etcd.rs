@@ -298,7 +298,7 @@ impl Membership for Control {
 
     async fn admit(&self, via: ProcId, old: Member) -> Result<(), String> {
         let new = self.member_at(via, old.node).await?;
-        let new = new.ok_or("no learner is listed")?;
+        let new = new.ok_or("the new server is not in etcd's member list")?;
         if new.votes {
             return Ok(());
         }

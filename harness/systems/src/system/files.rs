@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 /// The name and text of each file, sorted by name.
 const FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/systems.rs"));
 
-/// The system of that name, if a file describes it.
+/// Parses the embedded system file with this name, or returns `None` if there is none.
 pub(super) fn find(name: &str) -> Option<Result<Arc<Definition>, Refusal>> {
     let file = format!("{name}.toml");
     let (_, text) = FILES.iter().find(|(f, _)| *f == file)?;

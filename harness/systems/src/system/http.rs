@@ -12,7 +12,7 @@ use crate::certificates::authority;
 /// The most bytes of a response that are read.
 const MAX_BODY: usize = 1 << 20;
 
-/// Sends a request and returns its 2xx body. An `https` server needs the run's certificate.
+/// Sends a request, and returns the body of a 2xx response. HTTPS trusts the run's authority.
 pub(crate) async fn request(
     method: &str,
     url: &str,

@@ -27,7 +27,7 @@ impl Requirement {
     }
 }
 
-/// One entry for each different server program. Servers that are already running need none.
+/// Lists each distinct server program of a system. Servers that are already running need none.
 pub fn requirements(system: &dyn System) -> Vec<Requirement> {
     let mut all: Vec<Requirement> = Vec::new();
     if system.running().is_some() {

@@ -192,7 +192,7 @@ async fn status(node: SocketAddr) -> Result<Value, String> {
     bounded(node, ASK, http::json(node, "/v1/status", None)).await
 }
 
-/// The leader of each group as a node sees it, by replica number.
+/// Extracts the replica id of each Raft group's leader from a node's status.
 fn leaders(status: &Value) -> Vec<Option<u64>> {
     let groups = status["groups"].as_array().map(Vec::as_slice);
     let leader = |g: &Value| g["leader"].as_u64().filter(|id| *id > 0);
@@ -203,13 +203,13 @@ fn leaders(status: &Value) -> Vec<Option<u64>> {
 /// all groups that the node leads.
 struct Control {
     cluster: Cluster,
-    /// The replica id on each node.
+    /// The current Raft replica id of each node, by node index.
     replicas: Vec<AtomicU64>,
 }
 
 impl Control {
-    /// Finds the first group's leader, according to the highest term that any node reports with a
-    /// leader. A partitioned node reports none.
+    /// Finds the node that leads the first Raft group. Of the nodes that report a leader, the one
+    /// with the highest term is believed. A partitioned node reports no leader.
     async fn leader_index(&self) -> Option<usize> {
         let asked =
             futures_util::future::join_all(self.cluster.addrs.iter().map(|n| status(*n))).await;

@@ -27,7 +27,7 @@ const ASK: Duration = Duration::from_secs(2);
 #[derive(Serialize, Deserialize, Default, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Aof {
-    /// No append-only file, no snapshots: nothing outlives the process.
+    /// Redis keeps no append-only file and no snapshots, so all data is lost when it exits.
     #[default]
     Off,
     Always,
@@ -136,7 +136,7 @@ pub(super) fn addr(site: &Site, index: usize) -> SocketAddr {
     super::addr(site, index, PORT)
 }
 
-/// Waits for PONG and reads the version.
+/// Waits until a server responds to `PING`, and returns its version.
 pub(super) async fn ready(
     system: &str,
     addr: SocketAddr,
@@ -150,7 +150,7 @@ async fn serving(addr: SocketAddr, password: &Password) -> Result<String, String
     ask::<()>(addr, password, &["PING"]).await?;
     let info: InfoDict = ask(addr, password, &["INFO", "server"]).await?;
     info.get("redis_version")
-        .ok_or_else(|| "INFO names no redis_version".into())
+        .ok_or_else(|| "the response to INFO has no redis_version".into())
 }
 
 /// Sends one command to a server or sentinel on a new connection. The caller sets the timeout.

@@ -270,7 +270,7 @@ impl Control {
                 return Ok(*server);
             }
         }
-        Err("no replica answers".into())
+        Err("no replica responds to PING".into())
     }
 
     async fn follow(&self, sentinel: SocketAddr, ip: &str) -> Result<(), String> {
@@ -303,8 +303,8 @@ impl LeaderHint for Control {
         leads.then_some(ProcId::Node(u32::try_from(index).ok()?))
     }
 
-    /// Lists every server that acts as a primary. A deposed one does so until Sentinel has demoted
-    /// it.
+    /// Lists every server that acts as a primary. After a failover, this includes the old primary
+    /// until Sentinel has demoted it.
     async fn claims(&self) -> LeaderClaims {
         let brief = |server| tokio::time::timeout(Duration::from_millis(200), is_primary(server));
         let roles = join_all(self.servers.iter().copied().map(brief));

@@ -61,7 +61,6 @@ pub fn open(name: &str, mut params: Params) -> Result<Box<dyn System>, SystemErr
     }
 }
 
-/// Configures the system that a file describes.
 pub(super) fn open_file(file: &Definition, given: Params) -> Result<Box<dyn System>, SystemError> {
     let (own, params) = described::split_params(file, given);
     let mut file = file.clone();

@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::Definition;
 use crate::passwords::{self, HIDDEN};
 
-/// The keys of a system and of its nodes whose values are saved. A new key is withheld until it is
-/// listed here.
+/// The keys of a system and of its nodes whose values are saved in `run.json`. The value of any
+/// other key is hidden, so a new key is safe by default.
 const PUBLIC: &str = "name about like client nodes containers compose services network endpoints \
     port image packages debian program user promises role endpoint tls";
 
@@ -33,7 +33,7 @@ impl Origin {
         found.map(|(_, origin)| origin.clone())
     }
 
-    /// Records the path and the current hash of a file.
+    /// Returns the origin for the file at `path`, with the hash of its current contents.
     pub fn at(path: &str) -> Origin {
         let bytes = Path::new(path).is_file().then(|| std::fs::read(path));
         let sha256 = bytes.and_then(Result::ok).map(|bytes| {
@@ -71,8 +71,8 @@ pub fn summary(definition: &Definition) -> Value {
     table
 }
 
-/// Replaces the values of a system's or a node's table that are not public, and passes them to
-/// `withheld`.
+/// Hides the values of the keys that are not in [`PUBLIC`], in a system's or a node's table. Each
+/// original value is passed to `withheld`.
 fn withhold(table: &mut Value, withheld: &mut dyn FnMut(&Value)) {
     for (key, value) in table.as_object_mut().into_iter().flatten() {
         match value {
@@ -88,7 +88,7 @@ fn withhold(table: &mut Value, withheld: &mut dyn FnMut(&Value)) {
     }
 }
 
-/// The keys of a table, or the options in a list of arguments.
+/// Hides a setting's values, and keeps only a table's keys or the option names in a list.
 fn names(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {

@@ -105,7 +105,7 @@ impl Which {
         std::iter::successors(own, move |file| built_in(&file.like))
     }
 
-    /// The `given` parameters plus a system file's defaults, except those that the file redefines.
+    /// Returns `given` plus a system file's defaults, except the parameters for the file's own use.
     pub fn settings(&self, given: &Params) -> Params {
         match self {
             Self::Described(file) => split_params(file, given.clone()).1,
@@ -118,7 +118,7 @@ impl Which {
         self.files().find_map(|d| d.hooks.health_checks) == Some(true)
     }
 
-    /// How many times its TTL a session may last without a renewal.
+    /// The multiple of its TTL for which a session may last without a renewal.
     #[must_use]
     pub fn expiry_factor(&self) -> u32 {
         let stated = self.files().find_map(|d| d.hooks.expiry_factor);

@@ -112,7 +112,7 @@ impl ZooKeeper {
         (entries.join(":"), needs)
     }
 
-    /// The line of the configuration for the member `id` at a node.
+    /// The `server.ID=…` line of `zoo.cfg` for the member `id`, which runs on node `index`.
     fn server(&self, site: &Site, index: usize, id: u64) -> String {
         let ip = site.node_addr(index);
         let line = format!("server.{id}={ip}:{QUORUM_PORT}:{ELECTION_PORT}");
@@ -134,7 +134,7 @@ impl ZooKeeper {
         ]
     }
 
-    /// A node's configuration. A follower may lag by 2 s and join within 10 s, whatever the tick.
+    /// Builds a node's `zoo.cfg`. For any tick, a follower may lag by 2 s and has 10 s to join.
     fn conf(&self, site: &Site, index: usize, ids: &[u64]) -> String {
         let tick = self.tick_ms;
         let dir = site.node_data_dir(index);
@@ -248,7 +248,7 @@ impl System for ZooKeeper {
     }
 }
 
-/// The version of a server that is part of a quorum.
+/// Returns a server's version, or fails if the server is not serving, as without a quorum.
 async fn serving(node: SocketAddr) -> Result<String, String> {
     let text = srvr(node).await?;
     mode(&text).ok_or_else(|| text.trim().to_string())?;

@@ -218,7 +218,6 @@ pub fn point(worker: &Arc<str>, key: &Arc<str>, name: &Arc<str>, process: u64, g
     note(worker, F::Point, Some(key), body)
 }
 
-/// The event for the start of a phase of the run.
 pub fn phase(phase: Phase) -> Event {
     told_phase(phase, None)
 }
@@ -234,7 +233,6 @@ fn told_phase(phase: Phase, check: Option<Arc<str>>) -> Event {
     note(&names::CONTROLLER.into(), F::Phase, None, body)
 }
 
-/// The event for a report from the fault injector.
 pub fn fault(report: &Report) -> Event {
     note(&names::NEMESIS.into(), F::Fault, None, report.body())
 }

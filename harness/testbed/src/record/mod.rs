@@ -19,8 +19,8 @@ pub use self::folder::{FolderError, RunFolder, mask_secrets};
 pub use self::logs::{LogLimiter, trim_log};
 pub use self::runfile::{describe, now, write};
 
-/// The sizes of the disk space to reserve, so that the end of a run can be written on a full disk.
-/// The smaller one is used if the larger does not fit.
+/// How many bytes to reserve on disk, so that the end of a run can be written even if the disk is
+/// full. The smaller size is used if the larger does not fit.
 const RESERVES: [i64; 2] = [4 << 20, 256 << 10];
 
 #[derive(Debug, Error)]
@@ -114,8 +114,8 @@ impl<W: Write> Recorder<W> {
     /// Writes all recorded events to the file.
     ///
     /// # Errors
-    /// If the disk is full or the write fails. Unwritten events are kept and the reserve is freed,
-    /// so a later flush can still succeed.
+    /// If the disk is full or the write fails. Unwritten events are kept and the reserved disk
+    /// space is freed, so a later flush can still succeed.
     pub fn flush(&mut self) -> Result<(), RecordError> {
         let mut done = 0;
         let result = loop {
@@ -148,7 +148,7 @@ impl<W: Write> Recorder<W> {
         }
     }
 
-    /// Frees the reserve, and writes the remaining events.
+    /// Frees the reserved disk space, and writes the remaining events.
     ///
     /// # Errors
     /// If the file still cannot be written.

@@ -27,7 +27,6 @@ const SNAPSHOT: &str = "fault";
 /// How long to wait for the host to report a server's exit status.
 const EXIT_STATUS: Duration = Duration::from_secs(2);
 
-/// Gives faults access to the workers of a run.
 #[async_trait]
 pub trait Workers: Send + Sync {
     fn procs(&self) -> Vec<Proc>;
@@ -228,7 +227,7 @@ impl Releases for FaultEnv {
     }
 }
 
-/// The spec of the same node in another release, if an image has that release.
+/// A copy of `node` that runs `release` of the service, or `None` if no image has that release.
 pub fn node_in(node: &NodeSpec, release: &Release) -> Option<NodeSpec> {
     let mut node = node.clone();
     node.image = release.image.clone().map(OwnImage::Named);

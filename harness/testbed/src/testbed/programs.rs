@@ -31,7 +31,7 @@ pub fn worker(line: Option<&str>) -> Result<Vec<String>, RunError> {
     .map_err(RunError::Wrong)
 }
 
-/// The full command line that starts the worker `words` for `system`, in the run folder `dir`.
+/// Builds the full command that starts the worker `words`. `dir` is the run folder.
 pub fn launched(
     words: &[String],
     system: &mut SystemConf,

@@ -13,14 +13,14 @@ use crate::host::{Process, ProcessSpec, UnitId, spawn};
 
 const PORT: u16 = 7400;
 
-/// Runs the store in this process. The future is boxed so that it is compiled in this crate, which
-/// is optimised, and not in the command.
+/// Runs the reference store in this process. The future is boxed so that it is compiled in this
+/// crate, which is optimised, and not in the `fencepost` crate, which is not.
 pub fn serve(args: witness::WitnessArgs) -> LocalBoxFuture<'static, std::process::ExitCode> {
     Box::pin(witness::witness_main(args))
 }
 
 impl Testbed {
-    /// Starts the store on the host's network. `log` receives its operations.
+    /// Starts the reference store on the host's network. It logs its operations to the file `log`.
     pub async fn start_store(
         &self,
         log: &Path,

@@ -27,10 +27,10 @@ use crate::system::fill;
 const SOCKET: &str = "FENCEPOST_HOLD";
 /// The parameter that declares whether the lock command renews its lease.
 pub const RENEWS: &str = "command_renews";
-/// The bounds of the time between two checks of whether a waiting command has exited.
+/// The shortest interval between two checks of whether a waiting lock command has exited.
 const SHORTEST_POLL: Duration = Duration::from_millis(4);
 const LONGEST_POLL: Duration = Duration::from_millis(100);
-/// The time between a refusal and the next run of the command.
+/// How long to wait before the lock command is run again, if it did not get the lock.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Acts as the program `{hold}`, which a lock command runs while it holds the lock. It waits until

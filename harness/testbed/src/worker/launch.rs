@@ -13,7 +13,7 @@ use crate::system::{fill, placeholders};
 const SERVERS: [&str; 4] = ["addr", "addrs", "host", "port"];
 /// The additional placeholders for a command-line lock tool.
 const OF_COMMAND: [&str; 5] = ["lock", "hold", "ttl", "ttl_ms", "dir"];
-/// A parameter with this prefix is an environment variable. A system file sets one that way.
+/// A system's parameter named `env.NAME` sets the worker's environment variable `NAME`.
 const ENV_PARAM: &str = "env.";
 
 pub(crate) fn is_assignment(word: &str) -> bool {
@@ -51,7 +51,7 @@ pub fn takes_lease(words: &[String]) -> bool {
     uses(words, "ttl") || uses(words, "ttl_ms")
 }
 
-/// The value of one of [`SERVERS`].
+/// The value of the placeholder `name`, if it is one of [`SERVERS`] and there is a server.
 pub(super) fn server(name: &str, endpoints: &[String]) -> Option<String> {
     let first = endpoints.first()?;
     let (host, port) = first.rsplit_once(':')?;

@@ -11,14 +11,14 @@ use memchr::memmem;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use tokio::process::{ChildStdin, ChildStdout};
 
-/// Bytes taken from a pipe at once; also a Linux pipe's default capacity.
+/// How many bytes are read from a pipe at once. This is the default capacity of a Linux pipe.
 const CHUNK: usize = 64 << 10;
 
 /// The prefix with which the worker kits mark a protocol line. A JSON string cannot contain a raw
 /// tab, and a parser that does not know the mark skips it as white space.
 const MARK: &[u8] = b" \t \t{";
 
-/// How protocol lines are told apart from a worker's other output. Its first response decides.
+/// Whether all of a worker's lines are protocol, or only marked ones. Its first response decides.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Framing {
     Undecided,
@@ -27,7 +27,7 @@ enum Framing {
 }
 
 impl Framing {
-    /// Where the protocol begins in `line`, if it does.
+    /// The offset at which a protocol message begins in `line`, or `None` if the line has none.
     fn start(&mut self, line: &[u8]) -> Option<usize> {
         if *self == Self::All {
             return Some(0);
@@ -49,12 +49,12 @@ impl Framing {
 pub struct Link {
     stdin: Option<File>,
     stdout: File,
-    /// A reusable read buffer. Zeroing space in the inbox each time would cost more than the read.
+    /// A reusable read buffer. Zeroing space in `inbox` each time would cost more than the read.
     chunk: Box<[u8]>,
     inbox: Vec<u8>,
-    /// The start of the first line that has not been returned yet.
+    /// The offset in `inbox` of the first line that has not been returned yet.
     from: usize,
-    /// The start and end of the most recently returned line.
+    /// The start and end offsets in `inbox` of the most recently returned line.
     last: (usize, usize),
     outbox: Vec<u8>,
     relayed: bool,

@@ -21,12 +21,12 @@ use super::promises::TestPromises;
 use super::stack::{self, STACK, Stack};
 use crate::passwords;
 
-/// The number of request stamps that are kept for resolving `after`. An older request counts as the
-/// start of the run, which can only shorten the time for which a grant is provably held.
+/// How many of the latest requests' stamps are kept to resolve a worker's `after` field. An older
+/// request is dated to the run's start, which can only shorten the time a grant is provably held.
 const STAMPS: usize = 1 << 16;
 
-/// The most lines that a worker may print in a burst. Each request adds to the allowance, which
-/// bounds the history by the load. Dropping lines instead could hide a violation.
+/// The most lines that a worker may print in a burst. Each request allows further lines, so the
+/// load limits the size of the history. Dropping lines instead could hide a violation.
 const BURST: usize = 100_000;
 const LINES_PER_REQUEST: usize = 16;
 /// The further lines that each request allows for each of the worker's clients, because every
@@ -41,7 +41,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked {
     pub op: OpName,
-    /// The client slot that waits for the response. It is `None` for init, ping and close.
+    /// The index of the client that waits for the response, or `None` for init, ping and close.
     pub slot: Option<usize>,
     /// The index and time of the request's invocation event. If it has no such event, this is the
     /// preceding event's index with the time of sending.
@@ -74,11 +74,11 @@ pub enum Heard {
         answer: Answer,
         after: Option<Stamp>,
     },
-    /// An event, with its `after` field resolved to a stamp.
+    /// A `renew` or `lost` event. `after` is the stamp of the last request that the worker read.
     Event { event: WorkerEvent, after: Stamp },
     /// A response that is not recorded, because its request was `stack` or was abandoned.
     Late,
-    /// A `point` or `queued` event, with the slot of the operation that it refers to.
+    /// A `point`, `queued` or `woken` event. `slot` is the client whose operation it refers to.
     Of { event: WorkerEvent, slot: usize },
 }
 
@@ -93,8 +93,9 @@ pub struct Session {
     abandoned: HashSet<u64>,
     stamps: VecDeque<Stamp>,
     lines: u64,
-    /// How many more lines the worker may print, and how many each request adds.
+    /// How many more lines the worker may print before it is stopped for printing too much.
     allowance: usize,
+    /// How many lines each request adds to `allowance`.
     refill: usize,
     closed: bool,
     output_empty: Option<Stamp>,
@@ -113,7 +114,7 @@ impl Session {
         Session::beginning_at(1, worker, link)
     }
 
-    /// Creates a session whose first request gets this id.
+    /// Creates a session whose first request gets the id `first_id`.
     pub(crate) fn beginning_at(first_id: u64, worker: usize, link: Link) -> Self {
         Session {
             worker,
@@ -208,13 +209,13 @@ impl Session {
         self.link.outbox().extend(line.bytes());
     }
 
-    /// Tells a worker with the point `throw` to fail this client's callback at its next release.
+    /// Makes the callback of `client` fail at its next release, if the worker declares `throw`.
     pub fn throw(&mut self, client: u32) {
         let line = format!("{}\n", serde_json::json!({ "throw": client }));
         self.link.outbox().extend(line.bytes());
     }
 
-    /// Resumes an operation that is suspended at a point.
+    /// Resumes the operation `id`, which the worker has suspended at a named pause point.
     pub fn go(&mut self, id: u64) {
         ToWorker::Go(id).write_line(self.link.outbox());
     }
@@ -241,8 +242,8 @@ impl Session {
         self.output_empty
     }
 
-    /// The oldest of the selected requests that should have been answered by now. The time in which
-    /// the worker could not run, up to `resumed`, does not count.
+    /// The oldest request that `select` accepts and that should have been answered by `now`. The
+    /// time before `resumed` does not count, because the worker could not run then.
     pub fn overdue(
         &self,
         now: i64,

@@ -11,7 +11,7 @@ const LINE_WIDTH: usize = 160;
 /// How many files of a project are searched for a Java source file.
 const SEARCHED: usize = 100_000;
 
-/// Shortens the paths in the frames of `sources`, and reads the lines around each first frame.
+/// Shortens the file paths in each call stack, and reads the source lines around its first frame.
 pub fn resolve<'a>(sources: impl Iterator<Item = &'a mut Source>) {
     let project = std::env::current_dir().unwrap_or_default();
     let mut paths: HashMap<String, Option<PathBuf>> = HashMap::new();

@@ -10,7 +10,7 @@ pub const STACK: &str = "stack";
 /// The entry in `points` by which a worker declares that it names the client of each stack.
 pub const CLIENT_STACKS: &str = "client-stacks";
 
-/// One thread or task, without the frames of the kit and the standard library.
+/// The call stack of one thread or task, without the frames of the kit and the standard library.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Stack {

@@ -17,12 +17,13 @@ const MAX_HELD: usize = 1 << 20;
 /// Cuts the server's stream into whole responses, so that each can be rewritten.
 #[derive(Default)]
 pub(super) struct Rewriter {
-    /// The bytes that the client has not received yet, and their position in the stream.
+    /// The bytes that the client has not received yet.
     held: Vec<u8>,
+    /// The position of `held` in the server's stream.
     start: u64,
     /// Whether the client has already received the start of the current response.
     is_streaming: bool,
-    /// The end position of each response that the last read completed.
+    /// The end position and the kind of addresses of each response that the last read completed.
     pub ends: Vec<(u64, Announces)>,
 }
 
@@ -72,7 +73,7 @@ fn replace_hosts(text: &[u8], hosts: &Hosts) -> Vec<u8> {
     replaced
 }
 
-/// Rewrites the redirections in a response, and its strings if they are addresses.
+/// Replaces the hosts in a Redis redirection, or in a response that `announces` addresses.
 pub(super) fn redis(mut rest: &[u8], announces: Announces, hosts: &Hosts) -> Vec<u8> {
     let is_topology = announces != Announces::Nothing;
     let mut rewritten = Vec::new();

@@ -17,7 +17,7 @@ const MAX_DEPTH: usize = 8;
 const OMITTED: &str = "$db lsid txnNumber $clusterTime $readPreference operationTime electionId opTime \
     ordered multi apiVersion maxTimeMS ns";
 
-/// The name and the text of each field, up to the first one that is truncated or cannot be decoded.
+/// Returns each field's name and text. It stops at a field that is truncated or undecodable.
 pub(super) fn fields(document: &[u8]) -> Vec<(String, String)> {
     fields_at(document, 0)
 }

@@ -13,8 +13,8 @@ pub enum ErrorReply {
     Redis {
         writes: bool,
     },
-    /// A transaction: `MULTI`, at most 64 commands, and `EXEC`. `refused` has a bit for each
-    /// command.
+    /// A transaction: `MULTI`, at most 64 commands, and `EXEC`. Bit n of `refused` is set if
+    /// command n gets an error.
     RedisTransaction {
         commands: usize,
         refused: u64,
@@ -36,7 +36,7 @@ pub enum ErrorReply {
     Grpc {
         stream: u32,
         has_headers: bool,
-        /// The length of the DATA that the server does not receive.
+        /// The number of DATA bytes that the client sent and the proxy does not forward.
         withheld: u32,
     },
 }
@@ -72,7 +72,7 @@ const REDIS_ALWAYS_SERVES: &str = "echo info time role lastsave watch unwatch pu
     config acl slowlog latency monitor debug shutdown";
 
 impl ErrorReply {
-    /// The reply to a Redis command. `calls` are the commands that it runs, if it is a script.
+    /// The error reply to a Redis command, if any. For a script, `calls` lists its commands.
     pub(super) fn redis(name: &str, calls: &str) -> Option<Self> {
         let is_in = |list: &str, name: &str| list.split(' ').any(|c| c.eq_ignore_ascii_case(name));
         let mut commands = calls.split(',').chain([name]);
@@ -194,7 +194,7 @@ fn postgres(kind: u8, text: &str) -> Vec<u8> {
     [&[kind], &length[..], text.as_bytes(), b"\0"].concat()
 }
 
-/// The serialization failure that replaces this error, if [`ErrorReply::PostgresCommit`] caused it.
+/// If [`ErrorReply::PostgresCommit`] caused `error`, builds the error to send in its place.
 pub(super) fn failed_commit(error: &[u8]) -> Option<Vec<u8>> {
     let is_marked = String::from_utf8_lossy(error).contains(FAILED_COMMIT);
     let fields = format!("SERROR\0VERROR\0C40001\0M{SERIALIZATION_FAILURE}\0");
@@ -214,7 +214,7 @@ fn mysql(has_attributes: bool) -> Vec<u8> {
     .concat()
 }
 
-/// An OP_MSG with the error ShutdownInProgress.
+/// Builds a MongoDB response that fails `request` with the error ShutdownInProgress.
 fn mongodb(request: u32, label: Option<&str>) -> Vec<u8> {
     let string = |name: &str, text: &str| {
         let value = bson::encode_string(text.as_bytes());

@@ -8,7 +8,7 @@ const RANGE: &str = "- - limit revision sort_order sort_target serializable keys
 const PUT: &str = "- - lease prev_kv";
 const DELETE: &str = "- - prev_kv";
 
-/// Each method with the names of the fields of its request and its response, from field 1 on.
+/// Each method, with the field names of its request and response. `-` marks an unnamed field.
 const METHODS: [(&str, &str, &str); 11] = [
     ("KV/Range", RANGE, "- - more count"),
     ("KV/Put", PUT, ""),

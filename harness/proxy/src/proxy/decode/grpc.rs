@@ -47,7 +47,7 @@ struct Messages {
 }
 
 impl Messages {
-    /// The messages that `data` completes. A compressed message is `None`.
+    /// Consumes `data`, and returns the messages that it completes. A compressed one is `None`.
     fn feed(&mut self, data: &[u8]) -> Vec<Option<Vec<u8>>> {
         let mut input = Input::new(data, &mut self.partial);
         let mut messages = Vec::new();

@@ -23,7 +23,7 @@ pub(super) fn keep(kept: &mut Vec<u8>, bytes: &[u8]) {
     kept.extend_from_slice(&bytes[..bytes.len().min(KEPT.saturating_sub(kept.len()))]);
 }
 
-/// The piece of a stream that earlier reads left incomplete.
+/// The line or block that earlier reads from a stream left incomplete.
 #[derive(Default)]
 pub(super) struct Partial {
     start: u64,
@@ -42,7 +42,7 @@ impl<'a> Input<'a> {
         Input { rest, partial }
     }
 
-    /// The position in the stream at which the next piece starts.
+    /// The position in the stream at which the next line or block starts.
     pub(super) fn position(&self) -> u64 {
         self.partial.start
     }
@@ -61,7 +61,7 @@ impl<'a> Input<'a> {
         Ok(line)
     }
 
-    /// Consumes the current piece up to `end`. `None` means that the piece continues in a later
+    /// Consumes the current line or block up to `end`. `None` means that it continues in a later
     /// read.
     fn consume(&mut self, end: Option<usize>) -> Result<Vec<u8>, Stop> {
         let (taken, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
@@ -85,7 +85,7 @@ pub(super) fn little_endian(bytes: &[u8]) -> usize {
     (bytes.iter().rev()).fold(0, |value, byte| value << 8 | usize::from(*byte))
 }
 
-/// Reads the big-endian fields of a message, whose end may have been skipped.
+/// Reads the fields of a message in order. A message longer than [`KEPT`] lacks its end.
 pub(super) struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Fields<'a> {

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::protobuf::{integer, nested};
 use super::text;
 
-/// The JSON form of a Lease or a Status. Any other kind could hold credentials, and is not read.
+/// Converts a Lease or a Status to JSON. Other kinds could hold credentials, and are not read.
 pub(super) fn resource(body: &[u8]) -> Option<Value> {
     let envelope = body.strip_prefix(b"k8s\0")?;
     let (kind, resource) = (field(field(envelope, 1)?, 2)?, field(envelope, 2)?);

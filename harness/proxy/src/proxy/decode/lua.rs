@@ -10,8 +10,8 @@ use super::text;
 /// The most scripts that are remembered, in case a client builds a new script for each call.
 const MAX_SCRIPTS: usize = 4096;
 
-/// The description of each script by its digest. One client's script serves all of them, so all
-/// proxies share this.
+/// The description of each script, by its SHA-1 digest. All proxies share this map, because any
+/// client can run a script that another client has loaded.
 static SCRIPTS: Mutex<BTreeMap<Vec<u8>, String>> = Mutex::new(BTreeMap::new());
 
 pub(super) fn describe(script: &[u8]) -> String {

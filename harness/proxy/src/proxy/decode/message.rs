@@ -5,17 +5,16 @@ use std::net::SocketAddr;
 
 use super::error_reply::ErrorReply;
 
-/// The command of every request of an unknown protocol.
+/// The placeholder for [`Request::command`] if the connection's protocol is unknown.
 pub const UNDECODED: &str = "bytes";
 
-/// What a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// A request that can be part of a lock operation.
     Operation,
     /// A request that is sent on a timer to keep a session alive.
     Keepalive,
-    /// A request that sets up the connection. Only the `connect` operation disturbs and shows it.
+    /// A request that sets up the connection. Only the cases for `connect` disturb and show it.
     Handshake,
 }
 
@@ -30,7 +29,7 @@ pub struct Request {
     pub error_reply: Option<ErrorReply>,
     /// A name that is stable across runs, such as `SET`. It has no lock name, owner or time.
     pub command: String,
-    /// The command in full, with the script that it runs. Many requests share the command `EVAL`.
+    /// The unshortened command plus its script, if any. This tells `EVAL` requests apart.
     pub signature: String,
     /// One line for the trace, without credentials.
     pub text: String,
@@ -53,7 +52,7 @@ pub(crate) trait Decoder: Send {
     /// so that the proxy can hold it before the server acts on it.
     fn requests(&mut self, bytes: &[u8]) -> Vec<Request>;
 
-    /// The whole text of the partial request, if the last read ended it.
+    /// Returns the full text of a partial request, if the last read completed its body.
     fn completed(&mut self) -> Option<String> {
         None
     }
@@ -88,7 +87,7 @@ pub(crate) struct Redirect<'a> {
     pub hosts: &'a Hosts,
 }
 
-/// The kind of addresses in a response, where only its request or channel reveals them.
+/// Which server addresses a response contains, as far as its request or channel shows.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Announces {
     #[default]

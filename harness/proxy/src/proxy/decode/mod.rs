@@ -53,7 +53,7 @@ pub(crate) fn new() -> Box<dyn Decoder> {
 }
 
 enum State {
-    /// The client's bytes so far are the start of more than one protocol.
+    /// The protocol is not known yet. This holds the bytes that the client has sent so far.
     Sniffing(Vec<u8>),
     Known(Box<dyn Protocol>),
     Unknown(Bursts),

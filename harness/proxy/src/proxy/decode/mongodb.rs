@@ -101,8 +101,8 @@ fn error_label(command: &str, body: &[u8]) -> Option<&'static str> {
 pub(super) struct MongoDb {
     requests: Parser,
     responses: Parser,
-    /// The unanswered requests by MongoDB's message id: our id, and whether the contents are
-    /// hidden.
+    /// Maps the MongoDB message id of each unanswered request to its [`super::Request::id`], and
+    /// to whether its contents are hidden.
     pending: HashMap<usize, (u64, bool)>,
     is_monitor: bool,
 }

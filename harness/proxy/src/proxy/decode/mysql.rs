@@ -23,7 +23,7 @@ const EXECUTE: u8 = 23;
 /// The commands that get no response: QUIT, STMT_SEND_LONG_DATA and STMT_CLOSE.
 const UNANSWERED: [u8; 3] = [1, 24, 25];
 
-/// The flag in the status of a server whose session has an open transaction.
+/// The status flag with which the server reports that the session has an open transaction.
 const IN_TRANSACTION: usize = 1;
 
 const MAX_STATEMENTS: usize = 1024;
@@ -82,7 +82,7 @@ pub(super) struct MySql {
 struct Parameters {
     count: usize,
     types: Vec<u8>,
-    /// The types as the client last sent them. It omits them until they change.
+    /// The encoded types that the client last sent. A client sends them again only if they change.
     encoded_types: Vec<u8>,
 }
 
@@ -105,7 +105,7 @@ impl Parameters {
     }
 }
 
-/// The SQL of a query that begins with its attributes.
+/// Skips the attributes at the start of a query, and returns the SQL that follows them.
 fn after_attributes(mut fields: Fields<'_>) -> Option<&[u8]> {
     let (count, _sets) = (number(&mut fields)?, number(&mut fields)?);
     let mut attributes = Parameters {
@@ -200,7 +200,7 @@ impl MySql {
 }
 
 impl Dialogue for MySql {
-    /// Adds the types of the parameters to an execution that has none.
+    /// Adds the parameter types to an `EXECUTE` request that omits them.
     fn self_contained(&self, request: &[u8]) -> Option<Vec<u8>> {
         let payload = request.get(4..)?;
         let mut fields = Fields(payload.strip_prefix(&[EXECUTE])?);
@@ -354,7 +354,7 @@ fn error(payload: &[u8], is_secret: bool) -> String {
     )
 }
 
-/// A length-encoded integer.
+/// Reads an integer in MySQL's length-encoded format.
 fn number(fields: &mut Fields) -> Option<usize> {
     match fields.little_endian(1)? {
         marker @ 0xfc..=0xfe => fields.little_endian([2, 3, 8][marker - 0xfc]),
@@ -372,7 +372,7 @@ fn string(fields: &mut Fields) -> Option<String> {
     })
 }
 
-/// Values in the binary protocol. `offset` is the bit of the first value in the map `nulls`.
+/// Formats values of the binary protocol. The first value has bit `offset` in the bitmap `nulls`.
 fn binary_values(fields: &mut Fields, types: &[u8], nulls: &[u8], offset: usize) -> String {
     let value = |(bit, kind): (usize, &u8)| match kind {
         _ if nulls.get(bit / 8)? >> (bit % 8) & 1 == 1 => Some("NULL".into()),

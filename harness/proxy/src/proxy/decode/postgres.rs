@@ -96,7 +96,7 @@ pub(super) struct Postgres {
     requests: Parser,
     responses: Parser,
     started: bool,
-    /// The request for encryption that the server answers with a single byte.
+    /// The id of a pending request for encryption, which the server answers with a single byte.
     negotiation: Option<u64>,
     /// The prepared statements, each with the parameter types that the client or the server
     /// declared.
@@ -341,8 +341,8 @@ fn parameter_types(mut fields: Fields) -> Vec<i32> {
     std::iter::from_fn(|| fields.i32()).take(count).collect()
 }
 
-/// The parameters of a Bind, or the columns of a row. `binary_type` gives the type of each value
-/// that is known to be binary.
+/// Formats the parameters of a Bind message, or the columns of a row. `binary_type` gives the type
+/// of each value that is known to be binary.
 fn describe_values(
     mut fields: Fields,
     secret: bool,

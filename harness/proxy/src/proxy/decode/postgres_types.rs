@@ -7,7 +7,7 @@ use super::text;
 /// The microseconds from 1970 to 2000, which is PostgreSQL's epoch.
 const EPOCH_MICROS: i64 = 946_684_800_000_000;
 
-/// Returns `None` if the type with this OID is not known, or the value does not fit it.
+/// Formats a binary value. Returns `None` if the type `oid` is unknown, or the value is invalid.
 pub(super) fn describe(bytes: &[u8], oid: i32) -> Option<String> {
     Some(match (oid, bytes) {
         (16, [truth]) => if *truth == 0 { "f" } else { "t" }.into(),

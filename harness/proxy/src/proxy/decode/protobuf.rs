@@ -12,8 +12,8 @@ enum Field<'a> {
     Bytes(u64, &'a [u8]),
 }
 
-/// The distinct strings at any depth, then the outermost integers as `name=value`. `names` has the
-/// names of the fields from 1 on, and any other field is shown as `#number`.
+/// Lists the distinct strings at any depth, and then the outermost integers as `name=value`.
+/// `names` names the fields from field 1 on. Any other field is shown as `#number`.
 pub(super) fn describe(message: &[u8], names: &str) -> String {
     let mut list = String::new();
     add_strings(message, 0, &mut list);

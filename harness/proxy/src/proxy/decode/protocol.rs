@@ -24,7 +24,7 @@ pub(super) trait Protocol: Send {
 #[derive(Default)]
 pub(super) struct Output {
     pub last_id: u64,
-    /// The position of the read in the client's stream.
+    /// The position in the client's stream at which the current read starts.
     pub read_start: u64,
     pub requests: Vec<Request>,
     pub completed: Option<String>,
@@ -64,7 +64,7 @@ impl Output {
         }
     }
 
-    /// States how the last request can be answered with an error.
+    /// Records the error reply with which the proxy can refuse the last request.
     pub(super) fn can_fail(&mut self, reply: impl Into<Option<ErrorReply>>) {
         if let Some(request) = self
             .requests

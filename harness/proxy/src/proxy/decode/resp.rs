@@ -112,7 +112,7 @@ impl Parser {
         require(self.open.len() <= MAX_DEPTH).map(|()| None)
     }
 
-    /// Counts a complete value. Returns whether it completes the message.
+    /// Counts a complete value toward its enclosing aggregates. Returns whether the message ends.
     fn close_element(&mut self) -> bool {
         while let Some((_, missing)) = self.open.last_mut() {
             *missing -= 1;
@@ -168,8 +168,8 @@ pub(super) struct Resp {
 }
 
 impl Resp {
-    /// The error reply to a command outside a transaction. It is raised by a script, which a RESP2
-    /// subscriber cannot run.
+    /// The error reply to a command outside a transaction. A subscriber's `PING` has none, because
+    /// the error is raised by a script, and a RESP2 subscriber cannot run scripts.
     fn error_reply(&self, name: &str, text: &str) -> Option<ErrorReply> {
         let subscribes = self
             .pending
@@ -305,7 +305,7 @@ impl Protocol for Resp {
     }
 }
 
-/// The commands in the text of a request that runs a script, such as `EVALSHA {get,del} key`.
+/// Extracts a script's calls from a request's text: `get,del` from `EVALSHA {get,del} key`.
 fn script_calls<'a>(name: &str, text: &'a str) -> &'a str {
     let calls = match name {
         "EVAL" | "EVALSHA" => text[name.len()..].strip_prefix(" {"),
@@ -316,7 +316,7 @@ fn script_calls<'a>(name: &str, text: &'a str) -> &'a str {
         .unwrap_or("")
 }
 
-/// Returns the command, the text, and whether arguments were hidden.
+/// Returns the command's name, its line for the trace, and whether it can have secret arguments.
 fn describe_command(name: &str, message: &Message) -> (String, String, bool) {
     const CONTAINERS: &str =
         "ACL CLIENT CLUSTER CONFIG FUNCTION OBJECT PUBSUB SCRIPT SENTINEL XGROUP XINFO";

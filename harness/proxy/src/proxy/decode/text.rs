@@ -110,7 +110,7 @@ pub(super) fn timestamp(time: Duration) -> Option<String> {
     Some(text)
 }
 
-/// The width of a request's line. A statement needs more, to show its condition and its values.
+/// The maximum width of a request's trace line. SQL with a `WHERE` clause gets twice as much.
 pub(super) fn request_width(text: &str) -> usize {
     let has_condition = text.contains(" WHERE ") || text.contains(" where ");
     if has_condition {
@@ -129,8 +129,8 @@ fn is_binary_token(bytes: &[u8]) -> bool {
         && !bytes.windows(3).any(|run| run == [0; 3])
 }
 
-/// Adds an item to a list of at most a few kilobytes. A full list still accepts its first lock
-/// name.
+/// Appends an item to a list, unless the list has reached its length limit. A full list still
+/// accepts its first lock name.
 pub(super) fn append(list: &mut String, separator: &str, item: &str) {
     let has_name = |text: &str| find_lock_name(text.as_bytes()).is_some();
     if list.len() < 4 * REQUEST_WIDTH || (has_name(item) && !has_name(list)) {

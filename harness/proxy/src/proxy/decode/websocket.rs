@@ -18,7 +18,7 @@ const MASKED: u8 = 0x80;
 enum Next {
     #[default]
     Header,
-    /// The extended length and the mask.
+    /// The rest of the frame's header: the extended payload length and the masking key.
     Extension { flags: u8, size: u8 },
     Payload {
         flags: u8,
@@ -36,7 +36,7 @@ struct Parser {
 }
 
 impl Parser {
-    /// The objects in the next message.
+    /// Reads the next message, and returns the JSON objects in it.
     fn next(&mut self, input: &mut Input) -> Result<Vec<Object>, Stop> {
         loop {
             self.next = match self.next {
@@ -102,7 +102,7 @@ impl Parser {
 pub(super) struct WebSocket {
     requests: Parser,
     responses: Parser,
-    /// The `id` field and our own id of each unanswered request.
+    /// The JSON `id` field and the decoder's own id of each unanswered request.
     pending: VecDeque<(Option<String>, u64)>,
 }
 

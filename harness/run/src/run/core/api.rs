@@ -26,7 +26,8 @@ pub(crate) struct Settings {
     /// The mode in which the `[story]` lock is acquired.
     pub mode: Mode,
     pub permits: Option<u32>,
-    /// The lock's promises, which determine what is requested of it.
+    /// The guarantees that the lock declares, which decide what the load requests, such as a
+    /// lease.
     pub promised: Arc<Promised>,
     /// The lease of the `[story]` lock. It also sets the interval between pings.
     pub ttl: Duration,
@@ -45,8 +46,8 @@ pub(crate) struct Settings {
     /// The time within which the service must grant a lock again after all faults are healed.
     pub recovery: i64,
     pub story: Option<StoryClients>,
-    /// Whether each worker has one client that holds a lock throughout, and one that probes the
-    /// others.
+    /// Whether each worker has two extra clients (`load.held`): one that keeps a lock throughout
+    /// the run, and one that tries to acquire the locks that the other workers keep.
     pub held: bool,
     /// The folder with the workers' logs, for use in messages.
     pub log_dir: std::path::PathBuf,
@@ -61,13 +62,13 @@ pub(crate) struct Kind {
     pub ttl_ms: u64,
     pub work: Span,
     pub wait: Duration,
-    /// The number of locks held at once. If `ordered` is set, they are acquired in numerical
-    /// order.
+    /// How many different locks a cycle holds at once.
     pub holds: usize,
+    /// Whether the locks of a cycle are acquired in numerical order.
     pub ordered: bool,
-    /// How many times each lock is acquired.
+    /// How many times a cycle acquires each of its locks. More than 1 needs a re-entrant lock.
     pub takes: usize,
-    /// Whether the release is repeated later.
+    /// Whether the client sends its last release a second time, before its next cycle.
     pub again: bool,
 }
 
@@ -77,12 +78,12 @@ pub(crate) struct Kind {
 pub(crate) struct StoryClients {
     pub lock: Arc<str>,
     pub rivals: usize,
-    /// The number of writes for each grant.
+    /// How many times a client writes to the store each time it holds the lock.
     pub writes: NonZeroU32,
     pub work: Span,
     pub wait: Duration,
     pub pause: Span,
-    /// Whether the release is repeated before the next cycle.
+    /// Whether a client sends its last release a second time, before its next cycle.
     pub again: bool,
     /// Whether a holder keeps working until it loses the lock or the load ends.
     pub election: bool,
@@ -106,7 +107,7 @@ impl Settings {
     }
 }
 
-/// A command from another task to the core.
+/// A command from another task to the run's event loop (the core).
 pub(crate) enum Command {
     /// A worker was started or restarted.
     Attach {
@@ -114,7 +115,7 @@ pub(crate) enum Command {
         link: Link,
         init: Box<Init>,
     },
-    /// Record a fault's report. `holds` is whether the fault must be healed later.
+    /// Record a report about a fault. `holds` is true if the fault is active and needs healing.
     Report {
         report: Box<fencepost_nemesis::Report>,
         holds: bool,
@@ -155,7 +156,7 @@ impl CoreHandle {
         CoreHandle { commands, waker }
     }
 
-    /// Sends a command. It has no effect if the core has ended.
+    /// Sends a command to the event loop. It has no effect if the loop has ended.
     pub(crate) fn tell(&self, command: Command) {
         if self.commands.send(command).is_ok() {
             self.waker.wake();

@@ -50,7 +50,6 @@ impl Arrivals {
         }
     }
 
-    /// Stops generating arrivals, and drops those that are waiting.
     pub(crate) fn stop(&mut self) {
         self.next = None;
         self.waiting.clear();
@@ -75,7 +74,7 @@ impl Arrivals {
         !self.waiting.is_empty()
     }
 
-    /// Removes the arrival that has waited longest.
+    /// Removes and returns the due cycle that has waited longest for a client.
     pub(crate) fn take(&mut self) -> Option<Arrival> {
         self.waiting.pop_front()
     }

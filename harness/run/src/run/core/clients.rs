@@ -36,7 +36,7 @@ impl Index<usize> for Clients {
     }
 }
 
-/// How often per lease a [`Role::Prober`] tries a lock, and a [`Role::Keeper`] checks its own.
+/// How many times per lease a [`Role::Prober`] tries a lock, and a [`Role::Keeper`] checks its own.
 const PROBES_PER_LEASE: u32 = 8;
 
 fn held_lock(worker: usize) -> Arc<str> {
@@ -97,7 +97,7 @@ impl Clients {
         }
     }
 
-    /// A process id that has not been used yet.
+    /// A history process id that no client has used yet.
     pub(crate) fn next_process(&self) -> u64 {
         self.next_process
     }
@@ -108,8 +108,8 @@ impl Clients {
         self.slots.iter().all(rests)
     }
 
-    /// Activates the first `carries` clients of a worker that has started, and returns them. The
-    /// others stay parked.
+    /// Activates the clients of a worker that has started, and returns their indexes. `carries` is
+    /// how many clients the worker supports, and any further clients stay inactive.
     pub(crate) fn unpark(&mut self, worker: usize, carries: u32) -> Vec<usize> {
         let parked = |s: &Slot| s.worker == worker && s.client < carries && s.step == Step::Parked;
         let there: Vec<usize> = (0..self.slots.len())
@@ -137,7 +137,7 @@ impl Clients {
         self.slots[slot].drop_all();
     }
 
-    /// Queues the load's clients for cycles, and returns the other clients.
+    /// Queues the idle clients of the background load, and returns the other idle clients.
     pub(crate) fn begin(&mut self) -> Vec<usize> {
         let ready = (0..self.slots.len()).filter(|s| self.slots[*s].step == Step::Idle);
         let (mut load, story): (Vec<usize>, Vec<usize>) =
@@ -222,8 +222,8 @@ impl Clients {
         hit.unwrap_or(last)
     }
 
-    /// The repeated release that a client of the load sends before its next cycle, if its kind has
-    /// one.
+    /// Returns the client's last release again, if its kind of cycle repeats it (`Kind::again`).
+    /// The client sends it before its next cycle.
     pub(crate) fn again(&mut self, slot: usize, now: i64) -> Option<Op> {
         let s = &mut self.slots[slot];
         let op = if s.again { s.again() } else { None }?;
@@ -255,8 +255,8 @@ impl Clients {
         self.acquire(slot, Job::Nothing, work, ask, now)
     }
 
-    /// Begins the next cycle of a client outside the load. A `[story]` client may first repeat its
-    /// last release.
+    /// Begins the next cycle of a `[story]` client, a [`Role::Keeper`] or a [`Role::Prober`]. A
+    /// `[story]` client may first repeat its last release.
     pub(crate) fn story_cycle(&mut self, slot: usize, now: i64) -> Option<Op> {
         if self.slots[slot].step != Step::Idle {
             return None;
@@ -308,7 +308,7 @@ impl Clients {
         s.begin(ask)
     }
 
-    /// How long a client outside the load waits until its next cycle, in nanoseconds.
+    /// The nanoseconds that a `[story]` client, keeper or prober waits before its next cycle.
     pub(crate) fn story_pause(&mut self, slot: usize) -> Option<i64> {
         match self.slots[slot].role {
             Role::Keeper => return Some(self.probe_interval() / 2),
@@ -357,8 +357,8 @@ impl Clients {
         s.answered(answer, self.next_value)
     }
 
-    /// Gives a client a new process id. Adding the number of clients lets a reader derive the
-    /// client from the id.
+    /// Gives a client a new process id in the history. The id grows by the number of clients, so
+    /// that a reader can derive the client from the id.
     pub(crate) fn renumber(&mut self, slot: usize) {
         let clients = self.slots.len() as u64;
         let process = &mut self.slots[slot].process;

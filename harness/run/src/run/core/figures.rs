@@ -49,8 +49,9 @@ pub struct Series {
 pub struct Figures {
     /// The number of cycles that have been due so far.
     pub due: u64,
-    /// The number of cycles that ended, and how many of them found the lock busy.
+    /// The number of cycles that have ended.
     pub ended: u64,
+    /// The number of acquires that were refused, for example because the lock was busy.
     pub busy: u64,
     /// The number of cycles that were granted every lock that they requested.
     pub granted: u64,
@@ -59,7 +60,7 @@ pub struct Figures {
     /// The duration of the load, in nanoseconds.
     pub load_ns: i64,
     series: Vec<Series>,
-    /// The count of each error message of a `fail` or `info`, for the first `TEXTS` messages.
+    /// How often each error message occurred. Only the first [`TEXTS`] distinct ones are counted.
     errors: BTreeMap<Arc<str>, u64>,
 }
 
@@ -207,7 +208,7 @@ fn round(x: f64) -> f64 {
     (x * 1000.0).round() / 1000.0
 }
 
-/// What a progress bar shows while the core runs.
+/// What the progress bar shows during a run.
 #[derive(Debug, Default)]
 pub struct Progress {
     pub cycles: AtomicU64,

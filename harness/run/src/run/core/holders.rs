@@ -64,8 +64,8 @@ impl Holders {
         self.with(key, |l| l.holder = l.holder.filter(|h| *h != worker));
     }
 
-    /// The worker that holds `lock`. Without a lock, the holder of the first held lock in name
-    /// order.
+    /// The worker that holds `lock`. If `lock` is `None`, it is the holder of the first held lock
+    /// in name order.
     pub(crate) fn holder(&self, lock: Option<&str>) -> Option<u32> {
         self.find(lock, |l| l.holder)
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 pub(crate) struct Jobs {
-    /// The index and name of each job that is on offer.
+    /// The index and name of each job that clients are currently given.
     open: Vec<(usize, Arc<str>)>,
     /// The index of the first job that has not been offered yet.
     next: usize,
@@ -13,7 +13,7 @@ pub(crate) struct Jobs {
 }
 
 impl Jobs {
-    /// Offers half as many jobs as there are clients, so that clients compete for each job.
+    /// Keeps half as many jobs open as there are clients, so that clients compete for each job.
     pub(crate) fn new(clients: usize) -> Jobs {
         Jobs {
             open: Vec::new(),

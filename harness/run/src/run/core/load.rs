@@ -21,7 +21,7 @@ use crate::record::events;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
     Work,
-    /// The pause between two cycles of a client outside the load.
+    /// The pause between two cycles of a `[story]` client, a keeper or a prober.
     Pause,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Load {
     pub figures: Figures,
     pub holders: Arc<Holders>,
     arrivals: Arrivals,
-    /// The clients' timers, with slot and process id. A timer is stale if the id has changed.
+    /// Each timer has its client's index and process id. It is ignored if that id has changed.
     waits: Timers<(Wait, usize, u64)>,
 }
 
@@ -64,7 +64,7 @@ impl Load {
         self.stop();
     }
 
-    /// The time of the next arrival, or of the next client's timer if that is earlier.
+    /// When the next cycle is due, or when the next client's timer expires if that is earlier.
     pub(crate) fn next(&self) -> Option<i64> {
         self.waits
             .next()
@@ -195,8 +195,8 @@ impl Load {
         }
     }
 
-    /// Activates the clients of a worker that has started. If the load has already `begun`, they
-    /// get new process ids.
+    /// Activates up to `carries` clients of a worker that has started. If the load has already
+    /// `begun`, they get new process ids.
     pub(crate) fn revive(&mut self, worker: usize, carries: u32, begun: bool, now: i64) {
         for slot in self.clients.unpark(worker, carries) {
             if begun {
@@ -262,7 +262,7 @@ impl Load {
     }
 }
 
-/// The cue that a response gives to the fault schedule, if any.
+/// The kind of event (cue) that a successful response reports to the fault schedule, if any.
 fn cue_kind(op: OpName, answer: &Answer) -> Option<CueKind> {
     if matches!(answer, Answer::Fail(_) | Answer::Info(_)) {
         return None;

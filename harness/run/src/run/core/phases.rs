@@ -12,7 +12,7 @@ pub(crate) enum Phase {
     Load,
     /// No new fault starts, and the active ones are healed.
     Healing,
-    /// The load goes on without faults.
+    /// The load continues without faults, so that the service can show that it has recovered.
     Calm,
     Drain,
     Closing,
@@ -25,16 +25,16 @@ const OVERTIME: i64 = 30_000_000_000;
 const LATE: i64 = 10_000_000_000;
 /// The time limit for healing all faults.
 const HEALING: i64 = 90_000_000_000;
-/// The time limit for healing if a fault changes servers in turn, each with its own timeout.
+/// The time limit for healing after a rolling fault, which waits for each server in turn.
 const ROLLING: i64 = 10 * HEALING;
-/// The time limit for the last operations of a run that ends early. `CLOSING` is the limit for
-/// workers to exit.
+/// The time limit for the last operations of a run that ends early.
 const HURRIED: i64 = 5_000_000_000;
+/// The time limit for the workers to exit at the end of a run.
 const CLOSING: i64 = 3_000_000_000;
-/// Time for one more ping after the last operation has become overdue, to show where it hangs.
+/// Extra time for one more ping, which shows whether an overdue operation or its worker hangs.
 const PING_ROUND: i64 = 900_000_000;
 
-/// The conditions of a run that decide when a phase ends. Each is evaluated only if needed.
+/// The state of a run that decides when a phase ends. Each method is called only if needed.
 pub(crate) trait Standing {
     /// Whether every worker has responded to `init`.
     fn ready(&self) -> bool;
@@ -50,7 +50,7 @@ pub(crate) trait Standing {
     fn awaits_event(&self) -> bool;
     /// Whether acquires are failing and none was ever granted.
     fn never_granted(&self) -> bool;
-    /// Whether some worker's acquires have not been served since all faults were healed.
+    /// Whether some worker's acquires have only failed or hung since all faults were healed.
     fn unserved(&self) -> bool;
     /// Whether no client has an operation in progress.
     fn at_rest(&self) -> bool;
@@ -67,7 +67,7 @@ pub(crate) enum Turn {
     To(Phase),
     /// Every acquire has failed, so faults would prove nothing and the run ends.
     Useless,
-    /// A heal did not finish in time.
+    /// The faults were not healed within the time limit.
     Unhealed,
 }
 
@@ -163,8 +163,8 @@ impl Phases {
         over >= 0 && (over > OVERTIME || !run.awaits_end()) && (over > LATE || !run.awaits_event())
     }
 
-    /// Whether the fault-free period is over. While a worker is not served, it is extended beyond
-    /// the allowed recovery time, so that a short period cannot hide an outage.
+    /// Whether the fault-free period is over. While a worker's acquires fail or hang, the period is
+    /// extended beyond the allowed recovery time, so that a short period cannot hide an outage.
     fn calm_is_over(&self, so_far: i64, run: &impl Standing) -> bool {
         let enough = self.recovery.saturating_add(self.patience);
         so_far >= self.calm && (!run.unserved() || so_far > enough)

@@ -29,7 +29,7 @@ impl Waker {
     }
 }
 
-/// The receiving end of a [`Waker`], on which the core waits.
+/// The receiving end of a [`Waker`], on which the event loop waits.
 pub(crate) struct Wakes {
     raised: Arc<AtomicBool>,
     pipe: UnixStream,

@@ -9,7 +9,8 @@ use crate::record::{RecordError, Recorder, Stamp};
 
 pub(crate) struct Recording {
     recorder: Recorder,
-    /// Receives every recorded event, until its receiver is dropped.
+    /// The channel to the `fail_fast` checks, which gets every event until its receiver is
+    /// dropped.
     observer: Option<Sender<Event>>,
     /// Whether writing the history has failed.
     mute: bool,
@@ -59,7 +60,7 @@ impl Recording {
     /// Writes the recorded events to the file.
     ///
     /// # Errors
-    /// If the write fails. That frees the reserve, so the immediate retry usually succeeds.
+    /// If the write fails. That frees the reserved disk space, so the one retry usually succeeds.
     pub(crate) fn flush(&mut self) -> Result<(), RecordError> {
         if self.mute {
             return Ok(());

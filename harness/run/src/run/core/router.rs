@@ -25,7 +25,7 @@ use super::workers::{Silent, Workers};
 use crate::record::events;
 use crate::worker::{Heard, WorkerError};
 
-/// A run is abandoned if this many acquires have failed and the service has served none.
+/// A run ends if this many acquires fail before any fault, and none is granted or found busy.
 const ENOUGH: u64 = 5;
 
 pub(crate) struct Router {
@@ -73,7 +73,7 @@ impl Router {
         }
     }
 
-    /// Records a completion, and advances the client.
+    /// Records the response to a client's operation, and starts that client's next step.
     fn answered(&mut self, slot: usize, op: OpName, answer: &Answer, after: Option<Stamp>) {
         let Some(f) = events::operation(op) else {
             return;
@@ -272,7 +272,7 @@ impl Router {
         }
     }
 
-    /// Writes the recorded events, and only then sends their requests.
+    /// Writes the recorded events to the history, and only then sends the queued requests.
     pub(crate) fn flush(&mut self) {
         if let Err(e) = self.recording.flush() {
             self.early.fail(e.to_string());
@@ -335,8 +335,8 @@ impl Standing for Router {
         !self.schedule.begun() && served == 0 && failed >= ENOUGH
     }
 
-    /// Whether acquires still go unserved. A `busy` response counts only while some client holds a
-    /// lock.
+    /// Whether acquires have only failed or hung since all faults were healed. A `busy` response
+    /// counts as a sign of recovery only while some client holds a lock.
     fn unserved(&self) -> bool {
         let holder = self.load.holders.holder(None);
         let held = holder.is_some_and(|w| self.workers.is_there(w as usize));

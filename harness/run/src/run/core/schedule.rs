@@ -60,7 +60,7 @@ impl Schedule {
         self.begun
     }
 
-    /// Records which named points a worker supports.
+    /// Tells the scheduler which of the pause points that it needs this worker does not support.
     pub(crate) fn worker_has(&mut self, worker: u32, points: &[std::sync::Arc<str>]) {
         let lacking = self.scheduler.points().filter(|p| !points.contains(p));
         for point in lacking.cloned().collect::<Vec<_>>() {
@@ -110,7 +110,7 @@ impl Schedule {
         let _ = self.nemesis.send(action);
     }
 
-    /// Handles the end of an injection or a heal.
+    /// Handles a finished injection or heal. `holds` is true if the fault is now active.
     pub(crate) fn ended(&mut self, report: &Report, holds: bool, now: Duration) -> Vec<Action> {
         self.acting = self.acting.saturating_sub(1);
         if !report.installs() {

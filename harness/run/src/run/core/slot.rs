@@ -16,12 +16,12 @@ pub(crate) enum Role {
     Story,
     /// Holds one lock for as long as it can, so that renewals continue through every fault.
     Keeper,
-    /// Tries once to take the lock of each other worker's keeper in turn.
+    /// Tries to acquire the lock of each other worker's [`Role::Keeper`] in turn, without waiting.
     Prober,
 }
 
 impl Role {
-    /// Whether the role is one of `load.held`. Statistics and fault targets exclude those clients.
+    /// Whether this is a keeper or a prober. Statistics and fault targets exclude those clients.
     pub(crate) fn is_of_held_lock(self) -> bool {
         matches!(self, Role::Keeper | Role::Prober)
     }
@@ -33,13 +33,13 @@ pub(crate) enum Step {
     Idle,
     Acquiring,
     Reading,
-    /// The client has read the value, and simulates work until its timer expires.
+    /// The client holds the lock, and simulates work until its timer expires.
     Working,
     Writing,
     Releasing,
     /// The client is repeating an earlier release.
     ReleasingAgain,
-    /// The client's worker is not running.
+    /// The client is inactive: its worker is not running or cannot host it, or its call hangs.
     Parked,
 }
 
@@ -47,7 +47,7 @@ pub(crate) enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Job {
     Update,
-    /// Updates the value, unless the store already has one.
+    /// Reads the value, and writes one only if the store has none yet.
     Once,
     Add,
     /// Reads and works, but does not write, because the lock is shared.
@@ -56,7 +56,7 @@ pub(crate) enum Job {
 }
 
 impl Job {
-    /// The job of a cycle. `coin` chooses between two if the workload is mixed.
+    /// Chooses what a cycle does. In a mixed workload, the random `coin` picks `Add` or `Update`.
     pub(crate) fn of(workload: Workload, mode: Mode, coin: bool) -> Job {
         match workload {
             Workload::Lock => Job::Nothing,
@@ -70,12 +70,12 @@ impl Job {
     }
 }
 
-/// The state of a candidate's cycle in an election.
+/// Whether an election candidate or a [`Role::Keeper`] should go on holding its lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Term {
-    /// The candidate repeats its job for as long as it holds the lock.
+    /// The client repeats its job for as long as it holds the lock.
     Open,
-    /// The candidate has lost the lock or the load has ended, so its next step is to release.
+    /// The client has lost the lock or the load has ended, so its next step is to release.
     Over,
 }
 
@@ -118,11 +118,12 @@ pub(crate) struct Slot {
     pub read: Option<Item>,
     /// How many more times the client works and writes under this grant.
     pub more_writes: u32,
-    /// The state of the client's term, if it is a [`Role::Keeper`] or an election candidate.
+    /// Whether to go on holding the lock. Only a [`Role::Keeper`] or an election candidate has
+    /// one.
     pub term: Option<Term>,
     /// How many locks the client has tried as a [`Role::Prober`].
     pub probes: usize,
-    /// Whether no operation of this cycle has been refused.
+    /// Whether every acquire and release of this cycle has succeeded so far.
     whole: bool,
 }
 
@@ -132,16 +133,16 @@ pub(crate) enum Next {
     Ask(Op),
     /// Work, and then call [`Slot::worked`].
     Work,
-    /// The cycle is over. `whole` is false if it ended early.
+    /// The cycle is over. `whole` is false if one of its acquires or releases did not succeed.
     Over {
         whole: bool,
     },
-    /// The repeated release between two cycles is over.
+    /// The client has repeated its last release, and now waits for its next cycle.
     Rest,
 }
 
 impl Slot {
-    /// A client whose worker has not started yet.
+    /// Creates an inactive client, whose worker has not started yet.
     pub(crate) fn parked(worker: usize, client: u32, role: Role, key: Arc<str>) -> Self {
         Slot {
             worker,
@@ -343,7 +344,7 @@ impl Slot {
         Next::Ask(Op::Release(hold))
     }
 
-    /// Repeats the last release, if that one got a response.
+    /// Repeats the last release, if that release succeeded and has not been repeated yet.
     pub(crate) fn again(&mut self) -> Option<Op> {
         let old = self.released.take()?;
         self.step = Step::ReleasingAgain;

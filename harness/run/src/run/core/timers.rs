@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// A heap of timers, in nanoseconds since the run began.
 pub(crate) struct Timers<T>(BinaryHeap<Reverse<(i64, T)>>);
 
 impl<T: Ord> Default for Timers<T> {

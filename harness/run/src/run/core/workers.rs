@@ -20,7 +20,6 @@ use crate::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 /// A worker counts as exited if it is still running this long after closing its output.
 const CLOSED: i64 = 2_000_000_000;
 
-/// The state that the event loop tracks for one worker.
 #[derive(Debug, Default)]
 struct Known {
     name: String,
@@ -35,10 +34,11 @@ struct Known {
     ready: bool,
     /// When the worker closed its output, if its exit has not been seen yet.
     closed: Option<i64>,
-    /// Whether the worker was sent an acquire since all faults were healed. `served` and `granted`
-    /// record whether the service then responded, and whether it granted a lock.
+    /// Whether the worker was sent an acquire since all faults were healed.
     asked: bool,
+    /// Whether one of those acquires was granted or found the lock busy.
     served: bool,
+    /// Whether one of those acquires was granted.
     granted: bool,
 }
 
@@ -114,14 +114,14 @@ impl Workers {
         Some((worker, WorkerError::Slow { worker, ms }))
     }
 
-    /// Starts the fault-free period, in which every worker's acquires must be served.
+    /// Starts the fault-free period, and forgets how each worker's earlier acquires ended.
     pub(crate) fn begin_calm(&mut self) {
         for known in &mut self.known {
             (known.asked, known.served, known.granted) = (false, false, false);
         }
     }
 
-    /// Records the response to a client's operation. `busy` counts as being served.
+    /// Notes whether a worker's acquire was served, which means granted or refused as `busy`.
     pub(crate) fn answered(&mut self, worker: usize, op: OpName, answer: &Answer) {
         let known = &mut self.known[worker];
         match (op, answer) {
@@ -131,12 +131,12 @@ impl Workers {
         }
     }
 
-    /// Whether locks were requested, but none was granted to any worker.
+    /// Whether locks were requested in the fault-free period, but none was granted to any worker.
     pub(crate) fn none_granted(&self) -> bool {
         self.known.iter().any(|k| k.asked) && !self.known.iter().any(|k| k.granted)
     }
 
-    /// Whether a running worker has requested a lock without being served.
+    /// Whether a running worker has sent acquires, but none was granted or found the lock busy.
     pub(crate) fn unserved(&self) -> bool {
         let mut all = self.known.iter().zip(&self.sessions);
         all.any(|(known, session)| known.asked && !known.served && session.is_some())
@@ -209,7 +209,7 @@ impl Workers {
         }
     }
 
-    /// Sends the queued requests. If `mute` is set, closes the workers' inputs instead.
+    /// Sends the queued requests. If the history is unwritable (`mute`), closes the inputs instead.
     pub(crate) fn send(&mut self, mute: bool) {
         for session in self.sessions.iter_mut().flatten() {
             if mute {
@@ -275,7 +275,7 @@ impl Workers {
         Ok(())
     }
 
-    /// Continues an operation that has stopped at a named point, and returns its client's slot.
+    /// Resumes an operation that has stopped at a pause point, and returns its client's index.
     pub(crate) fn go(&mut self, worker: usize, id: u64) -> Option<usize> {
         let session = self.sessions.get_mut(worker)?.as_mut()?;
         let slot = session.asked(id)?.slot?;
@@ -349,7 +349,6 @@ impl Workers {
             .collect()
     }
 
-    /// Drops the session with a worker.
     pub(crate) fn forget(&mut self, worker: usize) {
         self.sessions[worker] = None;
         let known = &mut self.known[worker];

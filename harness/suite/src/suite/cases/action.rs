@@ -93,7 +93,7 @@ pub(in crate::suite) enum Action {
     TakeOver(Actor),
     /// Waits until client A reports losing the lock, or still claims it half a lease later.
     Notice,
-    /// If client A's process holds a lock, it keeps it for over a lease while rivals then probe it.
+    /// Client A's process keeps any lock that it holds for over a lease, and rivals then try it.
     Keep,
     Sleep(Duration),
     /// Waits until every lease that began before the last fault has expired.
@@ -178,7 +178,7 @@ impl Action {
         last(Action::Kill(Actor::A)) > last(Action::Respawn)
     }
 
-    /// The trigger that a failure after this action is attributed to. `None` means ordinary use.
+    /// The kind of event, such as a fault, to blame for a later failure. `None` for ordinary use.
     pub(in crate::suite) fn trigger(&self) -> Option<Trigger> {
         use Action::*;
         Some(match self {

@@ -62,7 +62,7 @@ impl Actor {
         self.worker() == Actor::A.worker()
     }
 
-    /// The actor behind a process number of the history.
+    /// The client that has this process number in the history of a client case.
     pub(in crate::suite) fn of_process(process: u64) -> Actor {
         Actor::ALL[(process % Actor::ALL.len() as u64) as usize]
     }

@@ -31,7 +31,7 @@ pub(in crate::suite) struct Injection {
 pub(in crate::suite) struct Case {
     /// The mode in which the client under test acquires the lock.
     pub mode: Mode,
-    /// The moves of a generated case, which also form its name.
+    /// The client steps of a generated case, such as `A.acquire+B.wait`, which also form its name.
     pub(super) list: Option<List>,
     pub(super) sequences: Vec<&'static Sequence>,
     pub(super) operation: Option<Operation>,
@@ -303,8 +303,8 @@ impl Case {
         self.actions(lock).iter().any(is_final)
     }
 
-    /// Cases with a lower number start first. The recordings reveal further cases. A case that
-    /// ends its process comes late, because it is brief and other cases can use the process first.
+    /// Cases with a lower number start first. Recorded requests reveal further cases. A case that
+    /// ends A's process comes late, because it is brief and other cases can use the process first.
     pub(in crate::suite) fn priority(&self, ends_process: bool) -> u8 {
         use Operation::{Acquire, Connect, Reclaim, Release, Renew};
         let is_fruitful = self.sequences.iter().any(|sequence| sequence.is_fruitful)

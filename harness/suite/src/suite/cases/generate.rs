@@ -124,7 +124,7 @@ fn shows_interruption(list: &List, last: &Move, next: &Move) -> bool {
     is_plain && is_affected && is_brief
 }
 
-/// Whether the list shows something that no other case does.
+/// Whether the list tests something that no other case does.
 fn is_distinct(list: &List) -> bool {
     let [.., _, last] = list.0[..] else {
         return false;

@@ -159,7 +159,7 @@ pub(in crate::suite) struct InvalidMove {
 }
 
 impl List {
-    /// Whether a case's name spells a list of moves. Only such names contain a dot.
+    /// Whether a case's name is a list of moves, such as `A.acquire`. Only those contain a dot.
     pub(in crate::suite) fn is_spelt_by(name: &str) -> bool {
         name.contains('.')
     }

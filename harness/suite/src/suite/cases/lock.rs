@@ -23,8 +23,8 @@ const DEFAULT_TTL: Duration = Duration::from_secs(1);
 /// How long an operation may take on a busy machine, beyond any lease or timeout.
 pub(in crate::suite) const SLACK: Duration = Duration::from_secs(1);
 
-/// The length of a `.long` lease, in usual leases. Even a client that renews after a twelfth of it
-/// then sends nothing for longer than a usual lease.
+/// The length of a `.long` lease, as a multiple of the usual lease. Even a client that renews after
+/// a twelfth of the long lease then sends nothing for longer than a usual lease.
 pub(in crate::suite) const LONG_LEASE: u32 = 20;
 
 /// How many leases an acquire waits so that it can see a lock unchanged for one whole lease.
@@ -90,7 +90,7 @@ pub(in crate::suite) struct Lock {
     /// The worker has declared that its acquire cannot wait.
     pub cannot_wait: bool,
     pub renews: bool,
-    /// Expiry may be implemented in the client, so faults wait for [`Measured::needs_watching`].
+    /// Whether the client may implement expiry, so that faults await [`Measured::needs_watching`].
     pub may_need_watching: bool,
     /// How long it takes to acquire a free lock or to release it, whichever is longer.
     pub latency: Duration,
@@ -103,8 +103,9 @@ pub(in crate::suite) struct Lock {
     pub least_wait: Duration,
     /// Whether the lock's name is visible in the requests of an acquire.
     pub shows_name: bool,
-    /// The requests that an explicit renewal sends, and those that a release sends.
+    /// The requests that an explicit renewal sends.
     pub renewal: Vec<RequestId>,
+    /// The requests that a release sends.
     pub release: Vec<RequestId>,
     /// The signatures of the requests that the worker sends to check that it still holds a lock.
     pub polls: Vec<String>,
@@ -114,8 +115,7 @@ pub(in crate::suite) struct Lock {
     pub stops_before_write: bool,
     /// The lock runs a callback, and the worker can make that throw.
     pub can_throw: bool,
-    /// Like `facts`, but for a user's worker it has only the modes that the worker promises
-    /// itself.
+    /// Like `facts`, but for a user's worker it omits the modes that only the service promises.
     pub promised: Facts,
     pub synchronised_clocks: bool,
     pub owns_servers: bool,
@@ -157,7 +157,7 @@ impl Lock {
         }
     }
 
-    /// The same lock with a lease that is this many times as long.
+    /// Returns a copy whose lease is `factor` times as long.
     pub(in crate::suite) fn with_longer_lease(&self, factor: u32) -> Lock {
         Lock {
             ttl: self.ttl.map(|ttl| ttl * factor),

@@ -85,10 +85,10 @@ impl Model {
         needed.map(|(_, need)| need).collect()
     }
 
-    /// Makes a move, and returns its actions.
+    /// Applies the move `next` to the model, and returns the actions that perform it.
     ///
     /// # Errors
-    /// Why the move cannot happen.
+    /// If the move is impossible in the current state.
     pub(super) fn apply(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
         let who = next.who;
         if let Some(why) = self.is_over {

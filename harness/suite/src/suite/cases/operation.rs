@@ -64,7 +64,7 @@ impl Operation {
         }
     }
 
-    /// The simpler operation whose cases already cover the requests that both start with.
+    /// A simpler operation that starts with the same requests, whose cases already cover those.
     pub(crate) fn baseline(self) -> Option<Operation> {
         match self {
             Operation::Takeover => Some(Operation::Acquire),

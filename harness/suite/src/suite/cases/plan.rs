@@ -127,7 +127,7 @@ pub(in crate::suite) fn for_any_request(id: &str) -> Option<String> {
 #[derive(Default)]
 pub(in crate::suite) struct Disturbed {
     pub distinct: Vec<Case>,
-    /// These repeat another case, so they run only with `--case` or `--thorough`.
+    /// Cases that repeat another case, and so run only with `--case` or `--thorough`.
     pub duplicates: Vec<Case>,
     /// Cases that cannot run. [`Case::omission`] gives the reason for each.
     pub omitted: Vec<Case>,

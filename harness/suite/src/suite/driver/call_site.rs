@@ -25,7 +25,7 @@ const DRIVERS: &str = "redis/ valkey/ aioredis/ coredis/ psycopg/ psycopg2/ psyc
     org/redisson/command/ org/springframework/jdbc/ org/springframework/data/ \
     org/springframework/transaction/";
 
-/// Many drivers have a lock of their own. A file whose name has one of these words is kept.
+/// Many database drivers include a lock, so frames in files with these words in the name are kept.
 const LOCK_WORDS: [&str; 5] = ["lock", "mutex", "semaphore", "elect", "session.go"];
 
 /// Words that contain one of `LOCK_WORDS` but have nothing to do with locks.

@@ -57,7 +57,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// The evidence that consists of what became of a client's call.
+/// Turns the outcome of a client's call into the evidence for an action.
 pub(super) fn proved(actor: Actor, outcome: &Outcome) -> Proved {
     let kind = match outcome {
         Outcome::Returned(_) => ProofKind::Response,
@@ -248,13 +248,13 @@ impl Driver {
             .max()
     }
 
-    /// The distinct requests of A from this position of its capture on, without keepalives.
+    /// Client A's distinct requests, except keepalives, from index `mark` of its proxy's capture.
     pub(in crate::suite) fn requests_since(&self, mark: usize) -> Vec<RequestId> {
         self.proxy().capture().requests(mark, false)
     }
 
-    /// The failure of a worker, if there is one. If A is stuck in a call, this waits until it is
-    /// known whether the call hangs or its whole process.
+    /// Describes a worker's failure, if any. If client A is stuck in a call, this first pings its
+    /// worker to learn whether only the call hangs or the whole process does.
     pub(in crate::suite) async fn await_hung_worker(&mut self) -> Option<String> {
         if self.state.open_call(Actor::A).is_some() {
             return self
@@ -270,7 +270,7 @@ impl Driver {
         self.proxy_fault.is_some() || self.pause.is_some()
     }
 
-    /// Waits until every open call has returned or waits.
+    /// Waits until every open call has either returned or is known to be blocked.
     pub(super) async fn settle(&mut self) -> Result<(), Stop> {
         loop {
             let is_open = |call: &Call| self.waiting(*call, self.window(*call)).is_none();
@@ -282,7 +282,7 @@ impl Driver {
     }
 
     /// Waits until the actor's worker has read everything that was sent to it before `time`, and
-    /// has reported its claims since.
+    /// has since reported which locks it holds.
     pub(in crate::suite) async fn synchronise(
         &mut self,
         actor: Actor,

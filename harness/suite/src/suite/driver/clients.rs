@@ -146,8 +146,7 @@ impl Driver {
         has_released && last_call(actor).is_some_and(is_late_try)
     }
 
-    /// Has another client try once, to show whether the lock is taken or only `refused` cannot get
-    /// it.
+    /// Has another client try once, to show whether the lock is taken or only `refused` is denied.
     async fn ask_bystander(&mut self, refused: Actor) -> Result<(), Stop> {
         let mut rivals = self.rivals().iter().rev().copied();
         let is_bystander =

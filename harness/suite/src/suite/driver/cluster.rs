@@ -26,7 +26,6 @@ use crate::testbed::env::FaultEnv;
 use crate::testbed::{RunError, Testbed, programs};
 use crate::worker::command_lock::RENEWS;
 
-/// The settings with which a worker process is started.
 #[derive(Clone, Default)]
 pub(in crate::suite) struct WorkerSpec {
     /// The worker's number in the histories.
@@ -166,7 +165,7 @@ impl Cluster {
         self.system.endpoints.len()
     }
 
-    /// The index of the node to which a worker's proxy forwards its server number `server`.
+    /// The index of the node behind the address with index `server` in a worker's proxy.
     pub(super) fn node_of(&self, server: usize) -> Option<usize> {
         let address = self.servers.get(server)?.address.ip();
         let mut nodes = self.env.as_ref()?.nodes.iter();

@@ -81,12 +81,13 @@ pub(super) struct Fault {
 /// The state of the lock operation that the case is testing.
 pub(super) struct Running {
     pub operation: Operation,
-    /// A renewal has no call, because the client's own timer starts it.
+    /// The operation's call. It is `None` for a renewal, which the client's own timer starts.
     pub call: Option<Call>,
     /// The index of the operation's first exchange in the capture of client A's proxy.
     pub mark: usize,
-    /// How many renewals and closed connections client A had before the operation.
+    /// How many renewals client A had reported when the operation began or was last held back.
     pub renewals: u32,
+    /// How many of client A's connections had been closed before the operation.
     pub closed: u64,
     /// The case has let time pass on purpose since the operation began.
     pub was_prolonged: bool,
@@ -99,7 +100,7 @@ pub(super) struct Held {
     pub exchange: usize,
     pub stop_at: StopAt,
     pub since: Instant,
-    /// Whether the hold must end before client A's call times out.
+    /// Whether the proxy must let this traffic pass before client A's call times out.
     pub must_be_brief: bool,
     /// Whether client A's call was cancelled while this traffic was held.
     pub is_cancelled: bool,
@@ -119,7 +120,7 @@ pub(in crate::suite) struct Driver {
     /// The first round in which a busy machine or a short lease cannot explain what this attempt
     /// saw.
     pub settling_round: Round,
-    /// Whether this is a basic case, which `Stop::OtherPath` must not turn into a skipped one.
+    /// Whether this is a plain acquire, renew or release, which `Stop::OtherPath` must not skip.
     pub is_essential: bool,
     /// The settings for restarting client A's process after it is killed.
     pub spec_of_a: Option<WorkerSpec>,
@@ -145,8 +146,9 @@ pub(in crate::suite) struct Driver {
     pub(super) predecessors: Vec<Arc<dyn Process>>,
     pub(super) servers: Option<Arc<Cluster>>,
     pub(super) faults: Vec<Fault>,
-    /// The positions in `faults` of the active fault of the proxy, and of the active pause.
+    /// The index in `faults` of the proxy's active fault.
     pub(super) proxy_fault: Option<usize>,
+    /// The index in `faults` of client A's active pause.
     pub(super) pause: Option<usize>,
     /// The handle that keeps client A's clock skewed.
     pub(super) skew: Mutex<Option<Box<dyn Handle>>>,
@@ -207,8 +209,8 @@ impl Driver {
         }
     }
 
-    /// Replaces the named actors by the numbered clients of a server case. Their claims would fill
-    /// the history, so they are recorded only if the lock renews automatically.
+    /// Replaces the named actors by the numbered clients of a server case. Their reports of held
+    /// locks would fill the history, so those are recorded only if the lock renews automatically.
     pub(super) fn use_numbered_clients(&mut self, workers: usize) {
         let actors: Vec<Actor> = (0..workers).flat_map(Actor::all_of).collect();
         self.seats = actors.iter().map(|_| None).collect();
@@ -216,7 +218,6 @@ impl Driver {
         self.state.keeps_claims = self.lock.facts.self_renewing;
     }
 
-    /// Replaces the driver's description of the lock.
     pub(in crate::suite) fn learn(&mut self, lock: &Lock) {
         self.lock = lock.clone();
         self.state.granularity = Duration::from_millis(lock.facts.granularity_ms);

@@ -63,7 +63,7 @@ impl Descendants {
     /// Kills the processes, and blocks until they are gone.
     ///
     /// # Errors
-    /// If one is left.
+    /// If a process is still alive after `PATIENCE`.
     pub(super) fn kill(&self) -> Result<(), String> {
         self.signal(Signal::SIGKILL);
         self.await_all(|pid| !proc::alive(pid))

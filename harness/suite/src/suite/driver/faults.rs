@@ -93,7 +93,7 @@ impl Driver {
         Ok(Proved(ProofKind::Fault, evidence?))
     }
 
-    /// Ends a fault by calling `undo`.
+    /// Calls `undo` to end a fault. If `fault` is `Some`, the history records that it was healed.
     pub(super) fn heal(&mut self, fault: Option<usize>, undo: impl FnOnce(&Driver)) {
         let Some(fault) = fault else {
             return undo(self);

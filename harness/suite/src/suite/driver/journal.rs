@@ -39,7 +39,7 @@ impl Journal {
         let _ = evidence.write(&self.dir);
     }
 
-    /// Saves the evidence if this step, which is about to run, adds a trigger or a fault.
+    /// Saves the evidence before a step that may be blamed for a failure, such as a fault.
     pub(super) fn begin_step(&self, evidence: &Evidence, step: usize) {
         let step = &evidence.steps[step];
         if step.trigger.is_some() || step.fault.is_some() {

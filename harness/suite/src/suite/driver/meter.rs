@@ -9,9 +9,9 @@ use fencepost_reports::suite::{ClockStep, Delay, Noise};
 use procfs::process::{Process, Schedstat};
 use procfs::{Current, FromRead, IoPressure};
 
-/// The two clocks may differ by this much, because they are not read at the same moment.
+/// The wall clock and the monotonic clock are read in turn, so a smaller difference is no step.
 const LEAST_STEP: Duration = Duration::from_millis(250);
-/// Shorter delays are normal, and are not recorded. The unit is nanoseconds.
+/// The shortest delay that is recorded, in nanoseconds. Shorter ones are normal.
 const LEAST_DELAY: i64 = 20_000_000;
 
 pub(super) struct Meter {
@@ -51,7 +51,7 @@ impl Waits {
         Waits { disk, ..self }
     }
 
-    /// The wait of the thread that has waited longest since `earlier`, plus that for the disk.
+    /// The longest processor wait of any thread since `earlier`, plus the wait for the disk.
     fn since(&self, earlier: &Waits) -> u64 {
         let before = |thread| earlier.threads.get(thread).copied().unwrap_or(0);
         let threads = self.threads.iter();

@@ -24,7 +24,7 @@ impl Driver {
         self.state.meter.add_waits(waits, time);
     }
 
-    /// Adds the noise of a client case to its evidence.
+    /// Adds to the evidence what could excuse a failure, such as delays of workers or servers.
     pub(in crate::suite) fn record_noise(&mut self) {
         for period in self.response_times() {
             self.state.meter.add_silence(period);

@@ -98,8 +98,8 @@ impl Driver {
         }
     }
 
-    /// A rival that is blocked already, or else an idle one, if possible outside a holder's
-    /// process.
+    /// Chooses the rival that tries the held lock next, if possible outside a holder's process. If
+    /// clients block on a held lock, one that is already blocked is preferred to an idle one.
     pub(super) fn prober(&self, key: &Arc<str>) -> Result<Actor, Stop> {
         let holders: Vec<Actor> = self.state.holders(key).map(|g| g.actor).collect();
         let is_blocked = |rival: Actor| {
@@ -118,7 +118,7 @@ impl Driver {
         best.ok_or_else(|| Stop::Missing("no rival was left to probe the lock".into()))
     }
 
-    /// A rival's grant or refusal, and its time. An error is no answer.
+    /// Has `rival` try the lock, and returns the outcome and its time. It retries after an error.
     async fn answer_to_probe(
         &mut self,
         rival: Actor,
@@ -147,8 +147,8 @@ impl Driver {
         }
     }
 
-    /// Requires that `holder` held the lock at `time`. A lease that is renewed, perhaps without a
-    /// report, needs a claim from after that time.
+    /// Requires that `holder` held the lock at `time`. A lease may be renewed without a report, so
+    /// if it seems to have ended, the worker must confirm after `time` that it holds the lock.
     async fn prove_hold(&mut self, holder: Actor, key: &str, time: Instant) -> Result<(), Stop> {
         let is_within_lease = |driver: &Driver| {
             let grant = driver.state.grant(holder, key);
@@ -351,7 +351,7 @@ impl Driver {
         Ok(waited(since))
     }
 
-    /// Notes that the case lets `time` pass, which leases without renewal need not survive.
+    /// Marks the unrenewed leases that may expire while the case deliberately lets `time` pass.
     pub(super) fn let_lapse(&mut self, time: Duration) {
         if let Some(running) = &mut self.running {
             running.was_prolonged = true;

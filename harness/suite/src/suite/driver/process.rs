@@ -32,15 +32,15 @@ pub(in crate::suite) enum Report {
     },
     /// An event about an open call.
     Progress { call: Call, event: WorkerEvent },
-    /// A renewal or a lost lock. `output_empty` is the last time it was not yet reported.
+    /// A renewal or a lost lock. The worker had not yet reported it at the time `output_empty`.
     Grant {
         event: WorkerEvent,
         after: Instant,
         output_empty: Option<Instant>,
     },
-    /// The response to a ping that was sent at `pinged`.
+    /// The locks that the worker claims to hold, in response to the ping sent at `pinged`.
     Claims { claims: Vec<Claim>, pinged: Instant },
-    /// `failure` explains the exit, unless the worker was killed on purpose.
+    /// The worker has ended. `failure` explains why, unless it was killed on purpose.
     Exit {
         how: String,
         failure: Option<String>,

@@ -15,12 +15,14 @@ use crate::proxy::StopAt;
 use crate::suite::cases::Actor::{self, A, B, C};
 use crate::suite::cases::{Operation, Race, Target, Terms};
 
-/// The minimum time for which a race is repeated. With too few rounds, it lasts `LONGEST_RACING`.
+/// The minimum time for which a race is repeated.
 const RACING: Duration = Duration::from_millis(1500);
+/// The time after which a race ends although it has too few rounds or only one outcome.
 const LONGEST_RACING: Duration = Duration::from_secs(15);
 
-/// The target number of rounds for a race at a handoff, and for a race for a free lock.
+/// The target number of rounds for a race between a release and the end of a wait.
 const HANDOFFS: u32 = 200;
+/// The target number of rounds for a race for a free lock.
 const CONTENTIONS: u32 = 20;
 
 /// A race has at least this many rounds, however slow the client is.
@@ -74,7 +76,7 @@ impl Aim {
     }
 }
 
-/// Sleeps for this many seconds, if they are positive. The runtime's timers are too coarse.
+/// Sleeps for `seconds`, if positive. It uses a thread, because tokio's timers are too coarse.
 async fn delay(seconds: f64) {
     if let Ok(time) = Duration::try_from_secs_f64(seconds) {
         let _ = tokio::task::spawn_blocking(move || std::thread::sleep(time)).await;

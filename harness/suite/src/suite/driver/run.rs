@@ -63,8 +63,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Runs the ending. It goes on after missing evidence, because a broken lock can be the cause,
-    /// and the later actions then prove that.
+    /// Runs the actions that close every case. It continues if one lacks evidence, because a broken
+    /// lock can be the cause, and the later actions then prove that.
     pub(in crate::suite) async fn run_ending(&mut self, actions: &[Action]) {
         let first = self.plan(actions.iter().map(Action::to_string));
         self.evidence.ending.get_or_insert(first);
@@ -220,7 +220,7 @@ impl Driver {
         already("the case has the note")
     }
 
-    /// Ends whatever an unfinished list of actions has left active.
+    /// Ends the proxy's fault, the pause and the stopped write that an unfinished case has left.
     fn end_faults(&mut self) {
         self.next_trap = None;
         self.restore_traffic();
@@ -264,8 +264,8 @@ impl Driver {
         }
     }
 
-    /// Gives up on a call. Only a response to a ping shows whether the call hangs, or its whole
-    /// worker, which then fails.
+    /// Stops waiting for a call, and records its outcome as unknown. A ping shows whether only the
+    /// call hangs or its whole worker does, in which case the worker counts as failed.
     async fn abandon(&mut self, call: Call) {
         let (actor, invoked) = (self.state[call].actor, self.state[call].invoked);
         let is_responsive = self.synchronise(actor, now()).await.is_ok();

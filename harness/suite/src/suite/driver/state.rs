@@ -45,8 +45,8 @@ pub(super) struct Grant {
     pub earliest_expiry: Option<Instant>,
     /// The longest lease that this hold was granted.
     pub ttl: Option<Duration>,
-    /// When the process under test failed to release this grant, until a rival has tested the
-    /// lock.
+    /// When the process under test failed to release this grant. It is cleared once a rival tests
+    /// whether the lock becomes free.
     pub failed_release: Option<Instant>,
     /// The send time of the last ping in whose response the worker claimed this lock.
     pub claimed: Option<Instant>,
@@ -93,8 +93,9 @@ pub(in crate::suite) struct State {
     /// Whether to record in the history which locks the workers claim to hold.
     pub(super) keeps_claims: bool,
     pub(super) grants: Vec<Grant>,
-    /// The number of renewals that client A has reported, and how many of them succeeded.
+    /// How many renewals client A has reported.
     pub renewals: u32,
+    /// How many of client A's renewals succeeded.
     pub(super) good_renewals: u32,
     /// For each worker, the send time of the last ping that it responded to. A worker reads its
     /// input in order, so it has read every earlier line.
@@ -442,8 +443,8 @@ impl State {
         }
     }
 
-    /// Records a worker's claims. An idle worker's empty claims are left out of the history,
-    /// because no check reads them and under a long lease they would be most of it.
+    /// Records which locks a worker claims to hold. An idle worker's empty claims are not recorded,
+    /// because no check reads them and under a long lease they would fill the history.
     fn claims(&mut self, worker: usize, claims: &[Claim], pinged: Instant, at: Instant) {
         self.read_up_to[worker] = Some(pinged);
         if let Some(heard) = self.heard_at[worker].replace(at) {

@@ -281,8 +281,8 @@ impl Driver {
         Ok(Proved(ProofKind::Heal, text.into()))
     }
 
-    /// Waits until the first `accepted` connections are closed, if they lead to `first_server` or
-    /// to a later endpoint.
+    /// Waits until client A's first `accepted` connections are closed, ignoring those to endpoints
+    /// with an index below `first_server`.
     async fn await_reset(&mut self, accepted: u64, first_server: usize) -> Result<(), Stop> {
         let servers = first_server..self.lock.endpoints;
         let are_closed = |driver: &Driver| {

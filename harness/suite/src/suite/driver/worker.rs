@@ -54,7 +54,7 @@ enum Status {
 
 struct State {
     session: Session,
-    /// The open operations, by the id of their requests.
+    /// The open operations, keyed by request id.
     calls: BTreeMap<usize, (Subscriber, Call, OpName)>,
     /// The cases that the worker currently serves.
     cases: Vec<Subscriber>,
@@ -402,7 +402,7 @@ impl Process for Worker {
         }
     }
 
-    /// All processes are stopped first, so that none can clean up after the death of another.
+    /// Stops all processes before it kills any, so that none can clean up after another's death.
     async fn kill(&self) -> Result<usize, String> {
         self.state.lock().killed = true;
         let root = self.group;

@@ -45,7 +45,7 @@ impl Driver {
         Ok(proved(actor, &outcome))
     }
 
-    /// Lets a client's write continue, if it stands at its point.
+    /// Resumes a client's write if it has stopped just before the store, and returns its call.
     pub(super) fn continue_write(&mut self, actor: Actor) -> Option<Call> {
         let call = self.state.open_call(actor)?;
         if !std::mem::take(&mut self.state[call].is_at_point) {

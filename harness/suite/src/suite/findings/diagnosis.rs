@@ -192,7 +192,7 @@ fn is_within_process(grants: &[GrantRecord]) -> bool {
     matches!(grants, [a, b] if worker(a) == worker(b))
 }
 
-/// Whether `check` has found a lock taken after its release.
+/// Whether `check` has found that a lock stayed taken after its release.
 fn is_leak(check: &str, verdict: &VerdictFile) -> bool {
     let leaks = verdict.checks.get(checks::FREED_IN_TIME_LEAK);
     check.starts_with(checks::FREED_IN_TIME) && leaks.is_some_and(|leaks| !leaks.as_expected())

@@ -125,8 +125,8 @@ pub(super) fn of_outcome(status: CaseStatus, evidence: &Evidence) -> Option<Stri
     noise.filter(|_| status == CaseStatus::Unknown)
 }
 
-/// The trigger that timing may have supplied by chance in a client case. A race, or a process that
-/// makes no progress, acts like a delayed request. If that lasts long, a lease can expire.
+/// The trigger, such as a fault, that timing alone may have imitated in a client case. A race or a
+/// stalled process acts like a delayed request, and a long stall can let a lease expire.
 pub(super) fn chance(
     failure: &Failure,
     check: &CheckResult,

@@ -18,7 +18,6 @@ pub(super) struct Fix {
     pub text: &'static str,
 }
 
-/// Faults in which a response comes late.
 const LATE_RESPONSES: &[&str] = &["delay-response", "slow-response", "slow-servers"];
 /// Faults in which a rival acts between two requests.
 const INTERLEAVINGS: &[&str] = &["interleave", "interleave-cycle"];

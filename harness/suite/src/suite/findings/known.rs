@@ -43,7 +43,7 @@ pub struct Entry {
     pub(super) fault: Option<String>,
     /// The system to which the entry applies. If `None`, it applies to every system.
     system: Option<String>,
-    /// Names or patterns, in which `N` stands for any request number.
+    /// The names or patterns of the accepted cases, in which `N` stands for any request number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) cases: Vec<String>,
     #[serde(default)]
@@ -104,8 +104,8 @@ impl Entry {
         self.system.as_ref().is_none_or(|own| own == system)
     }
 
-    /// Whether the entry's `cases` and `triggers` cover this case. The caller has already compared
-    /// their keys.
+    /// Whether the entry's `cases` and `triggers` cover this case. The caller must compare the
+    /// symptom and the operation with `has_key_of`.
     fn lists(&self, case: &CaseResult) -> bool {
         let stable = case.stable_id();
         let is_named = |word: &String| matches(word, &stable) || matches(word, &case.id);

@@ -120,7 +120,7 @@ pub(in crate::suite) enum Next {
     Retry,
     /// Run the case alone. The result of the case depends on that attempt.
     Alone,
-    /// The case has failed. An attempt in this setting may find a shorter way to repeat that.
+    /// The case has failed. Run it in this setting, to find a shorter way to reproduce the failure.
     Reproduce(Setting),
 }
 
@@ -312,8 +312,8 @@ impl Ledger {
         best.filter(|_| self.has_run_alone(&attempts))
     }
 
-    /// Makes sure that a test does not pass with a proved violation that nobody has accepted,
-    /// whichever cases its caller has left out of `results`.
+    /// Adds a case back to `results` if the test would otherwise pass although that case has a
+    /// safety violation or a crash that no known finding accepts.
     pub(in crate::suite) fn guard(&self, results: &mut Results) {
         let violations = self.attempts.iter().flat_map(|a| &a.violations);
         let mut found = violations.map(|violation| &violation.result);

@@ -55,7 +55,7 @@ pub(super) struct Past {
     pub faults: Vec<(String, i64)>,
     /// When the last fault ended, or `None` if it is still active.
     healed: Option<i64>,
-    /// The workers that have exited.
+    /// The numbers of the workers that have exited.
     pub dead: Vec<usize>,
     /// The worker, the lock and the time of each renewal that succeeded.
     renewals: Vec<(usize, Option<String>, i64)>,
@@ -125,8 +125,8 @@ impl Past {
         }
     }
 
-    /// Whether the lock passed from a live holder with an expired lease to another client, with one
-    /// of these grants on either side.
+    /// Whether another client took the lock from a live holder whose lease had expired. Unless
+    /// `grants` is empty, it must include the grant of one of the two.
     pub(super) fn has_expiry(&self, grants: &[GrantRecord]) -> bool {
         let granted = || {
             self.calls

@@ -46,7 +46,7 @@ pub(super) fn describe(
     failure
 }
 
-/// The guarantee that the service does not promise, if these faults can therefore lose a write.
+/// The guarantee that the service lacks, if faults of these `kinds` may lose a write without it.
 fn unpromised(run: &RunFile, kinds: &[&str]) -> Option<&'static str> {
     use ServerFault::{Isolate, Kill, Pause, PowerCut, Stall};
     let has = |faults: &[ServerFault]| faults.iter().any(|fault| kinds.contains(&fault.kind()));

@@ -16,8 +16,8 @@ use super::ledger::{Attempt, Violation};
 use super::{excuses, stale_response, violations};
 use crate::suite::cases::Waiver;
 
-/// Checks the folder of an attempt at the case `planned`. `waiver` has the note for the checks
-/// that only this case waives.
+/// Checks the folder of an attempt at the case `planned`. If a check that `waiver` names is
+/// violated, the result gets the waiver's note.
 pub(in crate::suite) fn examine(
     dir: &Path,
     mut planned: CaseResult,

@@ -26,7 +26,7 @@ struct Search<'a> {
     events: &'a [Event],
     evidence: &'a Evidence,
     outcome: &'a CaseResult,
-    /// The verdict on the whole history. Only this one applies the excuses that a system declares.
+    /// The verdict on the whole history. Verdicts on parts ignore a system's declared excuses.
     whole: &'a VerdictFile,
     failed_locks: Vec<String>,
     found: Vec<Violation>,

@@ -67,7 +67,6 @@ pub(super) struct Observed {
     pub next_round: Option<Round>,
 }
 
-/// A planned attempt at a case.
 #[derive(Clone)]
 pub(super) struct Job {
     pub case: Case,
@@ -183,8 +182,8 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
     })
 }
 
-/// Runs the ending, and sends the case's recording as early as possible. Returns whether the case
-/// had a safety violation by the first probe.
+/// Runs the case's closing actions, and sends its recorded requests to the scheduler as early as
+/// possible. Returns whether a safety violation had occurred by the first closing action.
 async fn end(
     cx: &Context,
     driver: &mut Driver,
@@ -229,8 +228,8 @@ fn prepare(driver: &mut Driver, case: &Case, round: Round) {
     driver.measure_waits();
 }
 
-/// Warms up the clients under test. If that fails in a reused process, the failure gets the trigger
-/// of the `earlier` cases.
+/// Warms up the clients under test. If that fails in a reused process, the failure is blamed on
+/// what the `earlier` cases did to that process, such as a fault.
 async fn warm_up(driver: &mut Driver, case: &Case, earlier: &[Case]) -> Result<(), Stop> {
     let mut result = driver.warm_up(Actor::A).await;
     if result.is_ok() && case.has_second_caller() {

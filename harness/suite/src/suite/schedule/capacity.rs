@@ -13,8 +13,8 @@ use crate::suite::driver::{Process as _, Worker, cores};
 
 /// The number of cases that may run at once even on an overloaded machine.
 pub(super) const FEWEST: usize = 4;
-/// How many cases may start at once. Further ones start one per `RAMP`, so that their load shows in
-/// the lag.
+/// How many cases may start at once. Further ones start one per `RAMP`, so that their load has time
+/// to show as late responses.
 const AT_ONCE: usize = 12;
 const RAMP: Duration = Duration::from_millis(80);
 /// No new case starts while the rivals or the servers lag by more than this. With a long lease, the
@@ -67,7 +67,7 @@ impl Capacity {
             .min(workers.saturating_sub(OTHER_WORKERS).max(FEWEST));
     }
 
-    /// Whether there are more `processes` under test than cases that may run at once.
+    /// Whether client A has more worker `processes` than there are cases that may run at once.
     pub(super) fn has_surplus(&self, processes: usize) -> bool {
         processes > self.jobs
     }

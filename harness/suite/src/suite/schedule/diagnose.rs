@@ -7,7 +7,7 @@ use crate::suite::driver::{Cluster, Driver, Worker};
 use crate::suite::options::Options;
 use crate::worker::launch;
 
-/// What to do if a worker needs a lease on a service that has none.
+/// The advice for a worker that needs a lease on a service that has none.
 pub(in crate::suite) const NO_LEASE: &str =
     "A worker that implements its own lease must promise `lease`, or it is given no TTL";
 

@@ -94,11 +94,11 @@ struct FixedLease {
     lasted: Duration,
 }
 
-/// The reason why the trial of a lock failed.
 struct Failure {
     why: String,
-    /// How long the last acquire took, and whether it failed after more than half a lease.
+    /// How long the last acquire took.
     took: Duration,
+    /// Whether the worker connected, but its acquire failed after more than half a lease.
     is_slow: bool,
 }
 
@@ -205,7 +205,7 @@ impl Setting<'_> {
         driver.observe(end, has_sent).await == Ok(false)
     }
 
-    /// Takes a free lock through the proxy, or explains why the worker cannot.
+    /// Acquires a free lock, and returns the grant and its latency, or why the worker cannot.
     async fn first_grant(&self, probe: &mut Probe) -> Result<(Granted, Duration), Failure> {
         let driver = &mut probe.driver;
         let taken = take(driver, A).await;

@@ -97,7 +97,7 @@ pub(super) struct Folder<'a> {
 }
 
 impl<'a> Folder<'a> {
-    /// `dir` is the folder that [`assign`] has given to `planned`.
+    /// Prepares to save an attempt in `dir`, the folder that [`assign`] has chosen for `planned`.
     pub(super) fn new(
         options: &'a Options,
         cluster: &'a Cluster,
@@ -293,8 +293,8 @@ impl<'a> Folder<'a> {
         folder
     }
 
-    /// Keeps a survey only if it shows a safety violation, a crash, or a hang without a fault. The
-    /// other checks need the timing that the survey measures.
+    /// Saves the initial trial of the lock only if it shows a safety violation, a crash, or a hang
+    /// without a fault. The other checks need the timing that this trial measures.
     pub(super) fn finish_survey(
         &self,
         driver: Driver,

@@ -21,8 +21,9 @@ pub(super) struct Victim {
     pub worker: Arc<Worker>,
     /// Notified by the worker's proxy of each request and response.
     pub activity: Arc<Notify>,
-    /// The worker's log file, and how many bytes of it belong to earlier cases.
+    /// The worker's log file.
     pub log: PathBuf,
+    /// How many bytes of the log belong to earlier cases.
     pub logged: u64,
     /// The cases that have passed in this process, in order.
     pub served: Vec<Case>,

@@ -6,7 +6,7 @@ use fencepost_reports::suite::CaseResult;
 use fencepost_reports::terminal::wrap;
 use indicatif::ProgressBar;
 
-/// How often the progress is printed if there is no terminal for a bar.
+/// How often the progress is printed if there is no terminal for a progress bar.
 const INTERVAL: Duration = Duration::from_secs(20);
 
 /// How many cases must have run before the remaining time is estimated.

@@ -182,7 +182,7 @@ impl Schedule {
             && self.ledger.next(id, None) != Some(Next::Retry)
     }
 
-    /// Whether a case contains a failed one, and would only repeat its failure.
+    /// Whether `case` does everything that a failed case does, and would only repeat its failure.
     fn is_superseded(&self, case: &Case) -> bool {
         self.broken.iter().any(|smaller| case.contains(smaller))
     }
@@ -247,8 +247,8 @@ impl Schedule {
     }
 
     /// The index of the most urgent waiting case that may start now. Retries wait until the machine
-    /// is quiet, and only a few run at once. The retry of a basic case blocks all other cases,
-    /// because they would only repeat its failure.
+    /// is quiet, and only a few run at once. The retry of a plain acquire, renew or release blocks
+    /// all other cases, because they would only repeat its failure.
     fn next(&self) -> Option<usize> {
         let mut running = self.running.values();
         if running.any(|job| job.round.is_alone(&job.case, &self.cx)) {

@@ -41,9 +41,9 @@ impl Seats {
 
 pub(super) struct Rivals {
     logs: PathBuf,
-    /// The most recently allocated seats. The next case gets the clients that follow them.
+    /// The rival clients that were assigned last. The next case gets the clients that follow them.
     last: Mutex<Option<Seats>>,
-    /// Seats that can be reused, because their cases have passed.
+    /// Rival clients that can be reused, because their cases have passed.
     vacant: parking_lot::Mutex<Vec<Seats>>,
     generation: AtomicU32,
 }

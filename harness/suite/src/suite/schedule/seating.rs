@@ -26,7 +26,7 @@ const LASTING_LEASE: u32 = 6;
 /// The lease in `Round::LongerLease`, as a multiple of the ordinary lease.
 const LONGER_LEASE: u32 = 3;
 
-/// The minimum lease in `Round::LongerLease`, so that a leak outlasts what `usable` allows.
+/// The minimum lease in `Round::LongerLease`, so that a leaked lock fails the check `usable`.
 const TELLING_LEASE: Duration = Duration::from_secs(3);
 
 /// The worker processes of a running case, which a later case may reuse.
@@ -198,7 +198,7 @@ fn clients(actor: Actor, lock: &Lock) -> &'static [Actor] {
     }
 }
 
-/// Gives an actor a new process, whose acquires request `ttl`.
+/// Starts a new process for `actor`, whose acquires request `ttl`.
 pub(super) async fn start(
     cluster: &Cluster,
     driver: &mut Driver,

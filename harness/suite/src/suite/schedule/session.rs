@@ -91,7 +91,7 @@ pub(in crate::suite) async fn test(
     Ok(results)
 }
 
-/// Adds the cases to `results`. `ended` is what [`supervise`] has returned.
+/// Adds the cases to `results`. `ended` is the return value of [`supervise`].
 fn add_cases(
     results: &mut Results,
     schedule: &mut Schedule,

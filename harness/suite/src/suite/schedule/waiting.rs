@@ -4,7 +4,6 @@
 use crate::suite::cases::{Case, Lock};
 use crate::suite::driver::Round;
 
-/// A waiting case, with the round of its next attempt.
 pub(super) struct Entry {
     pub case: Case,
     pub round: Round,
@@ -56,7 +55,7 @@ impl Waiting {
         self.0.retain(|entry| !entry.case.contains(failed));
     }
 
-    /// How many processes these cases will use up.
+    /// How many of the waiting cases leave client A's process unfit for reuse.
     pub(super) fn processes_needed(&self) -> usize {
         self.0.iter().filter(|entry| entry.ends_process).count()
     }

@@ -53,8 +53,8 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// The first of `DOCKER_HOST`, `DOCKER_CONTEXT`, the current context and the default socket,
-    /// which is the Docker CLI's order.
+    /// Selects the engine in the Docker CLI's order: `DOCKER_HOST`, `DOCKER_CONTEXT`, the current
+    /// context, and then the default socket.
     pub(super) fn selected() -> Result<Self, HostError> {
         if let Some(address) = variable("DOCKER_HOST") {
             let chosen_by = Some("DOCKER_HOST".into());

@@ -96,7 +96,7 @@ async fn diagnose(endpoint: &Endpoint, error: &Error) -> HostError {
     }
 }
 
-/// The product and the reason, if the engine identifies itself as one that a run cannot use.
+/// If a run cannot use this engine, returns its product name (such as Podman) and the reason.
 async fn unsupported(engine: &Engine) -> Option<(&'static str, &'static str)> {
     let (version, info) = tokio::join!(engine.version(), engine.info());
     let (version, info) = (version.unwrap_or_default(), info.unwrap_or_default());
@@ -125,7 +125,6 @@ async fn unsupported(engine: &Engine) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// Converts a Docker API error into a one-line `HostError`.
 pub(crate) fn docker_error(what: &str, e: &Error) -> HostError {
     let reason = match e {
         Error::DockerResponseServerError { message, .. } => message.clone(),
@@ -137,13 +136,13 @@ pub(crate) fn docker_error(what: &str, e: &Error) -> HostError {
     }
 }
 
-/// The name prefix of a run's volumes. They are found by name, because an engine that dies while
-/// creating one leaves it with no container or label.
+/// The name prefix of a run's volumes. They are found by name, because a volume has no container or
+/// label if the engine dies while creating it.
 pub(crate) fn volumes_of(run_id: &str) -> String {
     format!("fencepost-{run_id}.")
 }
 
-/// A new volume of a run, mounted at `target`.
+/// Describes a mount at `target` of a new volume, which is named after the run and `whose`.
 pub fn volume(run_id: &str, whose: impl std::fmt::Display, target: &str) -> Mount {
     Mount {
         typ: Some(MountType::VOLUME),

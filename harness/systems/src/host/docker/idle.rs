@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// `again: pause(); goto again` in machine code.
+/// The ELF machine number, and the machine code of a loop that calls `pause()` forever.
 #[cfg(target_arch = "x86_64")]
 const CODE: (u16, &[u8]) = (62, &[0xb8, 34, 0, 0, 0, 0x0f, 0x05, 0xeb, 0xf7]);
 /// The same loop with `ppoll(0, 0, 0, 0)`, because this architecture has no `pause` call.
@@ -26,7 +26,7 @@ pub(super) fn bind(path: &Path) -> String {
     format!("{}:{INSIDE}:ro,z", path.display())
 }
 
-/// An ELF file of one segment: header, program header, code (elf(5)).
+/// Builds a minimal ELF executable: a file header, one program header and the code (see elf(5)).
 fn program((machine, code): (u16, &[u8])) -> Vec<u8> {
     const BASE: u64 = 0x40_0000;
     const HEADERS: u64 = 64 + 56;

@@ -274,7 +274,7 @@ pub(crate) async fn remove_interfaces(run_id: &str) -> Result<usize, HostError> 
     Ok(count)
 }
 
-/// Ignores the error if another process, such as `fencepost heal`, has already removed the object.
+/// Ignores an error that means that another process is removing the object, or has removed it.
 pub(crate) fn gone(e: Error) -> Result<(), Error> {
     match e {
         DockerResponseServerError {

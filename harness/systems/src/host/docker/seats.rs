@@ -39,7 +39,7 @@ impl Seats<'_> {
     pub(crate) async fn take_below(&self, addr: Ipv4Addr, scratch: &Path) -> Result<(), HostError> {
         let idle = idle::write(scratch).map_err(HostError::io(scratch.display()))?;
         for _ in 0..MOST {
-            let failed = |e: bollard::errors::Error| docker_error("a seat", &e);
+            let failed = |e: bollard::errors::Error| docker_error("a placeholder container", &e);
             let body = self.body(&idle);
             let made = self
                 .engine

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// Receives what a long task is doing, a line at a time, for a progress display.
+/// A callback that receives the progress messages of a long task, one line at a time.
 #[derive(Clone)]
 pub struct Say(Arc<dyn Fn(&str) + Send + Sync>);
 

@@ -37,8 +37,8 @@ use crate::host::{Host, HostError, HostOptions, NodeSpec, Process, Unit, UnitId,
 const PIECE: u64 = 256 << 10;
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Serves as `engine:INDEX` until its controller, its swarm task or its engine is gone. It reads
-/// the run's certificate from standard input, up to a zero byte.
+/// Runs the agent of the swarm's engine `index`, until its controller, its swarm task or that
+/// engine is gone. It reads the run's certificate from standard input, up to a zero byte.
 ///
 /// # Errors
 /// If the agent cannot start.
@@ -216,7 +216,7 @@ fn logs(dir: &Path, known: &BTreeMap<String, u64>) -> io::Result<BTreeMap<String
     Ok(all)
 }
 
-/// The `Env` that exposes this engine's units to faults.
+/// Gives faults access to the nodes and workers on this agent's engine.
 struct Here {
     run_id: String,
     units: Mutex<BTreeMap<UnitId, Arc<Unit>>>,

@@ -15,8 +15,8 @@ use crate::host::{DataFate, FileSpec, HostKind, NetMode, NodeSpec, ProcessSpec, 
 /// controller.
 pub(crate) const SILENCE: Duration = Duration::from_secs(10);
 const PORT: u16 = 7401;
-/// The offset of the first agent's address in the subnet. Agents use the addresses from here up to
-/// the range that the swarm uses.
+/// The offset of the first agent's address in the subnet. Agents use the addresses from there up to
+/// the last 128, which the swarm assigns itself.
 const FIRST_AGENT: u32 = 768;
 
 /// The settings that an agent receives as JSON on its command line.
@@ -68,8 +68,8 @@ pub(crate) fn agent_addr(base: Ipv4Addr, index: usize) -> SocketAddr {
         .into()
 }
 
-/// A request to an agent. Undocumented variants correspond to methods of `Host`. A request that
-/// starts a process returns its pid.
+/// A request to an agent. A variant without a comment calls the matching method of `Host`, except
+/// that `Fault` acts on a fault. A request that starts a process returns its pid.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
     /// Returns the agent's version. The agent exits when this connection closes.

@@ -82,8 +82,8 @@ pub async fn heal(docker: &Docker, run_id: &str) -> Result<usize, HostError> {
     clear(docker, &brief, unsure).await.map(|()| swept)
 }
 
-/// Cleans up at the normal end of a run. The tasks of the `dismissed` agents clean their own
-/// engines.
+/// Cleans up at the normal end of a run. `dismissed` lists the engines whose agents were told to
+/// exit. The swarm task on each of them cleans that engine itself.
 pub(crate) async fn after_run(
     docker: &Docker,
     brief: &Brief,
@@ -98,7 +98,7 @@ pub(crate) async fn after_run(
     clear(docker, brief, unsure).await
 }
 
-/// Takes the controller off the run's network, if it was on this machine.
+/// Removes the controller's interface and container from the run's network, on this machine.
 pub(crate) async fn unplug(docker: &Docker, brief: &Brief) -> Result<(), HostError> {
     docker::remove_interfaces(&brief.run_id).await?;
     docker::remove_run(docker, &brief.controller())

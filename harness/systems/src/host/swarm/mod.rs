@@ -52,8 +52,8 @@ pub(super) struct Swarm {
     machine: Machine,
     brief: Brief,
     members: Vec<Member>,
-    /// The agents. They are started on first use, so that `stop` cleans up after a failed or
-    /// interrupted start.
+    /// The connections to the agents. The agents start on first use and not in `open`, so that
+    /// `stop` can clean up after a failed or interrupted start.
     peers: OnceCell<Vec<Arc<Peer>>>,
     nodes: Mutex<BTreeMap<usize, (Arc<Unit>, NodeSpec)>>,
     /// The exit status of each worker.

@@ -8,7 +8,7 @@ use super::definition::{Definition, move_added_keys};
 use super::fill::{self, CERTIFICATES, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
 
-/// The maximum of `ready.recovery`. A batch allows each run only ten minutes more than it plans.
+/// The limit of `ready.recovery`, because a batch ends a run ten minutes after its planned time.
 const MAX_RECOVERY_S: u64 = 60;
 /// The keys that say how to start a server.
 const OF_STARTING: &str = "program args env files first user image packages";
@@ -113,7 +113,7 @@ fn without_effect(d: &Definition) -> Wrong {
     None
 }
 
-/// Finds a placeholder that `worker` cannot use. Addresses work only in its leading variables.
+/// Finds a placeholder that `worker` cannot use. Addresses work only in leading `NAME=value` words.
 fn unfilled_in_worker(d: &Definition) -> Wrong {
     let mut is_variable = true;
     for word in shlex::split(&d.worker)? {
@@ -179,7 +179,7 @@ fn wrong_readiness(d: &Definition) -> Wrong {
     None
 }
 
-/// Checks the keys that say how servers are reached.
+/// Finds an error in the keys for reaching the servers, such as `tls`, `endpoint` and hooks.
 fn wrong_access(d: &Definition) -> Wrong {
     let nodes = d.node_tables();
     for (name, hook) in [("resume", &d.hooks.resume), ("start", &d.hooks.start)] {

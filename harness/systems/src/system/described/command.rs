@@ -154,7 +154,7 @@ impl<'de> Deserialize<'de> for Command {
 pub struct Ready {
     /// A URL, or a path at the node's port, that must return 2xx.
     pub http: Option<String>,
-    /// The bearer token of that request.
+    /// The bearer token to send with the request to `http`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
     /// A command that must succeed, and print `says` if that is set.

@@ -57,11 +57,12 @@ pub struct Definition {
     pub program: String,
     pub args: Vec<String>,
     pub env: BTreeMap<String, String>,
-    /// Files to create, from their path in the data directory to their contents.
+    /// The files to create, as a map from a path in the data directory to the file's contents.
     pub files: BTreeMap<String, String>,
     pub user: User,
     pub first: Option<First>,
-    /// Placeholders that each expand a text for every node, and join the results with commas.
+    /// Custom placeholders. Each expands its text once per node, and joins the results with
+    /// commas.
     pub lists: BTreeMap<String, String>,
     pub ready: Ready,
     /// A command that prints the version of `node:0`. The first number with a dot is used.
@@ -73,8 +74,8 @@ pub struct Definition {
     pub here: PathBuf,
 }
 
-/// `Definition` and `Promises` are released, and cannot get another field. Their newer keys are
-/// therefore moved to `hooks` before a system file, or a scenario's `[system]`, is deserialized.
+/// Moves newer keys into `hooks` before a system file or a scenario's `[system]` is deserialized.
+/// They belong in `Definition` and `Promises`, but those released types cannot get new fields.
 pub(crate) fn move_added_keys(file: &mut DeTable<'_>) {
     match file.get_mut("system").map(Spanned::get_mut) {
         Some(DeValue::Table(inline)) => return move_added_keys(inline),
@@ -98,7 +99,7 @@ pub(crate) fn move_added_keys(file: &mut DeTable<'_>) {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum Nodes {
-    /// As many as the `like` system has, or else one.
+    /// `nodes` is not set. There are as many nodes as in the `like` system, or else one.
     #[default]
     Unset,
     Count(usize),
@@ -139,16 +140,19 @@ impl<'de> Deserialize<'de> for Nodes {
 pub struct Node {
     /// The node's role, which is part of its name and appears in reports.
     pub role: String,
-    /// The node's program. Like `port`, it overrides the system's key of the same name.
+    /// The node's program, which overrides the system's `program`.
     pub program: String,
+    /// The node's port, which overrides the system's `port` unless it is 0.
     pub port: u16,
     /// Arguments that follow the system's own.
     pub args: Vec<String>,
-    /// The node's image. Like `packages` and `ready`, it overrides the system's key of that name.
+    /// The node's image, which overrides the system's `image` and `packages`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image: String,
+    /// The Debian packages of the node's own image, instead of the system's image.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub packages: Vec<String>,
+    /// The node's readiness check, which overrides the system's `ready`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<Ready>,
     /// How to install the program on the local host.
@@ -199,12 +203,15 @@ pub struct Hooks {
     pub transfer: Option<Command>,
     pub promote: Option<Command>,
     pub clock: Option<Command>,
-    /// Pauses a remote server. `resume`, `kill` and `start` also control remote servers.
+    /// The command that pauses a remote server.
     pub pause: Option<Command>,
+    /// The command that resumes a paused remote server.
     pub resume: Option<Command>,
+    /// The command that kills a remote server.
     pub kill: Option<Command>,
+    /// The command that starts a killed remote server.
     pub start: Option<Command>,
-    /// The maintenance tasks by name. [`move_added_keys`] fills this field and the next two.
+    /// The maintenance tasks by name. [`move_added_keys`] moves them here from the top level.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) maintenance: BTreeMap<String, Command>,
     pub(crate) health_checks: Option<bool>,
@@ -247,7 +254,7 @@ impl Nodes {
     }
 }
 
-/// The file's name in the characters that containers and images allow: `My Shop.toml` is `my-shop`.
+/// Derives a valid container and image name from a file's name: `My Shop.toml` gives `my-shop`.
 fn default_name(path: &Path) -> String {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
@@ -300,7 +307,6 @@ impl Definition {
         self.like.is_empty() && self.client.is_empty() && self.worker.is_empty()
     }
 
-    /// A node's own settings.
     #[must_use]
     pub fn node(&self, index: usize) -> Node {
         self.node_tables().get(index).cloned().unwrap_or_default()
@@ -335,8 +341,8 @@ impl Definition {
         Some(if own == 0 { self.port } else { own }).filter(|p| *p > 0 && index < self.size())
     }
 
-    /// `NAME-ROLE-1`, or `NAME-1` if the node has no role. An existing container keeps its own
-    /// name.
+    /// Returns a node's name: `NAME-ROLE-INDEX`, or `NAME-INDEX` if the node has no role. An
+    /// existing container keeps its own name.
     #[must_use]
     pub(crate) fn node_name(&self, index: usize) -> String {
         if let Some(name) = self.containers.get(index).or(self.services.get(index)) {

@@ -11,22 +11,22 @@ use crate::certificates::authority;
 use crate::host::{Host, Site};
 use crate::system::{Params, ServerInfo, System};
 
-/// The placeholders that every text may use.
+/// The placeholders that servers' settings and all commands in a system file may use.
 pub(crate) const PLACEHOLDERS: &[&str] = &[
     "node", "number", "name", "ip", "port", "addr", "ips", "addrs", "data", "here",
 ];
-/// Placeholders that every text may use, unless a list or parameter has the same name.
+/// The placeholders for TLS certificates. A list or parameter with the same name overrides one.
 pub(crate) const CERTIFICATES: &[&str] = &["tls_ca", "tls_ca_base64", "tls_cert", "tls_key"];
 /// The placeholders for a hook's target node, which only hooks may use.
 pub(crate) const TARGET: &[&str] = &["to", "to_name", "to_ip", "to_addr"];
 
-/// `ROLE_ip` for each node. It stands for the address of the first node with that role.
+/// The placeholder `ROLE_ip` of each node. It expands to the address of the role's first node.
 pub(super) fn role_placeholders(definition: &Definition) -> impl Iterator<Item = String> {
     let nodes = definition.node_tables().iter();
     nodes.map(|node| format!("{}_ip", node.role.replace('-', "_")))
 }
 
-/// The facts about a system from a file that are known before anything runs.
+/// What is known about a system file's service before any server runs.
 #[derive(Clone)]
 pub(crate) struct Known {
     pub definition: Arc<Definition>,
@@ -78,7 +78,6 @@ pub(crate) struct Filler<'a> {
 }
 
 impl Filler<'_> {
-    /// Fills in the placeholders of a text, and leaves the rest unchanged.
     pub(crate) fn fill(&self, text: &str) -> String {
         fill(text, &|name| self.value(name))
     }

@@ -116,8 +116,8 @@ impl Hooks {
         })
     }
 
-    /// Chooses the next leader: `to` if it is given, and otherwise the first node that does not
-    /// lead.
+    /// Returns the index of the node `to`. If `to` is `None`, returns the first node other than
+    /// `leads`, which is the current leader.
     async fn taker(&self, to: Option<ProcId>, leads: Option<usize>) -> Result<usize, String> {
         let size = self.system.size;
         match to {
@@ -219,8 +219,8 @@ impl Elsewhere for Hooks {
     }
 }
 
-/// Parses seconds since 1970, with a fraction or followed by microseconds. Lines of warnings may
-/// precede them.
+/// Parses the `clock` hook's output: seconds since 1970, either with a fraction or followed by
+/// microseconds. Any lines of warnings before the number are skipped.
 pub(super) fn time(said: &str) -> Option<Duration> {
     let number = |line: &&str| {
         let first = line.split_whitespace().next();

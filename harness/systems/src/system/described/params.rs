@@ -12,8 +12,8 @@ use super::fill::fill_known;
 use crate::host::{HostKind, Site};
 use crate::system::{Params, SNAPSHOT_WRITES, System};
 
-/// Adds the file's defaults to `given`. Returns the parameters to which the file gives its own
-/// meaning, and the others, which mean the same as for a built-in system.
+/// Adds the file's defaults to `given`, and splits the result in two: the parameters that the file
+/// defines for its own use, and those that mean the same as for a built-in system.
 pub(in crate::system) fn split(d: &Definition, given: Params) -> (Params, Params) {
     let mut params = d.params.clone();
     for value in params.values_mut() {
@@ -35,7 +35,7 @@ pub(super) fn is_used_by_file(d: &Definition, name: &str) -> bool {
     d.params.contains_key(name) && (name == SNAPSHOT_WRITES || uses_placeholder(d, name))
 }
 
-/// The parameters that configure the servers of `like`, whichever client is used.
+/// Selects the parameters in `given` that configure the servers of the inherited system `like`.
 pub(super) fn inherited(d: &Definition, like: &dyn System, mut given: Params) -> Params {
     let mut names = like.parameters();
     let client = like.client(&Site::planned(HostKind::Local)).name;

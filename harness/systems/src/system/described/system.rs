@@ -137,8 +137,8 @@ impl Described {
         Ok(())
     }
 
-    /// The specification of a server to start: that of `like`, with the definition's own keys
-    /// applied.
+    /// Describes how to start server `index`: the inherited specification `like`, if there is one,
+    /// with the definition's own keys applied.
     fn spec(&self, site: &Site, index: usize, like: Option<NodeSpec>) -> NodeSpec {
         let (d, own) = (&self.known.definition, self.known.definition.node(index));
         let filler = self.known.filler(site, index);
@@ -396,7 +396,7 @@ impl System for Described {
     }
 }
 
-/// The first number with a dot in it.
+/// Finds the first number with a dot in `text`, such as `3.5.16`.
 fn version_in(text: &str) -> Option<String> {
     let words = text.split(|c: char| !c.is_ascii_digit() && c != '.');
     let mut versions = words

@@ -102,7 +102,7 @@ fn close(talk: &mut Talk) -> Result<(), Wrong> {
     }
 }
 
-/// Checks that a lock stays held until its lease expires if its worker exits without `close`.
+/// Checks that `lock`, whose holder has just exited without `close`, cannot be acquired yet.
 fn kept(terms: &Terms, started: Started, lock: Acquire) -> Found {
     let mut talk = Talk::with(3, started, terms.timeout);
     let asked = greet(terms, &mut talk, 3).and_then(|_| {

@@ -130,7 +130,7 @@ impl<'a> Bench<'a> {
         alone.then(|| Found::Skipped("the worker supports only one client".into()))
     }
 
-    /// Writes a value and reads it back. Returns `None` if the worker has no store.
+    /// Writes and rereads a value. Returns the read's number, or `None` if the write is refused.
     fn keeps(&mut self, name: &str, value: Item) -> Result<Option<usize>, Wrong> {
         let (_, _, hold) = self.take(name)?;
         let (number, answer) = self.talk.say(write_of(&hold, value.clone(), None))?;

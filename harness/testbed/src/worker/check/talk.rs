@@ -16,7 +16,7 @@ use crate::record::Stamp;
 /// The poll timeout for the worker's output, in milliseconds.
 const SLICE: u16 = 20;
 
-/// The process of a worker that has been started.
+/// The pipes and the exit status of a worker process that has been started.
 pub struct Started {
     pub link: Link,
     pub exit: watch::Receiver<Option<ExitStatus>>,
@@ -69,7 +69,7 @@ impl Talk {
         Self::beginning_at(1, worker, started, limit)
     }
 
-    /// Like `with`, but the first request gets this id.
+    /// Like [`with`](Self::with), but the first request gets the id `id` instead of 1.
     pub(crate) fn beginning_at(id: u64, worker: usize, started: Started, limit: Duration) -> Self {
         Talk {
             session: Session::beginning_at(id, worker, started.link),
@@ -114,7 +114,7 @@ impl Talk {
         self.session.test_promises.cannot_wait
     }
 
-    /// Resumes an operation that is suspended at a point.
+    /// Resumes the operation `id`, which the worker has suspended at a named pause point.
     pub(crate) fn go(&mut self, id: u64) {
         self.session.go(id);
         self.session.send();
@@ -214,7 +214,7 @@ impl Talk {
         }
     }
 
-    /// Asserts a condition about one exchange.
+    /// Checks a condition about the request `number` and its response.
     ///
     /// # Errors
     /// An error with the reason `why`, if `holds` is false.
@@ -222,7 +222,7 @@ impl Talk {
         holds.then_some(()).ok_or_else(|| self.wrong(number, why))
     }
 
-    /// Builds an error that quotes the request and response of an exchange.
+    /// Builds an error that quotes the request `number` and its response.
     pub(crate) fn wrong(&self, number: usize, why: impl Into<String>) -> Wrong {
         let exchange = &self.exchanges[number];
         Wrong {
@@ -233,7 +233,7 @@ impl Talk {
         }
     }
 
-    /// Waits briefly for output and processes it. Any error is attributed to the exchange `number`.
+    /// Waits briefly for output and processes it. Any error is attributed to the request `number`.
     fn hear(&mut self, number: usize) -> Result<(), Wrong> {
         self.session.send();
         let mut fds = [PollFd::new(self.session.link().output(), PollFlags::POLLIN)];

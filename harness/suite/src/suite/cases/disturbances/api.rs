@@ -38,13 +38,13 @@ pub(in crate::suite) struct About {
     pub stop_at: StopAt,
     pub needs: &'static [Need],
     pub needs_error_reply: bool,
-    /// Whether the first action records its own fault, so that holding the request is not one.
+    /// Whether the first action records a fault itself, so that the hold is not recorded as one.
     pub has_own_fault: bool,
     /// The operation, if any, in which client B needs a longer lease than client A.
     pub long_lease_in: Option<Operation>,
     /// Whether `--thorough` also disturbs the requests that a client sends after this fault.
     pub starts_pair: bool,
-    /// Whether `--thorough` uses this disturbance as the second fault of such a pair.
+    /// Whether `--thorough` uses this disturbance as a second fault, after one with `starts_pair`.
     pub ends_pair: bool,
     /// Whether this disturbance has found many real bugs, so that its cases should start early.
     pub is_fruitful: bool,

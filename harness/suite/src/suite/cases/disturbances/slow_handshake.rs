@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::api::*;
 
-/// This outlasts the default read timeouts of common drivers.
+/// The longest delay of the response. It outlasts the default read timeouts of common drivers.
 const LONGEST_DELAY: Duration = Duration::from_secs(6);
 
 pub(super) struct SlowHandshake;

@@ -29,7 +29,7 @@ pub(in crate::suite) struct Sequence {
     pub waiver: fn(&Lock) -> Option<Waiver>,
     /// Whether the sequence also runs in every other mode that the worker promises.
     pub in_every_mode: bool,
-    /// Whether `--thorough` also runs the sequence before other steps and before disturbances.
+    /// Whether `--thorough` also runs this before other such sequences, and before disturbances.
     pub is_step: bool,
     /// Whether the sequence runs only with `--thorough`.
     pub is_thorough: bool,

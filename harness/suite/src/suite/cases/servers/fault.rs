@@ -22,15 +22,15 @@ words! {
 /// The state in which a fault leaves its servers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// They cannot take part in a majority until `heal`.
+    /// The servers cannot take part in a majority until the `heal` step.
     Down,
-    /// They can, but the fault is active until `heal`.
+    /// The servers can take part in a majority, but the fault is active until the `heal` step.
     Impaired,
     /// The fault ends by itself.
     Recovering,
 }
 
-/// What the machine and the system must let the test control.
+/// What the test must be able to control in order to inject a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) enum Capability {
     Pause,
@@ -43,15 +43,15 @@ pub(in crate::suite) enum Capability {
 }
 
 pub(in crate::suite) struct About {
-    /// The kind of fault in the key of a finding.
+    /// The category, such as `crash`, under which a finding reports this fault.
     kind: &'static str,
     /// Completes the sentence "The leader is …".
     pub participle: &'static str,
     leaves: State,
-    /// It can strike at a disk operation.
+    /// Whether the fault can be timed to a disk operation, as in `kill.follower@catch-up`.
     pub is_aimable: bool,
     pub needs: Capability,
-    /// The name by which the nemesis knows it, and its parameters in JSON.
+    /// The fault's name in the `nemesis` crate, and its parameters in JSON.
     pub order: (&'static str, &'static str),
 }
 
@@ -107,7 +107,7 @@ const STALL: About = About {
     needs: Capability::Disk,
     order: ("disk-slow", r#"{"ops": ["fsync"], "ms": 5000}"#),
 };
-/// The jump exceeds every lease of a case.
+/// The clock jumps by 5 minutes, which is longer than every lease of a case.
 const CLOCK_AHEAD: About = About {
     kind: "clock",
     participle: "given a wall clock that is 5 minutes ahead",
@@ -170,7 +170,7 @@ impl ServerFault {
         self.about().kind
     }
 
-    /// Whether it stays active until `heal`.
+    /// Whether the fault stays active until the `heal` step.
     pub(in crate::suite) fn lasts(self) -> bool {
         self.about().leaves != State::Recovering
     }

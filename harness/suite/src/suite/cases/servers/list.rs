@@ -8,7 +8,7 @@ use super::fault::{Capability, ServerFault};
 use super::moment::Phase;
 use super::step::{Role, ServerStep};
 
-/// The most steps in a list. Each fault takes a worker process, and a trace names those by letter.
+/// The most steps in a list. Each fault needs a worker process, and a trace names workers A to Z.
 const LONGEST: usize = 16;
 
 /// The name of the empty list.
@@ -17,24 +17,24 @@ const NO_FAULT: &str = "no-fault";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::suite) struct ServerList(pub Vec<ServerStep>);
 
-/// What the driver does in a server case. Each variant's comment states its evidence.
+/// One action of a server case. It is complete once the driver has evidence that it took place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) enum ServerAction {
-    /// A lock has been held for longer than a lease, so only its renewals keep it.
+    /// Starts the load, and waits until a lock has been held for longer than a lease.
     Populate,
-    /// The number of locks that are held and released.
+    /// A client acquires more locks, and releases some of the earlier ones.
     AddLocks,
-    /// Every process of the nth worker that exists only to die is gone.
+    /// The nth disposable worker acquires a lock, and all its processes are then killed.
     KillHolder(usize),
-    /// A fault's receipt, and what the service did next.
+    /// Performs one step of the list, such as a fault, and records how the service reacted.
     Step(ServerStep),
-    /// A rival was refused while the holder provably held its lock.
+    /// Rivals try the held locks, which must be refused, and the released ones, which must be free.
     Audit,
-    /// Every process of the worker that has kept changing is gone.
+    /// Kills the visitor, a worker that has held and awaited locks throughout the case.
     KillVisitor,
-    /// The same as `Audit`, under each faulted server as the leader.
+    /// Makes each server that had a fault the leader in turn, and repeats `Audit`.
     AuditOtherLeaders,
-    /// The waiters were served, and the locks of dead holders were granted again.
+    /// Waits until the waiters get their lock, and the locks of dead holders are granted again.
     AuditExpiry,
 }
 
@@ -74,8 +74,8 @@ impl ServerList {
             || self.0.iter().any(|step| matches!(step, ServerStep::At(..)))
     }
 
-    /// Whether it restarts a server to test the log that the server has repaired. A snapshot would
-    /// replace that log.
+    /// Whether the list restarts a server to test the log that the server has repaired. A snapshot
+    /// would replace that log.
     pub(in crate::suite) fn replays_log(&self) -> bool {
         let needs_snapshots =
             |step: &ServerStep| matches!(step, ServerStep::Fill | ServerStep::At(..));
@@ -124,7 +124,7 @@ impl ServerList {
         lists
     }
 
-    /// `can_expire` is false if the lock of a dead holder is never freed.
+    /// The case's actions in order. `can_expire` is false if a dead holder's lock is never freed.
     pub(in crate::suite) fn actions(&self, can_expire: bool) -> Vec<ServerAction> {
         let mut steps = self.0.clone();
         if !self.active().is_empty() {

@@ -8,8 +8,8 @@ use std::str::FromStr;
 
 use fencepost_nemesis::layer::breakpoint::{Breakpoint, Mutation, Operation};
 
-/// How many crash points stand for the repeats of one operation. Syncs get more, because each
-/// one ends a durable state.
+/// The most crash points that are chosen among the repeats of one disk operation. Syncs get more
+/// (`POINTS_PER_SYNC`), because each one ends a durable state.
 const POINTS_PER_OPERATION: usize = 2;
 const POINTS_PER_SYNC: usize = 8;
 
@@ -40,12 +40,12 @@ impl Phase {
         PHASES.map(|(phase, ..)| phase)
     }
 
-    /// The phase of a maintenance hook. A test has few names, which it needs until it ends.
+    /// The phase of a maintenance hook. It leaks `name`, as a test needs its few hooks to the end.
     pub(in crate::suite) fn of_hook(name: &str) -> Phase {
         Phase::Maintenance(name.to_owned().leak())
     }
 
-    /// Whether it needs other servers that can serve without this one.
+    /// Whether the phase needs other servers that can serve while the faulted one is down.
     pub(in crate::suite) fn needs_peers(self) -> bool {
         matches!(self, Phase::CatchUp | Phase::Install | Phase::Takeover)
     }
@@ -67,7 +67,7 @@ impl Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::suite) struct Moment {
     pub phase: Phase,
-    /// The number of the only crash point. Without one, the seed chooses several.
+    /// The number of the one crash point to try, from 1. If `None`, the seed chooses several.
     pub point: Option<NonZeroUsize>,
 }
 
@@ -80,8 +80,8 @@ impl Moment {
         }
     }
 
-    /// The positions of the points to try, of `count` in all. They are spread over the phase, and
-    /// each next seed moves them on by one.
+    /// Chooses the indices of the crash points to try, out of `count`. They are spread over the
+    /// phase, and adding 1 to `seed` shifts each of them by one.
     pub(in crate::suite) fn choose(self, count: usize, seed: u64) -> Vec<usize> {
         const TRIES: usize = 12;
         if let Some(point) = self.point {
@@ -118,9 +118,9 @@ impl FromStr for Moment {
     }
 }
 
-/// The crash points of a phase in which a server made these operations, in their order. The
-/// repeats that `start` also has belong to that phase. They are counted and not compared in order,
-/// because a server's threads start in any order.
+/// Chooses crash points among a phase's disk `operations`, in order. It skips as many repeats of
+/// each as occur in `start`, the server's start-up, which is a phase of its own. The repeats are
+/// counted and not compared in order, because a server's threads start in any order.
 pub(in crate::suite) fn crash_points(
     operations: &[Operation],
     start: &[Operation],

@@ -11,18 +11,18 @@ use super::service::Servers;
 use super::step::Role::{self, All, Follower, Followers, Leader, Majority, Minority, Same};
 use super::step::ServerStep::{self, At, Failover, Fault, Fill, Heal, HealOne, Lapse, Outlast};
 
-/// What follows a fault.
+/// The steps that follow a fault in a generated list.
 #[derive(Clone, Copy)]
 enum Sequel {
     /// The leases from before the fault run out.
     Expiry,
     /// The faulted server needs a snapshot to catch up.
     Snapshot,
-    /// The same, and it must then recover from that snapshot.
+    /// The faulted server catches up from a snapshot, and is then restarted to recover from it.
     SnapshotAndRestart,
     /// Requests are still open at the heal, and the server must then recover its repaired log.
     Restart,
-    /// The others have moved on, and the server is restarted after it has rejoined them.
+    /// The leases run out during the fault, and the server is restarted after it has rejoined.
     ExpiryAndRestart,
 }
 
@@ -40,7 +40,7 @@ impl Sequel {
     }
 }
 
-/// The lists for these servers, including those that lack something.
+/// The step lists of all cases for these servers, including those that they cannot run.
 pub(in crate::suite) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerList> {
     let mut lists = match servers.replicas.len() {
         1 => single(servers),
@@ -67,7 +67,7 @@ pub(in crate::suite) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerLi
     distinct
 }
 
-/// The lists for replicas that agree among themselves.
+/// The lists for servers that replicate to each other, usually through a leader.
 fn led(servers: &Servers) -> Vec<Vec<ServerStep>> {
     use Sequel::{Expiry, Snapshot, SnapshotAndRestart};
     // A promotion cannot be taken back.
@@ -106,7 +106,7 @@ pub(super) fn single_roles(servers: &Servers) -> [Role; 3] {
     [0, 1, 2].map(|nth| Role::Node(servers.replicas[nth % servers.replicas.len()]))
 }
 
-/// One fault for each phase. A service that may lose writes would only do so again in each.
+/// One list per phase, or none if the service may lose writes, which every list would only repeat.
 fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
     if !servers.keeps_writes || servers.is_quorum {
         return Vec::new();
@@ -133,8 +133,8 @@ fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
     aims.into_iter().map(list).collect()
 }
 
-/// Two servers miss different writes, and return in either order. The first to return must then
-/// bring the other up to date, because the leader is gone.
+/// The lists in which two servers miss different writes, and return in either order. The first to
+/// return must then bring the other up to date, because the leader is gone.
 fn with_staggered_recovery(servers: &Servers) -> Vec<Vec<ServerStep>> {
     if !servers.has_peers() || !servers.keeps_writes {
         return Vec::new();

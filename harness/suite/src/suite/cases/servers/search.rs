@@ -15,7 +15,7 @@ use super::step::ServerStep;
 
 /// How many candidates are drawn for one list.
 const CANDIDATES: usize = 4;
-/// A service with few possible faults may need many draws for those.
+/// The most draws for finding the candidates. A service with few possible faults may need many.
 const DRAWS: usize = 200;
 
 pub(in crate::suite) struct Search {
@@ -23,7 +23,7 @@ pub(in crate::suite) struct Search {
     fixed: Vec<ServerList>,
     seed: u64,
     rng: ChaCha8Rng,
-    /// How often each combination has been drawn. There are only so many.
+    /// How often each pair of consecutive steps has been drawn. The number of pairs is bounded.
     drawn: HashMap<String, u64>,
 }
 

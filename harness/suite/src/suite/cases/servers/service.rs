@@ -12,7 +12,7 @@ use super::step::{Role, ServerStep};
 /// again, and some services add an election timeout or a second lease to that.
 pub(in crate::suite) const FREED_FACTOR: u32 = 3;
 
-/// Through which servers a client is served if it can reach only one.
+/// Which servers will serve a client that can reach only one of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::suite) enum Routing {
     AnyServer,
@@ -28,7 +28,7 @@ pub(in crate::suite) struct Servers {
     pub nodes: usize,
     /// The nodes that store the locks.
     pub replicas: Vec<usize>,
-    /// The service reports which replica leads.
+    /// Whether the service reports which replica is the leader.
     pub has_leader: bool,
     /// The replicas do not talk to each other, and a client asks a majority of them.
     pub is_quorum: bool,
@@ -38,15 +38,15 @@ pub(in crate::suite) struct Servers {
     pub impossible: Vec<(ServerFault, String)>,
     /// After how many writes the service takes a snapshot.
     pub snapshot_writes: usize,
-    /// How many earlier writes it keeps for a slow follower, and what a server logs when it
-    /// receives a snapshot.
+    /// How many earlier writes the service keeps in its log for a slow follower.
     pub retained_writes: usize,
+    /// The text that a server logs when it receives a snapshot.
     pub snapshot_message: Option<String>,
-    /// The phases of its maintenance hooks.
+    /// One phase for each of the system's maintenance hooks.
     pub maintenance: Vec<Phase>,
-    /// It promises that no crash or failover loses an acknowledged write.
+    /// Whether the service promises that no crash or failover loses an acknowledged write.
     pub keeps_writes: bool,
-    /// How many times its TTL a lease may last.
+    /// The longest time that a lease may last, as a multiple of its TTL.
     pub expiry_factor: u32,
     /// A failed health check ends a session, after which only the lock-delay keeps rivals out.
     pub has_health_checks: bool,

@@ -44,7 +44,7 @@ impl Role {
         matches!(self, Role::Leader | Role::Follower | Role::Node(_))
     }
 
-    /// The position among the roles of the `active` faults that `heal` with this role means.
+    /// The index in `active` of the fault that the step `heal.ROLE` ends, where ROLE is this role.
     pub(in crate::suite) fn position_in(
         self,
         mut active: impl ExactSizeIterator<Item = Role>,
@@ -55,12 +55,12 @@ impl Role {
         }
     }
 
-    /// Whether it leaves no majority.
+    /// Whether a fault on this role leaves fewer than a majority of the servers unaffected.
     pub(in crate::suite) fn is_most(self) -> bool {
         matches!(self, Role::Followers | Role::Majority | Role::All)
     }
 
-    /// Its name, and the start of a sentence about it.
+    /// The role's name, and the start of a sentence about it, such as "The leader is".
     fn words(self) -> (String, String) {
         if let Role::Node(n) = self {
             return (format!("{NODE}{n}"), format!("Server {n} is"));
@@ -127,7 +127,7 @@ impl ServerStep {
         }
     }
 
-    /// The kind of fault that it injects, if it does.
+    /// The kind of fault that this step injects, if any.
     pub(in crate::suite) fn kind(self) -> Option<&'static str> {
         match self {
             ServerStep::Fault(fault, _) | ServerStep::At(fault, ..) => Some(fault.kind()),
@@ -143,7 +143,7 @@ impl ServerStep {
             && next == ServerStep::Fault(ServerFault::Kill, Role::Same)
     }
 
-    /// A sentence without its full stop.
+    /// Describes the step in a sentence without a full stop.
     pub(in crate::suite) fn describe(self) -> String {
         self.words().1
     }

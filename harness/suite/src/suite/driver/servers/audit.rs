@@ -85,9 +85,9 @@ impl Stage {
             .try_fold(0, |count, result| result.map(|_| count + 1))
     }
 
-    /// Tries a lock that may have expired through each server. If one grants it, all must. A server
-    /// that has missed an expiry may repeat it once it leads, so this cannot wait for the last
-    /// audit.
+    /// Tries a possibly expired lock through each server. If one grants it, all must. This cannot
+    /// wait for the last audit, because a server that has missed an expiry may catch up once it
+    /// leads.
     async fn compare_servers(&self, key: &Arc<str>) -> Result<(), Stop> {
         if !self.serves_anywhere() || self.lock.refusal.is_none() {
             return Ok(());
@@ -144,7 +144,7 @@ impl Stage {
         self.lock.expiry() * FREED_FACTOR + self.lock.lease + 2 * SLACK
     }
 
-    /// Returns how often a rival was refused while the holder provably held its lock.
+    /// Has rivals try every held lock, and counts the refusals while the lock was provably held.
     async fn audit_held(&self) -> usize {
         let locks = {
             let locks = self.locks.lock();
@@ -225,7 +225,7 @@ impl Stage {
         ))
     }
 
-    /// Returns whether `node` leads, and every server serves.
+    /// Tries to make `node` the leader and lets all servers recover. Returns whether `node` leads.
     async fn make_leader(self: &Arc<Self>, node: usize) -> Result<bool, Stop> {
         let servers = &self.servers;
         let can_partition = servers.allows(ServerFault::CutLink) && servers.failover.is_some();

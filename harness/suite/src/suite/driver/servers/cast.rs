@@ -26,10 +26,10 @@ pub(super) const KEEPER: usize = 2;
 
 /// The long lease outlasts a case, and every built-in service grants it.
 const LONG_LEASE: Duration = Duration::from_secs(120);
-/// How many clients of a pinned worker request the long lease.
+/// How many clients request the long lease in a worker that can reach only one server.
 const LONG_CLIENTS: u32 = 12;
 
-/// Which lease a client requests. A client keeps to one, because a session may outlive a grant.
+/// Which lease a client requests. It never switches, because its session may outlive a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lease {
     Ordinary,
@@ -37,7 +37,7 @@ pub(super) enum Lease {
 }
 
 pub(super) struct Cast {
-    /// Each node that has a worker pinned to it, with that worker.
+    /// Pairs of a node and the worker that can reach only that node.
     pub pinned: Vec<(usize, usize)>,
     first_doomed: usize,
     workers: usize,
@@ -45,7 +45,7 @@ pub(super) struct Cast {
     pub clients: u32,
     ordinary: Option<Duration>,
     long: Option<Duration>,
-    /// Whether one process can be trusted to request both leases.
+    /// Whether one worker process can reliably request both the ordinary and the long lease.
     pub mixes_leases: bool,
 }
 
@@ -95,7 +95,7 @@ impl Cast {
         pinned.map(|(node, _)| *node)
     }
 
-    /// The lease that a client of this worker requests if this one is wanted.
+    /// The TTL that `worker` requests when `lease` is wanted. Some workers use only one length.
     pub(super) fn ttl(&self, worker: usize, lease: Lease) -> Option<Duration> {
         let has_both = self.mixes_leases && self.node_of(worker).is_some();
         if worker == KEEPER || (has_both && lease == Lease::Long) {
@@ -105,7 +105,7 @@ impl Cast {
         }
     }
 
-    /// Starts every worker, and seats its clients. Their logs go to the case's folder `dir`.
+    /// Starts every worker, and adds its clients to `driver`. Logs go to the case's folder `dir`.
     pub(super) async fn start(
         &self,
         driver: &mut Driver,
@@ -125,7 +125,7 @@ impl Cast {
         Ok(())
     }
 
-    /// A client may hold a connection, so no worker gets more than its part needs.
+    /// How many clients `worker` runs. Each may hold a connection, so it gets only what it needs.
     fn clients_of(&self, worker: usize) -> usize {
         let needed = match worker {
             HOLDER => 16,

@@ -25,7 +25,7 @@ use crate::suite::driver::core::Driver;
 /// How long a waiter waits. It is short, so that a server which replays the wait later sees it as
 /// long over.
 const WAIT: Duration = Duration::from_millis(600);
-/// How many of the latest `handed` locks stay held for the audit.
+/// How many of the locks that were last handed to a waiter stay held for the audit.
 const KEPT: usize = 4;
 
 impl Stage {

@@ -20,13 +20,13 @@ use crate::suite::cases::{Role, SLACK, ServerFault};
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
 
-/// How long the server's other threads run ahead of its frozen disk.
+/// How long a server keeps running after its disk is frozen, before the fault is injected.
 const RUN_AHEAD: Duration = Duration::from_millis(50);
 const POLL: Duration = Duration::from_millis(20);
 /// How many of the operations before a crash point are saved with it.
 const PRECEDING: usize = 6;
 
-/// The disk of one server. Dropping this thaws it.
+/// Controls the disk of one server. Dropping this value unfreezes the disk.
 struct Disk(Control);
 
 impl Disk {
@@ -70,7 +70,7 @@ struct Aim {
 
 /// What one pass of a phase has shown.
 struct Pass {
-    /// The disk counts as frozen only if the fault struck while it was.
+    /// The server's disk operations. `frozen_at` is set only if the fault hit the frozen disk.
     recording: Recording,
     has_received_snapshot: bool,
     has_second_holder: bool,
@@ -158,7 +158,7 @@ impl Stage {
         disk.ok_or(Stop::Missing(format!("server {node} has no FUSE disk")))
     }
 
-    /// Puts a server through the phase once. `point` has the number of the crash point.
+    /// Runs the phase once. If `point` gives a crash point and its number, injects the fault there.
     async fn pass(
         self: &Arc<Self>,
         aim: Aim,
@@ -203,8 +203,8 @@ impl Stage {
         })
     }
 
-    /// Chooses the server. It stays the same follower if it can, so that one audit covers all
-    /// tries.
+    /// Chooses the server to hit, if possible the same follower each time, so that one audit covers
+    /// every crash point.
     async fn bind_again(&self, aim: Aim) -> Result<usize, Stop> {
         let role = if aim.role == Role::Follower {
             Role::Followers

@@ -16,7 +16,7 @@ use crate::suite::cases::{FAILOVER, Role, SLACK, ServerFault};
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
 
-/// This is long enough for a server to respond, and too short for an election.
+/// How long a brief fault lasts: long enough for a response, but too short for an election.
 const BRIEF_FAULT: Duration = Duration::from_millis(200);
 
 /// The evidence of a step, and for how long the service granted no lock because of it.
@@ -28,7 +28,7 @@ pub(super) struct Injected {
     pub since: Instant,
 }
 
-/// Turns a report into evidence if it has the status `wanted`.
+/// Returns an error unless the fault's report has the status `wanted`.
 fn confirmed(report: &Report, wanted: FaultStatus) -> Result<(), Stop> {
     let reason = report
         .reason
@@ -132,7 +132,7 @@ impl Stage {
         let mut leader = None;
         if role.needs_leader() {
             let found = self.await_leader(self.servers.recovery).await;
-            leader = Some(found.ok_or(Stop::Missing("no server was seen to lead".into()))?);
+            leader = Some(found.ok_or(Stop::Missing("no leader was found in time".into()))?);
         }
         let (mut others, faults) = (self.healthy_replicas(), self.faults.lock());
         others.retain(|node| Some(*node) != leader);
@@ -188,7 +188,7 @@ impl Stage {
         faults.ever_hit.extend(nodes);
     }
 
-    /// Counts a fault as active from now on. The nemesis must get its order next.
+    /// Marks a fault as active. The next call of `inject` must inject it, so that their ids match.
     pub(super) fn mark_active(&self, (fault, role): (ServerFault, Role), nodes: &[usize]) {
         let mut faults = self.faults.lock();
         let (nodes, order) = (nodes.to_vec(), format!("s{}", faults.orders + 1));
@@ -265,7 +265,7 @@ impl Stage {
         Ok(Effect(Proved(ProofKind::Fault, text), outage))
     }
 
-    /// Returns when a lock was first granted after a fault, if the servers that are left grant any.
+    /// Waits for the first grant after a fault, and returns its time, or `None` if none came.
     async fn await_service(self: &Arc<Self>, fault: ServerFault) -> Result<Option<Instant>, Stop> {
         if self.faults.lock().active.is_empty() {
             return self.await_recovery().await.map(Some);
@@ -291,7 +291,7 @@ impl Stage {
         Ok(served_at)
     }
 
-    /// Asks the service to make `node` its leader, and returns when that was verified.
+    /// Asks the service to make `to` its leader, or any follower if `None`, and waits for that.
     pub(super) async fn transfer_to(
         self: &Arc<Self>,
         to: Option<usize>,

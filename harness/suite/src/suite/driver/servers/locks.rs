@@ -28,13 +28,14 @@ use crate::suite::driver::process::now;
 /// How many locks each holder renews. They are at different points of their leases, so that one
 /// fault tries a race several times.
 const RENEWED: u32 = 2;
-/// How many locks are renewed late in one batch, and over which period the first batch is spread.
+/// How many locks of one batch are renewed just as they expire.
 const LATE: u32 = 6;
+/// The period over which the renewals of the first batch are spread.
 const FIRST_SPREAD: Duration = Duration::from_millis(240);
 
 impl Stage {
-    /// Starts the tasks that keep locks busy, and waits until only renewals keep some of them.
-    /// `has_races` adds the late renewals.
+    /// Starts the tasks that keep locks busy, and waits until a lock has outlived its first lease.
+    /// With `has_races`, some locks are also renewed just as they expire.
     pub(super) async fn populate(self: &Arc<Self>, has_races: bool) -> Result<Proved, Stop> {
         let (lease, clients) = (self.lock.lease, self.cast.clients);
         // The service first sees only long leases, so each short one moves its next expiry forward.
@@ -160,8 +161,8 @@ impl Stage {
         }
     }
 
-    /// Returns whether a renewal succeeded this long after the lease. If so, a rival must be
-    /// refused. Otherwise, with `takes_over`, the late release must not free the rival's lock.
+    /// Renews a lock `delay` after its lease, and returns whether that succeeded. If so, a rival
+    /// must be refused. If not, `takes_over` tests that the late release spares a rival's lock.
     async fn renew_one_late(&self, delay: Duration, takes_over: bool) -> Option<bool> {
         let held = self.take(RIVAL, "late", Lease::Ordinary).await.held()?;
         let Held { actor, key } = held.clone();
@@ -202,7 +203,7 @@ impl Stage {
         (locks.awaited, locks.waiters) = (Some(held), WAITERS);
     }
 
-    /// How long one call waits. A forgotten waiter shows only when its wait ends.
+    /// How long a waiter's acquire waits. A forgotten waiter shows only when its wait ends.
     pub(super) fn longest_wait(&self) -> Duration {
         self.lock.expiry() * 8
     }
@@ -281,7 +282,7 @@ impl Stage {
         }
     }
 
-    /// Has a worker that is about to be killed take a lock. Others take the `leaving` locks.
+    /// Has `worker` take a lock before it is killed. Others take locks to release at a later fault.
     pub(super) async fn take_doomed_locks(&self, worker: usize) {
         let take = async {
             if let Some(held) = self.take(worker, "dead", Lease::Ordinary).await.held() {
@@ -321,7 +322,7 @@ impl Stage {
         }
     }
 
-    /// Releases the `leaving` locks. One whose release is answered in the end must become free.
+    /// Starts to release `Locks::leaving`. If a release gets a response, its lock must become free.
     pub(super) fn launch_releases(self: &Arc<Self>) {
         for held in std::mem::take(&mut self.locks.lock().leaving) {
             let stage = self.clone();

@@ -68,7 +68,7 @@ impl Stage {
         }
     }
 
-    /// Takes the leader down, or each replica in turn if none is known to lead.
+    /// Times a failover by taking down the leader, or each replica in turn if no leader is known.
     async fn measure_failover(self: &Arc<Self>) -> Result<Option<Duration>, Stop> {
         let servers = &self.servers;
         // Requests to a paused server hang, which would add the client's timeout to the result.

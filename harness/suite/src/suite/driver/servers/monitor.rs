@@ -15,11 +15,11 @@ use crate::suite::driver::meter::Waits;
 use crate::suite::driver::process::now;
 
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The pause between two questions about the leader, unless an action is waiting for one.
+/// The pause between two queries for the leader, unless an action is waiting for a leader.
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two readings of the kernel's counters.
 const WAITS_INTERVAL: Duration = Duration::from_secs(2);
-/// What a server writes in this time before it exits is its last burst.
+/// What a server logs within this time before its exit is searched for a crash dump.
 const BURST: Duration = Duration::from_millis(500);
 /// How long the service may take to name its leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,7 +88,7 @@ impl Stage {
         }
     }
 
-    /// Whether a server has logged since then that it received a snapshot.
+    /// Whether `node` has logged the receipt of a snapshot after the time `since`.
     pub(super) fn has_received_snapshot(&self, node: usize, since: Instant) -> bool {
         let Some(message) = &self.servers.snapshot_message else {
             return false;

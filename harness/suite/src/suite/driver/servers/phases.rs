@@ -15,7 +15,7 @@ use crate::suite::cases::{Role, ServerFault};
 use crate::suite::driver::core::Stop;
 use crate::suite::driver::process::now;
 
-/// The writes of a phase that needs no particular number.
+/// How many writes are made in a phase that needs no particular number of them.
 const FEW_WRITES: usize = 40;
 /// The most writes that a server misses for one crash point.
 const LONGEST_BACKLOG: usize = 1000;
@@ -96,8 +96,8 @@ impl Stage {
         }
     }
 
-    /// Returns when the phase has ended. The future is dropped if the disk freezes first.
-    /// `operations` counts the server's disk operations.
+    /// Runs the phase to its end. The future is dropped if the disk freezes first. `operations`
+    /// returns how many disk operations the server has made.
     pub(super) async fn run_phase(
         self: &Arc<Self>,
         phase: Phase,

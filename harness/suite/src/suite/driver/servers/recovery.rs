@@ -24,7 +24,6 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The most locks that one wait keeps for the audit.
 const KEPT: usize = 6;
 
-/// Why no lock was granted.
 #[derive(PartialEq, Eq)]
 pub(super) enum NoGrant {
     NotServed,
@@ -36,7 +35,7 @@ pub(super) enum NoGrant {
 #[derive(Default)]
 struct Wait {
     granted: SetOnce<Instant>,
-    /// The attempts that found a free client.
+    /// How many attempts found a free client.
     tries: AtomicUsize,
     kept: AtomicUsize,
 }

@@ -39,7 +39,6 @@ pub(super) struct Held {
     pub key: Arc<str>,
 }
 
-/// The result of an acquire.
 pub(super) enum Attempt {
     Granted(Held),
     Refused,
@@ -68,7 +67,7 @@ pub(super) fn channel() -> (Remote, Inbox) {
 }
 
 impl Remote {
-    /// Waits until `look` has a result. Without a driver it waits until its task is cancelled.
+    /// Has the driver call `look` until it returns `Some`. If the driver is gone, never returns.
     pub(super) async fn until<T: Send + 'static>(
         &self,
         mut look: impl FnMut(&mut Driver) -> Option<T> + Send + 'static,
@@ -135,8 +134,8 @@ impl Remote {
         }
     }
 
-    /// Sends an operation under a grant, as soon as its client is idle. There is no answer if that
-    /// client is gone.
+    /// Sends an operation on a held lock once its client is idle, and returns the response. Returns
+    /// `None` if that client is gone.
     async fn under(&self, held: &Held, op: impl Fn(Hold) -> Op + Send + 'static) -> Option<Answer> {
         let Held { actor, key } = held.clone();
         let start = move |driver: &mut Driver| {
@@ -172,7 +171,7 @@ impl Remote {
         .await
     }
 
-    /// Returns whether the renewal succeeded.
+    /// Renews a grant, and returns whether that succeeded.
     pub(super) async fn renew(&self, held: &Held, ttl: Option<Duration>) -> bool {
         let ttl_ms = ttl.map(|ttl| ttl.as_millis() as u64);
         let renew = move |hold| Op::Renew(Renew { hold, ttl_ms });
@@ -215,7 +214,7 @@ impl Remote {
             .await;
     }
 
-    /// Lets that write reach the store. Returns false if the holder had none.
+    /// Lets the write of `begin_slow_write` reach the store. Returns false if there was none.
     pub(super) async fn finish_slow_write(&self, held: &Held) -> bool {
         let actor = held.actor;
         let Some(call) = self.with(move |driver| driver.continue_write(actor)).await else {

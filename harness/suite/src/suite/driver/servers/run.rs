@@ -86,7 +86,7 @@ impl ServerCase {
         })
     }
 
-    /// Serves the stage until `work` ends, a server exits or a worker fails.
+    /// Lets the case's tasks use the driver until `work` ends, a server exits or a worker fails.
     async fn serve<T>(&mut self, work: impl Future<Output = Result<T, Stop>>) -> Result<T, Stop> {
         let stage = &self.stage;
         let worker_failure = stage.remote.until(|driver| driver.state.failure.clone());
@@ -177,7 +177,7 @@ impl ServerCase {
         .await
     }
 
-    /// Finds out through which servers a pinned client is served, and how long a failover takes.
+    /// Measures which servers serve a client that can reach only one, and the time of a failover.
     pub(in crate::suite) async fn calibrate(
         &mut self,
     ) -> Result<(Routing, Option<Duration>), Stop> {

@@ -29,7 +29,8 @@ pub(super) struct Stage {
     pub nemesis: tokio::sync::Mutex<Nemesis>,
     /// The names of all locks start with this.
     pub prefix: Arc<str>,
-    /// Chooses the crash points, and what the visitor does.
+    /// The seed that chooses the crash points, and the random actions of the clients in
+    /// `churn.rs`.
     pub seed: u64,
     /// Notified when a fault is about to begin or end.
     pub transition: Notify,
@@ -45,7 +46,7 @@ pub(super) struct Stage {
     pub unknown_point: SetOnce<String>,
     /// Ends the tasks that keep locks busy. It is a child of `ended`.
     pub settled: CancellationToken,
-    /// Ends every task.
+    /// Cancelling this token ends every task of the case.
     pub ended: CancellationToken,
 }
 
@@ -53,22 +54,23 @@ pub(super) struct Stage {
 #[derive(Default)]
 pub(super) struct Locks {
     names: usize,
-    /// Held until the case ends.
+    /// The locks that are held until the case ends.
     pub held: Vec<Held>,
-    /// Held until the next action, so that their release falls into another phase than their
-    /// grant.
+    /// The locks that are held until the next action, so that a step of the case can come between
+    /// their grant and their release.
     pub to_release: Vec<Held>,
-    /// Provably free. The newest comes last.
+    /// The locks that are provably free, with the most recently released last.
     pub released: Vec<Arc<str>>,
-    /// Held with the ordinary lease, and released just as the next fault begins.
+    /// The locks with an ordinary lease that are released just as the next fault begins.
     pub leaving: Vec<Held>,
-    /// Their holders are dead or have left, so they must become free.
+    /// The locks that must become free, because their holders have died or have released them.
     pub abandoned: Vec<Arc<str>>,
-    /// The lock that has waiters, and how many of them have not been served.
+    /// The held lock for which clients are waiting.
     pub awaited: Option<Held>,
+    /// How many clients are still waiting for `awaited`.
     pub waiters: usize,
-    /// The load takes no new locks. Their tokens would hide what a snapshot has lost, and their
-    /// errors would excuse a stuck lock.
+    /// Whether background tasks must take no new locks. New tokens would hide what a snapshot has
+    /// lost, and failed acquires would excuse a stuck lock.
     pub is_quiet: bool,
     /// The first audit has begun.
     pub is_audited: bool,
@@ -79,20 +81,21 @@ pub(super) struct Active {
     pub fault: ServerFault,
     pub role: Role,
     pub nodes: Vec<usize>,
-    /// The id of the nemesis's order.
+    /// The id under which the `nemesis` crate has injected this fault.
     pub order: String,
 }
 
 #[derive(Default)]
 pub(super) struct Faults {
-    /// How many orders the nemesis has been given.
+    /// How many faults the `nemesis` crate has been asked to inject. It numbers their ids.
     pub orders: usize,
     /// The active faults of the case's list, with the oldest first.
     pub active: Vec<Active>,
-    /// The id of the order under which the disks track the writes that are not synced.
+    /// The id of the injected fault that makes the disks track their unsynced writes.
     pub write_tracking: Option<String>,
-    /// The nodes of the last fault, and of all faults.
+    /// The nodes that the last fault hit.
     pub last_hit: Vec<usize>,
+    /// The nodes that any fault has hit.
     pub ever_hit: Vec<usize>,
     /// When the last fault took effect, or the service served again after it.
     pub changed_at: Option<Instant>,
@@ -129,7 +132,7 @@ impl Stage {
         tokio::spawn(self.settled.clone().run_until_cancelled_owned(task));
     }
 
-    /// A name that nobody has used. No name is the start of another.
+    /// Returns a new lock name that ends with `state`. No name is a prefix of another.
     pub(super) fn new_key(&self, state: &str) -> Arc<str> {
         let mut locks = self.locks.lock();
         locks.names += 1;
@@ -160,7 +163,7 @@ impl Stage {
         replicas.filter(|node| !faults.is_down(*node)).collect()
     }
 
-    /// The pinned workers whose servers may respond, whether or not they are under a fault.
+    /// The workers that reach only one server, if that server may respond, even during a fault.
     pub(super) fn pinned_workers(&self) -> Vec<usize> {
         let faults = self.faults.lock();
         // A faulted server may have been the leader, and may still act as one.
@@ -176,7 +179,7 @@ impl Stage {
         pinned.map(|(_, worker)| *worker).collect()
     }
 
-    /// The workers that should be served now: one for each healthy server, if clients are pinned.
+    /// The workers that should get responses now: one per healthy server, if each reaches only one.
     pub(super) fn served_workers(&self) -> Vec<usize> {
         let (mut workers, faults) = (self.pinned_workers(), self.faults.lock());
         workers.retain(|worker| {
@@ -215,7 +218,7 @@ impl Stage {
     }
 }
 
-/// `server 1`, or `servers 1, 2`.
+/// Formats nodes as `server 1` or `servers 1, 2`.
 pub(super) fn named(nodes: &[usize]) -> String {
     let numbers: Vec<String> = nodes.iter().map(usize::to_string).collect();
     let noun = if nodes.len() == 1 {

@@ -15,7 +15,7 @@ use crate::suite::cases::Actor;
 use crate::suite::driver::core::Driver;
 use crate::suite::driver::trace::{of_exchange, result};
 
-/// The most log lines of one server that a trace keeps, and the most characters of each.
+/// The most log lines of one server that a trace keeps.
 const LOG_LINES: usize = 5000;
 const LOG_WIDTH: usize = 400;
 /// The most requests of one worker that a trace keeps.
@@ -104,8 +104,8 @@ fn of_death(
     own.map(line).collect()
 }
 
-/// Each line gets the first time at which the log was seen to contain it. What the server wrote
-/// before the case is left out.
+/// Turns a server's log into trace lines, each dated when the log was first seen to contain it.
+/// What the server wrote before the case is left out.
 fn of_log(driver: &Driver, node: usize, log: &[u8], sizes: &[(Instant, u64)]) -> Vec<TraceLine> {
     let (mut lines, mut end) = (Vec::new(), 0);
     for bytes in log.split_inclusive(|byte| *byte == b'\n') {
@@ -187,7 +187,7 @@ fn of_clients(driver: &Driver, stage: &Stage) -> Vec<TraceLine> {
     lines
 }
 
-/// The line for a worker's own report about a grant, and when its request was sent at the earliest.
+/// The kind and text of the trace line for a renewal or a loss, and a renewal's earliest start.
 fn of_holder(body: &Body) -> Option<(LineKind, String, Option<i64>)> {
     match body {
         Body::OwnRenewal { ok, after, .. } => {

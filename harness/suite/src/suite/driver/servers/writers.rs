@@ -19,8 +19,9 @@ use crate::suite::cases::servers::Phase;
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
 
-/// How many clients write at once in a fill, and how many locks each holds at most.
+/// How many clients write at once.
 const LANES: usize = 8;
+/// The most locks that each of those clients holds during a `fill` step.
 const LOCKS_PER_LANE: usize = 32;
 /// How many locks a client of a burst acquires and releases in turn. A server that skips one of
 /// those writes disagrees about the later ones, so few locks need to be probed.
@@ -32,7 +33,7 @@ pub(super) struct Burst {
     written: AtomicUsize,
     held: Mutex<Vec<Held>>,
     free: Mutex<Vec<Arc<str>>>,
-    /// Each acquire takes a new name.
+    /// Whether each acquire uses a new lock name.
     has_new_names: bool,
     /// Ends the writing.
     pub stop: CancellationToken,
@@ -40,7 +41,7 @@ pub(super) struct Burst {
 }
 
 impl Burst {
-    /// New names make the service's state grow, so that its snapshots take longer.
+    /// Creates a burst. Snapshot phases use new lock names, so that snapshots grow and take longer.
     pub(super) fn for_phase(phase: Phase) -> Burst {
         Burst {
             has_new_names: matches!(phase, Phase::Snapshot | Phase::Install),
@@ -50,7 +51,7 @@ impl Burst {
 }
 
 impl Stage {
-    /// The worker of each client that writes at once.
+    /// For each of the clients that write concurrently, the worker in which it runs.
     fn lanes(&self) -> Vec<usize> {
         let mut workers = self.served_workers();
         if !self.cast.mixes_leases || workers.contains(&RIVAL) {
@@ -186,7 +187,7 @@ impl Stage {
         Ok(false)
     }
 
-    /// Keeps the driver's list of grants short, because it searches that list for each call.
+    /// Drops released grants from the driver's list, because it searches that list for each call.
     async fn forget_released(&self) {
         self.remote
             .with(|driver: &mut Driver| driver.state.grants.retain(|g| g.owes_release()))
@@ -253,8 +254,8 @@ impl Stage {
         locks
     }
 
-    /// Returns how many releases were acknowledged. The audit checks the lock with the highest
-    /// token.
+    /// Releases `locks`, newest first, and returns how many releases were acknowledged. The first
+    /// lock that is freed has the highest token, so it is saved for the audit.
     async fn release_many(&self, locks: &[Held]) -> usize {
         let mut released = 0;
         for held in locks.iter().rev() {

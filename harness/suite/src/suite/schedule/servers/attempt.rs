@@ -15,7 +15,6 @@ use crate::suite::findings::ledger::{Attempt, Ledger, Next, Setting};
 use crate::suite::schedule::folder::{self, Folder};
 use crate::testbed::RunError;
 
-/// What the cases of one test share.
 pub(super) struct Context {
     pub site: Site,
     pub survey: Survey,
@@ -31,7 +30,7 @@ pub(super) struct Context {
     pub wrong_case: SetOnce<String>,
 }
 
-/// A list, and the seed that chooses its crash points and what its clients do.
+/// The steps of a server case, and the seed that chooses its crash points and client actions.
 #[derive(Clone)]
 pub(super) struct Job {
     pub list: ServerList,
@@ -82,7 +81,7 @@ pub(super) async fn run(cx: &Context, job: &Job, stop: &CancellationToken) -> Le
     }
 }
 
-/// There is no attempt if the test was stopped before its first action.
+/// Runs the case once on a new cluster. Returns `None` if the test was stopped before it began.
 async fn attempt(cx: &Context, job: &Job, stop: &CancellationToken) -> Option<Attempt> {
     let turn = cx.starting.acquire().await;
     if stop.is_cancelled() {

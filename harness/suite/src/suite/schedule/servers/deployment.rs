@@ -14,7 +14,7 @@ use crate::suite::options::Options;
 use crate::system::{SNAPSHOT_WRITES, System, Which};
 use crate::testbed::{self, RunError, Testbed};
 
-/// An interval between snapshots that no case reaches.
+/// A number of writes between snapshots that is so high that no case causes a snapshot.
 const RARE_SNAPSHOT_WRITES: u64 = 100_000;
 
 /// What all clusters of one test share.
@@ -25,7 +25,7 @@ pub(super) struct Site {
     pub stop: CancellationToken,
 }
 
-/// Its owner ends it with [`Deployment::stop`].
+/// One running cluster of the service under test. Its owner must call [`Deployment::stop`].
 pub(super) struct Deployment {
     pub cluster: Arc<Cluster>,
     pub system: Arc<dyn System>,
@@ -33,7 +33,7 @@ pub(super) struct Deployment {
 }
 
 impl Deployment {
-    /// Starts the servers for a list. Their logs go to `dir`.
+    /// Starts the servers, configured for the steps in `list`. Their logs go to `dir`.
     pub(super) async fn start(
         site: &Site,
         list: &ServerList,

@@ -16,22 +16,22 @@ const TICK: Duration = Duration::from_millis(500);
 /// Why a case runs, which decides whether its folders are kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The case is always listed.
+    /// A planned or selected case, which always appears in the results.
     Fixed,
-    /// It is listed if it shows something that no listed case does.
+    /// A random case of `--budget`, which appears in the results only if it shows something new.
     Search,
-    /// It is listed if it fails.
+    /// A shortened or repeated failed case, which appears in the results only if it fails.
     Shrink,
 }
 
 pub(super) struct Pool {
     pub cx: Arc<Context>,
     pub ledger: Ledger,
-    /// Each listed run of a case, with its own result.
+    /// The runs that appear in the results, each with its own result.
     pub listed: Vec<(Job, CaseResult)>,
     pub reached: Reached,
     pub progress: Progress,
-    /// How many runs have ended.
+    /// How many runs of cases have finished without being cut short.
     pub done: usize,
 }
 
@@ -125,7 +125,7 @@ impl Pool {
         }
     }
 
-    /// Whether a result has anything that the listed ones lack.
+    /// Whether `result` has a failure or an outcome that no result in `listed` has.
     fn is_new(&self, result: &CaseResult) -> bool {
         let listed = self
             .listed

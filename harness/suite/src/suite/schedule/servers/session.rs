@@ -28,7 +28,6 @@ use crate::suite::schedule::progress::Progress;
 use crate::suite::schedule::session::empty_results;
 use crate::testbed::{RunError, signals};
 
-/// Runs the cases, and returns their results.
 pub(in crate::suite) async fn test(
     options: Options,
     dir: &Path,

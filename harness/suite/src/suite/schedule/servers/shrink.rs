@@ -8,9 +8,9 @@ use fencepost_reports::suite::{CaseResult, Repeats};
 use super::attempt::Job;
 use super::pool::{Pool, Purpose};
 
-/// No case starts for this purpose after this time.
+/// The time limit of the search for shorter lists. No case starts after it.
 const LIMIT: Duration = Duration::from_secs(90);
-/// How often the shortest list runs again.
+/// How many more times the shortest failing list runs, to count how often it fails.
 const REPEATS: usize = 2;
 
 /// Whether `other` has a new failure with the symptom of `finding`.

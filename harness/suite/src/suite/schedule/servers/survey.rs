@@ -24,9 +24,9 @@ use crate::system::{SNAPSHOT_WRITES, USUAL_SNAPSHOT_WRITES, Which};
 use crate::testbed::RunError;
 use crate::testbed::env::FaultEnv;
 
-/// The bounds of a lease that the test chooses. The longest keeps a slow election from making every
-/// case slow.
+/// The shortest lease that the test chooses.
 const SHORTEST_LEASE: Duration = Duration::from_secs(2);
+/// The longest lease that the test chooses, so that a slow election does not slow down every case.
 const LONGEST_LEASE: Duration = Duration::from_secs(8);
 /// A server gets this long to serve again, and more if its start or its failover is slow.
 const RECOVERY: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ pub(super) struct Survey {
     pub servers: Servers,
     /// How many clusters can run at once.
     pub jobs: usize,
-    /// Its own histories, if they show a violation.
+    /// The attempts made during the survey itself, if they show a violation.
     pub attempts: Vec<Attempt>,
 }
 
@@ -103,7 +103,7 @@ async fn examine(
     })
 }
 
-/// How many clusters can run at once. `usage` is what the start of this one took.
+/// How many clusters can run at once. `usage` is the time and memory that starting one took.
 fn jobs(
     site: &Site,
     deployment: &Deployment,

@@ -47,7 +47,7 @@ async fn debootstrap(docker: &Docker, suite: &str, name: &str, say: &Say) -> Res
     }
     let Some(program) = crate::host::spawn::find_program("debootstrap") else {
         let hint = "apt-get install debootstrap";
-        return Err(unavailable("no registry answers".into(), hint));
+        return Err(unavailable("debootstrap is missing".into(), hint));
     };
     let dir = tempfile::tempdir().map_err(HostError::io("a temporary directory"))?;
     let root = dir.path().join("root");

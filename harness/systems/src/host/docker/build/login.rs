@@ -22,7 +22,7 @@ const HUB: &str = "https://index.docker.io/v1/";
 /// The timeout of a credential helper, which may wait for a keyring to be unlocked.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The engine's `X-Registry-Auth` object. It has no `Debug`, so that it cannot be logged.
+/// Credentials in the form of the `X-Registry-Auth` header. It lacks `Debug`, to stay out of logs.
 pub(super) struct Login(Value);
 
 impl Login {

@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use super::login::Login;
 use crate::host::images::Say;
 
-/// The timeout of a pull, so that an unresponsive registry does not hold up a build.
+/// How long a pull may report no progress, so that an unresponsive registry cannot block a build.
 const PULL_WITHIN: Duration = Duration::from_secs(30);
 
 /// Pulls `NAME`, `NAME:TAG`, `NAME@DIGEST` or `NAME:TAG@DIGEST`, with the saved login if there is
