@@ -159,8 +159,8 @@ fn describe_symptom(name: &str) -> Option<String> {
     Some(render(&text))
 }
 
-/// The rows of the manual for each part of a case's name, such as `release/2/interleave`, or for
-/// the system `none`.
+/// The manual's table row for each part of a case's name, such as `release/2/interleave`. For the
+/// name `none`, it is the row of `--system none`.
 fn describe_case(name: &str) -> Option<String> {
     let pages = [manual::page("cases")?, manual::page("test")?];
     let lines: Vec<&str> = pages.iter().flat_map(|page| page.lines()).collect();

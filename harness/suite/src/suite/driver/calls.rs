@@ -176,8 +176,8 @@ impl Driver {
         }
     }
 
-    /// For how long a call must be silent before it counts as waiting. A call that normally
-    /// returns gets much longer, so that a busy machine is not taken for a blocked client.
+    /// How long the client must send no new request before its call counts as waiting. The time is
+    /// longer for a call that should not block, so that a busy machine is not mistaken for a wait.
     pub(super) fn window(&self, call: Call) -> Duration {
         let (record, lock) = (&self.state[call], &self.lock);
         match lock.refusal {

@@ -39,7 +39,7 @@ impl Descendants {
         let mut found = Descendants::signal_stop(root);
         loop {
             if let Err(pid) = found.await_all(is_halted) {
-                return Err((found, format!("process {pid} did not stop")));
+                return Err((found, format!("process {pid} did not pause")));
             }
             let again = Descendants::signal_stop(root);
             if again.0.iter().all(|pid| found.0.contains(pid)) {
