@@ -55,6 +55,34 @@ impl fmt::Display for ServerAction {
     }
 }
 
+/// How a fault is timed against the clients' requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::suite) enum Timing {
+    /// It strikes while acquires are in flight.
+    Busy,
+    /// The same, and the next fault follows before the service can react.
+    Brief,
+    /// No acquire is in flight. The server then leaves with the same log as its peers, so only what
+    /// it writes alone can differ when it is restarted. Lists without a restart cover the rest.
+    AtRest,
+}
+
+impl Timing {
+    /// `remaining` has the action of the fault `step`, and all later ones.
+    pub(in crate::suite) fn of(step: ServerStep, remaining: &[ServerAction]) -> Timing {
+        use ServerStep::{Fault, Heal, Outlast};
+        let later = remaining.iter().skip(1).filter_map(|action| match action {
+            ServerAction::Step(step) => Some(*step),
+            _ => None,
+        });
+        match Vec::from_iter(later)[..] {
+            [next, ..] if step.is_interrupted_by(next) => Timing::Brief,
+            [Outlast, Heal, Fault(ServerFault::Restart, Role::Same), ..] => Timing::AtRest,
+            _ => Timing::Busy,
+        }
+    }
+}
+
 impl ServerList {
     pub(in crate::suite) fn describe(&self) -> String {
         if self.0.is_empty() {

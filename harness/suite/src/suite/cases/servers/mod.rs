@@ -15,7 +15,7 @@ mod step;
 mod tests;
 
 pub(in crate::suite) use self::fault::{Capability, ServerFault};
-pub(in crate::suite) use self::list::{ServerAction, ServerList};
-pub(in crate::suite) use self::moment::{Moment, Phase, crash_points};
+pub(in crate::suite) use self::list::{ServerAction, ServerList, Timing};
+pub(in crate::suite) use self::moment::{Moment, Phase, crash_points, is_structural};
 pub(in crate::suite) use self::service::{FREED_FACTOR, Routing, Servers};
 pub(in crate::suite) use self::step::{FAILOVER, Role, ServerStep};

@@ -80,18 +80,39 @@ impl Moment {
         }
     }
 
-    /// Chooses the indices of the crash points to try, out of `count`. They are spread over the
-    /// phase, and adding 1 to `seed` shifts each of them by one.
-    pub(in crate::suite) fn choose(self, count: usize, seed: u64) -> Vec<usize> {
+    /// The positions of the points to try. Those next to a creation, rename or removal come first,
+    /// because a set of files is most often inconsistent there, and only one point may show it.
+    pub(in crate::suite) fn choose(self, points: &[Breakpoint], seed: u64) -> Vec<usize> {
         const TRIES: usize = 12;
         if let Some(point) = self.point {
             return vec![point.get() - 1; TRIES / 3];
         }
-        let (tries, offset) = (TRIES.min(count), (seed % count.max(1) as u64) as usize);
-        (0..tries)
-            .map(|nth| (offset + nth * count / tries) % count)
-            .collect()
+        let is_preferred = |at: &usize| {
+            let is_first = points[..*at]
+                .iter()
+                .all(|earlier| earlier.operation != points[*at].operation);
+            let with_previous = &points[at.saturating_sub(1)..=*at];
+            is_first && with_previous.iter().any(|p| is_structural(&p.operation))
+        };
+        let (preferred, others): (Vec<_>, Vec<_>) = (0..points.len()).partition(is_preferred);
+        let mut chosen = spread(&preferred, TRIES * 2 / 3, seed);
+        chosen.extend(spread(&others, TRIES - chosen.len(), seed));
+        chosen
     }
+}
+
+/// Up to `most` evenly spaced positions. Each next seed moves them on by one.
+fn spread(positions: &[usize], most: usize, seed: u64) -> Vec<usize> {
+    let count = positions.len();
+    let (tries, offset) = (most.min(count), (seed % count.max(1) as u64) as usize);
+    (0..tries)
+        .map(|nth| positions[(offset + nth * count / tries) % count])
+        .collect()
+}
+
+/// Whether an operation creates, renames or removes a file.
+pub(in crate::suite) fn is_structural(operation: &Operation) -> bool {
+    !matches!(operation.kind, Mutation::Write | Mutation::Sync)
 }
 
 impl fmt::Display for Moment {

@@ -219,10 +219,51 @@ fn the_operations_of_a_start_are_no_points_in_whichever_order_they_come() {
 #[test]
 fn consecutive_seeds_reach_every_crash_point() {
     let moment: Moment = "load".parse().unwrap();
+    let point = |nth: usize| {
+        let kind = [Mutation::Create, Mutation::Write, Mutation::Sync][nth % 3];
+        let file = char::from(b'g' + nth as u8 / 3);
+        Breakpoint::new(Operation::new(kind, &file.to_string()), 0)
+    };
     for count in 0..=40 {
+        let points = Vec::from_iter((0..count).map(point));
         let tried: BTreeSet<usize> = (7..12)
-            .flat_map(|seed| moment.choose(count, seed))
+            .flat_map(|seed| moment.choose(&points, seed))
             .collect();
         assert_eq!(tried, (0..count).collect());
+    }
+}
+
+#[test]
+fn every_seed_tries_both_sides_of_a_creation_first() {
+    let sync = Operation::new(Mutation::Sync, "wal");
+    let mut points = Vec::from_iter((0..36).map(|skip| Breakpoint::new(sync.clone(), skip)));
+    points[4] = Breakpoint::new(Operation::new(Mutation::Create, "snapshot"), 0);
+    points[5] = Breakpoint::new(Operation::new(Mutation::Write, "snapshot"), 0);
+    let moment: Moment = "install".parse().unwrap();
+    for seed in 0..6 {
+        let chosen = moment.choose(&points, seed);
+        assert_eq!(
+            BTreeSet::from([chosen[0], chosen[1]]),
+            BTreeSet::from([4, 5])
+        );
+        assert_eq!(BTreeSet::from_iter(chosen).len(), 12);
+    }
+}
+
+#[test]
+fn a_fault_strikes_at_rest_only_if_its_server_is_restarted_after_it_has_rejoined() {
+    for (name, expected) in [
+        ("pause.leader+outlast+heal+restart.same", Timing::AtRest),
+        ("pause.leader+outlast+heal", Timing::Busy),
+        ("isolate.leader+heal+restart.same", Timing::Busy),
+        ("isolate.leader+kill.same+outlast+heal", Timing::Brief),
+    ] {
+        let list: ServerList = name.parse().unwrap();
+        let mut actions = list.actions(true);
+        let first = actions
+            .iter()
+            .position(|a| *a == ServerAction::Step(list.0[0]));
+        let remaining = actions.split_off(first.unwrap());
+        assert_eq!(Timing::of(list.0[0], &remaining), expected, "{name}");
     }
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_nemesis::layer::breakpoint::{Breakpoint, Mutation, Operation, Recording, Request};
+use fencepost_nemesis::layer::breakpoint::{Breakpoint, Operation, Recording, Request};
 use fencepost_nemesis::layer::control::Control;
 use fencepost_reports::suite::{CrashPoint, ProofKind};
 use nix::sys::signal::{Signal, kill};
@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::stage::Stage;
 use super::writers::Burst;
-use crate::suite::cases::servers::{Moment, Phase, crash_points};
+use crate::suite::cases::servers::{Moment, Phase, crash_points, is_structural};
 use crate::suite::cases::{Role, SLACK, ServerFault};
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
@@ -112,7 +112,7 @@ impl Stage {
             )));
         }
         let mut struck = 0;
-        for at in moment.choose(count, self.seed) {
+        for at in moment.choose(&points, self.seed) {
             let pass = self.pass(aim, Some((at + 1, &points[at]))).await?;
             struck += usize::from(pass.recording.frozen_at.is_some());
             if pass.has_second_holder {
@@ -142,7 +142,6 @@ impl Stage {
         self.end_fault(Role::Same).await?;
         self.await_recovery().await?;
         let mut operations = disk.ask(&Request::Resume)?.operations;
-        let is_structural = |op: &Operation| !matches!(op.kind, Mutation::Write | Mutation::Sync);
         operations.truncate(
             operations
                 .iter()
@@ -174,8 +173,7 @@ impl Stage {
         // An election has few disk operations, which the clients' writes would renumber.
         let mut no_tries = None;
         if aim.phase == Phase::Takeover {
-            no_tries = Some(self.tries.write().await);
-            sleep(2 * RUN_AHEAD).await;
+            no_tries = Some(self.suspend_tries().await);
         }
         disk.ask(&Request::Arm(point.map(|(_, point)| point.clone())))?;
         self.begin_phase(aim.phase).await?;

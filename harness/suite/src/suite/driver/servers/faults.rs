@@ -12,6 +12,7 @@ use tokio::time::sleep_until;
 
 use super::stage::{Active, Stage, named};
 use crate::record::events;
+use crate::suite::cases::servers::Timing;
 use crate::suite::cases::{FAILOVER, Role, SLACK, ServerFault};
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
@@ -225,21 +226,24 @@ impl Stage {
         Ok(injected)
     }
 
-    /// Injects a fault, and waits for the service. If the fault `is_brief`, it waits only for the
-    /// requests that it has launched.
+    /// Injects a fault, and waits for the service.
     pub(super) async fn apply(
         self: &Arc<Self>,
         fault: ServerFault,
         role: Role,
-        is_brief: bool,
+        timing: Timing,
     ) -> Result<Effect, Stop> {
         let nodes = self.bind(fault, role).await?;
         let holds = self.count_holds().await?;
         let is_quiet = self.locks.lock().is_quiet;
-        if !is_quiet {
+        let mut no_tries = None;
+        if timing == Timing::AtRest {
+            no_tries = Some(self.suspend_tries().await);
+        } else if !is_quiet {
             self.launch_acquires(2);
         }
         let Injected { id, since } = self.begin((fault, role), &nodes).await?;
+        drop(no_tries);
         if fault.lasts() {
             self.launch_acquires(3);
             self.launch_releases();
@@ -247,7 +251,7 @@ impl Stage {
             self.undo(move |own| own == id).await?;
         }
         let mut served_at = None;
-        if is_brief {
+        if timing == Timing::Brief {
             tokio::time::sleep(BRIEF_FAULT).await;
         } else {
             served_at = self.await_service(fault).await?;
@@ -255,7 +259,7 @@ impl Stage {
         let outage = served_at.map(|at| at.saturating_duration_since(since));
         let then = match outage {
             Some(time) => format!("a lock was granted {:.1} s later", time.as_secs_f64()),
-            None if is_brief => "more were requested".into(),
+            None if timing == Timing::Brief => "more were requested".into(),
             None => "no lock was seen to be granted while it lasted".into(),
         };
         let text = format!(

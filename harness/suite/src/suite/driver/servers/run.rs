@@ -21,6 +21,7 @@ use super::remote::{self, Held, Inbox};
 use super::stage::Stage;
 use super::trace;
 use crate::record::events;
+use crate::suite::cases::servers::Timing;
 use crate::suite::cases::{
     Actor, FAILOVER, Lock, Routing, SLACK, ServerAction, ServerFault, ServerStep, Servers,
 };
@@ -257,11 +258,7 @@ impl Stage {
     ) -> Result<Effect, Stop> {
         let proved: Proved = match action {
             ServerAction::Step(step @ ServerStep::Fault(fault, role)) => {
-                let is_brief = matches!(
-                    remaining.get(1),
-                    Some(ServerAction::Step(next)) if step.is_interrupted_by(*next)
-                );
-                return self.apply(fault, role, is_brief).await;
+                return self.apply(fault, role, Timing::of(step, remaining)).await;
             }
             ServerAction::Step(ServerStep::Failover) => return self.fail_over().await,
             ServerAction::Step(ServerStep::Heal) => return self.heal().await,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_nemesis::Nemesis;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, RwLock, SetOnce};
+use tokio::sync::{Notify, RwLock, RwLockWriteGuard, SetOnce};
 use tokio_util::sync::CancellationToken;
 
 use super::cast::{Cast, Lease, RIVAL};
@@ -137,6 +137,14 @@ impl Stage {
         let mut locks = self.locks.lock();
         locks.names += 1;
         format!("{}-{:04}-{state}", self.prefix, locks.names).into()
+    }
+
+    /// Keeps the clients from trying locks until the guard is dropped, and gives the tries that
+    /// have begun a moment to end.
+    pub(super) async fn suspend_tries(&self) -> RwLockWriteGuard<'_, ()> {
+        let guard = self.tries.write().await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        guard
     }
 
     /// Has a free client of this worker try a lock, without waiting for it.
