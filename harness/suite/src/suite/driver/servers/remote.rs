@@ -20,6 +20,8 @@ use crate::suite::driver::process::{Call, now};
 /// Work that a task sends to the driver. It returns true once it is done.
 type Job = Box<dyn FnMut(&mut Driver) -> bool + Send>;
 
+type Values = Arc<Mutex<HashMap<Arc<str>, Item>>>;
+
 /// The driver's end of a [`Remote`].
 pub(super) struct Inbox {
     new: UnboundedReceiver<Job>,
@@ -29,7 +31,7 @@ pub(super) struct Inbox {
 pub(super) struct Remote {
     jobs: UnboundedSender<Job>,
     /// The last value that the store may have accepted for each lock.
-    values: Mutex<HashMap<Arc<str>, Item>>,
+    values: Values,
 }
 
 /// A client's grant of one lock. That client takes no other lock until it has released this one.
@@ -60,9 +62,17 @@ fn slow_value(held: &Held) -> Item {
     Item::str(&format!("{}-slow", held.actor))
 }
 
+/// Lets the holder's slow write reach the store, if it has one. Its value is noted at once, because
+/// a next holder that did not know it would seem to lose an update.
+fn continue_slow_write(driver: &mut Driver, held: &Held, values: &Values) -> Option<Call> {
+    let call = driver.continue_write(held.actor)?;
+    values.lock().insert(held.key.clone(), slow_value(held));
+    Some(call)
+}
+
 pub(super) fn channel() -> (Remote, Inbox) {
     let (jobs, new) = unbounded_channel();
-    let (values, pending) = (Mutex::default(), Vec::new());
+    let (values, pending) = (Values::default(), Vec::new());
     (Remote { jobs, values }, Inbox { new, pending })
 }
 
@@ -137,11 +147,11 @@ impl Remote {
     /// Sends an operation on a held lock once its client is idle, and returns the response. Returns
     /// `None` if that client is gone.
     async fn under(&self, held: &Held, op: impl Fn(Hold) -> Op + Send + 'static) -> Option<Answer> {
-        let Held { actor, key } = held.clone();
+        let (held, values) = (held.clone(), self.values.clone());
         let start = move |driver: &mut Driver| {
-            driver.continue_write(actor);
-            let is_busy = driver.state.open_call(actor).is_some();
-            (!is_busy).then(|| driver.start_under_grant(actor, &key, &op).ok())
+            continue_slow_write(driver, &held, &values);
+            let is_busy = driver.state.open_call(held.actor).is_some();
+            (!is_busy).then(|| driver.start_under_grant(held.actor, &held.key, &op).ok())
         };
         Some(self.answer(self.until(start).await?).await)
     }
@@ -216,13 +226,11 @@ impl Remote {
 
     /// Lets the write of `begin_slow_write` reach the store. Returns false if there was none.
     pub(super) async fn finish_slow_write(&self, held: &Held) -> bool {
-        let actor = held.actor;
-        let Some(call) = self.with(move |driver| driver.continue_write(actor)).await else {
+        let (held, values) = (held.clone(), self.values.clone());
+        let resume = move |driver: &mut Driver| continue_slow_write(driver, &held, &values);
+        let Some(call) = self.with(resume).await else {
             return false;
         };
-        self.values
-            .lock()
-            .insert(held.key.clone(), slow_value(held));
         self.answer(call).await;
         true
     }
