@@ -130,7 +130,9 @@ pub fn main() -> ExitCode {
     };
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
     // Silence fuser, which logs an error when it replies to a server that has been killed.
-    raftlock::log_to_stderr("warn,fuser=off", raftlock::LogFormat::Text);
+    // A server test takes its evidence of a snapshot from raftlock's log.
+    let filter = "warn,fuser=off,raftlock::raft::engine=info";
+    raftlock::log_to_stderr(filter, raftlock::LogFormat::Text);
     match cli.command {
         Cmd::Init(args) => init::main(&args),
         Cmd::Test(args) => test::main(&args),

@@ -2,8 +2,9 @@
 //! service of the track record.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
+use fencepost_checker::exit::INTERRUPTED;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -131,7 +132,7 @@ fn a_log_that_is_not_synced_is_found_by_a_power_cut() {
 fn an_interrupt_during_a_fault_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     let mut test = on_small_service(dir.path(), "--ttl 6s --case pause.all+outlast --out out");
-    let mut test = test.stdout(std::process::Stdio::null()).spawn().unwrap();
+    let mut test = test.stdout(Stdio::null()).spawn().unwrap();
     let servers = || {
         let processes = std::fs::read_dir("/proc").unwrap().flatten();
         let log = dir
@@ -150,10 +151,7 @@ fn an_interrupt_during_a_fault_leaves_nothing_behind() {
     };
     wait_until("server 0 is paused", || servers().iter().any(is_stopped));
     kill(Pid::from_raw(test.id() as i32), Signal::SIGINT).unwrap();
-    assert_eq!(
-        test.wait().unwrap().code(),
-        Some(fencepost_checker::exit::INTERRUPTED.into())
-    );
+    assert_eq!(test.wait().unwrap().code(), Some(INTERRUPTED.into()));
     assert_eq!(servers(), Vec::<std::path::PathBuf>::new());
 }
 
@@ -214,6 +212,35 @@ fn a_server_that_stalls_once_without_an_overload_is_a_finding() {
         "{}",
         told(&out)
     );
+}
+
+#[test]
+#[ignore = "needs python3 and nft"]
+fn a_rival_that_gets_a_lock_after_an_interrupt_loses_no_update() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut test = on_small_service(dir.path(), "--ttl 3s --case no-fault --out out");
+    test.args(["--", "python3"]);
+    test.arg(repo("harness/tests/workers/slow_rival.py"));
+    let waiting = dir.path().join("waiting");
+    let test = test.arg(&waiting).stdout(Stdio::piped()).spawn().unwrap();
+    wait_until("a rival is about to try a held lock", || waiting.exists());
+    kill(Pid::from_raw(test.id() as i32), Signal::SIGINT).unwrap();
+    let out = test.wait_with_output().unwrap();
+    assert_eq!(code(&out), i32::from(INTERRUPTED), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs nft"]
+fn a_fill_makes_raftlock_send_a_snapshot() {
+    require(&["nft"]);
+    let dir = tempfile::tempdir().unwrap();
+    let case = "isolate.node0+fill+heal";
+    let options = format!("test --servers --system raftlock --case {case} --out out");
+    let out = fencepost(dir.path(), &options);
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let log = dir.path().join(format!("out/cases/{case}/logs/node-0.log"));
+    let log = std::fs::read_to_string(log).unwrap();
+    assert!(log.contains("received a snapshot"), "{log}");
 }
 
 #[test]
