@@ -5,8 +5,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use fencepost_history::printable;
+use regex_lite::Regex;
 
 use super::aliases::with_lock_alias;
 use super::server_story::time;
@@ -57,7 +59,39 @@ fn spread(test: &Path) -> HashMap<String, usize> {
     counts
 }
 
+/// Whether a line continues an earlier one, as a stack frame does. Some servers indent every line,
+/// so a line with a time of day counts as a new one.
+fn is_frame(line: &str) -> bool {
+    static TIME: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"[0-9]{2}:[0-9]{2}:[0-9]{2}").expect("invariant: the pattern is valid")
+    });
+    line.is_empty() || (line.starts_with(char::is_whitespace) && !TIME.is_match(line))
+}
+
+/// The words of a line that may be identifiers, such as a session's.
+fn identifiers(line: &str) -> impl Iterator<Item = &str> {
+    const SHORTEST: usize = 8;
+    let words = line.split(|c: char| !c.is_alphanumeric());
+    words.filter(|word| word.len() >= SHORTEST && word.contains(char::is_numeric))
+}
+
+/// The identifiers that were logged beside the name of this lock. One that occurs often, such as a
+/// server's own, says nothing about the lock.
+fn identifiers_of<'a>(lock: &str, logs: &[(usize, &'a TraceLine)]) -> HashSet<&'a str> {
+    const MOST_USES: usize = 20;
+    let texts = || logs.iter().map(|(_, line)| line.text.as_str());
+    let mut uses: HashMap<&str, usize> = HashMap::new();
+    for word in texts().flat_map(identifiers) {
+        *uses.entry(word).or_default() += 1;
+    }
+    let beside_lock = texts()
+        .filter(|text| text.contains(lock))
+        .flat_map(identifiers);
+    beside_lock.filter(|word| uses[word] <= MOST_USES).collect()
+}
+
 /// The last lines about the failure's lock, and the rarest other lines since its first request.
+/// Of those, the last lines that share an identifier with the lock come first.
 fn choose<'a>(
     trace: &'a [TraceLine],
     failure: &Failure,
@@ -73,31 +107,34 @@ fn choose<'a>(
         .time
         .saturating_add(if is_crash { -LAST_BURST } else { LATENESS });
     let (mut chosen, mut by_shape) = (Vec::new(), HashMap::new());
-    let logs = trace
+    let logs: Vec<_> = trace
         .iter()
         .enumerate()
-        .filter(|(_, line)| line.kind == LineKind::Log && (start..end).contains(&line.time));
+        .filter(|(_, line)| line.kind == LineKind::Log && (start..end).contains(&line.time))
+        .collect();
+    let lock = failure.lock.as_deref();
+    let of_lock = lock.map_or_else(HashSet::new, |lock| identifiers_of(lock, &logs));
     for (position, line) in logs {
-        let is_frame = line.text.is_empty() || line.text.starts_with(char::is_whitespace);
-        if failure
-            .lock
-            .as_ref()
-            .is_some_and(|lock| line.text.contains(lock))
-        {
+        if lock.is_some_and(|lock| line.text.contains(lock)) {
             chosen.push(position);
-        } else if !is_frame {
-            let (count, last) = by_shape.entry(shape(&line.text)).or_insert((0, position));
+        } else if !is_frame(&line.text) {
+            let is_related = identifiers(&line.text).any(|word| of_lock.contains(word));
+            let kind = (is_related, shape(&line.text));
+            let (count, last) = by_shape.entry(kind).or_insert((0, position));
             (*count, *last) = (*count + 1, position);
         }
     }
     chosen.drain(..chosen.len().saturating_sub(OF_LOCK));
     let mut rarest = Vec::from_iter(by_shape);
-    rarest.sort_by_key(|(shape, (count, last))| (spread.get(shape), *count, Reverse(*last)));
-    let names_no_lock = |at: &usize| with_lock_alias(&trace[*at].text) == trace[*at].text;
-    let rarest = rarest
+    let names_no_lock = |at: usize| with_lock_alias(&trace[at].text) == trace[at].text;
+    rarest.retain(|(_, (_, last))| names_no_lock(*last));
+    rarest.sort_by_key(|((_, shape), (count, last))| (spread.get(shape), *count, Reverse(*last)));
+    let (mut related, others): (Vec<_>, Vec<_>) = rarest
         .into_iter()
-        .map(|(_, (_, last))| last)
-        .filter(names_no_lock);
+        .partition(|((is_related, _), _)| *is_related);
+    related.sort_by_key(|(_, (_, last))| Reverse(*last));
+    let rarest = related.into_iter().take(OF_LOCK).chain(others);
+    let rarest = rarest.map(|(_, (_, last))| last);
     chosen.extend(rarest.take(QUOTED - chosen.len()));
     chosen.sort_by_key(|at| (trace[*at].server, *at));
     chosen.into_iter().map(|at| &trace[at]).collect()
@@ -117,7 +154,7 @@ pub(crate) fn logs(
             log[0].server.unwrap_or_default()
         ));
         for line in log {
-            let text = with_lock_alias(&line.text).replace('\t', " ");
+            let text = with_lock_alias(line.text.trim_start()).replace('\t', " ");
             let text = format!("{}  {}", time(line), clip(&text, 2 * width));
             lines.extend(fold(&printable(&text), width, "          "));
         }
@@ -130,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rare_line_since_the_grant_is_preferred_to_recent_routine() {
+    fn rare_lines_and_those_about_the_holder_are_preferred_to_recent_routine() {
         const LOCK: &str = "fp0123abcd-0000-0001-held";
         let log = |seconds: i64, text: &str| {
             TraceLine::new(
@@ -145,8 +182,10 @@ mod tests {
         let mut trace = vec![
             log(1, "before the grant"),
             grant,
-            log(2, &format!("grants {LOCK}")),
-            log(3, "could not expire session 7"),
+            log(2, &format!("grants {LOCK} to 0xa1b2c3d4")),
+            log(3, "    12:00:03 could not expire session 7"),
+            log(3, "ends session 0xa1b2c3d4"),
+            log(3, "ends session 0xa1b2c3d5"),
             log(3, "\tat a.stack.Frame"),
             log(4, "expires fp0123abcd-0000-0002-late"),
         ];
@@ -155,12 +194,13 @@ mod tests {
         trace.push(log(35, "after the failure"));
         let mut failure = Failure::new("", "", String::new(), 30_000_000_000);
         failure.lock = Some(LOCK.into());
-        let spread = routine.iter().map(|text| (shape(text), 9)).collect();
+        let mut spread = HashMap::from([(shape("ends session"), 20)]);
+        spread.extend(routine.iter().map(|text| (shape(text), 9)));
 
         let chosen = choose(&trace, &failure, &spread)
             .into_iter()
             .map(|line| &line.text);
         let telling: Vec<_> = chosen.filter(|text| !routine.contains(text)).collect();
-        assert_eq!(telling, [&trace[2].text, &trace[3].text]);
+        assert_eq!(telling, [&trace[2].text, &trace[3].text, &trace[4].text]);
     }
 }
