@@ -95,7 +95,7 @@ pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
 }
 
 /// The run folder of the test in `dir`, if the test ran a single case.
-pub(crate) fn only_case(results: &Results, dir: &Path) -> Option<PathBuf> {
+fn only_case(results: &Results, dir: &Path) -> Option<PathBuf> {
     match &results.cases[..] {
         [case] => case.dir(dir),
         _ => None,

@@ -128,8 +128,10 @@ fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
 /// Finds when a check's evidence was complete. Returns `None` if the check was not violated or the
 /// folder cannot be read.
 fn found(run: &Path, check: &str) -> Option<Found> {
-    let test = Results::read(run).ok();
-    let case = test.and_then(|results| batch::test::only_case(&results, run));
+    // A test also lists a violation that it saw while it recorded the client's requests.
+    let cases = Results::read(run).map_or(Vec::new(), |results| results.cases);
+    let mut failed = cases.iter().filter(|case| case.failure.is_some());
+    let case = failed.find_map(|case| case.dir(run));
     let run = case.as_deref().unwrap_or(run);
     let verdict = folder::verdict(run).ok()?;
     let result = verdict.checks.get(check)?;
@@ -187,6 +189,29 @@ mod tests {
             .into_iter()
             .collect();
         row
+    }
+
+    #[test]
+    fn a_violation_is_timed_even_if_its_test_lists_further_cases() -> std::io::Result<()> {
+        use fencepost_reports::suite::{CaseResult, Failure, RESULTS_FILE};
+        use serde_json::json;
+
+        let dir = tempfile::tempdir()?;
+        let save = |name: &str, text: String| std::fs::write(dir.path().join(name), text);
+        let mut failed = CaseResult::new("acquire", String::new(), "acquire");
+        failed.folder = Some("case".into());
+        failed.failure = Some(Failure::new("owner-only", "acquire", String::new(), 0));
+        let mut results = Results::new(Vec::new(), Default::default());
+        results.cases = vec![CaseResult::new("wait", String::new(), "wait"), failed];
+        let check = json!({"verdict": "violated", "expected": "any", "reason": "", "evidence": []});
+        let verdict = json!({"format": 1, "outcome": "violated", "exit_code": 1, "reason": "",
+                             "events": 0, "checks": {"owner-only": check}});
+        std::fs::create_dir(dir.path().join("case"))?;
+        save(RESULTS_FILE, json!(results).to_string())?;
+        save("case/verdict.json", verdict.to_string())?;
+        save("case/history.jsonl", String::new())?;
+        assert!(found(dir.path(), "owner-only").is_some());
+        Ok(())
     }
 
     #[test]
