@@ -69,7 +69,11 @@ pub fn start_of_dump(output: &str) -> Option<Vec<String>> {
         .len()
         .saturating_sub(if is_cause_last { LINES + 1 } else { 0 });
     if BEFORE_FRAMES + LINES < end {
-        quoted.splice(BEFORE_FRAMES + LINES..end, ["…"]);
+        // A chain of errors has its root cause among the omitted lines.
+        let omitted = BEFORE_FRAMES + LINES..end;
+        let root = quoted[omitted.clone()].iter().find(|line| is_error(line));
+        let summary = root.map_or(vec!["…"], |root| vec!["…", *root, "…"]);
+        quoted.splice(omitted, summary);
     }
     Some(quoted.into_iter().map(plain).collect())
 }
@@ -180,6 +184,16 @@ mod tests {
             "KeyError: 7"
         );
         assert_eq!(start_of_dump("fatal: no disk"), None);
+    }
+
+    #[test]
+    fn a_long_dump_keeps_the_first_error_of_a_chain() {
+        let frames = "  File \"a.py\"\n".repeat(12);
+        let dump =
+            format!("Traceback:\n{frames}KeyError: 7\nTraceback:\n{frames}OSError: unreadable");
+        let quoted = start_of_dump(&dump).unwrap().join("|");
+        assert!(quoted.contains("…|KeyError: 7|…"), "{quoted}");
+        assert!(quoted.ends_with("OSError: unreadable"), "{quoted}");
     }
 
     #[test]

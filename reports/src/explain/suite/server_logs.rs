@@ -90,23 +90,33 @@ fn identifiers_of<'a>(lock: &str, logs: &[(usize, &'a TraceLine)]) -> HashSet<&'
     beside_lock.filter(|word| uses[word] <= MOST_USES).collect()
 }
 
-/// The last lines about the failure's lock, and the rarest other lines since its first request.
+/// When the lines begin that can explain a failure: at its lock's first request, or at the last few
+/// events of the servers before that, because a fault can damage what is granted after it.
+fn start_of_story(trace: &[TraceLine], failure: &Failure) -> i64 {
+    const EVENTS: usize = 3;
+    let first = trace
+        .iter()
+        .find(|line| line.lock.is_some() && line.lock == failure.lock);
+    let request = first.map_or(0, |line| line.invoked.unwrap_or(line.time));
+    let is_earlier_event = |line: &&TraceLine| line.kind == LineKind::Server && line.time < request;
+    let events = trace.iter().rev().filter(is_earlier_event).take(EVENTS);
+    events.last().map_or(request, |event| event.time)
+}
+
+/// The last line of each shape about the failure's lock, and the rarest other lines of its story.
 /// Of those, the last lines that share an identifier with the lock come first.
 fn choose<'a>(
     trace: &'a [TraceLine],
     failure: &Failure,
     spread: &HashMap<String, usize>,
 ) -> Vec<&'a TraceLine> {
-    let first = trace
-        .iter()
-        .find(|line| line.lock.is_some() && line.lock == failure.lock);
-    let start = first.map_or(0, |line| line.invoked.unwrap_or(line.time));
+    let start = start_of_story(trace, failure);
     // The explanation of a crash quotes its dump.
     let is_crash = failure.is_crash();
     let end = failure
         .time
         .saturating_add(if is_crash { -LAST_BURST } else { LATENESS });
-    let (mut chosen, mut by_shape) = (Vec::new(), HashMap::new());
+    let (mut chosen, mut by_shape) = (Vec::<(String, usize)>::new(), HashMap::new());
     let logs: Vec<_> = trace
         .iter()
         .enumerate()
@@ -116,7 +126,10 @@ fn choose<'a>(
     let of_lock = lock.map_or_else(HashSet::new, |lock| identifiers_of(lock, &logs));
     for (position, line) in logs {
         if lock.is_some_and(|lock| line.text.contains(lock)) {
-            chosen.push(position);
+            // Many refusals must not push out the grant.
+            let own = shape(&line.text);
+            chosen.retain(|(other, _)| *other != own);
+            chosen.push((own, position));
         } else if !is_frame(&line.text) {
             let is_related = identifiers(&line.text).any(|word| of_lock.contains(word));
             let kind = (is_related, shape(&line.text));
@@ -124,7 +137,7 @@ fn choose<'a>(
             (*count, *last) = (*count + 1, position);
         }
     }
-    chosen.drain(..chosen.len().saturating_sub(OF_LOCK));
+    let mut chosen = Vec::from_iter(chosen.into_iter().rev().take(OF_LOCK).map(|(_, at)| at));
     let mut rarest = Vec::from_iter(by_shape);
     let names_no_lock = |at: usize| with_lock_alias(&trace[at].text) == trace[at].text;
     rarest.retain(|(_, (_, last))| names_no_lock(*last));
@@ -202,5 +215,27 @@ mod tests {
             .map(|line| &line.text);
         let telling: Vec<_> = chosen.filter(|text| !routine.contains(text)).collect();
         assert_eq!(telling, [&trace[2].text, &trace[3].text, &trace[4].text]);
+    }
+
+    #[test]
+    fn the_fault_before_a_grant_and_the_grant_before_many_refusals_are_quoted() {
+        const LOCK: &str = "fp0123abcd-0000-0001-dead";
+        let line = |time, kind, text: &str| TraceLine::new(time, String::new(), kind, text.into());
+        let mut grant = line(4, LineKind::Result, "acquires the lock");
+        grant.lock = Some(LOCK.into());
+        let mut trace = vec![
+            line(1, LineKind::Log, "before the fault"),
+            line(2, LineKind::Server, "server 0 is killed and restarted"),
+            line(3, LineKind::Log, "expiry stays off"),
+            grant,
+            line(4, LineKind::Log, &format!("grants {LOCK}")),
+        ];
+        trace.extend((5..20).map(|time| line(time, LineKind::Log, &format!("refuses {LOCK}"))));
+        let mut failure = Failure::new("", "", String::new(), 20);
+        failure.lock = Some(LOCK.into());
+
+        let chosen = choose(&trace, &failure, &HashMap::new());
+        let times = Vec::from_iter(chosen.iter().map(|line| line.time));
+        assert_eq!(times, [3, 4, 19]);
     }
 }
