@@ -16,6 +16,6 @@ mod tests;
 
 pub(in crate::suite) use self::fault::{Capability, ServerFault};
 pub(in crate::suite) use self::list::{ServerAction, ServerList, Timing};
-pub(in crate::suite) use self::moment::{Moment, Phase, crash_points, is_structural};
+pub(in crate::suite) use self::moment::{Moment, Phase, crash_points, is_structural, rescaled};
 pub(in crate::suite) use self::service::{FREED_FACTOR, Routing, Servers};
 pub(in crate::suite) use self::step::{FAILOVER, Role, ServerStep};

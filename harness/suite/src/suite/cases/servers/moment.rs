@@ -110,6 +110,21 @@ fn spread(positions: &[usize], most: usize, seed: u64) -> Vec<usize> {
         .collect()
 }
 
+/// Moves a point of the `recorded` pass to the same relative position in a `shorter` pass, if that
+/// would not reach it. A server that batches its writes needs fewer syncs in some passes.
+pub(in crate::suite) fn rescaled(
+    point: &Breakpoint,
+    recorded: &[Operation],
+    shorter: &[Operation],
+) -> Breakpoint {
+    let repeats = |pass: &[Operation]| pass.iter().filter(|op| **op == point.operation).count();
+    let mut point_in_reach = point.clone();
+    if (1..=point.skip).contains(&repeats(shorter)) {
+        point_in_reach.skip = point.skip * repeats(shorter) / repeats(recorded).max(1);
+    }
+    point_in_reach
+}
+
 /// Whether an operation creates, renames or removes a file.
 pub(in crate::suite) fn is_structural(operation: &Operation) -> bool {
     !matches!(operation.kind, Mutation::Write | Mutation::Sync)

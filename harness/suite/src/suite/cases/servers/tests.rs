@@ -251,6 +251,19 @@ fn every_seed_tries_both_sides_of_a_creation_first() {
 }
 
 #[test]
+fn every_crash_point_is_within_reach_of_a_shorter_pass() {
+    let sync = Operation::new(Mutation::Sync, "wal");
+    let (recorded, shorter) = (vec![sync.clone(); 16], vec![sync; 7]);
+    let points = crash_points(&recorded, &[]);
+    let skips = |pass: &[Operation]| {
+        Vec::from_iter(points.iter().map(|p| rescaled(p, &recorded, pass).skip))
+    };
+    assert_eq!(skips(&shorter), [0, 2, 4, 6, 3, 4, 5, 6]);
+    // A pass without that operation says nothing about its repeats.
+    assert_eq!(skips(&[]), [0, 2, 4, 6, 8, 10, 12, 14]);
+}
+
+#[test]
 fn a_fault_strikes_at_rest_only_if_its_server_is_restarted_after_it_has_rejoined() {
     for (name, expected) in [
         ("pause.leader+outlast+heal+restart.same", Timing::AtRest),

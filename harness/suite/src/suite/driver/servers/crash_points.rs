@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::stage::Stage;
 use super::writers::Burst;
-use crate::suite::cases::servers::{Moment, Phase, crash_points, is_structural};
+use crate::suite::cases::servers::{Moment, Phase, crash_points, is_structural, rescaled};
 use crate::suite::cases::{Role, SLACK, ServerFault};
 use crate::suite::driver::core::{Driver, Proved, Stop};
 use crate::suite::driver::process::now;
@@ -111,10 +111,14 @@ impl Stage {
                 "the server changed no file in the phase `{name}`"
             )));
         }
-        let mut struck = 0;
+        let (mut struck, mut last_miss) = (0, Vec::new());
         for at in moment.choose(&points, self.seed) {
-            let pass = self.pass(aim, Some((at + 1, &points[at]))).await?;
-            struck += usize::from(pass.recording.frozen_at.is_some());
+            let point = rescaled(&points[at], &undisturbed.recording.operations, &last_miss);
+            let pass = self.pass(aim, Some((at + 1, &point))).await?;
+            match pass.recording.frozen_at {
+                Some(_) => struck += 1,
+                None => last_miss = pass.recording.operations,
+            }
             if pass.has_second_holder {
                 break;
             }
