@@ -31,6 +31,16 @@ pub fn new_run_id() -> String {
     format!("{:08x}", rand::random::<u32>())
 }
 
+/// Returns freed memory to the kernel. glibc otherwise keeps the peak size of each of its arenas,
+/// so a process that uses many testbeds in turn would keep growing.
+pub fn release_free_memory() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the call takes no pointer, and locks each arena that it trims.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 impl Testbed {
     /// Cleans up after runs whose controller was killed, and opens a host without servers.
     pub async fn open(kind: HostKind, options: HostOptions) -> Result<Testbed, RunError> {

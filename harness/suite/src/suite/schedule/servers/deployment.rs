@@ -88,6 +88,8 @@ impl Deployment {
 
     pub(super) async fn stop(self) {
         stop(&self.testbed).await;
+        drop(self);
+        testbed::release_free_memory();
     }
 }
 
