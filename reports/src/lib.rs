@@ -19,6 +19,8 @@ use std::path::Path;
 
 pub use self::error::ReportError;
 pub use self::explain::headline::Lines;
+#[doc(hidden)]
+pub use self::explain::suite::server_logs::is_frame;
 pub use self::explain::{headline, risk};
 use self::pages::files::write;
 use self::pages::matrix;

@@ -5,6 +5,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
 use fencepost_history::without_colours;
+use fencepost_reports::is_frame;
 
 /// The number of log lines that an error message quotes.
 const LINES: usize = 3;
@@ -60,11 +61,9 @@ pub fn start_of_dump(output: &str) -> Option<Vec<String>> {
         .lines()
         .filter(|line| !line.trim().is_empty())
         .collect();
-    let frames = lines
-        .iter()
-        .position(|line| line.starts_with(char::is_whitespace))?;
+    let frames = lines.iter().position(|line| is_frame(line))?;
     let mut quoted = lines[frames.saturating_sub(BEFORE_FRAMES)..].to_vec();
-    let is_cause_last = !lines.last()?.starts_with(char::is_whitespace);
+    let is_cause_last = !is_frame(lines.last()?);
     let end = quoted
         .len()
         .saturating_sub(if is_cause_last { LINES + 1 } else { 0 });
@@ -184,6 +183,15 @@ mod tests {
             "KeyError: 7"
         );
         assert_eq!(start_of_dump("fatal: no disk"), None);
+    }
+
+    #[test]
+    fn indented_log_lines_are_not_taken_for_a_dump() {
+        let routine = "    2020-02-03T12:00:01 [INFO] raft: snapshot complete\n".repeat(9);
+        assert_eq!(start_of_dump(&routine), None);
+        let dump = format!("{routine}panic: nil map\n\ngoroutine 1:\nmain.end()\n\tfsm.go:7\n");
+        let quoted = start_of_dump(&dump).unwrap();
+        assert_eq!(quoted[1], "panic: nil map", "{quoted:?}");
     }
 
     #[test]

@@ -61,7 +61,7 @@ fn spread(test: &Path) -> HashMap<String, usize> {
 
 /// Whether a line continues an earlier one, as a stack frame does. Some servers indent every line,
 /// so a line with a time of day counts as a new one.
-fn is_frame(line: &str) -> bool {
+pub fn is_frame(line: &str) -> bool {
     static TIME: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"[0-9]{2}:[0-9]{2}:[0-9]{2}").expect("invariant: the pattern is valid")
     });
