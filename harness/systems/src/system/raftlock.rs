@@ -135,6 +135,7 @@ impl System for Raftlock {
 
     fn server_info(&self, _node: usize) -> super::ServerInfo {
         super::ServerInfo {
+            // This is `keep_entries` in raftlock/src/serve.rs.
             retained_writes: 200,
             snapshot_message: Some("received a snapshot".into()),
             ..Default::default()
