@@ -15,12 +15,14 @@ mod data;
 mod disk;
 pub mod docker;
 mod error;
+#[doc(hidden)]
 pub mod external;
 mod id;
 pub(crate) mod images;
 mod isolate;
 mod lifeline;
 mod local;
+#[doc(hidden)]
 pub mod log;
 mod machine;
 pub mod namespace;
@@ -29,6 +31,7 @@ mod placement;
 pub mod proc;
 mod ran;
 pub mod register;
+#[doc(hidden)]
 pub mod relay;
 mod remote;
 mod running;

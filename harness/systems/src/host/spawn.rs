@@ -84,6 +84,7 @@ pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError
 
 /// Starts a command in the controller's own network, with pipes for its input and output. It leads
 /// its own process group.
+#[doc(hidden)]
 pub async fn beside_controller(
     id: UnitId,
     run_id: &str,

@@ -151,6 +151,7 @@ pub struct ProcessSpec {
 
 impl ProcessSpec {
     /// Builds the spec of a process. `command` is the program, followed by its arguments.
+    #[doc(hidden)]
     pub fn of(id: UnitId, command: &[String]) -> ProcessSpec {
         ProcessSpec {
             id,

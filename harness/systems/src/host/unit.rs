@@ -135,6 +135,7 @@ impl Unit {
 
     /// A node's data directory as this process can reach it.
     #[must_use]
+    #[doc(hidden)]
     pub fn data_dir(&self) -> Option<&Path> {
         self.data_dir.as_deref()
     }

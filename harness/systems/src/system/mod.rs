@@ -16,12 +16,14 @@ mod http;
 mod installation;
 mod noop;
 mod postgres;
+#[doc(hidden)]
 pub mod promises;
 mod raftlock;
 mod redis;
 mod redis_failover;
 mod redlock;
 mod registry;
+#[doc(hidden)]
 pub mod saved;
 #[cfg(test)]
 mod settings_tests;
@@ -34,12 +36,21 @@ pub use self::api::{
     SystemError, USUAL_SNAPSHOT_WRITES,
 };
 pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
+#[doc(hidden)]
 pub use self::common::is_of_disk;
+#[doc(hidden)]
 pub use self::described::fill::{fill, names as placeholders};
 pub(crate) use self::described::move_added_keys;
-pub use self::described::{Definition, Promises, worker_line};
+#[doc(hidden)]
+pub use self::described::worker_line;
+pub use self::described::{Definition, Promises};
+#[doc(hidden)]
 pub use self::effect::Usage;
+#[doc(hidden)]
 pub use self::files::names as defined_in_files;
+#[doc(hidden)]
 pub use self::installation::{Requirement, requirements};
-pub use self::registry::{DEFAULT, SYSTEMS, all, open};
+#[doc(hidden)]
+pub use self::registry::DEFAULT;
+pub use self::registry::{SYSTEMS, all, open};
 pub use self::which::{FileError, Which};

@@ -70,6 +70,7 @@ impl Which {
     ///
     /// # Errors
     /// The same as for [`Which::find`]. Errors in an inline table give its position in `text`.
+    #[doc(hidden)]
     pub fn settle(&mut self, path: &str, text: &str) -> Result<(), FileError> {
         match self {
             Self::Named(word) => {
@@ -106,6 +107,7 @@ impl Which {
     }
 
     /// Returns `given` plus a system file's defaults, except the parameters for the file's own use.
+    #[doc(hidden)]
     pub fn settings(&self, given: &Params) -> Params {
         match self {
             Self::Described(file) => split_params(file, given.clone()).1,
@@ -114,12 +116,14 @@ impl Which {
     }
 
     /// Whether a session ends by design if its server fails a health check.
+    #[doc(hidden)]
     pub fn has_health_checks(&self) -> bool {
         self.files().find_map(|d| d.hooks.health_checks) == Some(true)
     }
 
     /// The multiple of its TTL for which a session may last without a renewal.
     #[must_use]
+    #[doc(hidden)]
     pub fn expiry_factor(&self) -> u32 {
         let stated = self.files().find_map(|d| d.hooks.expiry_factor);
         stated.unwrap_or(1)
@@ -129,6 +133,7 @@ impl Which {
     ///
     /// # Errors
     /// If its file names no client.
+    #[doc(hidden)]
     pub fn require_client(&self) -> Result<(), String> {
         match self {
             Self::Described(table) if table.lacks_client() => Err(format!(

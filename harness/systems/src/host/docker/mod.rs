@@ -40,7 +40,9 @@ mod plug;
 mod seats;
 
 pub(super) use self::engine::DATA;
-pub use self::engine::{LABEL, engine, supported_engine, volume};
+#[doc(hidden)]
+pub use self::engine::supported_engine;
+pub use self::engine::{LABEL, engine, volume};
 pub(crate) use self::engine::{NO_SELINUX_LABEL, docker_error};
 pub(super) use self::exec::{Exec, in_words};
 pub(super) use self::network::{bridge_name, create_overlay, gone};

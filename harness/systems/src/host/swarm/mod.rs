@@ -37,6 +37,7 @@ mod peer;
 mod pipes;
 mod service;
 mod start;
+#[doc(hidden)]
 pub mod task;
 mod tls;
 

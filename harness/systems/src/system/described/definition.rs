@@ -279,6 +279,7 @@ impl Definition {
     }
 
     #[must_use]
+    #[doc(hidden)]
     pub fn size(&self) -> usize {
         let run = self.containers.len() + self.services.len() + self.endpoints.len();
         match &self.nodes {
@@ -359,6 +360,7 @@ impl Definition {
 
     /// Whether there is a hook for this action.
     #[must_use]
+    #[doc(hidden)]
     pub fn can(&self, deed: Deed) -> bool {
         self.hooks.of(deed).is_some()
     }
