@@ -28,6 +28,9 @@ use crate::suite::driver::process::now;
 /// How many locks each holder renews. They are at different points of their leases, so that one
 /// fault tries a race several times.
 const RENEWED: u32 = 2;
+/// While `Locks::has_few_tries` is set, one of this many tries is made. It shares no factor with
+/// the number of rivals, so each of them still gets its turn.
+const TRY_INTERVAL: usize = 7;
 /// How many locks of one batch are renewed just as they expire.
 const LATE: u32 = 6;
 /// The period over which the renewals of the first batch are spread.
@@ -108,9 +111,11 @@ impl Stage {
                     rivals.retain(|rival| *rival != holder);
                     turn += 1;
                     let rival = rivals.get(turn % rivals.len().max(1)).map_or(RIVAL, |r| *r);
+                    let is_due =
+                        !self.locks.lock().has_few_tries || turn.is_multiple_of(TRY_INTERVAL);
                     if self.remote.is_lost_early(&held).await {
                         self.probe(rival, &held).await;
-                    } else if !self.settled.is_cancelled() {
+                    } else if is_due && !self.settled.is_cancelled() {
                         let (stage, held) = (self.clone(), held.clone());
                         self.spawn(async move { drop(stage.probe(rival, &held).await) });
                     }

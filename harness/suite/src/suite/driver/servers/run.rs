@@ -256,6 +256,11 @@ impl Stage {
         action: ServerAction,
         remaining: &[ServerAction],
     ) -> Result<Effect, Stop> {
+        // A server that survives its crash point may grant a held lock, so it gets every try.
+        self.locks.lock().has_few_tries = match action {
+            ServerAction::Step(ServerStep::At(fault, ..)) => fault.kills(),
+            action => action == ServerAction::Step(ServerStep::Fill),
+        };
         let proved: Proved = match action {
             ServerAction::Step(step @ ServerStep::Fault(fault, role)) => {
                 return self.apply(fault, role, Timing::of(step, remaining)).await;

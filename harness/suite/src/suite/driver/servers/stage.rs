@@ -72,6 +72,8 @@ pub(super) struct Locks {
     /// Whether background tasks must take no new locks. New tokens would hide what a snapshot has
     /// lost, and failed acquires would excuse a stuck lock.
     pub is_quiet: bool,
+    /// Whether rivals try the renewed locks less often, to leave the processors to a long step.
+    pub has_few_tries: bool,
     /// The first audit has begun.
     pub is_audited: bool,
 }
