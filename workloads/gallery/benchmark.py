@@ -76,9 +76,9 @@ class Bench:
         return self.test(system, ["--servers"], (PASSED, FINDING))
 
     def search(self) -> float:
-        """Seconds per 100 crash points, in a search on etcd."""
+        """Seconds per 100 crash points, in a search on etcd that is long enough to outweigh the fixed cases."""
         folder = self.new_folder("search")
-        command = ["test", "--servers", "--system", "etcd", "--budget", "10m", "--out", str(folder / "test")]
+        command = ["test", "--servers", "--system", "etcd", "--budget", "20m", "--out", str(folder / "test")]
         timed = self.run(command, folder, (PASSED, FINDING))
         self.peak_bytes = max(self.peak_bytes, timed.peak_bytes)
         reached = json.loads((folder / "test/test.json").read_text())["reached"]
