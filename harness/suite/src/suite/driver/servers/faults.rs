@@ -198,6 +198,7 @@ impl Stage {
             role,
             nodes,
             order,
+            since: now(),
         });
     }
 
@@ -387,7 +388,7 @@ impl Stage {
         self.transition.notify_waiters();
         self.announce(&nodes, &format!("being healed ({fault} ends)"));
         self.undo(move |id| id == order).await?;
-        Ok(self.faults.lock().active.remove(at))
+        Ok(self.faults.lock().end(at, now()))
     }
 
     pub(super) async fn heal_one(self: &Arc<Self>, role: Role) -> Result<Effect, Stop> {
@@ -397,7 +398,7 @@ impl Stage {
         if self.faults.lock().active.is_empty() {
             self.await_recovery().await?;
         } else if has_majority {
-            let served_at = self.await_majority(self.servers.recovery).await;
+            let served_at = self.await_majority(self.recovery_limit()).await;
             let why = "the majority that had returned granted no lock";
             let served_at = served_at.ok_or(Stop::OtherPath(why.into()))?;
             let mut faults = self.faults.lock();
@@ -426,7 +427,9 @@ impl Stage {
             self.announce(nodes, &format!("being healed ({fault} ends)"));
         }
         self.undo_all().await?;
-        self.faults.lock().active.clear();
+        for _ in &active {
+            self.faults.lock().end(0, now());
+        }
         let outage = self.await_recovery().await? - since;
         let mut text = format!(
             "every server served again {:.1} s later",

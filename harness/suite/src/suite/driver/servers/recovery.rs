@@ -47,6 +47,11 @@ impl Stage {
         measured.map_or(self.lock.lease, |time| 2 * time + 3 * SLACK)
     }
 
+    /// How long the servers may take from now until they all serve again.
+    pub(super) fn recovery_limit(&self) -> Duration {
+        self.servers.recovery + self.faults.lock().backoff(now())
+    }
+
     /// Tries new locks through these workers in turn, and returns when the first was granted. Long
     /// leases are kept for the audit, because a new leader's first writes are the likeliest to be
     /// lost.
@@ -120,7 +125,7 @@ impl Stage {
     /// Waits until every server passes the system's readiness checks and serves its clients, and
     /// returns when the first lock was granted. A server that does not is recorded as overdue.
     pub(super) async fn await_recovery(self: &Arc<Self>) -> Result<Instant, Stop> {
-        let limit = self.servers.recovery;
+        let limit = self.recovery_limit();
         let workers = self.steady_workers();
         let each = workers.chunks(1);
         let grants = join_all(each.map(|worker| self.await_grant(worker, Lease::Ordinary, limit)));

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cast::{Cast, Lease, RIVAL};
 use super::remote::{Attempt, Held, Remote};
+use crate::suite::cases::servers::Capability;
 use crate::suite::cases::{Lock, Role, Routing, ServerFault, Servers};
 use crate::suite::driver::cluster::Cluster;
 use crate::suite::driver::core::Driver;
@@ -85,6 +86,7 @@ pub(super) struct Active {
     pub nodes: Vec<usize>,
     /// The id under which the `nemesis` crate has injected this fault.
     pub order: String,
+    pub since: Instant,
 }
 
 #[derive(Default)]
@@ -101,6 +103,8 @@ pub(super) struct Faults {
     pub ever_hit: Vec<usize>,
     /// When the last fault took effect, or the service served again after it.
     pub changed_at: Option<Instant>,
+    /// Until when a connection may stay silent because of a partition that has ended.
+    backoff_until: Option<Instant>,
     /// The service has been seen not to serve since the last fault.
     pub is_unavailable: bool,
     pub leader: Option<usize>,
@@ -111,6 +115,26 @@ pub(super) struct Faults {
 }
 
 impl Faults {
+    /// Removes the active fault at position `at`, which has ended at `time`.
+    pub(super) fn end(&mut self, at: usize, time: Instant) -> Active {
+        /// The longest that Linux waits between two retransmissions.
+        const LONGEST_BACKOFF: Duration = Duration::from_secs(120);
+        let ended = self.active.remove(at);
+        // TCP doubles its pause after each lost packet, so a connection can stay silent for as long
+        // again as the partition has lasted.
+        if ended.fault.about().needs == Capability::Firewall {
+            let until = time + (time - ended.since).min(LONGEST_BACKOFF);
+            self.backoff_until = self.backoff_until.max(Some(until));
+        }
+        ended
+    }
+
+    /// How much longer than usual the servers may need to recover, counted from `time`.
+    pub(super) fn backoff(&self, time: Instant) -> Duration {
+        let until = self.backoff_until.unwrap_or(time);
+        until.saturating_duration_since(time)
+    }
+
     pub(super) fn is_down(&self, node: usize) -> bool {
         let mut active = self.active.iter();
         self.deposed.contains(&node)
@@ -237,4 +261,32 @@ pub(super) fn named(nodes: &[usize]) -> String {
         "servers"
     };
     format!("{noun} {}", numbers.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_partition_gives_the_servers_as_long_again_to_recover() {
+        let (since, seconds) = (now(), Duration::from_secs);
+        for (fault, lasted, expected) in [
+            (ServerFault::Isolate, 58, 58),
+            (ServerFault::CutLink, 500, 120),
+            (ServerFault::Pause, 58, 0),
+        ] {
+            let mut faults = Faults::default();
+            faults.active.push(Active {
+                fault,
+                role: Role::Follower,
+                nodes: vec![1],
+                order: "s1".into(),
+                since,
+            });
+            let healed = since + seconds(lasted);
+            faults.end(0, healed);
+            assert_eq!(faults.backoff(healed), seconds(expected), "{fault}");
+            assert_eq!(faults.backoff(healed + seconds(expected)), Duration::ZERO);
+        }
+    }
 }
