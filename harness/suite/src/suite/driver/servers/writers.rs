@@ -21,6 +21,9 @@ use crate::suite::driver::process::now;
 
 /// How many clients write at once.
 const LANES: usize = 8;
+/// From this many writes on, twice as many clients write. Servers then commit larger batches, which
+/// saves more time than the probes of the further clients' locks take.
+const MANY_WRITES: usize = 500;
 /// The most locks that each of those clients holds during a `fill` step.
 const LOCKS_PER_LANE: usize = 32;
 /// How many locks a client of a burst acquires and releases in turn. A server that skips one of
@@ -51,13 +54,17 @@ impl Burst {
 }
 
 impl Stage {
-    /// For each of the clients that write concurrently, the worker in which it runs.
-    fn lanes(&self) -> Vec<usize> {
+    /// For each of the clients that make these writes concurrently, the worker in which it runs.
+    fn lanes(&self, writes: usize) -> Vec<usize> {
         let mut workers = self.served_workers();
         if !self.cast.mixes_leases || workers.contains(&RIVAL) {
             workers = vec![KEEPER];
         }
-        let lanes = LANES.min(self.cast.clients as usize);
+        let lanes = if writes >= MANY_WRITES && self.cast.mixes_leases {
+            2 * LANES
+        } else {
+            LANES.min(self.cast.clients as usize)
+        };
         workers.into_iter().cycle().take(lanes).collect()
     }
 
@@ -70,7 +77,7 @@ impl Stage {
     ) -> Result<(), Stop> {
         let (mut written, mut progressed_at) = (burst.written.load(Relaxed), now());
         let goal = written + count;
-        for worker in self.lanes() {
+        for worker in self.lanes(count) {
             self.spawn(burst.tasks.track_future(self.clone().write_in_turn(
                 worker,
                 burst.clone(),
@@ -217,7 +224,7 @@ impl Stage {
         let needed = self.servers.snapshot_writes * 5 / 2;
         let (mut written, mut progressed_at) = (0, now());
         while written < needed {
-            let lanes = self.lanes();
+            let lanes = self.lanes(needed);
             let each = (needed - written)
                 .div_ceil(2 * lanes.len())
                 .min(LOCKS_PER_LANE);
