@@ -192,8 +192,13 @@ impl Runs {
             ("seed", self.seed.is_some() && word != Planned::SERVER_TEST),
         ];
         if let Some((key, _)) = scenario_keys.iter().find(|(_, given)| *given) {
+            let remedy = if *key == "seeds" && word == Planned::SERVER_TEST {
+                "give it one `seed` and a `budget` instead".to_owned()
+            } else {
+                format!("put `{word}` in its own [[runs]] without `{key}`")
+            };
             return Err(format!(
-                "`{key}` applies only to scenarios, and `{word}` has no load or seed; put `{word}` in its own [[runs]] without `{key}`"
+                "`{key}` applies only to scenarios, and not to `{word}`; {remedy}"
             ));
         }
         let default = scenario::find(DEFAULT_SCENARIO).map_err(|e| e.to_string())?;
@@ -259,10 +264,15 @@ impl Runs {
 
 /// Selects shard `k` of `n`. A test with a search `budget` runs in every shard, with its own seed.
 pub(super) fn part(planned: Vec<Planned>, (k, n): (usize, usize)) -> Vec<Planned> {
+    /// The distance between the seeds of two shards. Seeds that are dates stay below it, so no
+    /// shard repeats another one's search on a later night.
+    const SEED_STRIDE: u64 = 1_000_000_007;
     let (mut ours, mut parts) = (Vec::new(), (1..=n).cycle());
     for mut run in planned {
         if run.test.is_some() && run.duration.is_some() {
-            run.seed = run.seed.wrapping_add(k as u64 - 1);
+            run.seed = run
+                .seed
+                .wrapping_add(SEED_STRIDE.wrapping_mul(k as u64 - 1));
             ours.push(run);
         } else if parts.next() == Some(k) {
             ours.push(run);
@@ -292,6 +302,20 @@ mod tests {
     }
 
     #[test]
+    fn no_shard_repeats_a_search_of_another_night() {
+        let gate = "[[runs]]\nscenarios = [\"test-servers\"]\nbudget = \"1m\"\n";
+        let mut seeds = std::collections::HashSet::new();
+        for date in 20_270_101..20_270_110 {
+            let runs = planned(&format!("{gate}seed = {date}\n")).unwrap();
+            for shard in 1..=4 {
+                assert!(seeds.insert(part(runs.clone(), (shard, 4))[0].seed));
+            }
+        }
+        let error = planned(&format!("{gate}seeds = 2\n")).err().unwrap();
+        assert!(error.contains("give it one `seed`"), "{error}");
+    }
+
+    #[test]
     fn runs_are_scenarios_by_services_by_workers_by_seeds() {
         let text = "[[runs]]\nscenarios = [\"healthy\", \"dead-holder\"]\nsystems = [\"redis\", \"etcd\"]\n\
             workers = [\"a b\", \"c\"]\nseeds = 3\nseed = 5\nparams = { n = 3, aof = \"always\", release = \"3.4\" }\n\
@@ -315,7 +339,7 @@ mod tests {
     #[test]
     fn every_part_searches_with_a_seed_of_its_own() {
         let gate = "[[runs]]\nscenarios = ['test-servers']\nbudget = '2m'\nseed = 7\n";
-        for (k, seed) in [(1, 7), (2, 8)] {
+        for (k, seed) in [(1, 7), (2, 1_000_000_014)] {
             let command = part(planned(gate).unwrap(), (k, 2))[0].command().join(" ");
             assert!(
                 command.ends_with(&format!("--budget 120s --seed {seed}")),
