@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fencepost_nemesis::schedule::{Span, SpanError};
+use fencepost_nemesis::schedule::Span;
 
 use super::types::{Scenario, longest};
 
@@ -12,7 +12,9 @@ use super::types::{Scenario, longest};
 /// # Errors
 /// If it is not a duration, or is relative to a lease.
 pub fn absolute_time(text: &str) -> Result<Duration, String> {
-    let span: Span = text.parse().map_err(|e: SpanError| e.to_string())?;
+    let span: Span = text.parse().map_err(|_| {
+        format!("{text:?} is not a duration of at most 7 days; write a time such as 30s or 1h30m")
+    })?;
     if is_relative(&span) {
         return Err(format!(
             "{text:?} is relative to a lease, but none applies here; write a time such as 30s"
@@ -97,4 +99,20 @@ fn in_order(span: &Span) -> Result<(), String> {
         return Err(format!("ends before it starts; write \"{to}..{from}\""));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn the_error_for_an_absolute_time_suggests_only_times_that_are_accepted() {
+        let error = absolute_time("soon").unwrap_err();
+        let (_, examples) = error.split_once("such as ").unwrap();
+        for example in examples.split(" or ") {
+            assert!(absolute_time(example).is_ok(), "{error}");
+        }
+    }
 }

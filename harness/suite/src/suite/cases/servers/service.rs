@@ -57,6 +57,8 @@ pub(in crate::suite) struct Servers {
     pub recovery: Duration,
 }
 
+const NO_LEADER: &str = "needs several servers and a `leader` hook";
+
 impl Servers {
     pub(in crate::suite) fn majority(&self) -> usize {
         self.replicas.len() / 2 + 1
@@ -87,7 +89,9 @@ impl Servers {
             }
             if matches!(step, ServerStep::At(.., moment) if !self.phases().contains(&moment.phase))
             {
-                let names = Vec::from_iter(self.phases().into_iter().map(Phase::name)).join(", ");
+                let mut phases = self.phases();
+                phases.retain(|phase| self.lacks_for_phase(*phase).is_none());
+                let names = Vec::from_iter(phases.into_iter().map(Phase::name)).join(", ");
                 return Err(format!(
                     "`{step}` names a phase that this service does not have; its phases are {names}"
                 ));
@@ -101,15 +105,17 @@ impl Servers {
         list.0.iter().find_map(|step| self.lacks_for(*step))
     }
 
+    fn lacks_for_phase(&self, phase: Phase) -> Option<&'static str> {
+        if phase.needs_peers() && !self.has_peers() {
+            return Some("needs three servers that replicate to each other");
+        }
+        (phase == Phase::Takeover && !self.has_leader).then_some(NO_LEADER)
+    }
+
     fn lacks_for(&self, step: ServerStep) -> Option<String> {
-        const NO_LEADER: &str = "needs several servers and a `leader` hook";
         let (subject, why) = match step {
-            ServerStep::At(.., moment) if moment.phase.needs_peers() && !self.has_peers() => (
-                step.to_string(),
-                "needs three servers that replicate to each other",
-            ),
-            ServerStep::At(.., moment) if moment.phase == Phase::Takeover && !self.has_leader => {
-                (step.to_string(), NO_LEADER)
+            ServerStep::At(.., moment) if let Some(why) = self.lacks_for_phase(moment.phase) => {
+                (step.to_string(), why)
             }
             ServerStep::At(fault, role, _) => {
                 let no_disk = self

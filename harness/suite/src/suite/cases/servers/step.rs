@@ -181,7 +181,7 @@ impl fmt::Display for ServerStep {
     }
 }
 
-const NOT_AIMABLE: &str = "cannot have a phase; only kill, power-cut, pause and isolate can, on the leader, a follower or a server such as node0";
+const NOT_AIMABLE: &str = "cannot have a phase as it is written; a phase needs kill, power-cut, pause or isolate, with the role leader, follower or a server, as in kill.node0@load";
 
 /// The error is a phrase that completes a sentence which begins with the step's name.
 impl FromStr for ServerStep {
@@ -189,10 +189,11 @@ impl FromStr for ServerStep {
 
     fn from_str(word: &str) -> Result<ServerStep, String> {
         if let Some((step, moment)) = word.split_once('@') {
-            return match step.parse()? {
-                ServerStep::Fault(fault, role) if fault.about().is_aimable && role.is_single() => {
-                    Ok(ServerStep::At(fault, role, moment.parse()?))
-                }
+            let (verb, role) = step.split_once('.').unwrap_or((step, ""));
+            let fault = ServerFault::of(verb).filter(|fault| fault.about().is_aimable);
+            let role = role.parse().ok().filter(|role: &Role| role.is_single());
+            return match (fault, role) {
+                (Some(fault), Some(role)) => Ok(ServerStep::At(fault, role, moment.parse()?)),
                 _ => Err(NOT_AIMABLE.into()),
             };
         }

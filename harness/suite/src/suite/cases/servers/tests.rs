@@ -91,6 +91,7 @@ fn an_invalid_list_gets_an_error_that_names_the_action() {
             "kill.all@load",
             r#"action 1, "kill.all@load", cannot have a phase"#,
         ),
+        ("kill@load", r#"action 1, "kill@load", cannot have a phase"#),
         (
             "kill.leader@load.0",
             r#"action 1, "kill.leader@load.0", needs the number"#,
@@ -145,6 +146,18 @@ fn an_impossible_step_says_what_it_needs() {
     let is_unknown = |name: &str| servers.check_names(&name.parse().unwrap()).is_err();
     assert!(is_unknown("kill.leader@vacuum") && !is_unknown("kill.leader@start"));
     assert!(is_unknown("kill.node3") && !is_unknown("kill.node2"));
+}
+
+#[test]
+fn the_error_for_an_unknown_phase_lists_only_the_phases_that_can_run() {
+    let list = "kill.node0@vacuum".parse().unwrap();
+    let error = |servers: Servers| servers.check_names(&list).unwrap_err();
+    let (replicated, single) = (error(servers(3, true)), error(servers(1, false)));
+    for phase in ["catch-up", "install", "takeover"] {
+        assert!(replicated.contains(phase), "{replicated}");
+        assert!(!single.contains(phase), "{single}");
+    }
+    assert!(single.contains("load"), "{single}");
 }
 
 #[test]
