@@ -288,7 +288,7 @@ impl Stage {
         }
         self.announce(&[leader], "no longer isolated");
         self.undo_all().await?;
-        self.faults.lock().active.clear();
+        self.faults.lock().end_all(now());
         Ok(())
     }
 

@@ -386,7 +386,7 @@ impl Stage {
             ..
         } = active[at].clone();
         self.transition.notify_waiters();
-        self.announce(&nodes, &format!("being healed ({fault} ends)"));
+        self.announce(&nodes, &format!("released from the fault `{fault}`"));
         self.undo(move |id| id == order).await?;
         Ok(self.faults.lock().end(at, now()))
     }
@@ -424,12 +424,10 @@ impl Stage {
         let since = now();
         self.transition.notify_waiters();
         for Active { fault, nodes, .. } in &active {
-            self.announce(nodes, &format!("being healed ({fault} ends)"));
+            self.announce(nodes, &format!("released from the fault `{fault}`"));
         }
         self.undo_all().await?;
-        for _ in &active {
-            self.faults.lock().end(0, now());
-        }
+        self.faults.lock().end_all(now());
         let outage = self.await_recovery().await? - since;
         let mut text = format!(
             "every server served again {:.1} s later",

@@ -129,6 +129,12 @@ impl Faults {
         ended
     }
 
+    pub(super) fn end_all(&mut self, time: Instant) {
+        while !self.active.is_empty() {
+            self.end(0, time);
+        }
+    }
+
     /// How much longer than usual the servers may need to recover, counted from `time`.
     pub(super) fn backoff(&self, time: Instant) -> Duration {
         let until = self.backoff_until.unwrap_or(time);

@@ -29,7 +29,7 @@ pub(super) fn lines(driver: &Driver, stage: &Stage) -> Vec<TraceLine> {
     lines.extend(of_requests(driver, stage));
     for point in &driver.evidence.crash_points {
         let text = format!(
-            "server {} is held before: {}",
+            "server {} reaches the crash point before `{}`",
             point.server, point.operation
         );
         let mut line = TraceLine::new(point.time, String::new(), LineKind::Server, text);
