@@ -103,8 +103,8 @@ fn start_of_story(trace: &[TraceLine], failure: &Failure) -> i64 {
     events.last().map_or(request, |event| event.time)
 }
 
-/// The last line of each shape about the failure's lock, and the rarest other lines of its story.
-/// Of those, the last lines that share an identifier with the lock come first.
+/// The log lines to quote: first those that name the failure's lock, and then the rarest others of
+/// its story.
 fn choose<'a>(
     trace: &'a [TraceLine],
     failure: &Failure,
@@ -116,7 +116,6 @@ fn choose<'a>(
     let end = failure
         .time
         .saturating_add(if is_crash { -LAST_BURST } else { LATENESS });
-    let (mut chosen, mut by_shape) = (Vec::<(String, usize)>::new(), HashMap::new());
     let logs: Vec<_> = trace
         .iter()
         .enumerate()
@@ -124,20 +123,35 @@ fn choose<'a>(
         .collect();
     let lock = failure.lock.as_deref();
     let of_lock = lock.map_or_else(HashSet::new, |lock| identifiers_of(lock, &logs));
-    for (position, line) in logs {
-        if lock.is_some_and(|lock| line.text.contains(lock)) {
-            // Many refusals must not push out the grant.
-            let own = shape(&line.text);
-            chosen.retain(|(other, _)| *other != own);
-            chosen.push((own, position));
-        } else if !is_frame(&line.text) {
-            let is_related = identifiers(&line.text).any(|word| of_lock.contains(word));
-            let kind = (is_related, shape(&line.text));
-            let (count, last) = by_shape.entry(kind).or_insert((0, position));
-            (*count, *last) = (*count + 1, position);
-        }
+    let (about_lock, others): (Vec<_>, Vec<_>) = logs
+        .into_iter()
+        .partition(|(_, line)| lock.is_some_and(|lock| line.text.contains(lock)));
+    // Only the last line of each shape counts, so that many refusals do not push out the grant.
+    let mut shapes = HashSet::new();
+    let latest = about_lock.into_iter().rev();
+    let latest = latest.filter(|(_, line)| shapes.insert(shape(&line.text)));
+    let mut chosen = Vec::from_iter(latest.take(OF_LOCK).map(|(position, _)| position));
+    chosen.extend(by_rarity(trace, &others, &of_lock, spread));
+    chosen.truncate(QUOTED);
+    chosen.sort_by_key(|at| (trace[*at].server, *at));
+    chosen.into_iter().map(|at| &trace[at]).collect()
+}
+
+/// The position in `trace` of the last line of each shape in `logs`, with the rarest shape first.
+/// The last lines that contain one of the identifiers `of_lock` come before all others.
+fn by_rarity(
+    trace: &[TraceLine],
+    logs: &[(usize, &TraceLine)],
+    of_lock: &HashSet<&str>,
+    spread: &HashMap<String, usize>,
+) -> Vec<usize> {
+    let mut by_shape = HashMap::new();
+    for &(position, line) in logs.iter().filter(|(_, line)| !is_frame(&line.text)) {
+        let is_related = identifiers(&line.text).any(|word| of_lock.contains(word));
+        let kind = (is_related, shape(&line.text));
+        let (count, last) = by_shape.entry(kind).or_insert((0, position));
+        (*count, *last) = (*count + 1, position);
     }
-    let mut chosen = Vec::from_iter(chosen.into_iter().rev().take(OF_LOCK).map(|(_, at)| at));
     let mut rarest = Vec::from_iter(by_shape);
     let names_no_lock = |at: usize| with_lock_alias(&trace[at].text) == trace[at].text;
     rarest.retain(|(_, (_, last))| names_no_lock(*last));
@@ -146,11 +160,8 @@ fn choose<'a>(
         .into_iter()
         .partition(|((is_related, _), _)| *is_related);
     related.sort_by_key(|(_, (_, last))| Reverse(*last));
-    let rarest = related.into_iter().take(OF_LOCK).chain(others);
-    let rarest = rarest.map(|(_, (_, last))| last);
-    chosen.extend(rarest.take(QUOTED - chosen.len()));
-    chosen.sort_by_key(|at| (trace[*at].server, *at));
-    chosen.into_iter().map(|at| &trace[at]).collect()
+    let ranked = related.into_iter().take(OF_LOCK).chain(others);
+    ranked.map(|(_, (_, last))| last).collect()
 }
 
 /// What each server logged before the failure. `test` is the folder of the test.
