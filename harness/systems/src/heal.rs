@@ -11,6 +11,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, io};
 
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 use tokio::process::Command;
 
@@ -54,7 +55,7 @@ pub async fn heal() -> Result<Healed, HostError> {
             healed.alive.push(id);
             continue;
         }
-        match heal_run(&entry, &mut healed).await {
+        match heal_run_boxed(&entry, &mut healed).await {
             Ok(()) => healed.runs.push(id),
             Err(e) => healed.failed.push(format!("run {id}: {e}")),
         }
@@ -98,6 +99,14 @@ async fn heal_swarm(engine: &bollard::Docker, healed: &mut Healed) -> Result<(),
         }
     }
     Ok(())
+}
+
+/// The box keeps the Docker client in this crate. Otherwise each caller would compile it again.
+fn heal_run_boxed<'a>(
+    entry: &'a Entry,
+    healed: &'a mut Healed,
+) -> BoxFuture<'a, Result<(), HostError>> {
+    Box::pin(heal_run(entry, healed))
 }
 
 async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {

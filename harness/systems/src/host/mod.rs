@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 mod api;
 mod attached;
 mod command;
@@ -61,6 +63,18 @@ pub use self::unit::{Process, Unit};
 /// # Errors
 /// If this machine lacks something. The error has the command that installs it.
 pub async fn open(kind: HostKind, options: HostOptions) -> Result<Arc<dyn Host>, HostError> {
+    open_boxed(kind, options).await
+}
+
+/// The box keeps the Docker client in this crate. Otherwise each caller would compile it again.
+fn open_boxed(
+    kind: HostKind,
+    options: HostOptions,
+) -> BoxFuture<'static, Result<Arc<dyn Host>, HostError>> {
+    Box::pin(open_host(kind, options))
+}
+
+async fn open_host(kind: HostKind, options: HostOptions) -> Result<Arc<dyn Host>, HostError> {
     match options.running.clone() {
         Some(Running::Containers(wanted)) => {
             return Ok(Arc::new(attached::Attached::open(options, &wanted).await?));
