@@ -181,24 +181,39 @@ impl fmt::Display for ServerStep {
     }
 }
 
-const NOT_AIMABLE: &str = "cannot have a phase as it is written; a phase needs kill, power-cut, pause or isolate, with the role leader, follower or a server, as in kill.node0@load";
+const NOT_AIMABLE: &str = "cannot have a phase; only kill, power-cut, pause and isolate can have one, as in kill.leader@load";
+const NOT_SINGLE: &str = "has a phase, so it must hit a single server; use the role leader or follower, or a server such as node0";
 
 /// The error is a phrase that completes a sentence which begins with the step's name.
 impl FromStr for ServerStep {
     type Err = String;
 
     fn from_str(word: &str) -> Result<ServerStep, String> {
-        if let Some((step, moment)) = word.split_once('@') {
-            let (verb, role) = step.split_once('.').unwrap_or((step, ""));
-            let fault = ServerFault::of(verb).filter(|fault| fault.about().is_aimable);
-            let role = role.parse().ok().filter(|role: &Role| role.is_single());
-            return match (fault, role) {
-                (Some(fault), Some(role)) => Ok(ServerStep::At(fault, role, moment.parse()?)),
-                _ => Err(NOT_AIMABLE.into()),
-            };
+        let Some((step, moment)) = word.split_once('@') else {
+            return ServerStep::without_phase(word);
+        };
+        match ServerStep::without_phase(step)? {
+            ServerStep::Fault(fault, role) if fault.about().is_aimable => {
+                if !role.is_single() {
+                    return Err(NOT_SINGLE.into());
+                }
+                Ok(ServerStep::At(fault, role, moment.parse()?))
+            }
+            _ => Err(NOT_AIMABLE.into()),
         }
+    }
+}
+
+impl ServerStep {
+    /// Parses the part of a step before its `@`.
+    fn without_phase(word: &str) -> Result<ServerStep, String> {
         let (verb, role) = word.split_once('.').unwrap_or((word, ""));
         if let Some(fault) = ServerFault::of(verb) {
+            if role.contains('.') {
+                return Err(
+                    "has a second dot; write @ before a phase, as in kill.leader@load".into(),
+                );
+            }
             return Ok(ServerStep::Fault(fault, role.parse()?));
         }
         match PLAIN_STEPS.iter().find(|(_, name, _)| *name == verb) {

@@ -89,9 +89,21 @@ fn an_invalid_list_gets_an_error_that_names_the_action() {
         ),
         (
             "kill.all@load",
-            r#"action 1, "kill.all@load", cannot have a phase"#,
+            r#"action 1, "kill.all@load", has a phase, so it must hit a single server"#,
         ),
-        ("kill@load", r#"action 1, "kill@load", cannot have a phase"#),
+        ("fill@load", r#"action 1, "fill@load", cannot have a phase"#),
+        (
+            "kill@load",
+            r#"action 1, "kill@load", needs one of these roles"#,
+        ),
+        (
+            "kil.node0@load",
+            r#"action 1, "kil.node0@load", is unknown"#,
+        ),
+        (
+            "kill.follower.catch-up",
+            r#"action 1, "kill.follower.catch-up", has a second dot; write @"#,
+        ),
         (
             "kill.leader@load.0",
             r#"action 1, "kill.leader@load.0", needs the number"#,
