@@ -374,19 +374,18 @@ impl Stage {
         )
     }
 
+    fn announce_end(&self, Active { fault, nodes, .. }: &Active) {
+        self.announce(nodes, &format!("released from the fault `{fault}`"));
+    }
+
     /// Ends the active fault that `heal.ROLE` means, without waiting for the servers.
     pub(super) async fn end_fault(self: &Arc<Self>, role: Role) -> Result<Active, Stop> {
         let active = self.faults.lock().active.clone();
         let at = role.position_in(active.iter().map(|active| active.role));
         let at = at.ok_or(Stop::Missing("no such fault was active".into()))?;
-        let Active {
-            fault,
-            nodes,
-            order,
-            ..
-        } = active[at].clone();
+        let order = active[at].order.clone();
         self.transition.notify_waiters();
-        self.announce(&nodes, &format!("released from the fault `{fault}`"));
+        self.announce_end(&active[at]);
         self.undo(move |id| id == order).await?;
         Ok(self.faults.lock().end(at, now()))
     }
@@ -423,8 +422,8 @@ impl Stage {
         };
         let since = now();
         self.transition.notify_waiters();
-        for Active { fault, nodes, .. } in &active {
-            self.announce(nodes, &format!("released from the fault `{fault}`"));
+        for fault in &active {
+            self.announce_end(fault);
         }
         self.undo_all().await?;
         self.faults.lock().end_all(now());
