@@ -32,8 +32,10 @@ mod shrink;
 mod test;
 mod worker_check;
 
+use std::any::TypeId;
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
@@ -80,6 +82,24 @@ fn command() -> clap::Command {
     help::grouped(Cli::command())
 }
 
+/// Parses a command line. A value such as `-5m` reaches the parser of times, whose error says what
+/// to write. Other lines are parsed strictly, so that an option is not taken for a forgotten time.
+fn parse(words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
+    let is_negative = |word: &OsString| matches!(word.as_encoded_bytes(), [b'-', b'0'..=b'9', ..]);
+    let mut program = command();
+    if words.iter().any(is_negative) {
+        program = program.mut_subcommands(|subcommand| subcommand.mut_args(allow_negative_time));
+    }
+    program.try_get_matches_from(words)
+}
+
+fn allow_negative_time(arg: clap::Arg) -> clap::Arg {
+    if arg.get_value_parser().type_id() == TypeId::of::<Duration>() {
+        return arg.allow_hyphen_values(true);
+    }
+    arg
+}
+
 /// The arguments of this process. If its command starts workers, this collects the secrets in them
 /// and in the environment, and resolves the references to secrets.
 fn arguments() -> Result<Vec<OsString>, String> {
@@ -123,9 +143,7 @@ pub fn main() -> ExitCode {
         return held.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     let matches = match arguments() {
-        Ok(words) => command()
-            .try_get_matches_from(words)
-            .unwrap_or_else(|e| refuse(&e)),
+        Ok(words) => parse(words).unwrap_or_else(|e| refuse(&e)),
         Err(e) => return process::fail(fencepost_checker::exit::USAGE, e),
     };
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
@@ -170,6 +188,34 @@ mod tests {
     #[test]
     fn the_command_line_is_well_formed() {
         Cli::command().debug_assert();
+    }
+
+    fn error_of(line: &str) -> String {
+        let words = ["fencepost"].into_iter().chain(line.split(' '));
+        let parsed = parse(words.map(OsString::from).collect());
+        parsed.expect_err(line).to_string()
+    }
+
+    #[test]
+    fn a_negative_time_gets_an_error_that_says_what_to_write() {
+        for line in [
+            "test --budget -5m",
+            "test --ttl -1s",
+            "ci --budget -5m",
+            "check x --limit -1s",
+        ] {
+            let error = error_of(line);
+            assert!(error.contains("is not a duration"), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_next_option_is_not_taken_for_a_forgotten_time() {
+        let error = error_of("test --budget --seed 3");
+        assert!(
+            error.contains("a value is required for '--budget"),
+            "{error}"
+        );
     }
 
     #[test]
