@@ -190,13 +190,10 @@ impl FromStr for ServerStep {
 
     fn from_str(word: &str) -> Result<ServerStep, String> {
         let Some((step, moment)) = word.split_once('@') else {
-            return ServerStep::without_phase(word);
+            return ServerStep::without_phase(word, Role::from_str);
         };
-        match ServerStep::without_phase(step)? {
+        match ServerStep::without_phase(step, single_role)? {
             ServerStep::Fault(fault, role) if fault.about().is_aimable => {
-                if !role.is_single() {
-                    return Err(NOT_SINGLE.into());
-                }
                 Ok(ServerStep::At(fault, role, moment.parse()?))
             }
             _ => Err(NOT_AIMABLE.into()),
@@ -204,9 +201,17 @@ impl FromStr for ServerStep {
     }
 }
 
+fn single_role(word: &str) -> Result<Role, String> {
+    let role = word.parse().ok().filter(|role: &Role| role.is_single());
+    role.ok_or_else(|| NOT_SINGLE.into())
+}
+
 impl ServerStep {
     /// Parses the part of a step before its `@`.
-    fn without_phase(word: &str) -> Result<ServerStep, String> {
+    fn without_phase(
+        word: &str,
+        parse_role: fn(&str) -> Result<Role, String>,
+    ) -> Result<ServerStep, String> {
         let (verb, role) = word.split_once('.').unwrap_or((word, ""));
         if let Some(fault) = ServerFault::of(verb) {
             if role.contains('.') {
@@ -214,7 +219,7 @@ impl ServerStep {
                     "has a second dot; write @ before a phase, as in kill.leader@load".into(),
                 );
             }
-            return Ok(ServerStep::Fault(fault, role.parse()?));
+            return Ok(ServerStep::Fault(fault, parse_role(role)?));
         }
         match PLAIN_STEPS.iter().find(|(_, name, _)| *name == verb) {
             Some((step, ..)) if verb == word => Ok(*step),

@@ -94,7 +94,7 @@ fn an_invalid_list_gets_an_error_that_names_the_action() {
         ("fill@load", r#"action 1, "fill@load", cannot have a phase"#),
         (
             "kill@load",
-            r#"action 1, "kill@load", needs one of these roles"#,
+            r#"action 1, "kill@load", has a phase, so it must hit a single server"#,
         ),
         (
             "kil.node0@load",
