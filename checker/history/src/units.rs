@@ -10,7 +10,9 @@ use serde::{Deserialize, Deserializer, de};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UnitError {
-    #[error("{0:?} is not a duration: write a number and a unit, such as 250ms, 1.5s, 1m30s or 1h")]
+    #[error(
+        "{0:?} is not a duration: write a positive number and a unit, such as 250ms, 1.5s, 1m30s or 1h"
+    )]
     Duration(String),
     #[error("{0:?} is not a size: write it as 512K, 500MB or 4GiB")]
     Size(String),

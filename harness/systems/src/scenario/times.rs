@@ -13,7 +13,7 @@ use super::types::{Scenario, longest};
 /// If it is not a duration, or is relative to a lease.
 pub fn absolute_time(text: &str) -> Result<Duration, String> {
     let span: Span = text.parse().map_err(|_| {
-        format!("{text:?} is not a duration of at most 7 days; write a time such as 30s or 1h30m")
+        format!("{text:?} is not a duration of at most 7 days; write a positive number and a unit, such as 30s or 1h30m")
     })?;
     if is_relative(&span) {
         return Err(format!(
