@@ -414,7 +414,7 @@ fn assumptions(
         (!clock.notations.is_empty(), format!("the times are {}{since}", clock.notations.join(" and "))),
         (clock.notations.is_empty(), "no field has a time, so the index or the order of the lines is taken for the real order".into()),
         (clock.orders && skew.is_zero(), CLOCKS.into()),
-        (!skew.is_zero(), format!("every operation was made {skew:?} longer, so a shorter overlap is not reported")),
+        (!skew.is_zero(), format!("every operation was made {skew:?} longer, so an overlap that this clock skew can explain is not reported")),
         (missing.is_some(), "some times have no year or no date, so each is put next to the time before it".into()),
         (clock.widest.is_some(), "some times are less precise than others, so each stands for an interval".into()),
         (clock.steps_back, "the lines of a process are not in the order of their times, and were sorted".into()),
