@@ -1,6 +1,6 @@
 //! Starts a cluster of replica processes for a benchmark.
 
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -163,9 +163,30 @@ fn spawn(args: &[std::ffi::OsString]) -> anyhow::Result<Child> {
 
 /// Finds free loopback addresses. All are bound at once, so that the system cannot return one
 /// twice.
+///
+/// The ports are free until the replicas bind them, and on 127.0.0.1 another program could take
+/// one meanwhile. The IP address is therefore made from this process's id.
 fn free_addrs(count: u64) -> std::io::Result<Vec<String>> {
-    let held = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    let ip = Ipv4Addr::new(127, 128 | high, middle, low);
+    let held = (0..count).map(|_| TcpListener::bind((ip, 0)));
     let held: Vec<TcpListener> = held.collect::<Result<_, _>>()?;
     let addr = |listener: &TcpListener| Ok(listener.local_addr()?.to_string());
     held.iter().map(addr).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::net::SocketAddr;
+
+    use super::*;
+
+    #[test]
+    fn the_replicas_get_a_loopback_address_that_other_programs_do_not_use() {
+        for addr in free_addrs(2).unwrap() {
+            let ip = addr.parse::<SocketAddr>().unwrap().ip();
+            assert!(ip.is_loopback() && ip != Ipv4Addr::LOCALHOST, "{addr}");
+        }
+    }
 }
