@@ -134,7 +134,10 @@ fn a_lock_must_be_released_if_its_work_throws() {
 #[ignore = "needs python3 and redis-server"]
 fn a_renewal_that_overwrites_the_next_owner_is_blamed_instead_of_the_release() {
     let (case, fix) = ("stale-release", "extend the lease in one atomic step");
-    assert_one_finding("renewal-overwrites", case, case, fix);
+    // Both clients keep overwriting the key, and the bug shows only if A wrote last before its
+    // release.
+    let cases = format!("{case} --repeat 8");
+    assert_one_finding("renewal-overwrites", &cases, case, fix);
 }
 
 #[test]
