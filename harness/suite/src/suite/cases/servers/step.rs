@@ -189,48 +189,44 @@ impl FromStr for ServerStep {
     type Err = String;
 
     fn from_str(word: &str) -> Result<ServerStep, String> {
-        let Some((step, moment)) = word.split_once('@') else {
-            return ServerStep::without_phase(word, Role::from_str);
+        let (head, moment) = split_off(word, '@');
+        let (verb, role) = split_off(head, '.');
+        let Some(fault) = ServerFault::of(verb) else {
+            let step = plain_step(verb, role)?;
+            return moment.map_or(Ok(step), |_| Err(NOT_AIMABLE.into()));
         };
-        match ServerStep::without_phase(step, single_role)? {
-            ServerStep::Fault(fault, role) if fault.about().is_aimable => {
+        let role = role.unwrap_or_default();
+        if role.contains('.') {
+            return Err("has a second dot; write @ before a phase, as in kill.leader@load".into());
+        }
+        match (role.parse::<Role>(), moment) {
+            (role, None) => Ok(ServerStep::Fault(fault, role?)),
+            _ if !fault.about().is_aimable => Err(NOT_AIMABLE.into()),
+            (Ok(role), Some(moment)) if role.is_single() => {
                 Ok(ServerStep::At(fault, role, moment.parse()?))
             }
-            _ => Err(NOT_AIMABLE.into()),
+            _ => Err(NOT_SINGLE.into()),
         }
     }
 }
 
-fn single_role(word: &str) -> Result<Role, String> {
-    let role = word.parse().ok().filter(|role: &Role| role.is_single());
-    role.ok_or_else(|| NOT_SINGLE.into())
+fn split_off(word: &str, separator: char) -> (&str, Option<&str>) {
+    word.split_once(separator)
+        .map_or((word, None), |(head, tail)| (head, Some(tail)))
 }
 
-impl ServerStep {
-    /// Parses the part of a step before its `@`.
-    fn without_phase(
-        word: &str,
-        parse_role: fn(&str) -> Result<Role, String>,
-    ) -> Result<ServerStep, String> {
-        let (verb, role) = word.split_once('.').unwrap_or((word, ""));
-        if let Some(fault) = ServerFault::of(verb) {
-            if role.contains('.') {
-                return Err(
-                    "has a second dot; write @ before a phase, as in kill.leader@load".into(),
-                );
-            }
-            return Ok(ServerStep::Fault(fault, parse_role(role)?));
-        }
-        match PLAIN_STEPS.iter().find(|(_, name, _)| *name == verb) {
-            Some((step, ..)) if verb == word => Ok(*step),
-            Some((ServerStep::Heal, ..)) => Ok(ServerStep::HealOne(role.parse()?)),
-            Some(_) => Err("takes no role".into()),
-            None => {
-                let faults = ServerFault::ALL.iter().map(|fault| fault.name());
-                let names = faults.chain(PLAIN_STEPS.map(|(_, name, _)| name));
-                let names = Vec::from_iter(names).join(", ");
-                Err(format!("is unknown; the actions on servers are {names}"))
-            }
+/// Parses a step that is not a fault.
+fn plain_step(verb: &str, role: Option<&str>) -> Result<ServerStep, String> {
+    let row = PLAIN_STEPS.iter().find(|(_, name, _)| *name == verb);
+    match (row, role) {
+        (Some((step, ..)), None) => Ok(*step),
+        (Some((ServerStep::Heal, ..)), Some(role)) => Ok(ServerStep::HealOne(role.parse()?)),
+        (Some(_), Some(_)) => Err("takes no role".into()),
+        (None, _) => {
+            let faults = ServerFault::ALL.iter().map(|fault| fault.name());
+            let names = faults.chain(PLAIN_STEPS.map(|(_, name, _)| name));
+            let names = Vec::from_iter(names).join(", ");
+            Err(format!("is unknown; the actions on servers are {names}"))
         }
     }
 }

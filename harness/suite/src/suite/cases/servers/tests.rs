@@ -91,6 +91,10 @@ fn an_invalid_list_gets_an_error_that_names_the_action() {
             "kill.all@load",
             r#"action 1, "kill.all@load", has a phase, so it must hit a single server"#,
         ),
+        (
+            "lag.all@load",
+            r#"action 1, "lag.all@load", cannot have a phase"#,
+        ),
         ("fill@load", r#"action 1, "fill@load", cannot have a phase"#),
         (
             "kill@load",
