@@ -301,6 +301,9 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
     if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
         return Err("--ttl must be between 100ms and 10min".into());
     }
+    if args.start_timeout.is_zero() {
+        return Err("--start-timeout must be longer than zero, such as 20s".into());
+    }
     if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(thorough::PREFIX)) {
         return Err(format!(
             "this case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"

@@ -78,6 +78,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
 }
 
 fn opened(args: &Args) -> Result<Option<Box<dyn System>>, String> {
+    let is_zero = |span: &Span| longest(span, TTL).is_zero();
+    if is_zero(&args.start_timeout) || is_zero(&args.timeout) {
+        return Err("--start-timeout and --timeout must be longer than zero, such as 20s".into());
+    }
     let params = parameters(&args.params)?;
     if args.system == NO_SYSTEM {
         return Ok(None);

@@ -377,6 +377,12 @@ fn a_worker_that_cannot_be_tested_gets_an_error() {
             "did you mean release",
         ),
         ("--system redis --ttl 1ms", "correct", 2, "--ttl"),
+        (
+            "--system redis --start-timeout 0s",
+            "correct",
+            2,
+            "--start-timeout must be longer than zero",
+        ),
     ] {
         let out = test(tempfile::tempdir().unwrap().path(), options, lock);
         assert_eq!(code(&out), exit, "{}", told(&out));

@@ -53,6 +53,16 @@ fn a_worker_for_another_service_is_stopped_at_its_first_acquire() {
 }
 
 #[test]
+fn a_timeout_of_zero_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    for option in ["--start-timeout", "--timeout"] {
+        let out = fencepost(dir.path(), &format!("worker-check {option} 0s -- true"));
+        assert_eq!(code(&out), 2, "{}", told(&out));
+        assert!(stderr(&out).contains("longer than zero"), "{}", told(&out));
+    }
+}
+
+#[test]
 fn a_password_in_the_standard_error_is_masked() {
     let dir = tempfile::tempdir().unwrap();
     let mut check = command(dir.path(), "worker-check -- sh -c");
