@@ -84,6 +84,32 @@ fn an_invalid_list_gets_an_error_that_names_the_action() {
         ),
         ("fill.all", r#"action 1, "fill.all", takes no role"#),
         (
+            "pause.leader+kill.leader@load",
+            r#"action 2, "kill.leader@load", needs healthy"#,
+        ),
+        (
+            "restart.same",
+            r#"action 1, "restart.same", must follow a fault"#,
+        ),
+        (
+            "pause.followers+fill",
+            r#"action 2, "fill", needs a majority"#,
+        ),
+        (
+            "pause.leader+kill.same",
+            r#"action 2, "kill.same", hits a server"#,
+        ),
+        ("failover+", r#"action 2, "", is unknown"#),
+    ] {
+        let error = name.parse::<ServerList>().unwrap_err();
+        assert!(error.starts_with(expected), "{name}: {error}");
+    }
+}
+
+#[test]
+fn each_mistake_in_a_step_with_a_phase_gets_its_own_error() {
+    for (name, expected) in [
+        (
             "lag.leader@load",
             r#"action 1, "lag.leader@load", cannot have a phase"#,
         ),
@@ -112,23 +138,6 @@ fn an_invalid_list_gets_an_error_that_names_the_action() {
             "kill.leader@load.0",
             r#"action 1, "kill.leader@load.0", needs the number"#,
         ),
-        (
-            "pause.leader+kill.leader@load",
-            r#"action 2, "kill.leader@load", needs healthy"#,
-        ),
-        (
-            "restart.same",
-            r#"action 1, "restart.same", must follow a fault"#,
-        ),
-        (
-            "pause.followers+fill",
-            r#"action 2, "fill", needs a majority"#,
-        ),
-        (
-            "pause.leader+kill.same",
-            r#"action 2, "kill.same", hits a server"#,
-        ),
-        ("failover+", r#"action 2, "", is unknown"#),
     ] {
         let error = name.parse::<ServerList>().unwrap_err();
         assert!(error.starts_with(expected), "{name}: {error}");
