@@ -91,6 +91,19 @@ fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
     }
 }
 
+/// Gives the innermost of `frames` the line that it has in `other`, if it is the same named function
+/// with other callers. Such a helper may still be sending its request, or already be waiting for the
+/// response, so its line depends on timing.
+fn align_helper(frames: &mut [Frame], other: &[Frame]) {
+    if let ([frame, callers @ ..], [helper, other_callers @ ..]) = (frames, other)
+        && (&frame.file, &frame.function) == (&helper.file, &helper.function)
+        && !frame.function.starts_with('<')
+        && callers != other_callers
+    {
+        frame.line = helper.line;
+    }
+}
+
 impl Driver {
     /// The call stack that sent the request which the proxy is holding, innermost frame first.
     pub(super) async fn call_site(&mut self, operation: Operation) -> Result<Vec<Frame>, Stop> {
@@ -103,7 +116,9 @@ impl Driver {
         self.observe(end, |driver| driver.victim().stacks().is_some())
             .await?;
         let stacks = self.victim().stacks().unwrap_or_default();
-        Ok(self.without_helpers(sender(stacks, operation.method())))
+        let mut frames = sender(stacks, operation.method());
+        align_helper(&mut frames, &self.lock.helpers);
+        Ok(self.without_helpers(frames))
     }
 
     pub(super) fn without_helpers(&self, mut frames: Vec<Frame>) -> Vec<Frame> {
@@ -140,9 +155,10 @@ impl Driver {
                 break;
             }
         }
-        let [acquire, release] = &sites[..] else {
+        let [acquire, release] = &mut sites[..] else {
             return Ok(Vec::new());
         };
+        align_helper(acquire, release);
         self.sent_from.clone_from(acquire);
         let shared = acquire.iter().zip(release).take_while(|(a, b)| a == b);
         Ok(shared.map(|(frame, _)| frame.clone()).collect())
@@ -183,6 +199,35 @@ mod tests {
         assert_eq!(chosen(&[caller, &["/w.py:<module>"]]), ["release"]);
         assert!(chosen(&[listener, pooled]).is_empty());
         assert_eq!(chosen(&[caller, &[READ, "/w.py:is_held"]]), ["release"]);
+    }
+
+    /// The innermost line of `stack` once it is aligned with `other`.
+    fn aligned(stack: &[(&str, u32)], other: &[(&str, u32)]) -> u32 {
+        let frames = |stack: &[(&str, u32)]| -> Vec<Frame> {
+            let frames = stack
+                .iter()
+                .map(|(name, line)| json!({"file": "w.py", "line": line, "function": name}));
+            serde_json::from_value(frames.collect()).unwrap()
+        };
+        let mut stack = frames(stack);
+        align_helper(&mut stack, &frames(other));
+        stack[0].line
+    }
+
+    #[test]
+    fn a_helper_is_recognised_while_it_is_still_sending() {
+        let sending = [("call", 40), ("release", 90)];
+        assert_eq!(aligned(&sending, &[("call", 41), ("acquire", 70)]), 41);
+        assert_eq!(aligned(&sending, &[("call", 41)]), 41);
+    }
+
+    #[test]
+    fn a_line_that_identifies_the_request_is_kept() {
+        let dispatch = |line| [("handle", line), ("serve", 5)];
+        assert_eq!(aligned(&dispatch(20), &dispatch(10)), 20);
+        let lambda = |line, caller| [("<lambda>", line), (caller, line)];
+        assert_eq!(aligned(&lambda(20, "release"), &lambda(10, "acquire")), 20);
+        assert_eq!(aligned(&[("release", 20)], &[("acquire", 10)]), 20);
     }
 
     #[test]
