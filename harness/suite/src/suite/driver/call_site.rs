@@ -91,9 +91,9 @@ fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
     }
 }
 
-/// Gives the innermost of `frames` the line that it has in `other`, if it is the same named function
-/// with other callers. Such a helper may still be sending its request, or already be waiting for the
-/// response, so its line depends on timing.
+/// Gives the innermost of `frames` the line that it has in `other`, if it is the same named
+/// function with other callers. Such a helper may still be sending its request, or already be
+/// waiting for the response, so its line depends on timing.
 fn align_helper(frames: &mut [Frame], other: &[Frame]) {
     if let ([frame, callers @ ..], [helper, other_callers @ ..]) = (frames, other)
         && (&frame.file, &frame.function) == (&helper.file, &helper.function)
