@@ -182,6 +182,7 @@ impl fmt::Display for ServerStep {
 }
 
 const NOT_AIMABLE: &str = "cannot have a phase; only kill, power-cut, pause and isolate can have one, as in kill.leader@load";
+const UNKNOWN_ROLE: &str = "has an unknown role; use leader or follower, or a server such as node0";
 const NOT_SINGLE: &str = "has a phase, so it must hit a single server; use the role leader or follower, or a server such as node0";
 
 /// The error is a phrase that completes a sentence which begins with the step's name.
@@ -205,6 +206,7 @@ impl FromStr for ServerStep {
             (Ok(role), Some(moment)) if role.is_single() => {
                 Ok(ServerStep::At(fault, role, moment.parse()?))
             }
+            (Err(_), _) if !role.is_empty() => Err(UNKNOWN_ROLE.into()),
             _ => Err(NOT_SINGLE.into()),
         }
     }

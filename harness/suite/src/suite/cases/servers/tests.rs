@@ -121,6 +121,10 @@ fn each_mistake_in_a_step_with_a_phase_gets_its_own_error() {
             "lag.all@load",
             r#"action 1, "lag.all@load", cannot have a phase"#,
         ),
+        (
+            "kill.folower@load",
+            r#"action 1, "kill.folower@load", has an unknown role"#,
+        ),
         ("fill@load", r#"action 1, "fill@load", cannot have a phase"#),
         (
             "kill@load",
