@@ -14,7 +14,7 @@ use super::overlapping_grants::{OverlappingGrants, overlaps};
 use super::store_order::StoreOrder;
 use crate::checks::finding::{Findings, Otherwise, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{Belief, Fault, Fold, Grant, GrantId, How, Mode, Scope, Stamp, What};
+use crate::fold::{Belief, End, Fault, Fold, Grant, GrantId, How, Mode, Scope, Stamp, What};
 use crate::store::StoreOp;
 use crate::verdict::{CheckResult, Culprit, Role, Verdict};
 
@@ -118,7 +118,7 @@ impl DoubleHolder {
         let fault = excuse(fold, a, proof);
         let fault = fault.filter(|fault| fault.start.index < at.index);
         // Noticing a loss late is neither a claim nor a use.
-        let excused = fault.is_some() || a.ends_idle();
+        let excused = fault.is_some() || a.ends_idle() || was_in_flight(a, others, proof);
         if !excused && proof.how == How::Noticed {
             return;
         }
@@ -215,6 +215,16 @@ struct Proof {
     write: Option<Culprit>,
 }
 
+/// Whether a self-renewing holder reported its loss in time, and only a write that it had begun
+/// before that came late. No library can take such a write back.
+fn was_in_flight(a: &Grant, others: &[&Grant], proof: &Proof) -> bool {
+    let Some((began, (End::Lost, lost))) = proof.from.zip(a.end) else {
+        return false;
+    };
+    let was_in_time = others.iter().all(|b| lost.index < b.ok.index);
+    a.self_renewing && proof.write.is_some() && began.index < lost.index && was_in_time
+}
+
 /// The fault that may have kept the holder of `a` from knowing that it had lost the lock.
 fn excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof) -> Option<&'f Fault> {
     let faults = &fold.faults;
@@ -272,6 +282,9 @@ fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> 
     let why = match fault {
         Some(f) => format!("fault {:?} kept it from noticing", f.fault),
         None if a.ends_idle() => "the server may end a session that is idle for so long".to_owned(),
+        None if was_in_flight(a, others, proof) => {
+            "its write had begun before that report".to_owned()
+        }
         None if is_unexplained => {
             "its library renews by itself, so either its renewals had stopped or the lock was \
              granted too often"

@@ -145,3 +145,22 @@ fn a_running_holder_keeps_its_whole_first_lease() {
     let others_fail = granted.t(5010).fault_on("kill", "worker:2");
     others_fail.t(5900).grant(1, "b", 2).violates(SERVICE);
 }
+
+#[test]
+fn a_write_that_began_before_a_timely_loss_report_is_not_the_clients_bug() {
+    let held = || self_renewing().grant(0, "a", 1).t(100);
+    let write = |s: Script| s.wr(0, "a", 1, "1", "null").point(0, "reached");
+    let lose = |s: Script| s.t(1500).lost(0, "a", 1, 100);
+    let counts = |s: Script| {
+        let results = s
+            .t(2000)
+            .grant(1, "b", 2)
+            .t(2100)
+            .point(0, "go")
+            .ok(0)
+            .judge();
+        ["double-holder.client", "double-holder.limit"].map(|class| results[class].count)
+    };
+    assert_eq!(counts(lose(write(held()))), [0, 1]);
+    assert_eq!(counts(write(lose(held()))), [1, 0]);
+}
