@@ -51,6 +51,8 @@ mod fast;
 pub mod fold;
 pub mod generate;
 mod intake;
+#[doc(hidden)]
+pub mod json_log;
 pub mod judge;
 pub mod kind;
 mod leadership;

@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
-use super::json_log;
+use fencepost_checker::json_log;
+
 use crate::words::clip;
 
 const MAX_FILES: usize = 40;

@@ -6,7 +6,6 @@ pub(crate) mod batch;
 pub(crate) mod cause;
 pub(crate) mod events;
 mod focus;
-pub(crate) mod json_log;
 pub(crate) mod logs;
 pub(crate) mod metadata;
 pub(crate) mod metrics;

@@ -18,6 +18,7 @@ use crate::checks::finding::{Findings, Otherwise, plural, seconds};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::details::Symptom;
 use crate::fold::{Fold, Stamp};
+use crate::json_log;
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "servers-run-on",
@@ -60,7 +61,12 @@ impl Servers {
         let last_words = match exit.log.as_deref() {
             None => String::new(),
             Some([]) => "; its log is empty".to_owned(),
-            Some(lines) => format!("; its log ends: {}", lines.join(" | ")),
+            Some(lines) => {
+                let lines = lines
+                    .iter()
+                    .map(|line| json_log::readable(line).unwrap_or_else(|| line.to_string()));
+                format!("; its log ends: {}", Vec::from_iter(lines).join(" | "))
+            }
         };
         if let Some(what) = how.strip_prefix(names::OVERDUE) {
             let mut finding = Finding::new(format!("{name} {what}{last_words}"));

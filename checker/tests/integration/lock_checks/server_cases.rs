@@ -111,7 +111,7 @@ fn a_refusal_after_a_renewal_timed_out_does_not_count_if_the_lock_stays_taken() 
 
 #[test]
 fn a_server_that_is_overdue_has_its_own_symptom() {
-    let exit = r#"{"node":"node:1","reason":"overdue: granted no lock","log":["stuck"]}"#;
+    let exit = r#"{"node":"node:1","reason":"overdue: granted no lock","log":["{\"ts\":1,\"msg\":\"stuck\"}"]}"#;
     let results = with(r#"{"nodes":3}"#).named("n1", "exit", exit).judge();
     let (_, result) = results
         .iter()

@@ -7,12 +7,12 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use fencepost_checker::json_log;
 use fencepost_history::printable;
 use regex_lite::Regex;
 
 use super::aliases::with_lock_alias;
 use super::server_story::time;
-use crate::read::json_log;
 use crate::read::suite::{Failure, LineKind, TraceLine, name_servers};
 use crate::words::{clip, fold};
 

@@ -6,7 +6,7 @@ const MESSAGE: [&str; 2] = ["msg", "message"];
 const TIME: [&str; 4] = ["ts", "timestamp", "time", "t"];
 
 /// The record without its time and caller, or `None` if the line is not a record with a message.
-pub(crate) fn readable(line: &str) -> Option<String> {
+pub fn readable(line: &str) -> Option<String> {
     let mut rest = line.trim().strip_prefix('{')?;
     let mut fields = Vec::new();
     // A trace keeps only the start of a long line, so the record may end anywhere.
