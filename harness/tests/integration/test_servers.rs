@@ -382,3 +382,20 @@ fn raftlock_passes_the_tries_of_a_phase_and_its_weakest_majority_serves_alone() 
     );
     assert!(parts[2].contains("is refused the lock"));
 }
+
+#[test]
+#[ignore = "needs redis-server and FUSE"]
+fn tries_that_meet_no_snapshot_leave_a_gap() {
+    require(&["redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(
+        dir.path(),
+        "test --servers --system redis --param aof=always --case tries@snapshot",
+    );
+    assert_eq!(code(&out), 4, "{}", told(&out));
+    assert!(
+        unwrapped(&out).contains("took no snapshot"),
+        "{}",
+        told(&out)
+    );
+}

@@ -22,7 +22,7 @@ use super::control::CONTROL;
 use super::disk::{BORN, CONTROL_INO, Change, Disk, TTL, control};
 use super::handles::Handle;
 use super::rule::Op;
-use super::rules::{Fate, Forgets};
+use super::rules::Fate;
 
 const LARGEST_WRITE: u32 = 1 << 20;
 
@@ -286,7 +286,7 @@ impl Filesystem for Disk {
         let (undo_log, caller) = (self.undo_log.clone(), req.pid());
         let persist = move |(file, fate): (File, Fate)| {
             // A killed caller has to wait for the response, but its slow sync has not finished.
-            if fate.forgets == Some(Forgets::All) || (!fate.wait.is_zero() && is_killed(caller)) {
+            if fate.is_ignored || (!fate.wait.is_zero() && is_killed(caller)) {
                 return Ok(());
             }
             undo_log.synced(&file)?;

@@ -17,14 +17,8 @@ pub(crate) struct Fate {
     pub wait: Duration,
     /// Whether the operation fails with EIO instead of being performed.
     pub fails: bool,
-    /// Whether its effect is lost in the next power cut.
-    pub forgets: Option<Forgets>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Forgets {
-    ButWhatWasSynced,
-    All,
+    /// Whether a sync reports success without making anything durable.
+    pub is_ignored: bool,
 }
 
 struct Live {
@@ -49,10 +43,7 @@ impl Live {
             Effect::Slow(latency) => fate.wait += latency.draw(&mut self.rng),
             Effect::Fail { once: true } if probe || self.met.sum() > 0 => return,
             Effect::Fail { .. } => fate.fails = true,
-            Effect::Forget { honest: false } => fate.forgets = Some(Forgets::All),
-            Effect::Forget { honest: true } => {
-                fate.forgets.get_or_insert(Forgets::ButWhatWasSynced);
-            }
+            Effect::Forget { honest } => fate.is_ignored |= !honest,
         }
         if !probe {
             self.met.count(op);

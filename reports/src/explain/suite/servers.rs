@@ -67,9 +67,13 @@ fn crash_point(point: &CrashPoint, services: &[String]) -> String {
         ..
     } = point;
     let server = name_servers(&[*server], services);
-    let mut text = format!(
-        " It last struck when {server} was before `{operation}`, which was crash point {number} of the phase `{phase}`."
-    );
+    let mut text = if point.was_missed {
+        format!(" It last struck when {server} had finished the phase `{phase}`.")
+    } else {
+        format!(
+            " It last struck when {server} was before `{operation}`, which was crash point {number} of the phase `{phase}`."
+        )
+    };
     if !point.preceding.is_empty() {
         text += &format!(
             " The operations before it were: {}.",

@@ -16,7 +16,11 @@ pub struct CrashPoint {
     pub number: usize,
     /// The operation that did not take effect before the fault, such as `sync wal/*.log`.
     pub operation: String,
-    /// The last operations that did, without repeats.
+    /// The server never reached the point, so the fault struck at the end of the phase, and
+    /// `operation` is empty.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_missed: bool,
+    /// The last operations that took effect, without repeats.
     pub preceding: Vec<String>,
     /// If the case has made different tries, the name of the case that makes only this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

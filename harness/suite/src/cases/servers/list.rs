@@ -69,6 +69,12 @@ pub(crate) enum Timing {
     Quiet,
 }
 
+impl ServerAction {
+    pub(crate) fn needs_snapshot(self) -> bool {
+        matches!(self, ServerAction::Step(step) if step.phase() == Some(super::moment::Phase::Snapshot))
+    }
+}
+
 impl Timing {
     /// Draws the timing of the fault `step`. `remaining` has its action, and all later ones.
     pub(crate) fn draw(step: ServerStep, remaining: &[ServerAction], rng: &mut impl Rng) -> Timing {

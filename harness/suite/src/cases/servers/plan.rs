@@ -72,6 +72,9 @@ fn led(servers: &Servers) -> Vec<Vec<ServerStep>> {
     use Sequel::{Expiry, Snapshot, SnapshotAndRestart};
     // A promotion cannot be taken back.
     let failovers = if servers.can_transfer { 2 } else { 1 };
+    // A snapshot before the restart hides a damaged log. If the test cannot make snapshots rare, a
+    // second round falls elsewhere between two of them.
+    let replays = if servers.declares_snapshots { 1 } else { 2 };
     vec![
         Expiry.after(Isolate, Leader),
         Sequel::ExpiryAndRestart.after(Pause, Leader),
@@ -80,7 +83,7 @@ fn led(servers: &Servers) -> Vec<Vec<ServerStep>> {
         vec![Fill, Fault(Restart, All)],
         vec![Fault(PowerCut, All)],
         Expiry.after(Isolate, Follower),
-        Sequel::Restart.after(Isolate, Leader),
+        Sequel::Restart.after(Isolate, Leader).repeat(replays),
         Snapshot.after(Isolate, Follower),
         Expiry.after(Pause, Leader),
         vec![Failover; failovers],

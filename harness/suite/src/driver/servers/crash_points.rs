@@ -9,6 +9,7 @@ use fencepost_nemesis::fuse_disk::breakpoint::{Breakpoint, Operation, Recording,
 use fencepost_reports::suite::{CrashPoint, Gap, GapKind, ProofKind};
 use fencepost_systems::system::SNAPSHOT_WRITES;
 use rand::RngExt;
+use tokio::sync::RwLockWriteGuard;
 use tokio::time::sleep;
 
 use super::disks::Disk;
@@ -80,8 +81,6 @@ impl SharedCase {
             let _ = self.unknown_point.set(why.clone());
             return Err(Stop::NotApplicable(why));
         }
-        // Every snapshot creates, renames, truncates or removes a file.
-        let mut has_snapshot = recorded.operations.iter().any(is_structural);
         let (mut struck, mut last_miss, mut has_skipped) = (0, Vec::new(), false);
         for at in moment.choose(&recorded.points, self.seed) {
             if !self.begin_try() {
@@ -90,7 +89,6 @@ impl SharedCase {
             }
             let point = rescaled(&recorded.points[at], &recorded.operations, &last_miss);
             let pass = self.pass(aim, Some((at + 1, &point))).await?;
-            has_snapshot |= pass.operations.iter().any(is_structural);
             if pass.has_struck {
                 struck += 1;
             } else {
@@ -106,13 +104,6 @@ impl SharedCase {
             return Err(Stop::OtherPath(format!(
                 "the server did not repeat its disk operations of the phase `{name}`"
             )));
-        }
-        // One try writes too little to prove that a server takes no snapshots.
-        if moment.phase == Phase::Snapshot
-            && !has_snapshot
-            && !matches!(moment.points, Points::Ranked(_))
-        {
-            self.record_missing_snapshot().await;
         }
         let mut text = format!("it struck {struck} times, and the phase has {count} crash points");
         if recorded.has_received_snapshot {
@@ -153,7 +144,11 @@ impl SharedCase {
         Ok(recorded)
     }
 
-    async fn record_missing_snapshot(&self) {
+    /// Records a gap if no pass has seen a snapshot. A single pass writes too little to tell.
+    pub(super) async fn require_snapshot(&self) {
+        if self.passes.lock().has_snapshot {
+            return;
+        }
         let kind = if self.servers.declares_snapshots {
             GapKind::Missing
         } else {
@@ -206,18 +201,11 @@ impl SharedCase {
         }
         let burst = Arc::new(Burst::for_phase(phase));
         self.prepare_phase(phase, node, &burst).await?;
-        let parts = self.assign_parts(choices, node).await;
+        let parts = self.assign_parts(choices, node).await?;
         if choices.peers == Peers::Down {
             self.take_out(ServerFault::Kill, &parts.lagging).await?;
         }
-        // The other phases need the clients. An election has few operations of its own, so they are
-        // recorded without those of the clients.
-        let is_quiet = phase == Phase::Takeover && (point.is_none() || self.rng.lock().random());
-        let no_tries = if is_quiet {
-            Some(self.suspend_tries().await)
-        } else {
-            None
-        };
+        let no_tries = self.quieten(phase, point.is_none()).await;
         disk.ask(&Request::Arm(point.map(|(_, point)| point.clone())))?;
         self.begin_phase(phase, node).await?;
         // A partition does not cover a server that is down when it begins.
@@ -249,6 +237,9 @@ impl SharedCase {
         } else {
             recording = disk.ask(&Request::Resume)?;
         }
+        if phase == Phase::Snapshot {
+            self.passes.lock().has_snapshot |= recording.operations.iter().any(is_structural);
+        }
         self.bring_back(&[]).await?;
         self.stop_tracking_writes().await?;
         self.await_recovery().await?;
@@ -258,6 +249,16 @@ impl SharedCase {
             has_received_snapshot: self.has_received_snapshot(node, began),
             has_second_holder: self.probe_burst(&burst, node).await?,
         })
+    }
+
+    /// May suspend the clients' tries during an election. It has few operations of its own, so they
+    /// are recorded without those of the clients. The other phases need the clients.
+    async fn quieten(&self, phase: Phase, is_recording: bool) -> Option<RwLockWriteGuard<'_, ()>> {
+        let is_quiet = phase == Phase::Takeover && (is_recording || self.rng.lock().random());
+        if !is_quiet {
+            return None;
+        }
+        Some(self.suspend_tries().await)
     }
 
     /// Chooses the server to hit, if possible the same follower each time, so that one audit covers
@@ -271,12 +272,13 @@ impl SharedCase {
         Ok(self.bind(aim.fault, role).await?.pop().unwrap_or_default())
     }
 
-    async fn assign_parts(&self, choices: Choices, node: usize) -> Parts {
+    async fn assign_parts(&self, choices: Choices, node: usize) -> Result<Parts, Stop> {
         let mut leader = None;
         if self.servers.has_leader && choices != Choices::default() {
-            leader = self.await_leader(self.servers.recovery).await;
+            let found = self.await_leader(self.servers.recovery).await;
+            leader = Some(found.ok_or(Stop::Missing("no leader was found in time".into()))?);
         }
-        choices.parts(&self.servers.replicas, node, leader)
+        Ok(choices.parts(&self.servers.replicas, node, leader))
     }
 
     async fn save_point(
@@ -290,11 +292,13 @@ impl SharedCase {
         let operation = recording
             .frozen_at
             .as_ref()
-            .map_or("the next operation".into(), ToString::to_string);
+            .map(ToString::to_string)
+            .unwrap_or_default();
         let mut before = Vec::from_iter(recording.operations.iter().map(ToString::to_string));
         before.dedup();
         let mut point = CrashPoint::new(aim.moment.phase.name(), number, operation);
         point.server = node;
+        point.was_missed = recording.frozen_at.is_none();
         point.preceding = before.split_off(before.len().saturating_sub(PRECEDING));
         if matches!(aim.moment.points, Points::Ranked(_)) {
             let step = ServerStep::At(aim.fault, aim.role, aim.moment);

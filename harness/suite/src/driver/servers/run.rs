@@ -324,7 +324,13 @@ impl SharedCase {
             ServerAction::Step(ServerStep::Outlast) => self.outlast().await,
             ServerAction::Step(ServerStep::HealOne(role)) => return self.heal_one(role).await,
             ServerAction::Step(ServerStep::At(fault, role, moment)) => {
-                self.strike_at(fault, role, moment).await?
+                let proved = self.strike_at(fault, role, moment).await?;
+                if action.needs_snapshot()
+                    && !remaining[1..].iter().any(|later| later.needs_snapshot())
+                {
+                    self.require_snapshot().await;
+                }
+                proved
             }
             ServerAction::Step(ServerStep::Tries(_)) => {
                 unreachable!("invariant: a list is expanded before it runs")

@@ -62,6 +62,8 @@ pub(super) struct Passes {
     pub skipped: usize,
     /// How many tries have begun or been skipped.
     pub begun: usize,
+    /// Whether any pass has created, renamed, truncated or removed a file, as every snapshot does.
+    pub has_snapshot: bool,
     pub last_recording: Option<PhaseRecording>,
 }
 

@@ -89,6 +89,7 @@ impl Pool {
             .iter()
             .flat_map(|dir| Evidence::read(dir))
             .flat_map(|e| e.crash_points)
+            .filter(|point| !point.was_missed)
         {
             self.reached.crash_points += 1;
             self.reached
