@@ -23,6 +23,8 @@ pub use self::explain::headline::Lines;
 pub use self::explain::suite::server_logs::is_frame;
 pub use self::explain::{headline, risk};
 use self::pages::files::write;
+#[doc(hidden)]
+pub use self::pages::junit_builder;
 use self::pages::matrix;
 pub use self::pages::{
     junit, picture, review, riskmap, shelf, suite, summary, terminal, track_record,

@@ -6,11 +6,11 @@ use std::path::Path;
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
-use fencepost_history::printable;
 use fencepost_reports::junit::xml;
+use fencepost_reports::junit_builder::{case, class, error, failure, skipped};
 use fencepost_reports::limits::Measured;
 use fencepost_reports::row::{Came, Row};
-use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
+use quick_junit::{Report, TestCaseStatus, TestSuite};
 
 use super::noise::Compared;
 
@@ -66,25 +66,13 @@ fn suite(dir: &Path, row: &Row) -> TestSuite {
     suite
 }
 
-fn case(name: &str, run: &str, status: TestCaseStatus) -> TestCase {
-    let mut case = TestCase::new(printable(name).into_owned(), status);
-    case.set_classname(class(run));
-    case
-}
-
-fn class(run: &str) -> String {
-    format!("fencepost.{}", printable(run))
-}
-
 fn without_verdict(row: &Row) -> TestCaseStatus {
-    let mut status = match row.outcome {
+    match row.outcome {
         Came::WELL => TestCaseStatus::success(),
-        Came::Not(_) => TestCaseStatus::skipped(),
-        Came::Judged(Outcome::Violated) => TestCaseStatus::non_success(NonSuccessKind::Failure),
-        Came::Judged(_) => TestCaseStatus::non_success(NonSuccessKind::Error),
-    };
-    status.set_message(printable(&row.reason).into_owned());
-    status
+        Came::Not(_) => skipped(&row.reason),
+        Came::Judged(Outcome::Violated) => failure("violated", &row.reason),
+        Came::Judged(_) => error(&row.reason),
+    }
 }
 
 fn held(measured: &Measured) -> TestCaseStatus {
@@ -96,11 +84,5 @@ fn held(measured: &Measured) -> TestCaseStatus {
 }
 
 fn status(complaint: Option<String>, kind: &str) -> TestCaseStatus {
-    let Some(complaint) = complaint else {
-        return TestCaseStatus::success();
-    };
-    let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-    status.set_message(complaint);
-    status.set_type(kind);
-    status
+    complaint.map_or(TestCaseStatus::success(), |why| failure(kind, &why))
 }

@@ -1,45 +1,31 @@
 //! Writes `junit.xml` for CI systems, with one test case for each check.
 
 use fencepost_checker::verdict::Verdict;
-use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
+use quick_junit::{Report, TestCase, TestCaseStatus};
 
+use super::junit_builder::{case, error, failure, skipped, suite, text};
 use crate::ReportError;
 use crate::read::Run;
 use crate::read::verdict::{Check, excused, expected_word};
-use crate::words::{clip, seconds};
+use crate::words::seconds;
 
 /// Renders the report as XML. A check fails if the scenario does not allow its verdict. An allowed
 /// `unknown` is skipped, with its reason. A failed or unchecked run adds a case with an error.
 pub fn junit(run: &Run) -> Result<String, ReportError> {
     let mut report = Report::new("fencepost");
-    let mut suite = TestSuite::new(safe(run.name()));
     let length = run.scan.last.saturating_sub(run.scan.first.unwrap_or(0));
-    suite.set_time(std::time::Duration::from_nanos(
-        u64::try_from(length).unwrap_or(0),
-    ));
-    for (path, value) in run.properties() {
-        suite.add_property(Property::new(path, safe(&value)));
+    let length = std::time::Duration::from_nanos(u64::try_from(length).unwrap_or(0));
+    let (name, mut properties) = (run.name(), Vec::from_iter(run.properties()));
+    properties.extend(run.command().map(|command| ("command", command)));
+    let mut suite = suite(name, length, &properties);
+    if let Some(verdicts) = &run.verdicts {
+        suite.add_test_cases(verdicts.checks.iter().map(|check| of_check(check, name)));
+    } else {
+        let why = "no verdict.json: check the folder with `fencepost check`";
+        suite.add_test_case(case("verdict", name, error(why)));
     }
-    if let Some(command) = run.command() {
-        suite.add_property(Property::new("command", safe(&command)));
-    }
-    let class = safe(&format!("fencepost.{}", run.name()));
-    match &run.verdicts {
-        Some(verdicts) => {
-            for check in &verdicts.checks {
-                suite.add_test_case(case(check, &class));
-            }
-        }
-        None => {
-            suite.add_test_case(error(
-                "verdict",
-                &class,
-                "no verdict.json: check the folder with `fencepost check`",
-            ));
-        }
-    }
-    if let Some(failure) = run.facts.failure.as_deref() {
-        suite.add_test_case(error("run", &class, failure));
+    if let Some(why) = &run.facts.failure {
+        suite.add_test_case(case("run", name, error(why)));
     }
     report.add_test_suite(suite);
     xml(&report)
@@ -58,33 +44,20 @@ pub fn xml(report: &Report) -> Result<String, ReportError> {
     Ok(text.replacen(&format!(" skipped=\"{}\"", report.skipped), "", 1))
 }
 
-pub(super) fn error(name: &str, class: &str, message: &str) -> TestCase {
-    let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
-    status.set_message(safe(message));
-    let mut case = TestCase::new(name, status);
-    case.set_classname(class);
-    case
-}
-
-fn case(check: &Check, class: &str) -> TestCase {
+fn of_check(check: &Check, run: &str) -> TestCase {
     let r = &check.result;
     let status = if !check.as_expected() {
-        let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
         let found = r.verdict.name();
         let wanted = expected_word(r.expected);
-        status.set_message(safe(&format!("{found}, expected {wanted}: {}", r.reason)));
-        status.set_type(found);
+        let mut status = failure(found, &format!("{found}, expected {wanted}: {}", r.reason));
         status.set_description(told(check));
         status
     } else if r.verdict == Verdict::Unknown {
-        let mut status = TestCaseStatus::skipped();
-        status.set_message(safe(&format!("unknown: {}", r.reason)));
-        status
+        skipped(&format!("unknown: {}", r.reason))
     } else {
         TestCaseStatus::success()
     };
-    let mut case = TestCase::new(safe(&check.name), status);
-    case.set_classname(class);
+    let mut case = case(&check.name, run, status);
     if check.as_expected() && r.verdict == Verdict::Violated {
         case.set_system_out(format!("violated, as the scenario allows\n{}", told(check)));
     }
@@ -112,11 +85,5 @@ fn told(check: &Check) -> String {
         }
         lines.push(format!("evidence: events {}", indexes.join(", ")));
     }
-    let lines: Vec<String> = lines.iter().map(|l| safe(l)).collect();
-    lines.join("\n")
-}
-
-/// Escapes the characters that XML forbids, and those that change the direction of text.
-pub(super) fn safe(text: &str) -> String {
-    fencepost_history::printable(&clip(text, 4_000)).into_owned()
+    text(&lines)
 }

@@ -15,7 +15,6 @@ use crate::pages::comparison::{
     Choice, broken, choices, fault_label, kept, overload_mark, why_untested,
 };
 use crate::pages::link;
-use crate::pages::report::CSS;
 use crate::read::batch::row::{Came, Row};
 use crate::words::{Tone, clip, ms, of, outcome_of, rate, span};
 
@@ -37,7 +36,6 @@ pub(crate) struct Matrix {
 #[derive(Template)]
 #[template(path = "matrix.html")]
 struct Page {
-    css: &'static str,
     headline: String,
     choices: Vec<Choice>,
     faults: Vec<String>,
@@ -105,7 +103,6 @@ pub(crate) fn page(matrix: &Matrix) -> Result<String, ReportError> {
     let choices = choices(&matrix.rows);
     let whole = |c: &&Choice| c.breaks.is_empty() && c.unsure.is_empty() && !c.bears.is_empty();
     let page = Page {
-        css: CSS,
         headline: match (choices.iter().filter(whole).count(), choices.len()) {
             (_, 0) => "No service was tested".into(),
             (n, all) => format!("{n} of {} stayed safe in every run", of(all, "service")),

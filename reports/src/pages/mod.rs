@@ -4,6 +4,7 @@
 mod comparison;
 pub(crate) mod files;
 pub mod junit;
+pub mod junit_builder;
 mod link;
 pub(crate) mod matrix;
 mod panels;

@@ -12,7 +12,7 @@ use crate::ReportError;
 use crate::draw::bars::drawn;
 use crate::draw::svg::esc;
 use crate::explain::headline::sentence;
-use crate::pages::report::{CSS, Page, Section};
+use crate::pages::report::{Page, Section};
 use crate::words::{Tone, clip, count};
 
 /// The checked history and its result.
@@ -98,7 +98,6 @@ pub fn page(s: &Subject<'_>) -> Result<String, ReportError> {
     let notes: Vec<String> = notes.map(|n| printable(n).into_owned()).collect();
     let page = Page {
         questions: Vec::new(),
-        css: CSS,
         js: "",
         name: s.name,
         subject: format!("against model {}", r.model),

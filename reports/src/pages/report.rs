@@ -23,7 +23,6 @@ const JS: &str = concat!(
 #[derive(Template)]
 #[template(path = "page.html")]
 pub(crate) struct Page<'a> {
-    pub css: &'static str,
     pub js: &'static str,
     pub name: &'a str,
     pub subject: String,
@@ -92,7 +91,6 @@ pub(crate) fn page(run: &Run) -> Result<String, ReportError> {
         .map(|n| clip(n, 600))
         .collect();
     let page = Page {
-        css: CSS,
         js: JS,
         name: &clip(run.name(), 120),
         subject: clip(&subject(run), 300),

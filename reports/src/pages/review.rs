@@ -15,7 +15,7 @@ use crate::explain::suite::findings::Finding;
 use crate::explain::suite::server_story;
 use crate::pages::comparison::overload_mark;
 use crate::pages::files;
-use crate::pages::report::{CSS, shown};
+use crate::pages::report::shown;
 use crate::pages::summary::md;
 use crate::read::batch::row::{Came, Planned, Row};
 use crate::read::metadata::shell_line;
@@ -56,7 +56,6 @@ struct Page<'a> {
 #[derive(Template)]
 #[template(path = "review.html")]
 struct Html<'a> {
-    css: &'static str,
     review_css: &'static str,
     page: &'a Page<'a>,
 }
@@ -116,7 +115,6 @@ pub fn write(folder: &Path) -> Result<Overview, ReportError> {
     let candidates = review::read(folder)?;
     let page = Page::of(&candidates);
     let html = Html {
-        css: CSS,
         review_css: include_str!("../../assets/review.css"),
         page: &page,
     };

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::ReportError;
 use crate::explain::risk::share;
 use crate::pages::link;
-use crate::pages::report::{CSS, shown};
+use crate::pages::report::shown;
 use crate::words::{clip, rate, span};
 
 /// The measurements of `fencepost risk`.
@@ -47,7 +47,6 @@ pub struct Cell {
 #[derive(Template)]
 #[template(path = "risk.html")]
 struct Page<'a> {
-    css: &'static str,
     system: &'a str,
     headline: String,
     pauses: Vec<String>,
@@ -100,7 +99,6 @@ pub fn page(map: &Map) -> Result<String, ReportError> {
         }
     };
     let page = Page {
-        css: CSS,
         system: &clip(&map.system, 80),
         headline: headline(map),
         pauses: pauses.iter().map(time).collect(),

@@ -10,7 +10,7 @@ use fencepost_checker::verdict::{Outcome, Verdict};
 use crate::ReportError;
 use crate::pages::comparison::PROMISED;
 use crate::pages::link::escaped;
-use crate::pages::report::{CSS, shown};
+use crate::pages::report::shown;
 use crate::words::{Tone, clip, outcome_of};
 
 /// One run folder in the list.
@@ -54,7 +54,6 @@ impl Listed {
 #[derive(Template)]
 #[template(path = "shelf.html")]
 struct Shelf<'a> {
-    css: &'static str,
     asked: &'a str,
     rows: Vec<Row<'a>>,
     total: usize,
@@ -111,7 +110,6 @@ pub fn list_with_violations(
     });
     let asked = &clip(asked, 200);
     let page = Shelf {
-        css: CSS,
         asked,
         rows: rows.collect(),
         total: all.len(),
@@ -143,7 +141,6 @@ pub struct Beside {
 #[derive(Template)]
 #[template(path = "beside.html")]
 struct Columns<'a> {
-    css: &'static str,
     heads: Vec<Head<'a>>,
     different: Vec<Cells<'a>>,
     equal: Vec<Cells<'a>>,
@@ -182,7 +179,6 @@ pub fn beside(it: &Beside) -> Result<String, ReportError> {
     let (different, equal): (Vec<_>, Vec<_>) =
         rows.partition(|row| row.all.windows(2).any(|w| w[0] != w[1]));
     let page = Columns {
-        css: CSS,
         heads: heads.collect(),
         different,
         equal,

@@ -5,7 +5,7 @@
 use askama::Template;
 
 use crate::ReportError;
-use crate::pages::report::{CSS, shown};
+use crate::pages::report::shown;
 
 /// The row of one self-test case, as text.
 pub struct Control {
@@ -26,7 +26,6 @@ pub struct Control {
 #[derive(Template)]
 #[template(path = "track_record.html")]
 struct Page<'a> {
-    css: &'static str,
     headline: &'a str,
     command: &'a str,
     day: &'a str,
@@ -45,7 +44,6 @@ pub fn page(
 ) -> Result<String, ReportError> {
     controls.sort_by_key(|control| control.proven != Some(false));
     let page = Page {
-        css: CSS,
         headline,
         command,
         day,

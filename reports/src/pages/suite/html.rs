@@ -12,7 +12,7 @@ use crate::explain::suite::aliases::with_lock_alias;
 use crate::explain::suite::findings::{self, Finding};
 use crate::explain::suite::grid::{Grid, grid};
 use crate::explain::suite::{remarks, server_logs};
-use crate::pages::report::{COPY_AND_SAVE_JS, CSS, shown};
+use crate::pages::report::{COPY_AND_SAVE_JS, shown};
 use crate::pages::{files, link};
 use crate::read::metadata::{shell_line, worker_command};
 use crate::read::suite::{CaseResult, CaseStatus, Evidence, Results};
@@ -22,7 +22,6 @@ use crate::words::Tone;
 #[derive(Template)]
 #[template(path = "test.html")]
 struct Page<'a> {
-    css: &'static str,
     js: &'static str,
     dir: &'a Path,
     results: &'a Results,
@@ -52,7 +51,6 @@ pub(super) fn page(dir: &Path, results: &Results) -> Result<String, ReportError>
     let findings =
         (findings::findings(results).into_iter()).chain(findings::known_findings(results));
     let page = Page {
-        css: CSS,
         js: COPY_AND_SAVE_JS,
         dir,
         results,
