@@ -63,9 +63,9 @@ fn accept(args: &Args) -> Result<(), String> {
     }
     for results in &tests {
         // If the test never reached a method, it has tested nothing about that method.
-        let gaps = results
-            .gaps()
-            .filter(|case| case.id != case.method && case.gap() != Some(GapCause::Setup));
+        let gaps = results.gaps().filter(|case| {
+            case.id != case.method && case.gap().is_some_and(GapCause::needs_acceptance)
+        });
         for mut cases in results.findings().into_iter().chain([gaps.collect()]) {
             cases.retain(|case| known.of(&results.lock.name, case).is_none());
             if cases.is_empty() {

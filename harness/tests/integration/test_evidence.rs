@@ -217,3 +217,37 @@ fn an_atomic_release_is_suggested_only_if_the_trace_lacks_one() {
     let options = "--system redis --case release/2/delay-past-lease";
     assert_prints(&test(options, "get-then-delete"), 1, "in one atomic step");
 }
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn an_orphan_that_needs_a_silent_connection_is_found() {
+    require(&["python3", "redis-server"]);
+    let case = |name| {
+        test(
+            &format!("--system redis --case acquire/1/{name}"),
+            "resends-after-timeout",
+        )
+    };
+    assert_prints(&case("silent-response"), 1, "stayed taken");
+    assert_prints(&case("drop-response"), 0, "1 passed");
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_leak_needs_only_ordinary_use() {
+    require(&["python3", "redis-server"]);
+    let out = test("--system redis --case many-calls", "leaks-slot");
+    assert_prints(&out, 1, "Trigger: ordinary use.");
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_wait_that_ignores_its_timeout_is_a_gap_and_not_a_missing_feature() {
+    require(&["python3", "redis-server"]);
+    let out = test(
+        "--system redis --case release --case nested-*",
+        "ignores-timeout",
+    );
+    assert_prints(&out, 0, "with gaps");
+    assert_prints(&out, 0, "A bug can cause that");
+}

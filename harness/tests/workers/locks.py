@@ -253,6 +253,44 @@ class GivesUpAtError(Redis):
         return False
 
 
+class IgnoresTimeout(Redis):
+    def acquire(self, ask):
+        while not (held := super().acquire(ask)):
+            threading.Event().wait(0.02)
+            ask.stamp()
+        return held
+
+
+class LeaksSlot(Redis):
+    """Each refusal keeps a slot of the client's pool."""
+
+    def __init__(self, setup):
+        super().__init__(setup)
+        self.slots = threading.Semaphore(8)
+
+    def take(self, key, value, ms):
+        self.slots.acquire()
+        if taken := super().take(key, value, ms):
+            self.slots.release()
+        return taken
+
+
+class ResendsAfterTimeout(Redis):
+    """Its entries do not expire. It looks for its own entry after a reset, but not after a timeout."""
+
+    promises: ClassVar = {"lease": False}
+
+    def acquire(self, ask):
+        owner = secrets.token_hex(8)
+        try:
+            taken = self.call("SETNX", ask.key, owner)
+        except TimeoutError:
+            taken = self.call("SETNX", ask.key, owner)
+        except OSError:
+            taken = self.call("GET", ask.key) == owner
+        return Held(owner) if taken else None
+
+
 class KeepsMarkAfterError(Redis):
     """Remembers its holds, and forgets one only when its release has succeeded."""
 
@@ -536,6 +574,9 @@ OTHERS = {
     "bypasses-in-release": BypassesInRelease,
     "tries-once": TriesOnce,
     **dict.fromkeys(["waits", "spins", "refuses-after-a-lease", "raises-after-a-lease"], Waits),
+    "ignores-timeout": IgnoresTimeout,
+    "leaks-slot": LeaksSlot,
+    "resends-after-timeout": ResendsAfterTimeout,
     "gives-up-at-error": GivesUpAtError,
     "keeps-mark-after-error": KeepsMarkAfterError,
     "ignores-refusal": IgnoresRefusal,

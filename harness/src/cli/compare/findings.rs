@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use fencepost_checker::exit;
-use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Results};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Recorded, Results};
 use fencepost_suite::known::{Cover, KnownFindings};
 
 use crate::cli::show::wrapped;
@@ -42,6 +42,23 @@ fn split<'a>(
     (results.findings().into_iter())
         .map(|cases| cases.into_iter().partition(is_shared))
         .collect()
+}
+
+/// Describes each operation whose number of requests has changed greatly. The threshold is high,
+/// because the number of a waiter's attempts depends on timing.
+fn request_changes(before: &Results, after: &Results) -> Vec<String> {
+    const FACTOR: usize = 3;
+    let change = |new: &Recorded| {
+        let old = before
+            .operations
+            .iter()
+            .find(|old| old.operation == new.operation)?;
+        let (was, is) = (old.requests.len(), new.requests.len());
+        // An operation that failed has no recorded requests.
+        let is_large = was.min(is) > 0 && was.max(is) >= FACTOR * was.min(is);
+        is_large.then(|| format!("{} sent {was} before, and now sends {is}.", new.operation))
+    };
+    after.operations.iter().filter_map(change).collect()
 }
 
 /// Prints the findings that are new, fixed and unchanged. Returns the exit code.
@@ -85,6 +102,9 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
         String::new()
     };
     println!("Findings: {new} new, {fixed} fixed, {unchanged} unchanged{untested}.");
+    for change in request_changes(&first, &second) {
+        wrapped("Requests: ", &change);
+    }
     for (dir, test) in [(before, &first), (after, &second)] {
         let has_verdict = [exit::OK, exit::VIOLATED, exit::NOT_SEEN].contains(&test.exit_code());
         if !has_verdict || !test.is_whole() {
@@ -118,6 +138,20 @@ mod tests {
             results.cases.push(case);
         }
         results
+    }
+
+    #[test]
+    fn only_a_large_change_in_the_requests_is_shown() {
+        let sending = |count| {
+            let mut results = test(&[], &[]);
+            results
+                .operations
+                .push(Recorded::new("wait", vec!["SET".into(); count]));
+            results
+        };
+        let changes = |count| request_changes(&sending(12), &sending(count));
+        assert_eq!(changes(900), ["wait sent 12 before, and now sends 900."]);
+        assert_eq!([2, 20, 0].map(|count| changes(count).len()), [1, 0, 0]);
     }
 
     #[test]

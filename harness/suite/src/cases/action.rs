@@ -78,6 +78,8 @@ pub(crate) enum Action {
     Holds(Actor, Name),
     /// The case applies only if the client now holds the lock. The text is the reason to skip it.
     NeedsHolder(Actor, &'static str),
+    /// Like `NeedsHolder`, but a bug can be the reason, so skipping the case leaves a gap.
+    ExpectsHolder(Actor, &'static str),
     /// The case applies only if the client now does not hold the lock.
     NeedsNonHolder(Actor, &'static str),
     /// Adds this note to the case's result if client A does not hold the lock.
@@ -164,6 +166,9 @@ pub(crate) enum Action {
     FinishWrite,
     /// Client A acquires other locks, until it holds this many or is refused.
     AcquireMany(usize),
+    /// Client A acquires the lock, releases it and is refused, in many rounds. The evidence is the
+    /// number of rounds.
+    RepeatCalls,
     /// Repeats a race between clients. The evidence is the number of rounds, and that the race had
     /// more than one outcome.
     Race(Race),

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 
 use fencepost_history::Mode;
 use fencepost_proxy::RequestId;
+use fencepost_reports::suite::GapCause;
 
 use super::action::{Action, Name, Target, Trap};
 use super::actor::Actor::{A, A2, C2};
@@ -95,6 +96,19 @@ impl Case {
         } else {
             begins_alike && smaller.size() == 1 && self.id() != smaller.id()
         }
+    }
+
+    /// Why the case does not run on this lock, and the cause of the gap if that leaves one.
+    pub(crate) fn reason_to_skip(&self, lock: &Lock) -> Option<(&'static str, Option<GapCause>)> {
+        let mut unmet = self.needs();
+        unmet.retain(|need| lock.lacks(*need).is_some());
+        let Some(need) = unmet.iter().min_by_key(|need| lock.should_meet(**need)) else {
+            return self.omission.map(|why| (why, None));
+        };
+        Some((
+            lock.lacks(*need)?,
+            lock.should_meet(*need).then_some(GapCause::Client),
+        ))
     }
 
     /// The names of the cases that this one [contains](Case::contains).

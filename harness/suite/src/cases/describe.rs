@@ -82,7 +82,9 @@ fn of_client(action: &Action) -> Option<String> {
         Action::Renew => "A may renew its last grant".into(),
         Action::Renews => "A renews its lease".into(),
         Action::Holds(actor, name) => format!("{actor} still holds {name}"),
-        Action::NeedsHolder(actor, _) => format!("{actor} holds the lock"),
+        Action::NeedsHolder(actor, _) | Action::ExpectsHolder(actor, _) => {
+            format!("{actor} holds the lock")
+        }
         Action::NeedsNonHolder(actor, _) => format!("{actor} does not hold the lock"),
         Action::NoteUnlessHeld(_) => "A holds the lock, or the case gets a note".into(),
         Action::Start(operation) => operation.describe().into(),
@@ -144,6 +146,7 @@ fn of_rest(action: &Action) -> String {
         Action::BeginWrite => "A begins a write, and stops just before the store".into(),
         Action::Write(actor) => format!("{actor} writes to the store"),
         Action::FinishWrite => "A's write goes on to the store".into(),
+        Action::RepeatCalls => "A and B take turns many times".into(),
         Action::AcquireMany(count) => format!("A acquires {count} other locks"),
         Action::Race(Race::TimeoutAtHandoff) => "A's timeout races with B's release".into(),
         Action::Race(Race::CancelAtHandoff) => "A's cancellation races with its grant".into(),

@@ -215,6 +215,16 @@ impl Lock {
         self.lease + Duration::from_millis(self.facts.lock_delay_ms + self.facts.granularity_ms)
     }
 
+    /// Whether a bug can be why the lock does not meet `need`, because the worker offers the
+    /// feature but it did not work.
+    pub(crate) fn should_meet(&self, need: Need) -> bool {
+        match need {
+            Need::Renewal | Need::LastingHold => self.takes_renew_requests,
+            Need::Refusal => !self.is_command,
+            _ => false,
+        }
+    }
+
     /// Returns the reason why the lock does not meet `need`, or `None` if it does.
     pub(crate) fn lacks(&self, need: Need) -> Option<&'static str> {
         let facts = &self.facts;

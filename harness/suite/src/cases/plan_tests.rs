@@ -57,7 +57,7 @@ fn every_request_gets_every_disturbance_that_differs_from_another() {
         &requests(&["GET", "DEL"]),
         &[],
     ));
-    assert_eq!(cases.len(), 18);
+    assert_eq!(cases.len(), 19);
     assert!(cases.contains(&"release/2/delay-past-lease".into()));
     assert!(!cases.contains(&"release/1/kill-after".into()));
     assert!(!cases.contains(&"release/2/outage".into()));

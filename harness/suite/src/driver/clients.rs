@@ -75,7 +75,7 @@ impl Driver {
             if invoked > since + due + reconnection {
                 if outcome.is_error() && actor.is_under_test() && self.skew.lock().is_some() {
                     let why = "the client does not acquire a lock while its clock is wrong";
-                    return Err(Stop::NotApplicable(why.into()));
+                    return Err(Stop::Suspect(why.into()));
                 }
                 let why = format!("{actor} could not acquire a free lock, and last {outcome}");
                 return Err(Stop::Stuck(why));
@@ -220,6 +220,22 @@ impl Driver {
         Ok(proved(actor, &outcome))
     }
 
+    pub(super) async fn repeat_calls(&mut self) -> Result<Proved, Stop> {
+        const MOST_ROUNDS: usize = 100;
+        let (key, end, mut rounds) = (self.name.clone(), now() + 3 * SLACK, 0);
+        while rounds < MOST_ROUNDS && now() < end {
+            self.obtain(A).await?;
+            self.release(A, &key).await?;
+            if self.lock.refusal.is_some() {
+                self.obtain(Actor::B).await?;
+                self.try_lock(A, Target::LOCK, Duration::ZERO).await?;
+                self.release(Actor::B, &key).await?;
+            }
+            rounds += 1;
+        }
+        Ok(Proved(ProofKind::Response, format!("{rounds} rounds")))
+    }
+
     pub(super) async fn queue(
         &mut self,
         actors: &[Actor],
@@ -240,7 +256,7 @@ impl Driver {
                     return Err(Stop::Missing(format!("{actor} {outcome} before it waited")));
                 }
                 outcome => {
-                    return Err(Stop::OtherPath(format!(
+                    return Err(Stop::Suspect(format!(
                         "{actor} {outcome} instead of waiting"
                     )));
                 }
@@ -284,9 +300,14 @@ impl Driver {
         self.observe(end, has_returned).await?;
         match self.state.answer(call).cloned().map(Outcome::Returned) {
             Some(outcome) if !outcome.is_grant() => Ok(proved(actor, &outcome)),
-            _ if self.lock.refusal.is_none() => Err(Stop::NotApplicable(
-                "the client blocks until the lock is free".into(),
-            )),
+            _ if self.lock.refusal.is_none() => {
+                let stop = if self.lock.is_command {
+                    Stop::NotApplicable
+                } else {
+                    Stop::Suspect
+                };
+                Err(stop("the client blocks until the lock is free".into()))
+            }
             _ => Err(Stop::Missing(format!("{actor}'s wait did not time out"))),
         }
     }
@@ -320,7 +341,7 @@ impl Driver {
                 .iter()
                 .any(|call| now() < self.state[*call].invoked + self.state[*call].wait) =>
             {
-                Err(Stop::OtherPath(
+                Err(Stop::Suspect(
                     "the client gives up before its wait ends".into(),
                 ))
             }
@@ -384,7 +405,7 @@ impl Driver {
             held += 1;
         }
         if held == 0 {
-            return Err(Stop::OtherPath("a client can hold only one lock".into()));
+            return Err(Stop::Suspect("a client can hold only one lock".into()));
         }
         // A server may limit a client's connections or sessions.
         if held < count {

@@ -47,6 +47,9 @@ pub(crate) enum Stop {
     /// The client did not behave as the case requires. If that recurs, the case does not apply.
     #[error("{0}")]
     OtherPath(String),
+    /// Like `OtherPath`, but a bug can cause that behaviour, so the case leaves a gap.
+    #[error("{0}")]
+    Suspect(String),
     #[error("{0}")]
     NotApplicable(String),
     /// This machine cannot inject the fault.

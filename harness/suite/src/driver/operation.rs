@@ -153,9 +153,14 @@ impl Driver {
                 let text = format!("A {waiting}, and then {released}");
                 Ok(Proved(ProofKind::Waiting, text))
             }
-            Some(outcome @ Outcome::Returned(_)) if !outcome.is_grant() => Err(Stop::OtherPath(
-                "the client does not wait for a lock".into(),
-            )),
+            Some(outcome @ Outcome::Returned(_)) if !outcome.is_grant() => {
+                let stop = if self.lock.cannot_wait {
+                    Stop::OtherPath
+                } else {
+                    Stop::Suspect
+                };
+                Err(stop("the client does not wait for a lock".into()))
+            }
             Some(_) => Err(Stop::Missing("B's hold ended before A waited".into())),
         }
     }

@@ -132,10 +132,7 @@ impl Driver {
         let text = format!("{} rounds: {}", score.rounds, outcomes.join(", "));
         if score.is_one_sided() {
             let why = format!("the race had only one outcome in {text}");
-            return Err(match score.rounds {
-                AIMING_ROUNDS.. => Stop::NotApplicable(why),
-                _ => Stop::OtherPath(why),
-            });
+            return Err(Stop::Suspect(why));
         }
         if score.rounds < CONTENTIONS {
             self.doubt(Round::Quiet, format!("the race had only {text}"))?;

@@ -121,11 +121,12 @@ impl Driver {
             Stop::OtherPath(_) if self.round > Round::First && !self.is_essential => {
                 GapKind::Impossible
             }
+            Stop::Suspect(_) if self.round > Round::First && !self.is_essential => GapKind::Suspect,
             Stop::Doubt(round, _) => {
                 self.settling_round = self.settling_round.max(round);
                 GapKind::Missing
             }
-            Stop::OtherPath(_) | Stop::Missing(_) => GapKind::Missing,
+            Stop::Suspect(_) | Stop::OtherPath(_) | Stop::Missing(_) => GapKind::Missing,
             Stop::Stuck(_) => GapKind::Stuck,
         };
         let gap = &mut self.evidence.gap;
@@ -157,6 +158,9 @@ impl Driver {
             Action::Renews => self.renews().await,
             Action::Holds(actor, name) => self.still_holds(*actor, &self.key(*name)).await,
             Action::NeedsHolder(actor, why) => self.require(*actor, true, why),
+            Action::ExpectsHolder(actor, why) => self
+                .require(*actor, true, why)
+                .map_err(|stop| Stop::Suspect(stop.to_string())),
             Action::NeedsNonHolder(actor, why) => self.require(*actor, false, why),
             Action::NoteUnlessHeld(note) => Ok(self.note_unless_held(note)),
             Action::Probe => self.probe().await,
@@ -195,6 +199,7 @@ impl Driver {
             Action::Write(actor) => self.write(*actor).await,
             Action::FinishWrite => self.finish_write().await,
             Action::AcquireMany(count) => self.acquire_many(*count).await,
+            Action::RepeatCalls => self.repeat_calls().await,
             Action::Race(race) => self.race(*race).await,
             Action::Rename => Ok(self.rename()),
         }

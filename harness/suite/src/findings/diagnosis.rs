@@ -11,10 +11,12 @@ use fencepost_history::{EventType, F, Mode, Reader, RunFile};
 use fencepost_reports::suite::{CaseResult, Failure, LineKind, TraceLine, Trigger, read_trace};
 
 use super::past::Past;
+use super::precautions::Precautions;
 use super::{foreign_write, free_lock};
 use crate::cases::{Actor, Operation, plan};
 
 /// A failure, and what had happened when it occurred.
+#[derive(Default)]
 pub(super) struct Diagnosis {
     pub failure: Failure,
     /// The role of the operation that the checker blames, such as a stale release.
@@ -53,6 +55,7 @@ pub(super) struct Diagnosis {
     pub has_foreign_renewal: bool,
     /// Whether the blamed call passed its owner check with the next holder's token.
     pub shares_token: bool,
+    pub precautions: Precautions,
 }
 
 impl Diagnosis {
@@ -61,6 +64,7 @@ impl Diagnosis {
         let failure = &mut self.failure;
         let mut trace = read_trace(dir).unwrap_or_default();
         trace.retain(|line| line.time <= failure.time);
+        self.precautions = Precautions::of(&trace, past);
         if foreign_write::is_release_rejected(&trace, past) {
             self.role.take_if(|role| *role == Role::StaleRelease);
         }
@@ -92,10 +96,8 @@ pub(super) fn diagnose(
 ) -> Diagnosis {
     let time = time_of(result);
     let (past, details) = (Past::read(dir, time), &result.details);
-    // No live holder outlasts its lease in a race, so a stale release follows a double grant.
     let is_race = plan::is_race(&case.id);
-    let role = details.operation.as_ref().map(|culprit| culprit.role);
-    let role = role.filter(|role| !is_race || *role != Role::StaleRelease);
+    let role = blamed_role(result, &past, is_race);
     let grant = details.grants.first();
     let was_cut_short = past.was_cut_short(time);
     let outlived_waiter = past.has_outlived_waiter(time);
@@ -148,10 +150,33 @@ pub(super) fn diagnose(
         hit_acquire: fault.is_some_and(|(_, at)| past.was_acquiring(*at)),
         outlived_waiter,
         case: case.id.clone(),
-        has_foreign_renewal: false,
         shares_token: foreign_write::shares_token(dir, &past, details.operation.as_ref()),
+        ..Diagnosis::default()
     };
     diagnosis.with_requests(dir, run, &past)
+}
+
+/// The role of the operation that the checker blames, unless that operation only looks stale
+/// because a later grant was wrong.
+fn blamed_role(result: &CheckResult, past: &Past, is_race: bool) -> Option<Role> {
+    let culprit = result.details.operation.as_ref()?;
+    let call = past
+        .calls
+        .iter()
+        .find(|call| call.invoked == culprit.invoke.time);
+    let is_of_rival = call.is_some_and(|call| !call.actor.is_under_test());
+    let hit_acquire = past
+        .faults
+        .last()
+        .is_some_and(|(_, at)| past.was_acquiring(*at));
+    let follows_wrong_grant =
+        is_of_rival && hit_acquire && !past.has_expiry(&result.details.grants);
+    match culprit.role {
+        Role::StaleRelease | Role::StaleRenewal if follows_wrong_grant => None,
+        // No live holder outlasts its lease in a race, so a stale release follows a double grant.
+        Role::StaleRelease if is_race => None,
+        role => Some(role),
+    }
 }
 
 /// Records in `failure` whether a lease had expired, and whether the lock is a semaphore.

@@ -58,6 +58,7 @@ const ATOMIC_RENEWAL: Fix = Fix {
     fits: |d| {
         d.breaks_exclusion(Renew)
             && (d.role == Some(Role::StaleRenewal) || d.follows(&["delay-past-lease"]))
+            && !d.precautions.renews_atomically
     },
     text: "Check that this client still holds the lock and extend the lease in one atomic step, and report success only if the server confirms both.",
 };
@@ -80,12 +81,21 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "release-after-exception",
-        fits: |d| d.case == "work-throws" && (d.blocks(Release) || d.shows("hang")),
+        fits: |d| {
+            d.case == "work-throws"
+                && (d.blocks(Release) || d.shows("hang"))
+                && !d.precautions.releases
+        },
         text: "If the work throws, stop renewing and release the lock, for example in a `finally` block.",
     },
     Fix {
         name: "owner-per-caller",
-        fits: |d| d.is_within_process && d.breaks_exclusion(Acquire) && d.fault.is_none(),
+        fits: |d| {
+            d.is_within_process
+                && !d.precautions.varies_token
+                && d.breaks_exclusion(Acquire)
+                && d.fault.is_none()
+        },
         text: "The lock does not tell two callers in one process apart. Give each its own owner, connection or open file. If they are meant to share a hold, promise `reentrant`.",
     },
     Fix {
@@ -117,12 +127,12 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "majority-of-all",
-        fits: |d| d.follows(&["minority"]) && d.shows("two-holders"),
+        fits: |d| d.follows(&["minority"]) && d.uses_quorum && d.shows("two-holders"),
         text: "Require a majority of all servers, including those that cannot be reached.",
     },
     Fix {
         name: "error-is-one-vote",
-        fits: |d| d.follows(&["majority"]) && d.blocks(Acquire),
+        fits: |d| d.follows(&["majority"]) && d.uses_quorum && d.blocks(Acquire),
         text: "Count an error from one server as a missing vote, and succeed if a majority has agreed.",
     },
     Fix {
@@ -134,7 +144,8 @@ const FIXES: &[Fix] = &[
         name: "token-per-hold",
         fits: |d| {
             let is_lost_to_refusal = d.shows("lost") && d.is_in(Acquire) && d.fault.is_none();
-            is_lost_to_refusal || (d.breaks_exclusion(Release) && d.follows(&["late-request"]))
+            let frees_next_hold = d.breaks_exclusion(Release) && d.follows(&["late-request"]);
+            is_lost_to_refusal || (frees_next_hold && !d.precautions.varies_token)
         },
         text: "Use a new owner token for every acquire, and check it in the same atomic step that releases the lock or cleans up after a refusal.",
     },
@@ -172,6 +183,7 @@ const FIXES: &[Fix] = &[
             d.shows("lost")
                 && d.is_in(Renew)
                 && !d.is_later_hold
+                && !d.precautions.retries
                 && d.follows(&["error-reply"])
                 && !d.uses_quorum
         },
@@ -187,7 +199,11 @@ const FIXES: &[Fix] = &[
     ATOMIC_RENEWAL,
     Fix {
         name: "atomic-acquire",
-        fits: |d| d.breaks_exclusion(Acquire) && d.follows(INTERLEAVINGS),
+        fits: |d| {
+            d.breaks_exclusion(Acquire)
+                && d.follows(INTERLEAVINGS)
+                && !d.precautions.acquires_in_one_request
+        },
         text: "The acquire relied on something that was no longer true. Check it and take the lock in one atomic step.",
     },
     Fix {
@@ -209,23 +225,32 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "expiry-with-grant",
-        fits: |d| d.blocks(Acquire) && d.follows(&["kill"]) && d.hit_acquire && d.was_cut_off,
+        fits: |d| {
+            d.blocks(Acquire)
+                && d.follows(&["kill"])
+                && d.hit_acquire
+                && d.was_cut_off
+                && !d.precautions.sets_expiry
+        },
         text: "Set the lease in the same request that takes the lock, so that the lock expires if its client crashes.",
     },
     Fix {
         name: "expire-or-promise-delay",
-        fits: |d| d.blocks(Acquire) && d.follows(&["kill"]) && d.hit_acquire,
+        fits: |d| d.blocks(Acquire) && d.follows(&["kill"]) && d.hit_acquire && !d.was_cut_off,
         text: "The acquire was complete, but the lock outlasted its lease. Give it an expiry. If the server removes it later, for example in a periodic sweep, promise that time as `lock_delay`.",
     },
     Fix {
         name: "find-own-write",
-        fits: |d| d.blocks(Acquire) && d.follows(&["drop-response"]),
+        fits: |d| d.blocks(Acquire) && d.follows(&["drop-response", "silent-response"]),
         text: "A request without a response may have been applied. Mark the entry with an ID of this attempt and give it an expiry in the same request. After an error, look for it, and use or remove it.",
     },
     Fix {
         name: "retry-clean-up",
         fits: |d| {
-            d.shows("stays-taken") && d.follows(&["drop-request", "error-reply"]) && !d.is_in(Renew)
+            d.shows("stays-taken")
+                && d.follows(&["drop-request", "silent-request", "error-reply"])
+                && !d.precautions.retries
+                && !d.is_in(Renew)
         },
         text: "After an error, retry the removal of this client's entry until the server confirms it, or stop keeping the entry alive.",
     },
@@ -263,66 +288,5 @@ pub(super) fn choose(diagnosis: &Diagnosis) -> Option<&'static Fix> {
 }
 
 #[cfg(test)]
-mod tests {
-    use fencepost_reports::suite::Failure;
-
-    use super::*;
-
-    fn diagnosis(check: &str, method: &str, fault: Option<&str>) -> Diagnosis {
-        Diagnosis {
-            failure: Failure::new(check, method, String::new(), 0),
-            role: None,
-            fault: fault.map(Into::into),
-            hit_acquire: false,
-            outlived_waiter: false,
-            has_error: false,
-            is_later_hold: false,
-            follows_refusal: false,
-            was_cut_short: false,
-            is_within_process: false,
-            ends_in_late_grant: false,
-            counts_from_response: false,
-            case: String::new(),
-            has_foreign_renewal: false,
-            shares_token: false,
-            was_cut_off: false,
-            was_silent: false,
-            uses_quorum: false,
-        }
-    }
-
-    fn fix(diagnosis: &Diagnosis) -> Option<&'static str> {
-        choose(diagnosis).map(|fix| fix.name)
-    }
-
-    #[test]
-    fn a_killed_holder_whose_lease_had_ended_needs_no_promise() {
-        let mut killed = diagnosis(checks::DOUBLE_HOLDER_SERVICE, "acquire", Some("kill"));
-        killed.failure.holder_was_killed = true;
-        assert_eq!(fix(&killed), Some("promise-ends-with-connection"));
-        killed.counts_from_response = true;
-        assert_eq!(fix(&killed), Some("count-from-request"));
-    }
-
-    #[test]
-    fn a_leak_in_the_race_of_cancellations_is_not_blamed_on_a_refusal() {
-        let mut leak = diagnosis(checks::FREED_IN_TIME, "acquire", None);
-        leak.follows_refusal = true;
-        assert_eq!(fix(&leak), Some("undo-refused"));
-        leak.case = "cancel-at-handoff".into();
-        assert_eq!(fix(&leak), Some("undo-cancelled"));
-    }
-
-    #[test]
-    fn a_fix_needs_its_symptom_its_operation_and_its_fault() {
-        let of = |check, method, fault| fix(&diagnosis(check, method, fault));
-        let (grant, taken) = (checks::DOUBLE_HOLDER_SERVICE, checks::FREED_IN_TIME);
-        assert_eq!(
-            of(grant, "acquire", Some("interleave")),
-            Some("atomic-acquire")
-        );
-        assert_eq!(of(grant, "acquire", None), None);
-        assert_eq!(of(grant, "release", Some("interleave")), None);
-        assert_eq!(of(taken, "acquire", Some("interleave")), None);
-    }
-}
+#[path = "fixes_tests.rs"]
+mod tests;

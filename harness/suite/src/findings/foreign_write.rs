@@ -12,23 +12,23 @@ use super::past::{Call, Past};
 use crate::cases::Actor;
 
 /// The responses, separated by `|`, that mean that a server applied or rejected a write.
-const APPLIED: &str =
+pub(super) const APPLIED: &str =
     "OK|1|UPDATE 1|DELETE 1|INSERT 0 1|OK, 1 changed|n=1|n=1 nModified=1|succeeded|200 true";
 const REJECTED: &str = "0|UPDATE 0|DELETE 0|OK, 0 changed|n=0|failed|200 false";
 
 /// The minimum length of a word in a request for it to count as an owner's token.
-const SHORTEST_TOKEN: usize = 6;
+pub(super) const SHORTEST_TOKEN: usize = 6;
 
 /// How a trace shows the Redis scripts that check the owner before they write.
-const CHECKING_SCRIPTS: [&str; 3] = ["{get,del}", "{get,expire}", "{get,pexpire}"];
+pub(super) const CHECKING_SCRIPTS: [&str; 3] = ["{get,del}", "{get,expire}", "{get,pexpire}"];
 
-fn has_response(line: &TraceLine, responses: &str) -> bool {
+pub(super) fn has_response(line: &TraceLine, responses: &str) -> bool {
     responses
         .split('|')
         .any(|response| line.response.as_deref() == Some(response))
 }
 
-fn requests_of_a(trace: &[TraceLine]) -> impl Iterator<Item = &TraceLine> {
+pub(super) fn requests_of_a(trace: &[TraceLine]) -> impl Iterator<Item = &TraceLine> {
     trace
         .iter()
         .filter(|line| line.kind == LineKind::Request && line.actor == "A")

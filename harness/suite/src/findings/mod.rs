@@ -15,6 +15,7 @@ pub(super) mod ledger;
 #[cfg(test)]
 mod ledger_tests;
 mod past;
+mod precautions;
 pub(super) mod salvage;
 mod server_failure;
 pub(super) mod source;

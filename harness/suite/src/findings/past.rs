@@ -19,6 +19,8 @@ pub(super) const ERRORS: &[&str] = &[
     "error-replies",
     "outage",
     "no-response",
+    "silent-request",
+    "silent-response",
 ];
 
 /// An acquire, renewal or release of the history.

@@ -28,12 +28,13 @@ pub(crate) fn examine(
     planned.gap_cause = match evidence.first_gap().map(|gap| gap.kind) {
         Some(GapKind::Unsupported) => Some(GapCause::Machine),
         Some(GapKind::Undeclared) => planned.gap_cause.or(Some(GapCause::Setup)),
+        Some(GapKind::Suspect) => planned.gap_cause.or(Some(GapCause::Client)),
         _ => planned.gap_cause,
     };
     (planned.status, planned.reason) = match evidence.first_gap() {
         None => (CaseStatus::Passed, String::new()),
         Some(gap) => match gap.kind {
-            GapKind::Impossible | GapKind::Unsupported | GapKind::Undeclared => {
+            GapKind::Impossible | GapKind::Suspect | GapKind::Unsupported | GapKind::Undeclared => {
                 (CaseStatus::NotApplicable, gap.reason)
             }
             GapKind::Stuck => (CaseStatus::Unknown, gap.reason),

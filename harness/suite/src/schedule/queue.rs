@@ -105,13 +105,13 @@ impl Schedule {
         cases.retain(|case| cx.options.cases.needs(case));
         cases.retain(|case| !self.is_superseded(case));
         for case in cases {
-            let lack = case.needs().into_iter().find_map(|n| cx.lock.lacks(n));
             let mut result = attempt::planned(&cx, &case);
             // The cases of `--repeat` run alone, after those that reveal others.
             let is_deferred = cx.options.only_lists || self.repeat(&result.id).is_some();
-            match lack.or(case.omission) {
-                Some(why) => {
-                    (result.status, result.reason) = (CaseStatus::NotApplicable, why.into())
+            match case.reason_to_skip(&cx.lock) {
+                Some((why, cause)) => {
+                    result.status = CaseStatus::NotApplicable;
+                    (result.reason, result.gap_cause) = (why.into(), cause);
                 }
                 None if is_deferred && case.records().is_none() => {}
                 None => {

@@ -12,7 +12,8 @@ use super::excerpt::{self, Row, excerpt};
 use super::{gaps, server_logs, server_story, servers};
 use crate::read::metadata::shell_line;
 use crate::read::suite::{
-    CaseResult, CaseStatus, Failure, Recorded, Results, Tally, TraceLine, Trigger, read_trace,
+    CaseResult, CaseStatus, Failure, GapCause, MANY_CALLS, Recorded, Results, Tally, TraceLine,
+    Trigger, read_trace,
 };
 use crate::words::{Tone, of};
 
@@ -105,6 +106,10 @@ impl<'a> Finding<'a> {
             return Some(servers::trigger(fault, self.failure));
         }
         let cases = self.others.iter().chain([&self.case]);
+        // The processes of the other cases had made many ordinary calls too.
+        if let Some(leak) = cases.clone().find(|case| case.id == MANY_CALLS) {
+            return Some(format!("{}.", phrase(leak.failure.as_ref()?.trigger?)));
+        }
         let triggers: BTreeSet<Trigger> =
             cases.filter_map(|c| c.failure.as_ref()?.trigger).collect();
         let phrases: Vec<&str> = triggers.into_iter().map(phrase).collect();
@@ -115,7 +120,7 @@ impl<'a> Finding<'a> {
     }
 
     /// The first case with each other trigger, and a sentence that introduces its trace. Such a
-    /// case may show another bug with the same symptom. Server cases add each other symptom.
+    /// case may show another bug with the same symptom. Each other symptom is added too.
     pub(crate) fn variants(&self) -> Vec<(String, Finding<'a>)> {
         let mut shown = BTreeSet::from_iter(self.failure.trigger);
         let (mut variants, mut symptoms) =
@@ -125,7 +130,7 @@ impl<'a> Finding<'a> {
                 let (id, description) = (&other.case.id, &other.case.description);
                 let text = format!("With {}, in {id}: {description}", phrase(trigger));
                 variants.push((text, other));
-            } else if self.failure.fault.is_some() && symptoms.insert(other.failure.key().symptom) {
+            } else if symptoms.insert(other.failure.key().symptom) {
                 variants.push((
                     format!(
                         "{} That came with it, in {}:",
@@ -248,7 +253,10 @@ impl Results {
 /// The cases that neither passed nor failed, grouped by their status and reason.
 pub(crate) fn without_verdict(results: &Results) -> Vec<(CaseStatus, &str, Vec<&str>)> {
     let by_reason = |status| {
-        let cases = results.with_status(status);
+        // A remark names the cases that the client's behaviour prevented.
+        let cases = results
+            .with_status(status)
+            .filter(|case| case.gap() != Some(GapCause::Client));
         let groups = group(cases.map(|case| (&*case.reason, &*case.id)));
         (groups.into_iter()).map(move |(reason, ids)| (status, reason, ids))
     };
@@ -302,7 +310,9 @@ pub(crate) fn notes(results: &Results) -> Vec<(&str, Vec<&str>)> {
     group(cases.flat_map(|case| case.notes.iter().map(|note| (&**note, &*case.id))))
 }
 
-fn group<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, Vec<&'a str>)> {
+pub(super) fn group<'a>(
+    pairs: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Vec<(&'a str, Vec<&'a str>)> {
     let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
     for (key, id) in pairs {
         match groups.iter_mut().find(|(known, _)| *known == key) {

@@ -13,7 +13,7 @@ pub(super) fn remedies(results: &Results) -> String {
             .count();
         let remedy = match cause {
             _ if count == 0 => continue,
-            GapCause::Setup => continue,
+            GapCause::Setup | GapCause::Client => continue,
             GapCause::Machine => {
                 "cannot run on this machine. `fencepost doctor` says how to get what it lacks."
             }

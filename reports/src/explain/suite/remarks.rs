@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
-use super::findings::{Finding, known_findings};
+use super::findings::{Finding, group, known_findings, some_of};
 use super::servers;
 use crate::read::metadata::shell_line;
-use crate::read::suite::Results;
+use crate::read::suite::{GapCause, Results};
 use crate::words::of;
 
 /// If a new finding resembles a known one, a sentence that says so and the command that accepts it.
@@ -66,12 +66,24 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
             results.lock.name
         )
     });
+    let suspect = results
+        .gaps()
+        .filter(|case| case.gap() == Some(GapCause::Client));
+    let suspect = group(suspect.map(|case| (&*case.reason, &*case.id)))
+        .into_iter()
+        .map(|(reason, ids)| {
+            format!(
+                "Not tested: {} ({reason}). A bug can cause that, so check that it is intended.",
+                some_of(&ids)
+            )
+        });
     let partial = (!selection.is_empty()).then_some(partial);
     let skipped = "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed or accepted.";
     partial
         .into_iter()
         .chain(results.skipped_larger.then(|| skipped.into()))
         .chain(servers::reached(results))
+        .chain(suspect)
         .chain(repeated)
         .chain(stale)
         .chain(ignored)

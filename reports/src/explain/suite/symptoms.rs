@@ -4,7 +4,8 @@ use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
 use crate::read::suite::{
-    ALL_FAULTS, CLIENT_CRASH, CaseResult, Failure, Frame, Hang, SERVICE, STALE_RESPONSE, Source,
+    ALL_FAULTS, CLIENT_CRASH, CaseResult, Failure, Frame, Hang, MANY_CALLS, SERVICE,
+    STALE_RESPONSE, Source,
 };
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
@@ -150,19 +151,20 @@ impl Hang {
 }
 
 impl CaseResult {
-    /// Whether `other` belongs to the finding of this case: it has the same key, or it contains
-    /// this case and fails alike. Calls that hang at different lines have different bugs.
+    /// Whether `other` belongs to the finding of this case: it has the same key or the same cause,
+    /// or it contains this case and fails alike. Calls that hang at different lines have different
+    /// bugs, and so have crashes with different fingerprints.
     pub fn explains(&self, other: &CaseResult) -> bool {
         let Some((own_key, other_key)) = self.key().zip(other.key()) else {
             return false;
         };
+        if self.crash().zip(other.crash()).is_some_and(|(a, b)| a != b) {
+            return false;
+        }
         // A server's bug also fails the cases that have further faults.
         if let (Some(own), Some(larger)) = (&self.failure, &other.failure)
             && own.fault.is_some()
         {
-            if own.is_crash() && own.fingerprint != larger.fingerprint {
-                return false;
-            }
             let has_faults = own
                 .case_faults()
                 .iter()
@@ -170,7 +172,7 @@ impl CaseResult {
             return has_faults && own_key.symptom == other_key.symptom && self.known == other.known;
         }
         let is_basic = |case: &CaseResult| BASIC_CASES.contains(&&*case.id);
-        let is_contained = is_basic(self) || self.id == TAKEOVER;
+        let is_contained = is_basic(self) || [TAKEOVER, MANY_CALLS].contains(&&*self.id);
         if let Some((own, other)) = self.hang().zip(other.hang()) {
             let is_elsewhere = own.line().zip(other.line()).is_some_and(|(a, b)| a != b);
             // A lost wake-up and an entry that an error left behind block a waiter at the same
@@ -182,11 +184,38 @@ impl CaseResult {
         }
         let is_repeated =
             own_key.symptom == other_key.symptom || (is_basic(self) && is_basic(other));
-        (own_key == other_key || (is_contained && is_repeated)) && self.known == other.known
+        let is_alike = own_key == other_key || (is_contained && is_repeated);
+        (is_alike || self.has_cause_of(other)) && self.known == other.known
     }
 
-    /// Whether one attempt at a server case has shown both failures, and a replica whose state
-    /// differs from that of its peers can cause both.
+    /// Whether two client cases point to one cause, whichever operation met it: they have the same
+    /// fix, or the same symptom and either the same line or the fingerprint of one crash or hang.
+    fn has_cause_of(&self, other: &CaseResult) -> bool {
+        let (Some(own), Some(others)) = (&self.failure, &other.failure) else {
+            return false;
+        };
+        if let Some((own_fix, other_fix)) = self.fix.as_ref().zip(other.fix.as_ref()) {
+            return own_fix == other_fix;
+        }
+        let names_cause = own.fingerprint.is_some() && (own.is_crash() || own.hang.is_some());
+        let line = |case: &CaseResult| case.location()?.frames.first().cloned();
+        let has_same_line = line(self).is_some() && line(self) == line(other);
+        own.key().symptom == others.key().symptom
+            && own.fingerprint == others.fingerprint
+            && (names_cause || has_same_line)
+    }
+
+    /// The fingerprint of its failure, if that is a crash.
+    fn crash(&self) -> Option<&String> {
+        self.failure
+            .as_ref()
+            .filter(|failure| failure.is_crash())?
+            .fingerprint
+            .as_ref()
+    }
+
+    /// Whether a replica with a damaged state can cause both failures, and they come from one
+    /// attempt at a server case, or from crash points with the same faults.
     pub(super) fn shares_damage_with(&self, other: &CaseResult) -> bool {
         let is_damage = |case: &CaseResult| {
             case.failure.as_ref().is_some_and(|failure| {
@@ -195,7 +224,14 @@ impl CaseResult {
             })
         };
         let is_same_attempt = self.id == other.id && self.folder == other.folder;
-        is_same_attempt && self.known == other.known && is_damage(self) && is_damage(other)
+        let failures = self.failure.as_ref().zip(other.failure.as_ref());
+        let follow_same_crash = failures.is_some_and(|(a, b)| {
+            a.crash_point.is_some() && b.crash_point.is_some() && a.case_faults() == b.case_faults()
+        });
+        (is_same_attempt || follow_same_crash)
+            && self.known == other.known
+            && is_damage(self)
+            && is_damage(other)
     }
 
     /// The code that its failure points to: where a call hangs, or else what sent the disturbed
@@ -310,6 +346,33 @@ mod tests {
         assert!(finding.explains(&finding) && finding.explains(&case(8, true, false)));
         assert!(!finding.explains(&case(8, false, false)));
         assert!(!finding.explains(&case(7, false, true)));
+    }
+
+    #[test]
+    fn crashes_are_grouped_by_their_fingerprint_and_not_by_their_operation() {
+        let crash = |method: &str, cause: &str| {
+            let mut case = CaseResult::new("case", String::new(), method);
+            let failure = Failure::new(CLIENT_CRASH, method, String::new(), 0);
+            case.failure.insert(failure).fingerprint = Some(cause.into());
+            case
+        };
+        assert!(crash("acquire", "no files").explains(&crash("release", "no files")));
+        assert!(!crash("acquire", "no files").explains(&crash("acquire", "nil map")));
+    }
+
+    #[test]
+    fn damage_from_crash_points_with_the_same_fault_is_one_finding() {
+        let case = |check: &str, fault: &str| {
+            let mut case = CaseResult::new(check, String::new(), SERVICE);
+            let failure = case
+                .failure
+                .insert(Failure::new(check, SERVICE, String::new(), 0));
+            (failure.fault, failure.crash_point) = (Some(fault.into()), Some(Default::default()));
+            case
+        };
+        let lost = case(checks::DOUBLE_HOLDER_SERVICE, "crash");
+        assert!(lost.shares_damage_with(&case(checks::FREED_IN_TIME, "crash")));
+        assert!(!lost.shares_damage_with(&case(checks::FREED_IN_TIME, "pause")));
     }
 
     #[test]

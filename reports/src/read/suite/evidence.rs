@@ -94,6 +94,8 @@ words! {
         Unsupported = "unsupported",
         /// The system's description lacks what the action needs.
         Undeclared = "undeclared",
+        /// The client did not reach the required state, and a bug can be the reason.
+        Suspect = "suspect",
     }
 }
 
@@ -109,6 +111,15 @@ words! {
         NotReached = "not-reached",
         /// The user named the case, and it cannot run.
         Named = "named",
+        /// The client behaved in a way that is either its design or a bug. The test can still pass.
+        Client = "client",
+    }
+}
+
+impl GapCause {
+    /// Whether such a gap fails a test unless it is accepted.
+    pub fn needs_acceptance(self) -> bool {
+        !matches!(self, GapCause::Setup | GapCause::Client)
     }
 }
 

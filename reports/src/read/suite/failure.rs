@@ -17,6 +17,10 @@ pub const STALE_RESPONSE: &str = "stale-response";
 /// The name of the case that stands for a server test's run under all faults.
 pub const ALL_FAULTS: &str = "server/all-faults";
 
+/// The name of the case that repeats ordinary calls, to expose a leak.
+#[doc(hidden)]
+pub const MANY_CALLS: &str = "many-calls";
+
 /// Formats nodes as `server 1` or `servers 1, 2`, or as `server 1 (lock2)` if they have services.
 #[doc(hidden)]
 pub fn name_servers(nodes: &[usize], services: &[String]) -> String {

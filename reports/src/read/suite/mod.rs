@@ -15,7 +15,9 @@ pub use self::crash_points::{CrashPoint, Reached};
 pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Proof, ProofKind, Step, Tally, Trigger,
 };
-pub use self::failure::{ALL_FAULTS, CLIENT_CRASH, Failure, STALE_RESPONSE, name_servers};
+pub use self::failure::{
+    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, STALE_RESPONSE, name_servers,
+};
 pub use self::noise::{ClockStep, Delay, Noise};
 pub use self::results::{
     CaseResult, CaseStatus, Known, RESULTS_FILE, Recorded, Repeats, Results, SERVICE, ServerSummary,

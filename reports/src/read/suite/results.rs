@@ -296,8 +296,9 @@ impl Results {
 
     /// The cases whose gaps fail the test: the set-up allows them, and nobody has accepted them.
     pub fn missed(&self) -> impl Iterator<Item = &CaseResult> {
-        self.gaps()
-            .filter(|case| case.known.is_none() && case.gap() != Some(GapCause::Setup))
+        self.gaps().filter(|case| {
+            case.known.is_none() && case.gap().is_some_and(GapCause::needs_acceptance)
+        })
     }
 
     /// The cases that left something untested.

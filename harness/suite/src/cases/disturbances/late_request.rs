@@ -29,7 +29,7 @@ impl Disturbance for LateRequest {
         if lock.refusal.is_some() {
             actions.extend([Try(B, Target::LOCK), Release(B, Name::Lock)]);
         }
-        actions.extend([Obtain(A), Deliver, Probe, NeedsHolder(A, LOSES_LOCK)]);
+        actions.extend([Obtain(A), Deliver, Probe, ExpectsHolder(A, LOSES_LOCK)]);
         actions
     }
 }

@@ -13,6 +13,7 @@ mod no_response;
 mod outage;
 mod reset;
 mod retry;
+mod silent_connection;
 mod slow_handshake;
 mod slow_response;
 mod slow_servers;
@@ -34,6 +35,8 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
     &reset::Reset(Response),
     &outage::Outage,
     &no_response::NoResponse,
+    &silent_connection::SilentConnection(Request),
+    &silent_connection::SilentConnection(Response),
     &error_reply::ErrorReply { is_lasting: false },
     &error_reply::ErrorReply { is_lasting: true },
     &slow_response::SlowResponse,

@@ -13,7 +13,7 @@ fn expire(then: &[Action]) -> Vec<Action> {
         Regain,
         Pause,
         TakeOver(B),
-        NeedsHolder(B, NO_EXPIRY),
+        ExpectsHolder(B, NO_EXPIRY),
         Resume,
         Notice,
     ];
@@ -113,7 +113,7 @@ pub(super) const ALL: &[Sequence] = &[
                 BeginWrite,
                 Pause,
                 TakeOver(B),
-                NeedsHolder(B, NO_EXPIRY),
+                ExpectsHolder(B, NO_EXPIRY),
                 Write(B),
                 Resume,
                 FinishWrite,

@@ -79,6 +79,12 @@ pub(super) const ALL: &[Sequence] = &[
         ..PLAIN
     },
     Sequence {
+        name: fencepost_reports::suite::MANY_CALLS,
+        description: "A acquires the lock, releases it and is refused, many times over",
+        actions: |_| vec![RepeatCalls],
+        ..PLAIN
+    },
+    Sequence {
         name: "work-throws",
         description: "The work that A runs under the lock throws an exception",
         needs: &[Need::Callback],

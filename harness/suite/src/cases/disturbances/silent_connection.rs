@@ -1,0 +1,47 @@
+//! Silences one connection, while the client's other and new connections work. A client that times
+//! out and reconnects keeps its session, so this exposes an entry that it then leaves behind.
+
+use super::api::*;
+
+pub(super) struct SilentConnection(pub StopAt);
+
+impl Disturbance for SilentConnection {
+    fn about(&self) -> About {
+        let (name, description) = match self.0 {
+            StopAt::Request => (
+                "silent-request",
+                "is lost, and its connection goes silent while new ones work",
+            ),
+            StopAt::Response => (
+                "silent-response",
+                "is applied, but its connection goes silent while new ones work",
+            ),
+        };
+        About {
+            name,
+            description,
+            stop_at: self.0,
+            ..About::default()
+        }
+    }
+
+    /// An entry is left behind if the request that creates it is applied, or if the request that
+    /// removes it is not. An acquire that gives up sends both.
+    fn applies(&self, at: &Position) -> bool {
+        let can_leave_entry = match self.0 {
+            StopAt::Request => {
+                at.operation == Operation::Release || (at.operation.starts_held() && at.is_last)
+            }
+            StopAt::Response => at.operation.acquires(),
+        };
+        at.is_new && !at.is_read && can_leave_entry
+    }
+
+    fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {
+        let patience = operation.wait(lock) + lock.timeout() + lock.lease / 2;
+        let mut actions = vec![Admit(Passage::OtherConnections)];
+        actions.extend(operation.starts_held().then_some(Release(B, Name::Lock)));
+        actions.extend([Endure(patience, None), Discard]);
+        actions
+    }
+}
