@@ -11,8 +11,8 @@ use fencepost_nemesis::schedule::Span;
 use fencepost_reports::Pass;
 use fencepost_reports::risk::at_most;
 use fencepost_reports::terminal::Digest;
+use fencepost_systems::scenario::Scenario;
 use fencepost_systems::scenario::generate::FaultList;
-use fencepost_systems::scenario::{Scenario, absolute_time};
 
 use super::explored::{Explored, instead};
 use super::process::{Exit, OrFail, block_on};
@@ -20,6 +20,7 @@ use super::{run, show};
 use crate::batch::{
     self, Planned, Pool, Results, Row, carry_out, folder, named, output_folder, summary, table,
 };
+use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 use crate::hunt::vary;
 
 /// Repeat a scenario with varied faults until a check is violated
@@ -42,29 +43,24 @@ pub(crate) struct Args {
     #[arg(long, allow_negative_numbers = true)]
     rate: Option<f64>,
     /// How long the load of each run lasts, such as 30s, instead of the scenario's duration
-    #[arg(long)]
+    #[arg(long, value_parser = arguments::span)]
     duration: Option<Span>,
     /// The lock service to test, instead of the scenario's
     #[arg(long)]
     system: Option<String>,
-    /// Where the servers run, instead of the scenario's host
-    #[arg(long, value_name = "HOST", value_parser = ["local", "docker", "swarm"])]
-    on: Option<String>,
-    /// Your worker's command line (see `fencepost explain worker-protocol`)
-    #[arg(long, value_name = "CMD")]
-    worker: Option<String>,
-    /// A parameter of the system or its client; may be repeated
-    #[arg(long = "param", value_name = "NAME=VALUE")]
-    params: Vec<String>,
+    #[command(flatten)]
+    service: ServiceArgs,
+    #[command(flatten)]
+    worker: WorkerArgs,
     /// Start no run after this time
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = absolute_time)]
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = arguments::time)]
     budget: Duration,
     /// After the first run, aim faults at the lock states that have been hit least often, and
     /// report which states were hit
     #[arg(long)]
     explore: bool,
     /// How many runs execute at once
-    #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN)]
+    #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN, value_parser = arguments::jobs)]
     jobs: NonZeroUsize,
     /// The first seed
     #[arg(long, default_value_t = 1)]
@@ -87,8 +83,11 @@ const IN_VAIN: usize = 3;
 pub(crate) fn main(args: &Args) -> Exit {
     const FILE: &str = "hunt.json";
     let scenario = batch::scenario_of(&args.found_by()).or_fail(exit::USAGE)?;
-    let first = plan(args, &scenario, args.seed);
+    let first = plan(args, &scenario, args.seed).or_fail(exit::USAGE)?;
     run::check(&first.command()).or_fail(exit::USAGE)?;
+    if args.service.plan {
+        return Ok(arguments::print_runs(&named(vec![first]), false));
+    }
     let dir = output_folder(args.out.as_deref(), "runs/hunt", FILE).or_fail(exit::USAGE)?;
     let mut results =
         Results::create(dir, FILE, &scenario.name, Vec::new()).or_fail(exit::USAGE)?;
@@ -96,17 +95,17 @@ pub(crate) fn main(args: &Args) -> Exit {
     Ok(tell(&results, interrupted))
 }
 
-fn plan(args: &Args, s: &Scenario, seed: u64) -> Planned {
+fn plan(args: &Args, s: &Scenario, seed: u64) -> Result<Planned, String> {
     let planned = Planned {
         system: args.system.clone().unwrap_or_else(|| s.system.to_string()),
-        worker: args.worker.clone(),
-        host: args.on.clone(),
-        params: args.params.clone(),
+        worker: args.worker.line()?,
         fail_fast: true,
         rate: args.rate,
-        ..batch::planned(s, &args.found_by(), seed)
+        ..args
+            .service
+            .apply(batch::planned(s, &args.found_by(), seed))
     };
-    batch::lasting(planned, args.duration.as_ref(), s)
+    Ok(batch::lasting(planned, args.duration.as_ref(), s))
 }
 
 /// Runs the hunt, and returns whether the user interrupted it.
@@ -123,7 +122,7 @@ async fn hunt(args: &Args, s: &Scenario, results: &mut Results) -> Result<bool, 
     while !interrupted && Instant::now() < end && !is_over(results.rows()) {
         let mut round = Vec::new();
         for _ in 0..pool.jobs {
-            round.push(plan(args, s, seed));
+            round.push(plan(args, s, seed)?);
             seed = seed.wrapping_add(1);
         }
         let varied = named(round)

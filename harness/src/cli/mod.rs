@@ -2,6 +2,7 @@
 //! module. The internal subcommands, which `--help` hides, share `parts.rs`.
 
 mod accept;
+mod arguments;
 mod bench;
 mod check;
 mod ci;
@@ -236,12 +237,53 @@ mod tests {
             "run healthy --env A=1 -- worker",
             "test --system redis --worker worker",
             "ci --system etcd --servers --plan",
+            "bench etcd --seconds 2",
+            "bench --system etcd --duration 2s --on docker --image i --seed 2 --plan",
         ] {
             let words = ["fencepost"].into_iter().chain(line.split(' '));
             assert!(parse(words.map(OsString::from).collect()).is_ok(), "{line}");
         }
         assert!(error_of("run healthy --worker one -- other").contains("cannot be used"));
         assert!(error_of("review --seeds 2").contains("cannot be used"));
+    }
+
+    #[test]
+    fn the_commands_that_start_a_service_take_the_same_arguments() {
+        let shared = "--system etcd --on docker --image i --param a=1 --env A=1 --seed 2 --plan";
+        for command in [
+            "run healthy",
+            "test --servers",
+            "hunt healthy",
+            "matrix",
+            "review",
+            "risk",
+            "worker-check",
+        ] {
+            for worker in ["--worker w", "-- w"] {
+                let line = format!("fencepost {command} {shared} {worker}");
+                assert!(
+                    parse(line.split(' ').map(OsString::from).collect()).is_ok(),
+                    "{line}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn zero_jobs_and_zero_time_get_the_same_error_everywhere() {
+        for subcommand in command().get_subcommands().filter(|c| !c.is_hide_set()) {
+            for flag in subcommand.get_arguments().filter_map(clap::Arg::get_long) {
+                let (zero, wanted) = match flag {
+                    "jobs" => ("0", "at least 1"),
+                    "budget" | "duration" | "timeout" | "start-timeout" | "pause" => {
+                        ("0s", "longer than zero")
+                    }
+                    _ => continue,
+                };
+                let line = format!("{} --{flag} {zero}", subcommand.get_name());
+                assert!(error_of(&line).contains(wanted), "{line}");
+            }
+        }
     }
 
     #[test]

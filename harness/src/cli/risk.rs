@@ -13,11 +13,11 @@ use fencepost_history::Reader;
 use fencepost_history::body::{Action, Body, FaultStatus};
 use fencepost_reports::riskmap::{Cell, Map};
 use fencepost_systems::outputs;
-use fencepost_systems::scenario::absolute_time;
 
 use super::process::{Exit, OrFail, block_on, fail};
 use super::{run, show};
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, folder, named};
+use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 use crate::hunt::{Place, to_toml};
 
 /// Measure how often a paused holder overwrites newer data
@@ -29,14 +29,15 @@ pub(crate) struct Args {
     /// The lock service to test
     #[arg(long, default_value = fencepost_systems::system::DEFAULT)]
     system: String,
-    /// Where the servers run [default: local, or docker for an image or a Compose file]
-    #[arg(long, value_name = "HOST", value_parser = ["local", "docker", "swarm"])]
-    on: Option<String>,
+    #[command(flatten)]
+    service: ServiceArgs,
+    #[command(flatten)]
+    worker: WorkerArgs,
     /// The lease lengths, separated by commas
     #[arg(
         long,
         value_name = "TIMES",
-        value_parser = absolute_time,
+        value_parser = arguments::time,
         value_delimiter = ',',
         default_value = "1s,2s,4s"
     )]
@@ -45,7 +46,7 @@ pub(crate) struct Args {
     #[arg(
         long,
         value_name = "TIMES",
-        value_parser = absolute_time,
+        value_parser = arguments::time,
         value_delimiter = ',',
         default_value = "500ms,1500ms,3s,5s"
     )]
@@ -61,15 +62,9 @@ pub(crate) struct Args {
     /// How many times the holder is paused in each run
     #[arg(long = "repeat", alias = "times", value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     times: u32,
-    /// Your worker's command line (see `fencepost explain worker-protocol`)
-    #[arg(long, value_name = "CMD")]
-    worker: Option<String>,
-    /// A parameter of the system or its client; may be repeated
-    #[arg(long = "param", value_name = "NAME=VALUE")]
-    params: Vec<String>,
     /// How many runs execute at once
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    jobs: usize,
+    #[arg(long, value_name = "N", default_value = "1", value_parser = arguments::jobs)]
+    jobs: std::num::NonZeroUsize,
     /// The seed for all runs
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -79,8 +74,14 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> Exit {
+    if args.service.plan {
+        let scratch = tempfile::tempdir().or_fail(exit::HARNESS)?;
+        let runs = planned(args, scratch.path()).or_fail(exit::USAGE)?;
+        let names = Vec::from_iter(runs.into_iter().map(|planned| planned.run));
+        return Ok(arguments::print_plan(&names, false));
+    }
     let mut results = open(args).or_fail(exit::USAGE)?;
-    let pool = Pool::retrying_once(args.jobs);
+    let pool = Pool::retrying_once(args.jobs.get());
     let tell = |row: &Row| show::progress("", row);
     block_on(carry_out(&mut results, pool, tell))?.or_fail(exit::HARNESS)?;
     if map(args, &results).or_fail(exit::HARNESS)? == 0 {
@@ -130,10 +131,10 @@ fn planned(args: &Args, dir: &Path) -> Result<Vec<Planned>, String> {
         let planned = Planned {
             system: args.system.clone(),
             fault: place.name(),
-            host: args.on.clone(),
-            params: args.params.clone(),
-            worker: args.worker.clone(),
-            ..batch::planned(&s, &path.display().to_string(), args.seed)
+            worker: args.worker.line()?,
+            ..args
+                .service
+                .apply(batch::planned(&s, &path.display().to_string(), args.seed))
         };
         run::check(&planned.command())?;
         all.push(planned);

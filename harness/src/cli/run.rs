@@ -13,13 +13,14 @@ use fencepost_secrets::out::raw;
 use fencepost_systems::host::Running;
 use fencepost_systems::scenario::generate::FaultList;
 use fencepost_systems::scenario::{self, HostKind, Scenario};
-use fencepost_systems::system::{self, System, Which, promises};
+use fencepost_systems::system::{self, Which, promises};
 use fencepost_testbed::{RunError, network};
 use fencepost_workloads::{locks, stores};
 use serde_json::{Number, Value};
 
 use super::process::{block_on, fail, parse};
 use super::{progress, show};
+use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 use crate::hunt::to_toml;
 
 /// Run a lock service under faults, and check its history
@@ -44,24 +45,16 @@ pub(crate) struct Args {
     /// or the path of a system file
     #[arg(long)]
     system: Option<String>,
-    /// Where the servers run, instead of the scenario's host
-    #[arg(long, value_name = "HOST")]
-    on: Option<On>,
+    #[command(flatten)]
+    service: ServiceArgs,
+    #[command(flatten)]
+    worker: WorkerArgs,
     /// The seed for the load and the faults [default: random]
     #[arg(long)]
     seed: Option<u64>,
-    /// Your worker's command line (see `fencepost explain worker-protocol`)
-    #[arg(long, value_name = "CMD", group = "own_worker")]
-    worker: Option<String>,
-    /// A variable for the worker, such as REDIS_URL=redis://{addr}; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", requires = "own_worker", value_parser = fencepost_testbed::worker::launch::assignment)]
-    env: Vec<String>,
     /// The results folder [default: a new folder in runs/]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// The servers' image, instead of one built from Debian's packages (with --on docker)
-    #[arg(long, value_name = "IMAGE")]
-    image: Option<String>,
     /// Replay a recorded schedule.jsonl instead of the scenario's faults
     #[arg(long, value_name = "FILE")]
     replay: Option<PathBuf>,
@@ -70,60 +63,21 @@ pub(crate) struct Args {
     rate: Option<f64>,
     /// How long the load runs, such as 30s, instead of the scenario's duration [default with
     /// --faults: 60s]
-    #[arg(long)]
+    #[arg(long, value_parser = arguments::span)]
     duration: Option<fencepost_nemesis::schedule::Span>,
-    /// A parameter of the system or its client; may be repeated
-    #[arg(long = "param", value_name = "NAME=VALUE")]
-    params: Vec<String>,
     /// Stop at the first proven violation that the scenario does not allow
     #[arg(long)]
     fail_fast: bool,
-    /// Print which servers the run would use and which faults it would inject, without running it
-    #[arg(long)]
-    plan: bool,
     /// Print JSON instead of text
     #[arg(long)]
     json: bool,
     /// Also print the trace, the result of every check and the latencies
     #[arg(long, conflicts_with = "json")]
     verbose: bool,
-    /// Your worker's command line, instead of --worker
-    #[arg(last = true, value_name = "COMMAND", group = "own_worker")]
-    command: Vec<String>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum On {
-    Local,
-    Docker,
-    Swarm,
-}
-
-impl On {
-    /// The host to use. If the system's servers are already running, their location overrides
-    /// `--on`.
-    pub(crate) fn host(chosen: Option<On>, system: &dyn System) -> HostKind {
-        match system.running() {
-            Some(Running::Containers(_)) => HostKind::Docker,
-            Some(Running::Endpoints(_)) => HostKind::Local,
-            None if system.prefers_docker() => chosen.unwrap_or(On::Docker).into(),
-            None => chosen.unwrap_or(On::Local).into(),
-        }
-    }
-}
-
-impl From<On> for HostKind {
-    fn from(on: On) -> Self {
-        match on {
-            On::Local => HostKind::Local,
-            On::Docker => HostKind::Docker,
-            On::Swarm => HostKind::Swarm,
-        }
-    }
 }
 
 pub(crate) fn main(args: Args) -> ExitCode {
-    let (json, plan, verbose) = (args.json, args.plan, args.verbose);
+    let (json, plan, verbose) = (args.json, args.service.plan, args.verbose);
     let options = match options(args) {
         Ok(o) => o,
         Err(e) => return refuse(&e, json),
@@ -182,7 +136,7 @@ fn refuse(e: &RunError, json: bool) -> ExitCode {
 
 impl Args {
     /// The command that repeats the run.
-    fn repeat_command(&self, seed: u64) -> Vec<String> {
+    fn repeat_command(&self, seed: u64, worker: Option<String>) -> Vec<String> {
         let mut command = vec!["fencepost".to_owned(), "run".into()];
         command.extend(self.scenario.clone());
         let mut repeat = |flag: &str, value: Option<String>| {
@@ -192,17 +146,17 @@ impl Args {
         };
         repeat("--faults", self.faults.as_ref().map(ToString::to_string));
         repeat("--system", self.system.clone());
-        repeat("--on", self.on.map(|on| HostKind::from(on).to_string()));
+        repeat("--on", self.service.on().map(|host| host.to_string()));
         repeat("--rate", self.rate.map(|rate| rate.to_string()));
         repeat(
             "--duration",
             self.duration.as_ref().map(ToString::to_string),
         );
-        for param in &self.params {
+        for param in &self.service.params {
             repeat("--param", Some(param.clone()));
         }
-        repeat("--worker", self.worker.clone());
-        repeat("--image", self.image.clone());
+        repeat("--worker", worker);
+        repeat("--image", self.service.image.clone());
         repeat(
             "--replay",
             self.replay.as_ref().map(|path| path.display().to_string()),
@@ -221,43 +175,36 @@ impl Args {
                 .retain(|name, _| system::is_of_disk(name) || locks::is_system_independent(name));
             s.system = Which::find(other, Path::new("")).map_err(|e| e.to_string())?;
         }
-        s.host = self.on.map_or(s.host, HostKind::from);
+        s.host = self.service.on().unwrap_or(s.host);
         s.load.rate = self.rate.unwrap_or(s.load.rate);
         if let Some(duration) = &self.duration {
             s.load.duration = duration.clone();
         }
-        s.params.extend(parameters(&self.params)?);
+        s.params.extend(parameters(&self.service.params)?);
         let prefers_docker = s
             .system
             .open(s.params.clone())
             .is_ok_and(|system| system.prefers_docker());
-        if self.on.is_none() && s.host == HostKind::Local && prefers_docker {
+        if self.service.on().is_none() && s.host == HostKind::Local && prefers_docker {
             s.host = HostKind::Docker;
         }
         s.store.fenced &= !self.unfenced;
         s.fail_fast |= self.fail_fast;
-        valid(s, self.worker.is_some())
+        valid(s, self.worker.is_given())
     }
 }
 
 /// Reads or generates the scenario, and adapts it to the command line.
-fn options(mut args: Args) -> Result<Options, RunError> {
+fn options(args: Args) -> Result<Options, RunError> {
     let name = args.scenario.clone().unwrap_or_default();
     let mut s = match &args.faults {
         Some(list) => list.defaults(),
         None => scenario::find(&name).map_err(|e| RunError::Wrong(e.to_string()))?,
     };
-    if !args.command.is_empty() {
-        args.worker = Some(fencepost_systems::quoting::shell(&args.command));
-    }
-    if let Some("") = args.worker.as_deref().map(str::trim) {
-        let what = "--worker is empty: give the command line of a worker";
-        return Err(RunError::Wrong(what.into()));
-    }
-    args.worker = (args.worker).map(|line| crate::batch::summary::with_variables(&args.env, &line));
+    let worker = args.worker.line().map_err(RunError::Wrong)?;
     let seed = args.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let mut own = s.system.clone();
-    let unchecked = (scenario::builtin(&name).is_some() && args.worker.is_some())
+    let unchecked = (scenario::builtin(&name).is_some() && args.worker.is_given())
         .then(|| fencepost_run::fits::waive_unchecked_deadline(&mut s))
         .flatten();
     let own_delay_ms = own
@@ -271,17 +218,17 @@ fn options(mut args: Args) -> Result<Options, RunError> {
     undemanded.extend(unchecked);
     let mut generated = None;
     if let Some(list) = &args.faults {
-        s = faults::scenario(s, list, args.worker.is_some(), seed)?;
+        s = faults::scenario(s, list, args.worker.is_given(), seed)?;
         generated = Some(to_toml(&s).map_err(RunError::Wrong)?);
     }
     Ok(Options {
         scenario: s,
         generated,
         seed,
-        command: args.repeat_command(seed),
+        command: args.repeat_command(seed, worker.clone()),
         out: args.out,
-        worker: args.worker,
-        image: args.image,
+        worker,
+        image: args.service.image,
         replay: args.replay,
         undemanded,
     })

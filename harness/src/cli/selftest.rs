@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::process::{Exit, OrFail, block_on};
 use super::{show, test};
 use crate::batch::{Pool, Results, carry_out, summary, table as runs_table};
+use crate::cli::arguments;
 use crate::selftest::{self, Machine, Plan, Row, Wish, table};
 
 /// The number of seeds that `--full` uses.
@@ -46,8 +47,8 @@ pub(crate) struct Args {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1000))]
     seeds: Option<u64>,
     /// How many runs execute at once
-    #[arg(long, value_name = "N", default_value_t = 3)]
-    jobs: usize,
+    #[arg(long, value_name = "N", default_value = "3", value_parser = arguments::jobs)]
+    jobs: std::num::NonZeroUsize,
     /// The folder for the runs, the cases' files, and selftest.json, .md and .html
     #[arg(long, value_name = "DIR", default_value = "runs/selftest")]
     out: PathBuf,
@@ -78,7 +79,7 @@ pub(crate) fn main(args: &Args) -> Exit {
     let began = record::now();
     let machine = block_on(Machine::examined())?;
     let (plan, mut results) = prepare(args, &machine).or_fail(exit::USAGE)?;
-    let pool = Pool::retrying_once(args.jobs);
+    let pool = Pool::retrying_once(args.jobs.get());
     let tell = |row: &crate::batch::Row| eprintln!("{}", runs_table::line(row));
     let interrupted = block_on(carry_out(&mut results, pool, tell))?.or_fail(exit::HARNESS)?;
     if interrupted {

@@ -11,11 +11,12 @@ use fencepost_checker::checks::told;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
 use fencepost_systems::outputs::{self, Claim, Occupied};
-use fencepost_systems::scenario::{Scenario, absolute_time};
+use fencepost_systems::scenario::Scenario;
 
 use super::process::{Exit, OrFail, block_on, fail};
 use super::show;
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, folder, summary};
+use crate::cli::arguments;
 use crate::hunt::{Size, Smaller, smaller, to_toml};
 
 /// Reduce a failing run to a smaller scenario that still fails
@@ -31,10 +32,10 @@ pub(crate) struct Args {
     #[arg(long = "repeat", alias = "repeats", value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
     repeats: u64,
     /// Start no step after this time
-    #[arg(long, value_name = "TIME", default_value = "20m", value_parser = absolute_time)]
+    #[arg(long, value_name = "TIME", default_value = "20m", value_parser = arguments::time)]
     budget: Duration,
     /// How many runs execute at once
-    #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN)]
+    #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN, value_parser = arguments::jobs)]
     jobs: NonZeroUsize,
     /// The folder for the smaller scenario and its last run [default: runs/shrink, after moving
     /// earlier results aside]

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::ValueEnum;
 use fencepost_checker::exit;
 use fencepost_history::units;
 use fencepost_reports::row::Planned;
@@ -26,8 +25,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::process::{block_on, fail, parse};
-use super::run::{On, parameters};
+use super::run::parameters;
 use super::show;
+use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 
 /// The shortest and the longest lease that --ttl accepts.
 const LEASES: std::ops::RangeInclusive<Duration> =
@@ -50,30 +50,19 @@ pub(crate) struct Args {
     servers: bool,
     /// After the fixed server cases, search with further ones until this time has passed since the
     /// start, such as 30m
-    #[arg(long, value_name = "TIME", requires = "servers", conflicts_with_all = ["case", "list_cases"], value_parser = fencepost_systems::scenario::absolute_time)]
+    #[arg(long, value_name = "TIME", requires = "servers", conflicts_with_all = ["case", "list_cases"], value_parser = arguments::time)]
     budget: Option<Duration>,
     /// Choose the crash points, the clients' sequences and the cases of a search [default: 0]
     #[arg(long, value_name = "N", requires = "servers")]
     seed: Option<u64>,
-    /// Where the servers run
-    #[arg(long, value_name = "HOST", value_parser = ["local", "docker"])]
-    on: Option<String>,
-    /// The servers' image, instead of one built from Debian's packages (with --on docker)
-    #[arg(long, value_name = "IMAGE")]
-    image: Option<String>,
-    /// A parameter of the system or its client; may be repeated
-    #[arg(long = "param", value_name = "NAME=VALUE")]
-    params: Vec<String>,
-    /// A variable for the worker, such as REDIS_URL=redis://{addr}; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = launch::assignment)]
-    env: Vec<String>,
+    #[command(flatten)]
+    service: ServiceArgs,
+    #[command(flatten)]
+    worker: WorkerArgs,
     /// Test a command that holds the lock {lock} while it runs {hold}, instead of a worker; it can
     /// also use {addr}, {addrs}, {host}, {port}, {ttl}, {ttl_ms} and {dir}
-    #[arg(long = "command", value_name = "COMMAND", conflicts_with = "worker")]
+    #[arg(long = "command", value_name = "COMMAND", conflicts_with_all = ["worker", "command"])]
     command_lock: Option<String>,
-    /// Your worker's command line, instead of the words after --
-    #[arg(long = "worker", value_name = "CMD", conflicts_with_all = ["worker", "command_lock"])]
-    worker_line: Option<String>,
     /// The lease to request [default: 1s, or the shortest that the service grants]
     #[arg(long, value_name = "TIME", value_parser = units::duration)]
     ttl: Option<Duration>,
@@ -84,7 +73,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", requires = "case", value_parser = clap::value_parser!(u32).range(1..=1000))]
     repeat: Option<u32>,
     /// Print the cases of this lock, and run only those that record its requests
-    #[arg(long, conflicts_with_all = ["repeat", "out"])]
+    #[arg(long, conflicts_with_all = ["repeat", "out", "plan"])]
     list_cases: bool,
     /// A file from `fencepost accept`, whose findings do not fail the test
     #[arg(long, value_name = "FILE")]
@@ -101,13 +90,13 @@ pub(crate) struct Args {
     first_stage: bool,
     /// The most cases that run at once; each needs one process of the worker [default: usually 48,
     /// or fewer if processor time or memory is short]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = arguments::jobs)]
     jobs: Option<NonZeroUsize>,
     /// Stop at the first finding
     #[arg(long)]
     fail_fast: bool,
     /// How long the worker may take to respond to `init`
-    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = units::duration)]
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = arguments::time)]
     start_timeout: Duration,
     /// An empty folder for the results [default: a new folder in runs/]
     #[arg(long, value_name = "DIR")]
@@ -115,9 +104,6 @@ pub(crate) struct Args {
     /// Print test.json instead of text
     #[arg(long)]
     json: bool,
-    /// The worker's command line [default: the system's built-in client]
-    #[arg(last = true, value_name = "COMMAND")]
-    worker: Vec<String>,
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
@@ -125,6 +111,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(opened) => opened,
         Err(e) => return fail(exit::USAGE, e),
     };
+    if args.service.plan {
+        return print_plan(args, system.as_deref());
+    }
     let known = options.known.clone();
     let finish = |(dir, results): (PathBuf, Results)| {
         passwords::mask_logs(&dir);
@@ -144,8 +133,8 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if has_scenarios && !args.first_stage && !args.list_cases {
         let request = thorough::Request {
             system: &args.system,
-            on: args.on.as_deref(),
-            params: &passwords::refer_in_words(&args.params),
+            on: args.service.on().map(HostKind::name),
+            params: &passwords::refer_in_words(&args.service.params),
             progress_bar: &|| progress_bar(args.json),
         };
         let tested = thorough::run(&request, &options, system.as_deref());
@@ -178,6 +167,17 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(Ok((_, results))) if args.list_cases => list_cases(&results, args.json),
         Ok(Ok(tested)) => finish(tested),
     }
+}
+
+fn print_plan(args: &Args, system: Option<&dyn System>) -> ExitCode {
+    let target = if args.servers {
+        "servers"
+    } else {
+        "client's requests"
+    };
+    let cases =
+        format!("Cases: faults on the {target}; --list-cases starts the servers to name them");
+    arguments::print_plan(&[args.service.describe(system), cases], args.json)
 }
 
 fn list_cases(results: &Results, json: bool) -> ExitCode {
@@ -266,12 +266,7 @@ fn conclude(dir: &Path, results: &Results, json: bool) -> ExitCode {
 /// The worker's command line, preceded by its environment assignments.
 fn worker(args: &Args) -> Result<Vec<String>, String> {
     let words = match args.command_lock.as_deref().map(shlex::split) {
-        None => match &args.worker_line {
-            Some(line) => shlex::split(line).filter(|words| !words.is_empty()).ok_or(
-                "--worker is empty or has an unclosed quote; give the command line of a worker",
-            )?,
-            None => args.worker.clone(),
-        },
+        None => return args.worker.words(),
         Some(None) => return Err("--command has an unclosed quote".into()),
         Some(Some(words)) if launch::is_command_lock(&words) => words,
         Some(_) => return Err(
@@ -279,12 +274,7 @@ fn worker(args: &Args) -> Result<Vec<String>, String> {
                 .into(),
         ),
     };
-    if words.is_empty() && !args.env.is_empty() {
-        return Err(
-            "--env sets a variable of your worker; give the worker's command after --".into(),
-        );
-    }
-    Ok([args.env.clone(), words].concat())
+    Ok([args.worker.env.clone(), words].concat())
 }
 
 /// Opens a system. If `servers` is set, the defaults for `--servers` are first added to `params`.
@@ -310,15 +300,19 @@ fn flags(args: &Args) -> Vec<String> {
     let ttl = args
         .ttl
         .map(|ttl| humantime::format_duration(ttl).to_string().replace(' ', ""));
+    let on = args.service.on().map(|host| host.to_string());
     let given = [
         ("--system", Some(&args.system)),
-        ("--on", args.on.as_ref()),
-        ("--image", args.image.as_ref()),
+        ("--on", on.as_ref()),
+        ("--image", args.service.image.as_ref()),
         ("--ttl", ttl.as_ref()),
     ];
-    let given = given
-        .into_iter()
-        .chain(args.params.iter().map(|param| ("--param", Some(param))));
+    let given = given.into_iter().chain(
+        args.service
+            .params
+            .iter()
+            .map(|param| ("--param", Some(param))),
+    );
     let flags = given.filter_map(|(flag, value)| Some([flag.to_owned(), value?.clone()]));
     let servers = args.servers.then(|| "--servers".to_owned());
     passwords::refer_in_words(&Vec::from_iter(servers.into_iter().chain(flags.flatten())))
@@ -328,16 +322,14 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
     if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
         return Err("--ttl must be between 100ms and 10min".into());
     }
-    if args.start_timeout.is_zero() {
-        return Err("--start-timeout must be longer than zero, such as 20s".into());
-    }
+    args.service.refuse_swarm()?;
     if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(thorough::PREFIX)) {
         let name = name.replace("all-faults", "--faults all");
         return Err(format!(
             "this case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
         ));
     }
-    let (mut params, worker) = (parameters(&args.params)?, worker(args)?);
+    let (mut params, worker) = (parameters(&args.service.params)?, worker(args)?);
     let which = match args.system.as_str() {
         NO_SYSTEM if args.servers => {
             return Err("--servers needs a system with servers, not --system none".into());
@@ -357,17 +349,18 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         .as_ref()
         .map(|which| open(which, &mut params, args.servers));
     let system = system.transpose()?;
-    let on = args
-        .on
-        .as_deref()
-        .and_then(|name| On::from_str(name, false).ok());
+    args.service.check(
+        which.as_ref().zip(system.as_deref()),
+        &params,
+        !worker.is_empty(),
+    )?;
     let options = Options {
         system: which,
         params,
         host: system
             .as_deref()
-            .map_or(HostKind::Local, |system| On::host(on, system)),
-        image: args.image.clone(),
+            .map_or(HostKind::Local, |system| args.service.host(system)),
+        image: args.service.image.clone(),
         worker: passwords::refer_in_words(&worker),
         ttl: args.ttl,
         start_timeout: args.start_timeout,
@@ -391,22 +384,7 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         out: args.out.clone(),
         flags: flags(args),
     };
-    check_usage(&options, system.as_deref())?;
     Ok((options, system))
-}
-
-/// Refuses a setting that would have no effect on this test.
-fn check_usage(options: &Options, system: Option<&dyn System>) -> Result<(), String> {
-    let Some((which, system)) = options.system.as_ref().zip(system) else {
-        return Ok(());
-    };
-    let usage = fencepost_systems::system::Usage {
-        params: &options.params,
-        host: options.host,
-        has_image: options.image.is_some(),
-        has_worker: !options.worker.is_empty(),
-    };
-    usage.check(which, system).map_err(|e| e.to_string())
 }
 
 /// A progress bar on standard error, if that is a terminal.

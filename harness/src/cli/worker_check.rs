@@ -21,8 +21,9 @@ use fencepost_workloads::protocol::{self, Init, StoreConf};
 use serde_json::json;
 
 use super::process::{Exit, OrFail, block_on, fail};
-use super::run::{On, parameters};
+use super::run::parameters;
 use super::show;
+use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 
 /// The lease to request, which is longer than any step.
 const TTL: Duration = Duration::from_secs(30);
@@ -37,33 +38,34 @@ pub(crate) struct Args {
     /// of a system file, or `none` for a lock without a server
     #[arg(long, default_value = fencepost_systems::system::DEFAULT)]
     system: String,
-    /// Where the servers run
-    #[arg(long, value_name = "HOST")]
-    on: Option<On>,
-    /// A parameter of the system or its client; may be repeated
-    #[arg(long = "param", value_name = "NAME=VALUE")]
-    params: Vec<String>,
-    /// A variable for the worker, such as REDIS_URL=redis://{addr}; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = fencepost_testbed::worker::launch::assignment)]
-    env: Vec<String>,
+    #[command(flatten)]
+    service: ServiceArgs,
+    #[command(flatten)]
+    worker: WorkerArgs,
+    /// The seed that the worker gets in `init`
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
     /// How long the worker may take to respond to `init`
-    #[arg(long, value_name = "TIME", default_value = "20s")]
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = arguments::span)]
     start_timeout: Span,
     /// How long the worker may take to respond to any other request
-    #[arg(long, value_name = "TIME", default_value = "10s")]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = arguments::span)]
     timeout: Span,
     /// Print JSON instead of text
     #[arg(long)]
     json: bool,
-    /// The worker's command line
-    #[arg(last = true, required = true, value_name = "COMMAND")]
-    command: Vec<String>,
 }
 
 pub(crate) fn main(args: &Args) -> Exit {
     let system = opened(args).or_fail(exit::USAGE)?;
+    if args.service.plan {
+        return Ok(arguments::print_plan(
+            &[args.service.describe(system.as_deref())],
+            args.json,
+        ));
+    }
     if let Some(system) = &system
-        && let Err(e) = network::enter(system.running(), On::host(args.on, &**system))
+        && let Err(e) = network::enter(system.running(), args.service.host(&**system))
     {
         return Err(fail(exit::HARNESS, format!("{}: {e}", args.system)));
     }
@@ -72,16 +74,18 @@ pub(crate) fn main(args: &Args) -> Exit {
 }
 
 fn opened(args: &Args) -> Result<Option<Box<dyn System>>, String> {
-    let is_zero = |span: &Span| longest(span, TTL).is_zero();
-    if is_zero(&args.start_timeout) || is_zero(&args.timeout) {
-        return Err("--start-timeout and --timeout must be longer than zero, such as 20s".into());
+    if args.worker.words()?.is_empty() {
+        return Err("there is no worker to check; give its command after --".into());
     }
-    let params = parameters(&args.params)?;
+    let params = parameters(&args.service.params)?;
     if args.system == NO_SYSTEM {
-        return Ok(None);
+        return args.service.check(None, &params, true).map(|()| None);
     }
     let which = Which::find(&args.system, Path::new("")).map_err(|e| e.to_string())?;
-    which.open(params).map(Some).map_err(|e| e.to_string())
+    let system = which.open(params.clone()).map_err(|e| e.to_string())?;
+    args.service
+        .check(Some((&which, &*system)), &params, true)?;
+    Ok(Some(system))
 }
 
 /// Starts the service and the store, checks the worker, and stops everything. Returns the number of
@@ -94,9 +98,10 @@ async fn examine(args: &Args, system: Option<&dyn System>) -> Result<usize, Stri
         run_id: fencepost_testbed::new_run_id(),
         run_dir: folder.dir.clone(),
         running: system.and_then(System::running),
+        image: args.service.image.clone(),
         ..HostOptions::default()
     };
-    let host = system.map_or(HostKind::Local, |system| On::host(args.on, system));
+    let host = system.map_or(HostKind::Local, |system| args.service.host(system));
     let testbed = Testbed::open(host, options).await;
     let mut testbed = testbed.map_err(|e| e.to_string())?;
     let logs = LogLimiter::start(folder.file("logs"));
@@ -148,7 +153,7 @@ async fn with_service(
         wrong: 0,
         skipped: 0,
     };
-    let words = [&args.env[..], &args.command].concat();
+    let words = args.worker.words()?;
     let words = programs::launched(&words, &mut terms.init.system, &folder.dir);
     let words = words.map_err(|e| e.to_string())?;
     let started = std::cell::Cell::new(0);
@@ -197,14 +202,14 @@ fn terms(
         None => SystemConf {
             name: NO_SYSTEM.into(),
             endpoints: Vec::new(),
-            params: parameters(&args.params)?,
+            params: parameters(&args.service.params)?,
         },
     };
     let init = Init {
         protocol: protocol::VERSION,
         worker: 0,
         clients: 2,
-        seed: 1,
+        seed: args.seed,
         system,
         store,
         // A worker may need the lease to make its client, before it can promise that it has one.

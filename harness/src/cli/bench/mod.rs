@@ -13,7 +13,7 @@ use fencepost_checker::exit;
 use fencepost_run::bench::{Outcome, Plan, Work, drive};
 use fencepost_secrets::out::raw;
 use fencepost_systems::host::{self, HostKind};
-use fencepost_systems::system::Params;
+use fencepost_systems::system::{self, Params, System, Which};
 use fencepost_testbed::RunError;
 use serde_json::{Value, json};
 
@@ -21,16 +21,23 @@ use self::service::Service;
 use super::process::{Exit, OrFail, block_on, fail};
 use super::run;
 use crate::batch::table::wrapping;
+use crate::cli::arguments::{self, ServiceArgs};
 
 /// Compare the throughput and latency of lock services
 ///
 /// Each client acquires and releases a lock in a closed loop. The services are measured one at a
-/// time, in alternating rounds.
+/// time, in alternating rounds. A parameter such as raftlock.nodes=3 applies to that system only.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The lock services to measure (see `fencepost list systems`); the first is the baseline
-    #[arg(required = true, value_name = "SYSTEM")]
+    #[arg(required_unless_present = "system", value_name = "SYSTEM")]
     systems: Vec<String>,
+    /// A lock service to measure, instead of the list; may be repeated
+    #[arg(long, value_delimiter = ',', conflicts_with = "systems")]
+    system: Vec<String>,
+    /// The seed of the clients
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
     /// How many clients to run, each with its own connections; a comma-separated list measures
     /// each number in turn
     #[arg(long, value_delimiter = ',', default_value = "64", value_parser = clap::value_parser!(u32).range(1..=4096))]
@@ -38,18 +45,17 @@ pub(crate) struct Args {
     /// Which locks the clients request, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', default_values = ["free", "contended"])]
     work: Vec<Work>,
-    /// How many seconds to measure in each round, after a one-second warm-up
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    seconds: u64,
+    /// How long to measure in each round, after a one-second warm-up
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = arguments::time)]
+    duration: Duration,
+    /// The released spelling of --duration
+    #[arg(long, hide = true, conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: Option<u64>,
     /// How many times to measure each service
     #[arg(long = "repeat", alias = "rounds", value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Where the servers run
-    #[arg(long, value_name = "HOST", default_value = "local", value_parser = ["local", "docker"])]
-    on: String,
-    /// A parameter of one of the systems, such as raftlock.nodes=3; may be repeated
-    #[arg(long = "param", value_name = "SYSTEM.NAME=VALUE")]
-    params: Vec<String>,
+    #[command(flatten)]
+    service: ServiceArgs,
     /// Print JSON instead of text
     #[arg(long)]
     json: bool,
@@ -57,7 +63,13 @@ pub(crate) struct Args {
 
 pub(crate) fn main(args: &Args) -> Exit {
     let systems = systems(args).or_fail(exit::USAGE)?;
-    if args.on == "local" {
+    if args.service.plan {
+        let lines = systems
+            .iter()
+            .map(|(_, system)| args.service.describe(Some(&**system)));
+        return Ok(arguments::print_plan(&Vec::from_iter(lines), args.json));
+    }
+    if args.service.on() != Some(HostKind::Docker) {
         // This must happen before a second thread is started.
         host::namespace::enter_run_namespace();
     }
@@ -89,43 +101,49 @@ pub(crate) fn main(args: &Args) -> Exit {
     }
 }
 
-/// The systems to measure, each with its parameters.
-fn systems(args: &Args) -> Result<Vec<(String, Params)>, String> {
-    let mut systems: Vec<(String, Params)> = Vec::new();
-    for name in &args.systems {
+/// The systems to measure, each with its name.
+type Systems = Vec<(String, Box<dyn System>)>;
+
+fn systems(args: &Args) -> Result<Systems, String> {
+    args.service.refuse_swarm()?;
+    let mut systems = Systems::new();
+    let names = [&args.systems[..], &args.system].concat();
+    for name in &names {
         if systems.iter().any(|(other, _)| other == name) {
             return Err(format!("{name} is named twice"));
         }
-        systems.push((name.clone(), Params::new()));
-    }
-    for said in &args.params {
-        let (name, param) = said
-            .split_once('.')
-            .ok_or_else(|| format!("--param {said}: write it as system.name=value"))?;
-        let (_, params) = systems
-            .iter_mut()
-            .find(|(system, _)| system == name)
-            .ok_or_else(|| format!("--param {said}: {name} is not among the systems to measure"))?;
-        params.extend(run::parameters(&[param.to_owned()])?);
+        let mut params = Params::new();
+        for said in &args.service.params {
+            let qualified = said
+                .split_once('.')
+                .filter(|(owner, _)| !owner.contains('='));
+            let (owner, param) = qualified.unwrap_or((name, said));
+            if owner == name {
+                params.extend(run::parameters(&[param.to_owned()])?);
+            } else if names.iter().all(|other| other != owner) {
+                return Err(format!(
+                    "--param {said}: {owner} is not among the systems to measure"
+                ));
+            }
+        }
+        let system = system::open(name, params.clone()).map_err(|e| e.to_string())?;
+        args.service.check(
+            Some((&Which::Named(name.clone()), &*system)),
+            &params,
+            false,
+        )?;
+        systems.push((name.clone(), system));
     }
     Ok(systems)
 }
 
 /// Starts all services, measures each, and stops them. They all keep running throughout, so that
 /// the load from idle ones is the same for every measurement.
-async fn measure(
-    args: &Args,
-    systems: Vec<(String, Params)>,
-    logs: &Path,
-) -> Result<Vec<Value>, RunError> {
+async fn measure(args: &Args, systems: Systems, logs: &Path) -> Result<Vec<Value>, RunError> {
     let mut services = Vec::new();
     let mut cases = Ok(Vec::new());
-    for (name, params) in systems {
-        let on = match args.on.as_str() {
-            "docker" => HostKind::Docker,
-            _ => HostKind::Local,
-        };
-        match Service::start(&name, params, on, &logs.join(&name)).await {
+    for (name, system) in systems {
+        match Service::start(&name, system, &args.service, &logs.join(&name)).await {
             Ok(service) => services.push(service),
             Err(e) => {
                 cases = Err(e);
@@ -153,9 +171,9 @@ async fn all_cases(args: &Args, services: &[Service]) -> Result<Vec<Value>, RunE
                         work: *work,
                         ttl: service.ttl,
                         warm: Duration::from_secs(1),
-                        length: Duration::from_secs(args.seconds),
+                        length: args.seconds.map_or(args.duration, Duration::from_secs),
                     };
-                    let clients = service.clients(*clients as usize)?;
+                    let clients = service.clients(*clients as usize, args.seed)?;
                     outcomes.push(drive(clients, plan).await);
                 }
             }
@@ -252,18 +270,29 @@ mod tests {
         args: Args,
     }
 
-    fn read(line: &str) -> Result<Vec<(String, Params)>, String> {
-        systems(&Line::parse_from(["bench"].into_iter().chain(line.split(' '))).args)
+    /// The number of servers of each system.
+    fn read(line: &str) -> Result<Vec<usize>, String> {
+        let systems =
+            systems(&Line::parse_from(["bench"].into_iter().chain(line.split(' '))).args)?;
+        let site = host::Site::planned(HostKind::Local);
+        Ok(systems
+            .iter()
+            .map(|(_, system)| system.nodes(&site).len())
+            .collect())
     }
 
     #[test]
     fn a_parameter_goes_to_its_system() {
-        let both = read("raftlock etcd --param raftlock.nodes=3 --param etcd.heartbeat_ms=50");
-        let both = both.unwrap();
-        assert_eq!(both[0].1["nodes"], 3);
-        assert_eq!(both[1].1["heartbeat_ms"], 50);
+        assert_eq!(
+            read("raftlock etcd --param raftlock.nodes=5").unwrap(),
+            [5, 3]
+        );
+        assert_eq!(
+            read("--system raftlock,etcd --param nodes=5").unwrap(),
+            [5, 5]
+        );
         for (line, said) in [
-            ("raftlock --param nodes=3", "system.name=value"),
+            ("raftlock --image i", "an image has no effect"),
             (
                 "raftlock --param etcd.nodes=3",
                 "etcd is not among the systems",

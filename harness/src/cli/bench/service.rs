@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_systems::host::{Host, HostError, HostKind, HostOptions};
-use fencepost_systems::system::{self, Params, System};
+use fencepost_systems::system::System;
 use fencepost_testbed::{RunError, Testbed};
 use fencepost_workloads::locks;
 use fencepost_workloads::locks::client::{BoxedLock, LockContext, Signals};
+
+use crate::cli::arguments::ServiceArgs;
 
 /// The timeout for a client's call.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,18 +31,19 @@ impl Service {
     /// Starts the servers with their logs under `dir`, and waits until they respond.
     ///
     /// # Errors
-    /// If the name or a parameter is unknown, or the host or service fails to start.
+    /// If the host or service fails to start.
     pub(crate) async fn start(
         name: &str,
-        params: Params,
-        on: HostKind,
+        system: Box<dyn System>,
+        args: &ServiceArgs,
         dir: &Path,
     ) -> Result<Self, RunError> {
-        let system = system::open(name, params)?;
+        let on = args.on().unwrap_or(HostKind::Local);
         std::fs::create_dir_all(dir.join("logs")).map_err(HostError::io(dir.display()))?;
         let options = HostOptions {
             run_id: fencepost_testbed::new_run_id(),
             run_dir: dir.to_owned(),
+            image: args.image.clone(),
             ..HostOptions::default()
         };
         let mut testbed = Testbed::open(on, options).await?;
@@ -64,14 +67,14 @@ impl Service {
     ///
     /// # Errors
     /// If the lock client rejects its parameters.
-    pub(crate) fn clients(&self, count: usize) -> Result<Vec<BoxedLock>, RunError> {
+    pub(crate) fn clients(&self, count: usize, seed: u64) -> Result<Vec<BoxedLock>, RunError> {
         let system = self.system.client(self.host.site());
         let client = |number: usize| {
             let context = LockContext {
                 system: system.clone(),
                 worker: 0,
                 client: number as u32,
-                seed: 1,
+                seed,
                 timeout: TIMEOUT,
                 signals: Signals::new(|_| ()),
                 mistake: None,

@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use fencepost_checker::exit;
 use fencepost_secrets::out::raw;
 use fencepost_suite::known::KnownFindings;
-use fencepost_systems::scenario::absolute_time;
 
 use self::file::Gate;
 pub(super) use self::file::param;
 use super::process::{Exit, OrFail, block_on};
 use super::{packages, show, test};
 use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise};
+use crate::cli::arguments;
 
 /// Run a gate file of tests and scenarios, with one result for CI
 ///
@@ -58,13 +58,13 @@ pub(crate) struct Args {
     #[arg(long = "worker", value_name = "CMD")]
     workers: Vec<String>,
     /// How many runs execute at once, instead of the file's `jobs`
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = arguments::jobs)]
     jobs: Option<NonZeroUsize>,
     /// Execute only one part of the runs: 2/5 is the second of five
     #[arg(long, value_name = "K/N", value_parser = shard)]
     shard: Option<(usize, usize)>,
     /// Start no run after this time, such as 10m, instead of the file's `budget`
-    #[arg(long, value_name = "TIME", value_parser = absolute_time)]
+    #[arg(long, value_name = "TIME", value_parser = arguments::time)]
     budget: Option<Duration>,
     /// Fail if latency, recovery, throughput or loss is significantly worse than in this ci.json,
     /// and by more than 10%; if repeated, it must be worse than in every file
@@ -116,14 +116,7 @@ pub(crate) fn main(args: &Args) -> Exit {
     let before = baselines(&args.baselines, &planned).or_fail(exit::USAGE)?;
     let test_options = known_options(args, &gate).or_fail(exit::USAGE)?;
     if args.plan {
-        for run in &planned {
-            println!(
-                "{}: fencepost {}",
-                run.run,
-                fencepost_systems::quoting::shell(&run.command())
-            );
-        }
-        return Ok(ExitCode::SUCCESS);
+        return Ok(arguments::print_runs(&planned, false));
     }
     gate.build
         .as_deref()

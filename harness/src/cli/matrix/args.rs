@@ -4,8 +4,9 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use fencepost_systems::scenario::absolute_time;
 use fencepost_systems::system::{Params, Which};
+
+use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 
 /// Run several services under several faults, and print a table
 ///
@@ -40,17 +41,18 @@ pub(crate) struct Args {
     #[arg(long, hide = true, conflicts_with_all = ["faults", "scenarios", "seeds", "go_on", "explore"])]
     pub review: bool,
     /// A TOML file of the review's candidates, each with its own name, parameters and worker
-    #[arg(long, hide = true, value_name = "FILE", requires = "review", conflicts_with_all = ["systems", "worker", "params"])]
+    #[arg(long, hide = true, value_name = "FILE", requires = "review", conflicts_with_all = ["systems", "worker", "command", "env", "params", "image"])]
     pub candidates: Option<PathBuf>,
     /// Lock cycles per second, instead of each scenario's rate
     #[arg(long, value_name = "N")]
     pub rate: Option<f64>,
     /// How long the load of each run lasts, such as 30s, instead of the scenario's duration
-    #[arg(long, conflicts_with = "review")]
+    #[arg(long, conflicts_with = "review", value_parser = arguments::span)]
     pub duration: Option<fencepost_nemesis::schedule::Span>,
-    /// Where the servers run [default: local, or docker for an image or a Compose file]
-    #[arg(long, value_name = "HOST", value_parser = ["local", "docker", "swarm"])]
-    pub on: Option<String>,
+    #[command(flatten)]
+    pub service: ServiceArgs,
+    #[command(flatten)]
+    pub worker: WorkerArgs,
     /// The first seed
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
@@ -58,21 +60,15 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub seeds: u64,
     /// Repeat the matrix with new seeds until this time has passed, such as 10m
-    #[arg(long = "budget", alias = "for", value_name = "TIME", value_parser = absolute_time)]
+    #[arg(long = "budget", alias = "for", value_name = "TIME", value_parser = arguments::time)]
     pub go_on: Option<Duration>,
     /// After the first round, aim faults at the lock states that have been hit least often, and
     /// report which states were hit
     #[arg(long, requires = "go_on")]
     pub explore: bool,
-    /// Your worker's command line (see `fencepost explain worker-protocol`)
-    #[arg(long, value_name = "CMD", requires = "systems")]
-    pub worker: Option<String>,
     /// How many runs execute at once; concurrent runs affect each other's latencies
-    #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN)]
+    #[arg(long, value_name = "N", default_value_t = NonZeroUsize::MIN, value_parser = arguments::jobs)]
     pub jobs: NonZeroUsize,
-    /// A parameter of the system or its client; may be repeated
-    #[arg(long = "param", value_name = "NAME=VALUE")]
-    pub params: Vec<String>,
     /// The folder for the runs, matrix.json, matrix.html, junit.xml and summary.md [default:
     /// runs/matrix, after moving earlier results aside]
     #[arg(long, value_name = "DIR")]
@@ -92,7 +88,7 @@ impl Args {
         } else {
             "local"
         };
-        self.on.as_deref().unwrap_or(usual).into()
+        self.service.on().map_or(usual, |host| host.name()).into()
     }
 }
 

@@ -89,9 +89,11 @@ fn read(args: &Args) -> Result<Vec<Candidate>, String> {
             file.candidates
         }
         None => {
+            let worker = args.worker.line()?;
             let of_system = |system: &String| Candidate {
                 system: system.clone(),
-                worker: args.worker.clone(),
+                worker: worker.clone(),
+                image: args.service.image.clone(),
                 ..Candidate::default()
             };
             args.systems.iter().map(of_system).collect()
@@ -114,7 +116,7 @@ fn read(args: &Args) -> Result<Vec<Candidate>, String> {
 
 impl Candidate {
     fn runs(&self, args: &Args) -> Result<Vec<Planned>, String> {
-        let mut params = args.params.clone();
+        let mut params = args.service.params.clone();
         params.extend(self.params.iter().map(param));
         let system = self.open(&mut params)?;
         let shape = Shape::of(&*system);

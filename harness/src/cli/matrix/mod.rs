@@ -16,15 +16,22 @@ use fencepost_secrets::out::raw;
 pub(crate) use self::args::{Args, as_review};
 use super::explored::{Explored, instead};
 use super::process::{Exit, OrFail, block_on};
-use super::show;
+use super::{arguments, show};
 use crate::batch::{Pool, Results, Row, carry_out, output_folder};
 
 pub(crate) fn main(args: &Args) -> Exit {
     const FILE: &str = "matrix.json";
+    if args.systems.is_empty() && (args.worker.is_given() || args.service.image.is_some()) {
+        return Err("a worker or an image is made for certain services; name them in --systems")
+            .or_fail(exit::USAGE);
+    }
     if args.review {
         return review::main(args);
     }
     let planned = plan::round(args, 0).or_fail(exit::USAGE)?;
+    if args.service.plan {
+        return Ok(arguments::print_runs(&planned, args.json));
+    }
     let dir = output_folder(args.out.as_deref(), "runs/matrix", FILE).or_fail(exit::USAGE)?;
     let mut results = Results::create(dir, FILE, "matrix", planned).or_fail(exit::USAGE)?;
     let left_out = plan::left_out(args);

@@ -41,6 +41,7 @@ pub(crate) fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
         scenarios(args)?
     };
     let first = args.seed.wrapping_add(round.wrapping_mul(args.seeds));
+    let worker = args.worker.line()?;
     let mut all = Vec::new();
     for cell in cells {
         let mut s = batch::scenario_of(&cell.found_by)?;
@@ -52,13 +53,16 @@ pub(crate) fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
         all.extend((0..args.seeds).map(|n| Planned {
             system: cell.system.clone(),
             fault: cell.fault.clone(),
-            worker: args.worker.clone(),
+            worker: worker.clone(),
             host: Some(host.clone()),
-            params: args.params.clone(),
             rate: args.rate,
             seed: first.wrapping_add(n),
-            ..planned.clone()
+            ..args.service.apply(planned.clone())
         }));
+    }
+    if args.service.plan || args.service.image.is_some() {
+        all.iter()
+            .try_for_each(|run| crate::cli::run::check(&run.command()))?;
     }
     Ok(named(all))
 }
@@ -76,7 +80,7 @@ fn columns(args: &Args) -> Result<Vec<Cell>, String> {
         none if none.is_empty() => lock_services(args),
         some => some,
     };
-    let params = parameters(&args.params)?;
+    let params = parameters(&args.service.params)?;
     let wanted = |w: &str| args.faults.is_empty() || args.faults.iter().any(|f| f == w);
     let mut rows = Vec::new();
     for system in &systems {
@@ -173,10 +177,7 @@ pub(super) fn left_out(args: &Args) -> Vec<&'static str> {
     if !args.systems.is_empty() || !args.scenarios.is_empty() {
         return Vec::new();
     }
-    let is_local = args
-        .on
-        .as_deref()
-        .is_none_or(|on| on == HostKind::Local.name());
+    let is_local = args.service.on().is_none_or(|on| on == HostKind::Local);
     system::defined_in_files()
         .filter(|name| !is_local || !packages::missing_for_system(name).is_empty())
         .collect()

@@ -19,7 +19,7 @@ use super::args::Args;
 use super::candidates;
 use crate::batch::{Planned, Pool, Results, Row, carry_out, output_folder, table};
 use crate::cli::process::{Exit, OrFail, block_on};
-use crate::cli::show;
+use crate::cli::{arguments, show};
 
 /// How many times the review runs a case whose result depends on timing (a race).
 const TRIES: u64 = 5;
@@ -29,6 +29,9 @@ const LIGHT_JOBS: usize = 5;
 /// Runs the review. An unsafe lock is a valid result, so it does not affect the exit code.
 pub(super) fn main(args: &Args) -> Exit {
     let planned = candidates::plan(args).or_fail(exit::USAGE)?;
+    if args.service.plan {
+        return Ok(arguments::print_runs(&planned, args.json));
+    }
     let dir =
         output_folder(args.out.as_deref(), "runs/review", REVIEW_FILE).or_fail(exit::USAGE)?;
     let mut results = Results::create(dir, REVIEW_FILE, "review", planned).or_fail(exit::USAGE)?;

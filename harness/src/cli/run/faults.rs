@@ -20,10 +20,6 @@ pub(super) fn scenario(
     has_own_worker: bool,
     seed: u64,
 ) -> Result<Scenario, RunError> {
-    if fencepost_systems::scenario::longest(&s.load.duration, s.ttl()).is_zero() {
-        let why = "--duration must be longer than zero, such as 60s";
-        return Err(RunError::Wrong(why.into()));
-    }
     // A system that starts one server by default gets the cluster of its server test.
     let mut suggested = s.system.open(s.params.clone())?.server_test_params();
     if let Some((name, count)) = suggested.remove_entry("nodes") {
