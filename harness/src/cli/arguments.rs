@@ -7,6 +7,7 @@ use std::time::Duration;
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::row::Planned;
 use fencepost_secrets::out::raw;
+use fencepost_secrets::passwords;
 use fencepost_systems::host::{HostKind, Running};
 use fencepost_systems::quoting::shell;
 use fencepost_systems::scenario::{absolute_time, longest};
@@ -101,8 +102,18 @@ impl ServiceArgs {
         }
     }
 
-    /// The line of a plan that says which servers would be used.
-    pub(super) fn describe(&self, system: Option<&dyn System>) -> String {
+    /// The lines of a plan that name the servers, the parameters and the user's `worker`.
+    pub(super) fn describe(&self, system: Option<&dyn System>, worker: &[String]) -> Vec<String> {
+        let mut lines = vec![self.describe_servers(system)];
+        for (label, words) in [("Parameters", &self.params[..]), ("Worker", worker)] {
+            if !words.is_empty() {
+                lines.push(format!("{label}: {}", shell(&passwords::mask_words(words))));
+            }
+        }
+        lines
+    }
+
+    fn describe_servers(&self, system: Option<&dyn System>) -> String {
         let started = system.and_then(|system| {
             system::provenance(system, self.host(system), self.image.as_deref())
         });
@@ -182,7 +193,7 @@ pub(super) fn span(text: &str) -> Result<Span, String> {
 
 pub(super) fn print_plan(lines: &[String], json: bool) -> ExitCode {
     if json {
-        let lines = fencepost_secrets::passwords::masked(lines.to_vec());
+        let lines = passwords::masked(lines.to_vec());
         raw(serde_json::json!({ "plan": lines }));
     } else {
         println!("{}", lines.join("\n"));

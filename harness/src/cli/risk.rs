@@ -76,9 +76,11 @@ pub(crate) struct Args {
 pub(crate) fn main(args: &Args) -> Exit {
     if args.service.plan {
         let scratch = tempfile::tempdir().or_fail(exit::HARNESS)?;
-        let runs = planned(args, scratch.path()).or_fail(exit::USAGE)?;
-        let names = Vec::from_iter(runs.into_iter().map(|planned| planned.run));
-        return Ok(arguments::print_plan(&names, false));
+        let mut runs = planned(args, scratch.path()).or_fail(exit::USAGE)?;
+        for run in &mut runs {
+            run.found_by = format!("{}/{}.toml", args.out.display(), run.fault);
+        }
+        return Ok(arguments::print_runs(&runs, false));
     }
     let mut results = open(args).or_fail(exit::USAGE)?;
     let pool = Pool::retrying_once(args.jobs.get());

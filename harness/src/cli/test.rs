@@ -112,7 +112,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Err(e) => return fail(exit::USAGE, e),
     };
     if args.service.plan {
-        return print_plan(args, system.as_deref());
+        return print_plan(args, system.as_deref(), &options.worker);
     }
     let known = options.known.clone();
     let finish = |(dir, results): (PathBuf, Results)| {
@@ -169,15 +169,12 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
 }
 
-fn print_plan(args: &Args, system: Option<&dyn System>) -> ExitCode {
-    let target = if args.servers {
-        "servers"
-    } else {
-        "client's requests"
-    };
-    let cases =
-        format!("Cases: faults on the {target}; --list-cases starts the servers to name them");
-    arguments::print_plan(&[args.service.describe(system), cases], args.json)
+fn print_plan(args: &Args, system: Option<&dyn System>, worker: &[String]) -> ExitCode {
+    let mut lines = args.service.describe(system, worker);
+    lines.push(
+        "Cases: they depend on the lock, so --list-cases starts it to name and check them".into(),
+    );
+    arguments::print_plan(&lines, args.json)
 }
 
 fn list_cases(results: &Results, json: bool) -> ExitCode {

@@ -59,8 +59,9 @@ pub(crate) struct Args {
 pub(crate) fn main(args: &Args) -> Exit {
     let system = opened(args).or_fail(exit::USAGE)?;
     if args.service.plan {
+        let worker = args.worker.words().or_fail(exit::USAGE)?;
         return Ok(arguments::print_plan(
-            &[args.service.describe(system.as_deref())],
+            &args.service.describe(system.as_deref(), &worker),
             args.json,
         ));
     }

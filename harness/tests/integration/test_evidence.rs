@@ -238,6 +238,7 @@ fn a_leak_needs_only_ordinary_use() {
     require(&["python3", "redis-server"]);
     let out = test("--system redis --case many-calls", "leaks-slot");
     assert_prints(&out, 1, "Trigger: ordinary use.");
+    assert_prints(&out, 1, "look for a leak");
 }
 
 #[test]

@@ -66,7 +66,7 @@ pub(crate) fn main(args: &Args) -> Exit {
     if args.service.plan {
         let lines = systems
             .iter()
-            .map(|(_, system)| args.service.describe(Some(&**system)));
+            .flat_map(|(_, system)| args.service.describe(Some(&**system), &[]));
         return Ok(arguments::print_plan(&Vec::from_iter(lines), args.json));
     }
     if args.service.on() != Some(HostKind::Docker) {
@@ -111,6 +111,11 @@ fn systems(args: &Args) -> Result<Systems, String> {
     for name in &names {
         if systems.iter().any(|(other, _)| other == name) {
             return Err(format!("{name} is named twice"));
+        }
+        if fencepost_systems::refusal::is_path(name) {
+            return Err(format!(
+                "bench measures only built-in systems; measure {name} with `fencepost run --faults none`"
+            ));
         }
         let mut params = Params::new();
         for said in &args.service.params {

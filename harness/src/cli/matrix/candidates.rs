@@ -143,7 +143,10 @@ impl Candidate {
                 ..batch::planned(&scenario, LOAD, args.seed)
             },
             planned_test(test::NAME, holder_ttl, holder_cases())?,
-            planned_test(Planned::SERVER_TEST, ttl, server_cases(role))?,
+            Planned {
+                seed: args.seed,
+                ..planned_test(Planned::SERVER_TEST, ttl, server_cases(role))?
+            },
         ];
         for run in &mut runs {
             run.host = Some(

@@ -79,7 +79,7 @@ async fn run_all(args: &Args, results: &mut Results) -> Result<bool, String> {
     for nth in 1..TRIES {
         light.extend((1..).zip(&overview.races).map(|(race, planned)| Planned {
             run: format!("{}-race-{race}-try-{}", planned.run, nth + 1),
-            seed: planned.seed + nth,
+            seed: planned.seed.wrapping_add(nth),
             ..planned.clone()
         }));
     }

@@ -8,7 +8,9 @@ use std::path::Path;
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, VerdictFile};
 use fencepost_history::{EventType, F, Mode, Reader, RunFile};
-use fencepost_reports::suite::{CaseResult, Failure, LineKind, TraceLine, Trigger, read_trace};
+use fencepost_reports::suite::{
+    CaseResult, Failure, LineKind, MANY_CALLS, TraceLine, Trigger, read_trace,
+};
 
 use super::past::Past;
 use super::precautions::Precautions;
@@ -127,7 +129,7 @@ pub(super) fn diagnose(
     let method = operation.map_or(&*case.method, |operation| operation.method());
     let mut failure = Failure::new(check, method, result.reason.clone(), time);
     failure.symptom = details.symptom;
-    failure.since = past.start_of_round(&details.grants).filter(|_| is_race);
+    focus_on_last_round(&mut failure, &case.id, &past, &details.grants);
     classify(&mut failure, run, &past, &details.grants);
     refine(&mut failure, dir, verdict, result, &past);
     let fault = past.likeliest_fault(grant);
@@ -176,6 +178,20 @@ fn blamed_role(result: &CheckResult, past: &Past, is_race: bool) -> Option<Role>
         // No live holder outlasts its lease in a race, so a stale release follows a double grant.
         Role::StaleRelease if is_race => None,
         role => Some(role),
+    }
+}
+
+/// Leaves the rounds that passed out of the trace of a case that repeats its calls.
+fn focus_on_last_round(failure: &mut Failure, case: &str, past: &Past, grants: &[GrantRecord]) {
+    const CALLS_OF_TWO_ROUNDS: usize = 6;
+    let calls = past.calls_of_a().count();
+    let may_be_leak = case == MANY_CALLS && calls > CALLS_OF_TWO_ROUNDS;
+    if may_be_leak {
+        failure.explanation +=
+            &format!("; this came only after {calls} calls by A, so look for a leak");
+    }
+    if may_be_leak || plan::is_race(case) {
+        failure.since = past.start_of_round(grants);
     }
 }
 

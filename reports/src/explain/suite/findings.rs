@@ -100,14 +100,23 @@ impl<'a> Finding<'a> {
         ))
     }
 
+    /// The case of many ordinary calls, if it is part of this finding. The processes of the other
+    /// cases had made such calls too, so their faults are no triggers.
+    fn leak(&self) -> Option<&'a CaseResult> {
+        self.others
+            .iter()
+            .copied()
+            .chain([self.case])
+            .find(|case| case.id == MANY_CALLS)
+    }
+
     /// The conditions that trigger the bug, with the most serious first.
     pub(crate) fn triggers(&self) -> Option<String> {
         if let Some(fault) = &self.failure.fault {
             return Some(servers::trigger(fault, self.failure));
         }
         let cases = self.others.iter().chain([&self.case]);
-        // The processes of the other cases had made many ordinary calls too.
-        if let Some(leak) = cases.clone().find(|case| case.id == MANY_CALLS) {
+        if let Some(leak) = self.leak() {
             return Some(format!("{}.", phrase(leak.failure.as_ref()?.trigger?)));
         }
         let triggers: BTreeSet<Trigger> =
@@ -123,6 +132,9 @@ impl<'a> Finding<'a> {
     /// case may show another bug with the same symptom. Each other symptom is added too.
     pub(crate) fn variants(&self) -> Vec<(String, Finding<'a>)> {
         let mut shown = BTreeSet::from_iter(self.failure.trigger);
+        if self.leak().is_some() {
+            shown.extend(Trigger::ALL);
+        }
         let (mut variants, mut symptoms) =
             (Vec::new(), BTreeSet::from([self.failure.key().symptom]));
         for other in self.others.iter().copied().filter_map(Finding::of) {
@@ -133,7 +145,7 @@ impl<'a> Finding<'a> {
             } else if symptoms.insert(other.failure.key().symptom) {
                 variants.push((
                     format!(
-                        "{} That came with it, in {}:",
+                        "{} That probably has the same cause, and occurred in {}:",
                         other.headline(),
                         other.case.id
                     ),

@@ -1,6 +1,6 @@
 //! Groups the cases of `fencepost test` that show the same bug into one finding.
 
-use crate::read::suite::{ALL_FAULTS, CaseResult, CaseStatus, Results};
+use crate::read::suite::{ALL_FAULTS, CaseResult, CaseStatus, MANY_CALLS, Results};
 
 impl Results {
     /// The failed cases of each finding, known or not. The simplest case and finding come first.
@@ -11,10 +11,19 @@ impl Results {
         failed.sort_by_key(|case| case.id == ALL_FAULTS);
         let single = failed.into_iter().map(|case| vec![case]).collect();
         let by_symptom = merge(single, |earlier, new| earlier[0].explains(new));
-        merge(by_symptom, |earlier, new| {
-            earlier.iter().any(|case| case.shares_damage_with(new))
-        })
+        let is_related = |earlier: &[&CaseResult], new: &CaseResult| {
+            earlier.iter().any(|case| {
+                case.shares_damage_with(new) || is_leak_of(case, new) || is_leak_of(new, case)
+            })
+        };
+        // A late case can link two earlier groups, which the second pass then joins.
+        merge(merge(by_symptom, is_related), is_related)
     }
+}
+
+/// A leak can fail any case, including those that rank before the case that looks for it.
+fn is_leak_of(leak: &CaseResult, other: &CaseResult) -> bool {
+    leak.id == MANY_CALLS && leak.explains(other)
 }
 
 /// Adds each group to the first earlier one to which any of its cases `belongs`.
@@ -33,4 +42,36 @@ fn merge(
         }
     }
     merged
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_checker::checks;
+
+    use super::*;
+    use crate::read::suite::Failure;
+
+    /// The number of findings of stuck locks, each with its case, its operation and its
+    /// fingerprint.
+    fn count(failures: &[(&str, &str, Option<&str>)]) -> usize {
+        let mut results = Results::default();
+        for (id, method, fingerprint) in failures {
+            let mut case = CaseResult::new(id, String::new(), method);
+            let failure = Failure::new(checks::FREED_IN_TIME, method, String::new(), 0);
+            case.failure.insert(failure).fingerprint = fingerprint.map(Into::into);
+            case.status = CaseStatus::Failed;
+            results.cases.push(case);
+        }
+        results.findings().len()
+    }
+
+    #[test]
+    fn a_leak_or_a_fingerprint_joins_the_failures_of_different_operations() {
+        let (one, other) = (("one", "renew", None), ("other", "release", None));
+        assert_eq!(count(&[one, other]), 2);
+        assert_eq!(count(&[one, other, (MANY_CALLS, "acquire", None)]), 1);
+        let lasting = ("one", "renew", Some("lasts"));
+        assert_eq!(count(&[lasting, ("other", "acquire", Some("lasts"))]), 1);
+        assert_eq!(count(&[lasting, ("other", "acquire", Some("ends"))]), 2);
+    }
 }

@@ -189,7 +189,7 @@ impl CaseResult {
     }
 
     /// Whether two client cases point to one cause, whichever operation met it: they have the same
-    /// fix, or the same symptom and either the same line or the fingerprint of one crash or hang.
+    /// fix, or the same symptom and fingerprint, and nothing tells them apart.
     fn has_cause_of(&self, other: &CaseResult) -> bool {
         let (Some(own), Some(others)) = (&self.failure, &other.failure) else {
             return false;
@@ -197,12 +197,16 @@ impl CaseResult {
         if let Some((own_fix, other_fix)) = self.fix.as_ref().zip(other.fix.as_ref()) {
             return own_fix == other_fix;
         }
-        let names_cause = own.fingerprint.is_some() && (own.is_crash() || own.hang.is_some());
+        if own.key().symptom != others.key().symptom || own.fingerprint != others.fingerprint {
+            return false;
+        }
         let line = |case: &CaseResult| case.location()?.frames.first().cloned();
-        let has_same_line = line(self).is_some() && line(self) == line(other);
-        own.key().symptom == others.key().symptom
-            && own.fingerprint == others.fingerprint
-            && (names_cause || has_same_line)
+        let has_fingerprint = own.fingerprint.is_some();
+        match line(self).zip(line(other)) {
+            _ if has_fingerprint && (own.is_crash() || own.hang.is_some()) => true,
+            Some((own_line, other_line)) => own_line == other_line,
+            None => has_fingerprint && self.fix == other.fix,
+        }
     }
 
     /// The fingerprint of its failure, if that is a crash.

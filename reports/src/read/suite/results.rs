@@ -124,6 +124,7 @@ pub struct Recorded {
 #[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Results {
+    /// The version of this format, which is 1.
     pub format: u32,
     /// The command that repeats the test.
     pub command: Vec<String>,
