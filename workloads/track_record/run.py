@@ -30,6 +30,7 @@ class Client:
     name: str
     bug: str = ""
     fix: str = ""
+    other_fix: str = ""
     report: str = ""
     file: str = ""
     argument: str = ""
@@ -87,7 +88,7 @@ class Run:
         return printed_fixes(self.folder) if self.exit_code == FINDING else []
 
     def wrong_fixes(self) -> list[str]:
-        return [fix for fix in self.findings() if fix and fix != self.client.fix]
+        return [fix for fix in self.findings() if fix and fix not in (self.client.fix, self.client.other_fix)]
 
     def first_failure(self) -> str:
         return f"`{next(iter(failed_cases(self.folder)))}`" if self.exit_code == FINDING else ""

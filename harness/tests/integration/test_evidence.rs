@@ -252,3 +252,16 @@ fn a_wait_that_ignores_its_timeout_is_a_gap_and_not_a_missing_feature() {
     assert_prints(&out, 0, "with gaps");
     assert_prints(&out, 0, "A bug can cause that");
 }
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_waiter_that_oversleeps_is_not_told_that_it_left_an_entry() {
+    require(&["python3", "redis-server"]);
+    let out = test("--system redis --case long-wait", "sleeps-through-wait");
+    assert_prints(&out, 1, "long-wait");
+    assert!(
+        !unwrapped(&out).contains("left something"),
+        "{}",
+        told(&out)
+    );
+}

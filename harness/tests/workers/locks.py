@@ -253,6 +253,17 @@ class GivesUpAtError(Redis):
         return False
 
 
+class SleepsThroughWait(Redis):
+    promises: ClassVar = {"waits": True}
+    renew = Lock.renew
+
+    def acquire(self, ask):
+        held = super().acquire(ask)
+        if not held:
+            threading.Event().wait(ask.wait)
+        return held
+
+
 class IgnoresTimeout(Redis):
     def acquire(self, ask):
         while not (held := super().acquire(ask)):
@@ -574,6 +585,7 @@ OTHERS = {
     "bypasses-in-release": BypassesInRelease,
     "tries-once": TriesOnce,
     **dict.fromkeys(["waits", "spins", "refuses-after-a-lease", "raises-after-a-lease"], Waits),
+    "sleeps-through-wait": SleepsThroughWait,
     "ignores-timeout": IgnoresTimeout,
     "leaks-slot": LeaksSlot,
     "resends-after-timeout": ResendsAfterTimeout,

@@ -35,7 +35,8 @@ pub(super) struct Diagnosis {
     pub is_later_hold: bool,
     /// Whether the client under test sent no request between the affected grant and the failure.
     pub was_silent: bool,
-    /// Whether an acquire was refused while the affected grant was held.
+    /// Whether an acquire was refused while the affected grant was held, apart from the one that
+    /// shows the failure.
     pub follows_refusal: bool,
     /// Two holds of the lock had unequal leases, and the failure came after only the shorter one
     /// had ended.
@@ -142,7 +143,7 @@ pub(super) fn diagnose(
         role,
         is_later_hold: grant.is_some_and(|grant| past.is_later_hold(grant)),
         was_silent: grant.is_some_and(|grant| is_silent(dir, grant.granted.time..time)),
-        follows_refusal: grant.is_some_and(|grant| past.has_refusal_beside(grant, i64::MIN)),
+        follows_refusal: grant.is_some_and(|grant| past.has_refusal_beside(grant, i64::MIN..time)),
         was_cut_short,
         ends_in_late_grant: check.starts_with(checks::FREED_IN_TIME)
             && (past.call_ending_at(time)).is_some_and(|c| c.is(F::Acquire, EventType::Ok)),

@@ -2,6 +2,7 @@
 //! calls and faults. `diagnosis.rs` uses the answers to decide whether an acquire, a renewal or a
 //! release caused the failure.
 
+use std::ops::Range;
 use std::path::Path;
 
 use fencepost_checker::verdict::{GrantRecord, Symptom};
@@ -190,11 +191,11 @@ impl Past {
         })
     }
 
-    /// Whether an acquire was refused during the hold of `grant`, and ended after `since`. Such an
+    /// Whether an acquire was refused during the hold of `grant`, and ended in `period`. Such an
     /// attempt can leave an entry behind, or clean up the holder's.
-    pub(super) fn has_refusal_beside(&self, grant: &GrantRecord, since: i64) -> bool {
+    pub(super) fn has_refusal_beside(&self, grant: &GrantRecord, period: Range<i64>) -> bool {
         let mut calls = self.beside(grant);
-        calls.any(|call| call.is(F::Acquire, EventType::Fail) && call.ended() > since)
+        calls.any(|call| call.is(F::Acquire, EventType::Fail) && period.contains(&call.ended()))
     }
 
     /// Whether a rival's acquire was in flight when `grant` was returned.
@@ -355,7 +356,7 @@ impl Past {
                 Operation::Release
             }
             _ if symptom == Symptom::Lost && has_moved_on => Operation::Renew,
-            _ if self.has_refusal_beside(grant, since) => Operation::Acquire,
+            _ if self.has_refusal_beside(grant, since..i64::MAX) => Operation::Acquire,
             // An acquire that ended in an error may have taken the lock just after the release.
             _ if symptom == Symptom::Leak && self.has_error_beside(grant) => Operation::Acquire,
             _ if symptom == Symptom::Lost && last_of_holder.is_none_or(|c| c.ended() != end) => {
