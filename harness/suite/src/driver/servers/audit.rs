@@ -333,6 +333,8 @@ impl SharedCase {
         let (served, expired) = tokio::join!(waiters, join_all(expiries));
         served.map_err(|_| Stop::Stuck("a waiter was not granted a released lock".into()))?;
         expired.into_iter().collect::<Result<(), Stop>>()?;
+        // An expiry under the last leader must not have freed a lock that is held.
+        self.audit_held().await;
         let text = format!("{} of those locks were granted again", dead.len());
         Ok(Proved(ProofKind::Response, text))
     }

@@ -7,6 +7,7 @@
 //! | `held` | A failover, a snapshot or a restart loses a grant. |
 //! | `released`, `fill` | A lock comes back, or a token goes back. |
 //! | `dead` | A lease never expires. |
+//! | `inherited` | Replicas disagree about an expiry, or about the handoffs that it causes. |
 //! | `awaited` | A waiter is forgotten, or two are granted the lock. |
 //! | `inflight` | A grant is acknowledged too early, or gets another request's response. |
 //! | `leaving` | A release reaches only some of the servers. |
@@ -67,6 +68,10 @@ impl SharedCase {
         let count = holders.len() * RENEWED as usize;
         for (nth, holder) in holders.iter().cycle().take(count).enumerate() {
             let offset = lease.mul_f64(nth as f64 / (3 * count) as f64);
+            if self.lock.facts.self_renewing && nth >= holders.len() {
+                self.spawn_load(self.clone().keep_in_first_lease(*holder, offset));
+                continue;
+            }
             // Some libraries cannot renew during a write, so half of their locks have none.
             let is_spared = self.cluster.foreign_worker && nth >= holders.len();
             let writes_slowly = self.lock.stops_before_write && !is_spared;
@@ -77,7 +82,7 @@ impl SharedCase {
                 self.spawn_load(self.clone().renew_late(offset));
             }
         }
-        if self.lock.facts.fifo && !self.lock.cannot_wait && clients > 2 * LATE {
+        if self.can_queue() {
             self.queue_waiters().await;
         }
         let age = if self.lock.renews {
@@ -120,10 +125,8 @@ impl SharedCase {
                 }
                 while self.remote.is_held(&held).await {
                     sleep(self.lock.lease / 3).await;
-                    let mut rivals = self.served_workers();
-                    rivals.retain(|rival| *rival != holder);
                     turn += 1;
-                    let rival = rivals.get(turn % rivals.len().max(1)).map_or(RIVAL, |r| *r);
+                    let rival = self.rival_of(holder, turn);
                     let is_due =
                         !self.locks.lock().has_few_tries || turn.is_multiple_of(TRY_INTERVAL);
                     if self.remote.is_lost_early(&held).await {
@@ -137,6 +140,35 @@ impl SharedCase {
                 self.remote.release(&held).await;
             }
             sleep(self.lock.lease / 2).await;
+        }
+    }
+
+    fn rival_of(&self, holder: usize, turn: usize) -> usize {
+        let mut rivals = self.served_workers();
+        rivals.retain(|rival| *rival != holder);
+        rivals.get(turn % rivals.len().max(1)).map_or(RIVAL, |r| *r)
+    }
+
+    /// Holds one lock after another for less than a lease, while rivals try it. If a library renews
+    /// by itself, the history proves only the first lease of a grant.
+    async fn keep_in_first_lease(self: Arc<Self>, holder: usize, offset: Duration) {
+        const TRIES: usize = 4;
+        sleep(offset).await;
+        loop {
+            self.until_noisy().await;
+            let is_wanted = !self.locks.lock().has_few_tries;
+            if is_wanted
+                && let Some(held) = self.take(holder, "brief", Lease::Ordinary).await.held()
+            {
+                for turn in 0..TRIES {
+                    sleep(self.lock.lease / 6).await;
+                    if self.remote.is_held(&held).await {
+                        self.probe(self.rival_of(holder, turn), &held).await;
+                    }
+                }
+                self.remote.release(&held).await;
+            }
+            sleep(self.lock.lease / 10).await;
         }
     }
 
@@ -205,6 +237,35 @@ impl SharedCase {
     pub(super) async fn until_noisy(&self) {
         while self.locks.lock().is_quiet {
             sleep(self.lock.lease / 10).await;
+        }
+    }
+
+    fn can_queue(&self) -> bool {
+        self.lock.facts.fifo && !self.lock.cannot_wait && self.roles.clients > 2 * LATE
+    }
+
+    /// Has the doomed holder of `first` take further locks. A client waits for each, and keeps it
+    /// for the audit.
+    async fn queue_heirs(self: &Arc<Self>, first: &Held) {
+        const HEIRS: usize = 3;
+        for _ in 0..HEIRS {
+            let (shared, key) = (self.clone(), self.new_key("inherited"));
+            if self
+                .take_beside(Some(first), first.actor.worker(), &key)
+                .await
+                .is_none()
+            {
+                return;
+            }
+            self.spawn(async move {
+                let ttl = shared.roles.ttl(KEEPER, Lease::Long);
+                let choose = move |driver: &Driver, key: &str| driver.free_client(KEEPER, key, ttl);
+                let attempt = shared
+                    .remote
+                    .acquire(choose, &key, shared.longest_wait())
+                    .await;
+                shared.locks.lock().held.extend(attempt.held());
+            });
         }
     }
 
@@ -301,10 +362,14 @@ impl SharedCase {
     }
 
     /// Has `worker` take a lock before it is killed. Others take locks to release at a later fault.
-    pub(super) async fn take_doomed_locks(&self, worker: usize) {
+    pub(super) async fn take_doomed_locks(self: &Arc<Self>, worker: usize) {
         let take = async {
             if let Some(held) = self.take(worker, "dead", Lease::Ordinary).await.held() {
-                self.locks.lock().abandoned.push(held.key);
+                self.locks.lock().abandoned.push(held.key.clone());
+                if worker == self.roles.doomed(0) && self.can_queue() && !self.locks.lock().is_quiet
+                {
+                    self.queue_heirs(&held).await;
+                }
             }
         };
         let mut others = self.served_workers();

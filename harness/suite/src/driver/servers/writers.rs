@@ -146,7 +146,7 @@ impl SharedCase {
     }
 
     /// Has the client that holds `other` take a lock, or else a free client.
-    async fn take_beside(
+    pub(super) async fn take_beside(
         &self,
         other: Option<&Held>,
         worker: usize,
