@@ -84,7 +84,7 @@ fn keys_that_do_not_apply_are_refused_before_anything_runs() {
         ("seed = 2", "`seed` applies only to"),
         ("ttl = '2s'", "`ttl` applies only to `test`"),
         ("ttl = 'soon'", "`ttl` must be a duration"),
-        ("on = 'swarm'", "invalid value 'swarm'"),
+        ("on = 'swarm'", "cannot use a swarm"),
         ("systems = ['redsi']", "unknown system"),
         ("systems = ['none']", "no built-in client"),
         ("workers = ['']", "a worker is empty"),
