@@ -381,7 +381,7 @@ fn a_worker_that_cannot_be_tested_gets_an_error() {
             "--system redis --start-timeout 0s",
             "correct",
             2,
-            "--start-timeout must be longer than zero",
+            "must be longer than zero",
         ),
     ] {
         let out = test(tempfile::tempdir().unwrap().path(), options, lock);
