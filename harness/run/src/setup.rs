@@ -141,6 +141,7 @@ impl Setup {
             .testbed
             .insert(Testbed::open(s.host, host_options).await?);
         testbed.start_servers(&*self.system).await?;
+        fencepost_testbed::disks::persist_first_start(&testbed.nodes)?;
         let (host, service) = (testbed.host.clone(), &mut testbed.service);
         self.file.machines = host.machines().await?;
         // The run cannot monitor remote servers for exits.

@@ -6,6 +6,7 @@
 
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
+pub mod disks;
 pub mod env;
 mod error;
 pub mod network;

@@ -9,6 +9,7 @@ use fencepost_history::body::Phase;
 use fencepost_nemesis::Nemesis;
 use fencepost_reports::suite::TraceLine;
 use fencepost_systems::images::fnv;
+use fencepost_testbed::disks::persist_first_start;
 use fencepost_testbed::record::events;
 use fencepost_workloads::protocol::Answer;
 use futures_util::future::join_all;
@@ -50,6 +51,12 @@ impl ServerCase {
         dir: &Path,
     ) -> Result<ServerCase, String> {
         let env = cluster.env.clone().ok_or("the lock has no servers")?;
+        // Crash points also cover a new cluster, and leave it to the seed what that loses.
+        let is_crash_point =
+            |action: &ServerAction| matches!(action, ServerAction::Step(ServerStep::At(..)));
+        if !actions.iter().any(is_crash_point) {
+            persist_first_start(&env.nodes).map_err(|e| e.to_string())?;
+        }
         let doomed = actions
             .iter()
             .filter(|a| matches!(a, ServerAction::KillHolder(_)));
