@@ -144,12 +144,22 @@ async fn drive(
 
 fn scheduler(options: &Options, setup: &Setup) -> Result<Scheduler, RunError> {
     let s = &options.scenario;
-    let Some(path) = &options.replay else {
-        return Scheduler::new(setup.possible(&s.faults)?, options.seed, s.ttl())
-            .map_err(|e| RunError::Wrong(e.to_string()));
+    match &options.replay {
+        Some(path) => read_schedule(path),
+        None => Scheduler::new(setup.possible(&s.faults)?, options.seed, s.ttl())
+            .map_err(|e| RunError::Wrong(e.to_string())),
+    }
+}
+
+/// Reads the file of `--replay`.
+fn read_schedule(path: &std::path::Path) -> Result<Scheduler, RunError> {
+    let unfit = |e: &dyn std::fmt::Display| {
+        RunError::Wrong(format!(
+            "{}: {e}; --replay needs the schedule.jsonl of a run",
+            path.display()
+        ))
     };
-    let text = std::fs::read_to_string(path).map_err(RunError::io(path.display().to_string()))?;
-    let unfit = |e: &dyn std::fmt::Display| RunError::Wrong(format!("{}: {e}", path.display()));
+    let text = std::fs::read_to_string(path).map_err(|e| unfit(&e))?;
     let lines = read_lines(&text).map_err(|e| unfit(&e))?;
     Scheduler::replay(&lines).map_err(|e| unfit(&e))
 }

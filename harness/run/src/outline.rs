@@ -94,13 +94,16 @@ pub fn outline(options: &Options) -> Result<Outline, RunError> {
     if stores::find(&s.store.kind).is_ok_and(|store| store.home == Home::Witness) {
         outline.add("start", "the store: fencepost witness");
     }
+    if !s.store.fenced {
+        outline.add("note", "the store ignores fencing tokens");
+    }
     for command in commands(&s.system) {
         outline.add("run", &command);
     }
     for line in plan_text::load(s) {
         outline.add("load", &line);
     }
-    for line in plan_text::faults(s) {
+    for line in faults(options)? {
         outline.add("break", &line);
     }
     for note in &s.untested {
@@ -108,6 +111,14 @@ pub fn outline(options: &Options) -> Result<Outline, RunError> {
     }
     outline.add("remove", end(system.running().as_ref(), s.host));
     Ok(outline)
+}
+
+fn faults(options: &Options) -> Result<Vec<String>, RunError> {
+    let Some(path) = &options.replay else {
+        return Ok(plan_text::faults(&options.scenario));
+    };
+    crate::read_schedule(path)?;
+    Ok(vec![format!("the faults recorded in {}", path.display())])
 }
 
 fn site(s: &Scenario) -> Site {
