@@ -28,8 +28,8 @@ enum On {
 
 #[derive(clap::Args)]
 pub(crate) struct ServiceArgs {
-    /// Where the servers run [default: the scenario's host or local, but docker for an image or a
-    /// Compose file]
+    /// Where the servers run; `test` and `bench` cannot use a swarm [default: the scenario's host
+    /// or local, but docker if a system file names an image or a Compose file]
     #[arg(long, value_name = "HOST")]
     on: Option<On>,
     /// The servers' image, instead of one built from Debian's packages (with --on docker)
@@ -172,6 +172,14 @@ impl WorkerArgs {
 pub(super) fn jobs(text: &str) -> Result<NonZeroUsize, &'static str> {
     text.parse()
         .map_err(|_| "it must be a whole number, and at least 1")
+}
+
+/// Parses a number from 1 to `MAX`.
+pub(super) fn count<T: From<u16>, const MAX: u16>(text: &str) -> Result<T, String> {
+    match text.parse::<u16>() {
+        Ok(count) if (1..=MAX).contains(&count) => Ok(count.into()),
+        _ => Err(format!("it must be a whole number from 1 to {MAX}")),
+    }
 }
 
 pub(super) fn time(text: &str) -> Result<Duration, String> {

@@ -270,11 +270,12 @@ mod tests {
     }
 
     #[test]
-    fn zero_jobs_and_zero_time_get_the_same_error_everywhere() {
+    fn a_count_or_time_of_zero_gets_the_same_error_everywhere() {
         for subcommand in command().get_subcommands().filter(|c| !c.is_hide_set()) {
             for flag in subcommand.get_arguments().filter_map(clap::Arg::get_long) {
                 let (zero, wanted) = match flag {
                     "jobs" => ("0", "at least 1"),
+                    "repeat" => ("0", "a whole number from 1 to"),
                     "budget" | "duration" | "timeout" | "start-timeout" | "pause" => {
                         ("0s", "longer than zero")
                     }

@@ -44,7 +44,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// How many seeds to run for each case
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    #[arg(long, value_parser = arguments::count::<u64, 1000>)]
     seeds: Option<u64>,
     /// How many runs execute at once
     #[arg(long, value_name = "N", default_value = "3", value_parser = arguments::jobs)]

@@ -52,8 +52,9 @@ pub(crate) struct Args {
     /// start, such as 30m
     #[arg(long, value_name = "TIME", requires = "servers", conflicts_with_all = ["case", "list_cases"], value_parser = arguments::time)]
     budget: Option<Duration>,
-    /// Choose the crash points, the clients' sequences and the cases of a search [default: 0]
-    #[arg(long, value_name = "N", requires = "servers")]
+    /// With --servers, choose the crash points, the clients' sequences and the cases of a search
+    /// [default: 0]
+    #[arg(long, value_name = "N")]
     seed: Option<u64>,
     #[command(flatten)]
     service: ServiceArgs,
@@ -70,7 +71,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',')]
     case: Vec<String>,
     /// Run each case of --case this many times, alone, and report how often it fails
-    #[arg(long, value_name = "N", requires = "case", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, value_name = "N", requires = "case", value_parser = arguments::count::<u32, 1000>)]
     repeat: Option<u32>,
     /// Print the cases of this lock, and run only those that record its requests
     #[arg(long, conflicts_with_all = ["repeat", "out", "plan"])]
@@ -315,17 +316,25 @@ fn flags(args: &Args) -> Vec<String> {
     passwords::refer_in_words(&Vec::from_iter(servers.into_iter().chain(flags.flatten())))
 }
 
-fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
+/// Refuses the flags that are wrong for every system.
+fn check_flags(args: &Args) -> Result<(), String> {
     if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
         return Err("--ttl must be between 100ms and 10min".into());
     }
-    args.service.refuse_swarm()?;
+    if args.seed.is_some() && !args.servers {
+        return Err("the client cases take no seed; remove --seed, or add --servers".into());
+    }
     if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(thorough::PREFIX)) {
         let name = name.replace("all-faults", "--faults all");
         return Err(format!(
             "this case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
         ));
     }
+    args.service.refuse_swarm()
+}
+
+fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
+    check_flags(args)?;
     let (mut params, worker) = (parameters(&args.service.params)?, worker(args)?);
     let which = match args.system.as_str() {
         NO_SYSTEM if args.servers => {

@@ -25,6 +25,8 @@ use super::run::parameters;
 use super::show;
 use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 
+const NO_WORKER: &str = "there is no worker to check; give its command after --";
+
 /// The lease to request, which is longer than any step.
 const TTL: Duration = Duration::from_secs(30);
 
@@ -75,14 +77,18 @@ pub(crate) fn main(args: &Args) -> Exit {
 }
 
 fn opened(args: &Args) -> Result<Option<Box<dyn System>>, String> {
-    if args.worker.words()?.is_empty() {
-        return Err("there is no worker to check; give its command after --".into());
-    }
+    let has_worker = !args.worker.words()?.is_empty();
     let params = parameters(&args.service.params)?;
     if args.system == NO_SYSTEM {
+        if !has_worker {
+            return Err(NO_WORKER.into());
+        }
         return args.service.check(None, &params, true).map(|()| None);
     }
     let which = Which::find(&args.system, Path::new("")).map_err(|e| e.to_string())?;
+    if !has_worker && !which.has_worker() {
+        return Err(NO_WORKER.into());
+    }
     let system = which.open(params.clone()).map_err(|e| e.to_string())?;
     args.service
         .check(Some((&which, &*system)), &params, true)?;
@@ -133,6 +139,21 @@ async fn start_servers(
     Ok(())
 }
 
+/// The worker of the command line, or else that of the system file.
+fn worker_command(
+    args: &Args,
+    system: Option<&dyn System>,
+    folder: &RunFolder,
+) -> Result<Vec<String>, String> {
+    let Some(system) = system.filter(|_| !args.worker.is_given()) else {
+        return args.worker.words();
+    };
+    let line = system
+        .worker(&folder.file("worker"))
+        .map_err(|e| format!("cannot write the system's worker: {e}"))?;
+    programs::worker(line.as_deref()).map_err(|e| e.to_string())
+}
+
 async fn with_service(
     args: &Args,
     system: Option<&dyn System>,
@@ -154,7 +175,7 @@ async fn with_service(
         wrong: 0,
         skipped: 0,
     };
-    let words = args.worker.words()?;
+    let words = worker_command(args, system, folder)?;
     let words = programs::launched(&words, &mut terms.init.system, &folder.dir);
     let words = words.map_err(|e| e.to_string())?;
     let started = std::cell::Cell::new(0);

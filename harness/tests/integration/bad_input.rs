@@ -51,6 +51,14 @@ fn scenarios() {
     refused("run no/such.toml", 2, "cannot read scenario no/such.toml");
     refused("run healthy --rate -3", 2, "rate");
     refused("run healthy --system redsi", 2, "unknown system");
+    refused("run healthy --system reddis", 2, "did you mean `redis`?");
+    refused("run healthy --replay gone --plan", 2, "--replay needs");
+    refused("bench raftlock --duration 2h --plan", 2, "at most 1h");
+    refused(
+        "review --candidates a --param b=1",
+        2,
+        "fencepost review [OPTIONS]",
+    );
     refused("test --system nome", 2, "none for a lock without a server");
     refused("run healthy --out taken", 2, "already holds a run");
     refused(

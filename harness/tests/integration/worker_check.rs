@@ -113,3 +113,24 @@ run(Directory)
     assert!(!told(&out).contains("TypeError"), "{}", told(&out));
     assert!(told(&out).contains("sent nothing"), "{}", told(&out));
 }
+
+#[test]
+#[ignore = "needs python3"]
+fn without_a_command_the_worker_of_the_system_file_is_checked() {
+    require(&["python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = command(dir.path(), "worker-check --system")
+        .arg(repo("workloads/track_record/raft_service/service.toml"))
+        .env("PYTHONPATH", repo("workloads/kits/python"))
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    for system in ["raftlock", "none"] {
+        let out = fencepost(dir.path(), &format!("worker-check --system {system}"));
+        assert!(
+            stderr(&out).contains("no worker to check"),
+            "{}",
+            told(&out)
+        );
+    }
+}

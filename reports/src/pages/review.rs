@@ -151,7 +151,7 @@ impl<'a> Page<'a> {
         });
         let has_grade = cells.iter().flatten().any(|c| c.grade != Grade::NotTested);
         let headline = if was_overloaded && has_grade {
-            "The machine was overloaded, so this review does not compare the candidates".into()
+            "The machine was overloaded, so this review grades the candidates but does not rank them".into()
         } else {
             headline(&named)
         };

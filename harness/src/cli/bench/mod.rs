@@ -23,6 +23,8 @@ use super::run;
 use crate::batch::table::wrapping;
 use crate::cli::arguments::{self, ServiceArgs};
 
+const LONGEST_ROUND: Duration = Duration::from_secs(3600);
+
 /// Compare the throughput and latency of lock services
 ///
 /// Each client acquires and releases a lock in a closed loop. The services are measured one at a
@@ -40,7 +42,7 @@ pub(crate) struct Args {
     seed: u64,
     /// How many clients to run, each with its own connections; a comma-separated list measures
     /// each number in turn
-    #[arg(long, value_delimiter = ',', default_value = "64", value_parser = clap::value_parser!(u32).range(1..=4096))]
+    #[arg(long, value_delimiter = ',', default_value = "64", value_parser = arguments::count::<u32, 4096>)]
     clients: Vec<u32>,
     /// Which locks the clients request, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', default_values = ["free", "contended"])]
@@ -49,10 +51,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = arguments::time)]
     duration: Duration,
     /// The released spelling of --duration
-    #[arg(long, hide = true, conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, hide = true, conflicts_with = "duration", value_parser = arguments::count::<u64, 3600>)]
     seconds: Option<u64>,
     /// How many times to measure each service
-    #[arg(long = "repeat", alias = "rounds", value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long = "repeat", alias = "rounds", value_name = "N", default_value_t = 3, value_parser = arguments::count::<u32, 1000>)]
     rounds: u32,
     #[command(flatten)]
     service: ServiceArgs,
@@ -106,6 +108,9 @@ type Systems = Vec<(String, Box<dyn System>)>;
 
 fn systems(args: &Args) -> Result<Systems, String> {
     args.service.refuse_swarm()?;
+    if args.duration > LONGEST_ROUND {
+        return Err("--duration must be at most 1h; use --repeat to measure for longer".into());
+    }
     let mut systems = Systems::new();
     let names = [&args.systems[..], &args.system].concat();
     for name in &names {

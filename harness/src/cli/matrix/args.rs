@@ -57,7 +57,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// How many seeds to run for each cell
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    #[arg(long, default_value_t = 1, value_parser = arguments::count::<u64, 1000>)]
     pub seeds: u64,
     /// Repeat the matrix with new seeds until this time has passed, such as 10m
     #[arg(long = "budget", alias = "for", value_name = "TIME", value_parser = arguments::time)]
@@ -115,6 +115,8 @@ pub(crate) fn as_review(matrix: clap::Command) -> clap::Command {
     };
     matrix
         .about(ABOUT)
+        // The generated usage would show the hidden --review.
+        .override_usage("fencepost review [OPTIONS] [-- <COMMAND>...]")
         .long_about(format!("{ABOUT}\n\n{details}"))
         .mut_args(describe)
 }

@@ -64,6 +64,7 @@ async fn run_all(args: &Args, results: &mut Results) -> Result<bool, String> {
     let mut stages = Stages {
         results,
         is_quiet: args.json,
+        first_seed: args.seed,
         started: Instant::now(),
         overload: probe_overload(),
         interrupts: signals::listen(),
@@ -99,6 +100,8 @@ async fn run_all(args: &Args, results: &mut Results) -> Result<bool, String> {
 struct Stages<'a> {
     results: &'a mut Results,
     is_quiet: bool,
+    /// Only the further tries of a race have other seeds.
+    first_seed: u64,
     started: Instant,
     /// The delay that the last measurement found, if the machine was overloaded.
     overload: Option<Delay>,
@@ -112,6 +115,7 @@ impl Stages<'_> {
         let report = |row: &Row| {
             let part = match &row.planned.test {
                 None => "latency and throughput",
+                Some(_) if row.planned.seed != self.first_seed => "another try of a race",
                 Some(_) if row.planned.scenario == Planned::SERVER_TEST => "server events",
                 Some(_) => "holder events",
             };

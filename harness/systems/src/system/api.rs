@@ -19,7 +19,7 @@ use crate::host::{Host, HostError, NodeSpec, Running, Site, Unit};
 
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
-    #[error("unknown system {name:?}; use one of {known}, or a path that ends in .toml")]
+    #[error("unknown system {name:?}; {} one of {known}, or a path that ends in .toml", suggest(.name, .known))]
     Unknown { name: String, known: String },
     #[error("system {system}: {reason}")]
     Params { system: String, reason: String },
@@ -30,6 +30,13 @@ pub enum SystemError {
         within: Duration,
         reason: String,
     },
+}
+
+fn suggest(name: &str, known: &str) -> String {
+    match crate::refusal::nearest(name, known.split(", ")) {
+        Some(near) => format!("did you mean `{near}`? Use"),
+        None => "use".into(),
+    }
 }
 
 fn not_ready(within: &Duration) -> String {

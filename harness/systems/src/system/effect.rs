@@ -33,7 +33,7 @@ impl Usage<'_> {
             .unfit_for_containers(which, &params)
             .or_else(|| self.unused_by_servers(system, &params));
         // Only a user's worker may know further parameters.
-        if !self.has_worker && !matches!(which, Which::Described(file) if !file.worker.is_empty()) {
+        if !self.has_worker && !which.has_worker() {
             unused = unused.or_else(|| unused_by_client(system, params));
         }
         unused.map_or(Ok(()), |reason| Err(wrong_params(which.name(), reason)))

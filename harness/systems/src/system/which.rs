@@ -161,6 +161,12 @@ impl Which {
         }
     }
 
+    /// Whether its file names a worker.
+    #[doc(hidden)]
+    pub fn has_worker(&self) -> bool {
+        matches!(self, Self::Described(file) if !file.worker.is_empty())
+    }
+
     /// Configures the system with these parameters.
     ///
     /// # Errors
