@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use fencepost_checker::exit::INTERRUPTED;
+use fencepost_reports::suite::{LineKind, TraceLine, read_trace};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -33,6 +34,7 @@ fn a_wrong_command_line_is_refused_before_any_server_starts() {
             r#"action 2, "wait", is unknown"#,
         ),
         ("--system raftlock --budget 1m", "--servers"),
+        ("--system raftlock --seed 1", "take no seed"),
         ("--system raftlock --case restart.all", "add --servers"),
         (
             "--servers --system none -- true",
@@ -398,4 +400,67 @@ fn tries_that_meet_no_snapshot_leave_a_gap() {
         "{}",
         told(&out)
     );
+}
+
+/// The trace of the only case, for the locks in this state.
+fn trace_of(out: &Path, state: &str) -> Vec<TraceLine> {
+    let results = json(&out.join("test.json"));
+    let mut trace = read_trace(&out.join(results["cases"][0]["folder"].as_str().unwrap())).unwrap();
+    trace.retain(|line| line.lock.as_ref().is_some_and(|lock| lock.ends_with(state)));
+    trace
+}
+
+#[test]
+#[ignore = "needs python3 and nft"]
+fn a_self_renewing_lock_is_tried_in_its_first_lease() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut test = on_small_service(dir.path(), "--ttl 3s --case no-fault --out out");
+    test.args(["--", "python3"]);
+    let out = test
+        .arg(repo("harness/tests/workers/background_renewal.py"))
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let trace = trace_of(&dir.path().join("out"), "-brief");
+    assert!(trace.iter().any(|line| line.kind == LineKind::Refusal));
+}
+
+#[test]
+#[ignore = "needs nft"]
+fn a_waiter_inherits_the_lock_of_a_dead_holder_and_keeps_it_for_the_audit() {
+    require(&["nft"]);
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(
+        dir.path(),
+        "test --servers --system raftlock --case lag.follower+outlast --out out",
+    );
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let trace = trace_of(&dir.path().join("out"), "-inherited");
+    let is_inherited =
+        |line: &TraceLine| line.actor.starts_with('C') && line.text.starts_with("acquires");
+    let mut later = trace.iter().skip_while(|line| !is_inherited(line));
+    assert!(later.any(|line| line.kind == LineKind::Refusal));
+}
+
+#[test]
+#[ignore = "needs redis-server and FUSE"]
+fn only_a_crash_point_loses_what_the_first_start_did_not_sync() {
+    require(&["redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let script = "cd {data}; for id in a b c d e f g h i j; do [ -e $id ] || echo 1 >$id; [ -s $id ] || exit 1; done; exec redis-server --bind {ip} --protected-mode no --appendonly yes --appendfsync always";
+    let system = format!(
+        "client = 'redis'\nport = 6379\nprogram = 'sh'\nargs = ['-c', '{script}']\n[promises]\nlease = true\n"
+    );
+    std::fs::write(dir.path().join("own.toml"), system).unwrap();
+    for (line, expected) in [
+        (
+            "run --faults power-cut --seed 1 --duration 15s --rate 20",
+            0,
+        ),
+        ("test --servers --case power-cut.all", 0),
+        ("test --servers --case power-cut.node0@load", 1),
+    ] {
+        let out = fencepost(dir.path(), &format!("{line} --system own.toml"));
+        assert_eq!(code(&out), expected, "{line}: {}", told(&out));
+    }
 }

@@ -54,6 +54,15 @@ fn without_a_leader_hook_each_server_takes_its_turn() {
 }
 
 #[test]
+fn a_log_is_replayed_twice_unless_snapshots_can_be_made_rare() {
+    let once = "isolate.leader+heal+restart.same";
+    let mut servers = servers(3, true);
+    assert!(names(&servers).contains(&format!("{once}+{once}")));
+    servers.declares_snapshots = true;
+    assert!(names(&servers).contains(&once.into()));
+}
+
+#[test]
 fn a_single_server_gets_only_the_cases_that_apply_to_it() {
     let single = servers(1, false);
     let lists = plan::lists(&single, true);

@@ -275,8 +275,7 @@ impl SharedCase {
     async fn assign_parts(&self, choices: Choices, node: usize) -> Result<Parts, Stop> {
         let mut leader = None;
         if self.servers.has_leader && choices != Choices::default() {
-            let found = self.await_leader(self.servers.recovery).await;
-            leader = Some(found.ok_or(Stop::Missing("no leader was found in time".into()))?);
+            leader = Some(self.require_leader().await?);
         }
         Ok(choices.parts(&self.servers.replicas, node, leader))
     }

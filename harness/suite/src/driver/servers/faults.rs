@@ -119,12 +119,16 @@ impl SharedCase {
         self.undo(move |id| Some(id) != tracking.as_deref()).await
     }
 
+    pub(super) async fn require_leader(&self) -> Result<usize, Stop> {
+        let found = self.await_leader(self.servers.recovery).await;
+        found.ok_or(Stop::Missing("no leader was found in time".into()))
+    }
+
     /// Chooses the nodes that have this role now.
     pub(super) async fn bind(&self, fault: ServerFault, role: Role) -> Result<Vec<usize>, Stop> {
         let mut leader = None;
         if role.needs_leader() {
-            let found = self.await_leader(self.servers.recovery).await;
-            leader = Some(found.ok_or(Stop::Missing("no leader was found in time".into()))?);
+            leader = Some(self.require_leader().await?);
         }
         let (mut others, faults) = (self.healthy_replicas(), self.faults.lock());
         others.retain(|node| Some(*node) != leader);

@@ -4,6 +4,7 @@
 //! | state | what it exposes |
 //! |---|---|
 //! | `renewed` | A deposed leader or a follower renews or revokes. A new leader forgets renewals. |
+//! | `brief` | A live session is ended. |
 //! | `held` | A failover, a snapshot or a restart loses a grant. |
 //! | `released`, `fill` | A lock comes back, or a token goes back. |
 //! | `dead` | A lease never expires. |
