@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::{DirEntryExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
     FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, RenameFlags, Request,
@@ -189,6 +189,9 @@ impl Disk {
             breakpoint::Request::SyncAll if self.rules.ignore_syncs() => {}
             breakpoint::Request::SyncAll => self.undo_log.keep(),
             breakpoint::Request::CutPower { seed } => {
+                if seed.is_some() {
+                    self.undo_log.write_back(Instant::now());
+                }
                 let (lost, phrases) = self.undo_log.cut_power(seed)?;
                 self.count(lost);
                 response.lost = phrases;

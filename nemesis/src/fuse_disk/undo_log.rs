@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
@@ -18,6 +19,8 @@ use super::rule::Lost;
 
 const PAGE: u64 = 4096;
 const SECTOR: u64 = 512;
+/// By default, Linux looks every 5 s for changes that are 30 s old, and writes them back.
+const WRITEBACK: Duration = Duration::from_secs(35);
 
 /// The last durable contents of one file.
 struct Durable {
@@ -27,6 +30,7 @@ struct Durable {
     shortest: u64,
     /// The old contents of the pages that have changed since, by page number.
     pages: BTreeMap<u64, Vec<u8>>,
+    last_change: Instant,
 }
 
 impl Durable {
@@ -37,6 +41,7 @@ impl Durable {
             shortest: size,
             file: file.try_clone()?,
             pages: BTreeMap::new(),
+            last_change: Instant::now(),
         })
     }
 
@@ -176,6 +181,7 @@ impl UndoLog {
             btree_map::Entry::Occupied(known) => known.into_mut(),
             btree_map::Entry::Vacant(new) => new.insert(Durable::of(file)?),
         };
+        durable.last_change = Instant::now();
         durable.save(from, to)
     }
 
@@ -206,6 +212,13 @@ impl UndoLog {
         self.commit(&mut self.journal.lock());
         self.flushed(file.metadata()?.ino());
         Ok(())
+    }
+
+    /// Marks the files as durable that Linux would have written back by `now`.
+    pub(super) fn write_back(&self, now: Instant) {
+        self.files
+            .lock()
+            .retain(|_, durable| now < durable.last_change + WRITEBACK);
     }
 
     /// Marks everything as durable.
@@ -301,6 +314,19 @@ mod tests {
         undo_log.keep();
         assert_eq!(undo_log.lose(None).unwrap(), Lost::default());
         assert_eq!(all(&log), b"Durable first");
+    }
+
+    #[test]
+    fn only_a_file_that_has_not_changed_for_long_is_written_back() {
+        let (undo_log, (old, _old), (busy, _busy)) = (UndoLog::default(), file(), file());
+        write(&undo_log, &old, 0, b"old");
+        write(&undo_log, &busy, 0, b"old");
+        let due = Instant::now() + WRITEBACK;
+        std::thread::sleep(Duration::from_millis(10));
+        write(&undo_log, &busy, 3, b"new");
+        undo_log.write_back(due);
+        undo_log.lose(None).unwrap();
+        assert_eq!((all(&old), all(&busy)), (b"old".into(), Vec::new()));
     }
 
     #[test]
