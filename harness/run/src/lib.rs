@@ -25,6 +25,7 @@ mod plan_text;
 mod promised;
 mod reach;
 mod releases;
+mod replay;
 mod settings;
 mod setup;
 mod watch;
@@ -32,7 +33,7 @@ mod watch;
 use std::sync::Arc;
 
 use fencepost_history::Status;
-use fencepost_nemesis::schedule::{Scheduler, read_lines};
+use fencepost_nemesis::schedule::Scheduler;
 use fencepost_testbed::record::LogLimiter;
 use fencepost_testbed::{RunError, signals};
 use futures_util::future::LocalBoxFuture;
@@ -145,21 +146,8 @@ async fn drive(
 fn scheduler(options: &Options, setup: &Setup) -> Result<Scheduler, RunError> {
     let s = &options.scenario;
     match &options.replay {
-        Some(path) => read_schedule(path),
+        Some(path) => replay::read_schedule(path),
         None => Scheduler::new(setup.possible(&s.faults)?, options.seed, s.ttl())
             .map_err(|e| RunError::Wrong(e.to_string())),
     }
-}
-
-/// Reads the file of `--replay`.
-fn read_schedule(path: &std::path::Path) -> Result<Scheduler, RunError> {
-    let unfit = |e: &dyn std::fmt::Display| {
-        RunError::Wrong(format!(
-            "{}: {e}; --replay needs the schedule.jsonl of a run",
-            path.display()
-        ))
-    };
-    let text = std::fs::read_to_string(path).map_err(|e| unfit(&e))?;
-    let lines = read_lines(&text).map_err(|e| unfit(&e))?;
-    Scheduler::replay(&lines).map_err(|e| unfit(&e))
 }

@@ -13,7 +13,7 @@ use fencepost_workloads::stores::store::Home;
 use fencepost_workloads::stores::{self};
 use serde::Serialize;
 
-use super::{Options, RunError, fits, plan_text};
+use super::{Options, RunError, fits, plan_text, replay};
 
 /// The plan of a run. Its fields are the output of `--plan --json`.
 #[derive(Serialize)]
@@ -117,7 +117,7 @@ fn faults(options: &Options) -> Result<Vec<String>, RunError> {
     let Some(path) = &options.replay else {
         return Ok(plan_text::faults(&options.scenario));
     };
-    crate::read_schedule(path)?;
+    replay::read_schedule(path)?;
     Ok(vec![format!("the faults recorded in {}", path.display())])
 }
 
