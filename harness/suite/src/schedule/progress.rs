@@ -13,10 +13,12 @@ const INTERVAL: Duration = Duration::from_secs(20);
 const SAMPLE: usize = 20;
 
 /// Formats an estimate such as `, about 40 s left`, from the rate of the cases so far.
-fn time_left(elapsed: Duration, has_run: usize, left: usize) -> String {
-    if has_run < SAMPLE || left == 0 {
+/// That rate does not predict the last cases, which may be repeats or steps that shrink a finding.
+fn time_left(elapsed: Duration, has_run: usize, running: usize, waiting: usize) -> String {
+    if has_run < SAMPLE || waiting == 0 {
         return String::new();
     }
+    let left = running + waiting;
     match (elapsed.as_secs_f64() * left as f64 / has_run as f64).ceil() as u64 {
         seconds @ ..120 => format!(", about {seconds} s left"),
         seconds => format!(", about {} min left", seconds.div_ceil(60)),
@@ -61,7 +63,8 @@ impl Progress {
         waiting: usize,
     ) {
         let left = running.len() + waiting;
-        let estimate = time_left(self.started.elapsed(), has_run, left) + &names(running);
+        let estimate =
+            time_left(self.started.elapsed(), has_run, running.len(), waiting) + &names(running);
         self.bar.set_length((done + left) as u64);
         self.bar.set_position(done as u64);
         self.bar.set_message(format!("cases{estimate}"));
@@ -101,9 +104,12 @@ mod tests {
 
     #[test]
     fn the_time_left_follows_from_the_rate_so_far() {
-        let after = |seconds, has_run, left| time_left(Duration::from_secs(seconds), has_run, left);
-        assert_eq!(after(10, 40, 80), ", about 20 s left");
-        assert_eq!(after(100, 40, 80), ", about 4 min left");
-        assert_eq!(after(10, 3, 80), "");
+        let after = |seconds, has_run, waiting| {
+            time_left(Duration::from_secs(seconds), has_run, 4, waiting)
+        };
+        assert_eq!(after(10, 40, 76), ", about 20 s left");
+        assert_eq!(after(100, 40, 76), ", about 4 min left");
+        assert_eq!(after(10, 3, 76), "");
+        assert_eq!(after(100, 40, 0), "");
     }
 }
