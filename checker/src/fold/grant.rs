@@ -127,6 +127,12 @@ impl Grant {
         self.ok.index <= s.index && self.outlasts(s)
     }
 
+    /// Whether it is provably held at this moment, and its client has not stopped using it. A lease
+    /// can outlive a worker, but the worker that replaces it does not hold that lock.
+    pub(crate) fn is_in_use_at(&self, s: Stamp) -> bool {
+        self.certain_at(s) && self.end.is_none_or(|(_, ended)| s.index < ended.index)
+    }
+
     /// Whether it provably lasts beyond this moment, assuming that it was granted earlier.
     pub fn outlasts(&self, s: Stamp) -> bool {
         self.until.is_none_or(|u| s.index < u.index)

@@ -46,7 +46,7 @@ struct Deadlock {
 impl Deadlock {
     fn granted(&mut self, fold: &Fold, g: &Grant) {
         let held = self.held.entry(fold.caller(g.process)).or_default();
-        held.retain(|id| fold.grant(*id).is_some_and(|old| old.certain_at(g.ok)));
+        held.retain(|id| fold.grant(*id).is_some_and(|old| old.is_in_use_at(g.ok)));
         held.push(g.id);
     }
 
@@ -54,7 +54,7 @@ impl Deadlock {
         let me = fold.caller(op.process);
         let other = |id: &GrantId| {
             fold.grant(*id)
-                .is_some_and(|g| g.key != op.key && g.certain_at(now))
+                .is_some_and(|g| g.key != op.key && g.is_in_use_at(now))
         };
         if op.wait_ms <= 0.0 || !self.held.get(&me).is_some_and(|h| h.iter().any(other)) {
             return;
@@ -72,7 +72,7 @@ impl Deadlock {
     fn follow(&self, fold: &Fold, op: &Op, first: u64, now: Stamp, links: &mut Vec<Link>) -> bool {
         let way = links.len();
         let blocks = |g: &&Grant| {
-            g.certain_at(now)
+            g.is_in_use_at(now)
                 && op.mode != Mode::Semaphore
                 && !(op.mode == Mode::Shared && g.mode == Mode::Shared)
         };

@@ -39,7 +39,7 @@ impl Reentrant {
             cx.fold.caller(g.process) == me
                 && Some(g.id) != cx.seen.granted
                 && g.mode == Mode::Exclusive
-                && g.certain_at(op.invoke)
+                && g.is_in_use_at(op.invoke)
         };
         let Some(held) = cx.fold.live_of(op.key).find(mine) else {
             return;

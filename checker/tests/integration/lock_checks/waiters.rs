@@ -160,6 +160,26 @@ fn an_answer_to_an_outsider_proves_no_circle() {
 }
 
 #[test]
+fn a_restarted_worker_is_in_no_circle_through_its_old_lock() {
+    let held = || script().grant(0, "a", 1).on("L1").grant(1, "b", 1);
+    let deadlocks =
+        |s: Script| gives_up(s.t(20).waits(0, 300).on("L0").t(30).waits(1, 300)).found("deadlock");
+    assert_eq!(deadlocks(held()), 1);
+    for worker in [0, 1] {
+        assert_eq!(deadlocks(held().exits(worker)), 0);
+        let with_another_lock = held().exits(worker).on("L2").grant(worker, "c", 1);
+        assert_eq!(deadlocks(with_another_lock.on("L1")), 0);
+    }
+}
+
+#[test]
+fn a_restarted_worker_may_be_refused_its_old_reentrant_lock() {
+    let held = || with(r#"{"system":{"lease":true,"reentrant":true}}"#).grant(0, "a", 1);
+    held().tries(0, 10, "busy").violates("reentrant");
+    held().exits(0).tries(0, 10, "busy").unknown("reentrant");
+}
+
+#[test]
 fn nobody_is_in_a_circle_with_itself() {
     let both = script().grant(0, "a", 1).on("L1").grant(0, "a", 1);
     both.waits(0, 300).t(330).fail(0, "busy").holds("deadlock");
