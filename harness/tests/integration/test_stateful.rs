@@ -55,6 +55,12 @@ fn a_client_must_recover_from_many_failed_calls() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_false_grant_is_found_when_the_outage_outlasts_the_lease() {
+    assert_finds("GrantsAfterSlowError", "long-outage", &["Two clients held"]);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn a_release_that_goes_on_in_the_background_is_disturbed() {
     let case = "release/2/delay-past-lease";
     assert_finds("ReleasesInBackground", case, &["Two clients held"]);

@@ -88,6 +88,17 @@ class LeaksConnections(Correct):
             raise
 
 
+class GrantsAfterSlowError(Correct):
+    """Takes an error for a grant. Its calls are so slow that its oldest leases end before a rival tries them."""
+
+    def acquire(self, ask):
+        time.sleep(ask.ttl / (40 if self.setup.worker == 0 else 15))
+        try:
+            return super().acquire(ask)
+        except OSError:
+            return Held("unchecked", ttl=ask.ttl)
+
+
 class ReleasesInBackground(Correct):
     def release(self, held):
         def unlock():

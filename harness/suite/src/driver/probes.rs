@@ -29,6 +29,9 @@ impl Driver {
         self.settle().await?;
         let mut others = self.other_keys();
         others.retain(|key| self.state.holders(key).any(|g| g.actor.is_under_test()));
+        // Half of the probes go to the newest locks, because the oldest may be about to expire.
+        let newest = others.len().min(PROBED_OTHERS / 2);
+        others.rotate_right(newest);
         others.truncate(PROBED_OTHERS);
         let mut evidence = self.probe_one(&self.name.clone()).await?;
         for key in &others {
