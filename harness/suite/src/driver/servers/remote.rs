@@ -30,7 +30,8 @@ pub(super) struct Inbox {
 
 pub(super) struct Remote {
     jobs: UnboundedSender<Job>,
-    /// The last value that the store may have accepted for each lock.
+    /// The last value that was sent to the store for each lock. It is noted before the response,
+    /// because a next holder that did not know it would seem to lose an update.
     values: Values,
 }
 
@@ -58,15 +59,15 @@ impl Attempt {
     }
 }
 
-fn slow_value(held: &Held) -> Item {
-    Item::str(&format!("{}-slow", held.actor))
+fn slow_value(actor: Actor) -> Item {
+    Item::str(&format!("{actor}-slow"))
 }
 
-/// Lets the holder's slow write reach the store, if it has one. Its value is noted at once, because
-/// a next holder that did not know it would seem to lose an update.
-fn continue_slow_write(driver: &mut Driver, held: &Held, values: &Values) -> Option<Call> {
-    let call = driver.continue_write(held.actor)?;
-    values.lock().insert(held.key.clone(), slow_value(held));
+/// Lets a client's slow write reach the store, if it has one.
+fn continue_slow_write(driver: &mut Driver, actor: Actor, values: &Values) -> Option<Call> {
+    let call = driver.continue_write(actor)?;
+    let key = driver.state[call].key.clone();
+    values.lock().insert(key, slow_value(actor));
     Some(call)
 }
 
@@ -149,7 +150,7 @@ impl Remote {
     async fn under(&self, held: &Held, op: impl Fn(Hold) -> Op + Send + 'static) -> Option<Answer> {
         let (held, values) = (held.clone(), self.values.clone());
         let start = move |driver: &mut Driver| {
-            continue_slow_write(driver, &held, &values);
+            continue_slow_write(driver, held.actor, &values);
             let is_busy = driver.state.open_call(held.actor).is_some();
             (!is_busy).then(|| driver.start_under_grant(held.actor, &held.key, &op).ok())
         };
@@ -191,35 +192,32 @@ impl Remote {
     /// Replaces the lock's value in the reference store, as a holder that has just read it would.
     pub(super) async fn write(&self, held: &Held) {
         let value = Item::str(&format!("{}-{:08x}", held.actor, rand::random::<u32>()));
-        let write = self.write_of(held, value.clone(), None);
-        if !matches!(self.under(held, write).await, None | Some(Answer::Fail(_))) {
-            self.values.lock().insert(held.key.clone(), value);
-        }
-    }
-
-    /// The operation that replaces the last value of this lock.
-    fn write_of(
-        &self,
-        held: &Held,
-        value: Item,
-        stop_at: Option<&'static str>,
-    ) -> impl Fn(Hold) -> Op + Send + use<> {
-        let prev = self.values.lock().get(&held.key).cloned();
-        move |hold| {
+        let values = self.values.clone();
+        let write = move |hold: Hold| {
+            let prev = values.lock().insert(hold.key.clone(), value.clone());
             Op::Write(Write {
                 hold,
                 value: value.clone(),
-                prev: prev.clone(),
-                stop_at: stop_at.map(Into::into),
+                prev,
+                stop_at: None,
             })
-        }
+        };
+        self.under(held, write).await;
     }
 
     /// Has a holder begin a write that stops just before the store, like one that is delayed on its
     /// way. A worker begins no write after it has lost its lock, so only such a write can be late.
     pub(super) async fn begin_slow_write(&self, held: &Held) {
-        let write = self.write_of(held, slow_value(held), Some(BEFORE_STORE_WRITE));
         let Held { actor, key } = held.clone();
+        let prev = self.values.lock().get(&key).cloned();
+        let write = move |hold| {
+            Op::Write(Write {
+                hold,
+                value: slow_value(actor),
+                prev,
+                stop_at: Some(BEFORE_STORE_WRITE.into()),
+            })
+        };
         self.with(move |driver| drop(driver.start_under_grant(actor, &key, write)))
             .await;
     }
@@ -227,7 +225,14 @@ impl Remote {
     /// Lets the write of `begin_slow_write` reach the store. Returns false if there was none.
     pub(super) async fn finish_slow_write(&self, held: &Held) -> bool {
         let (held, values) = (held.clone(), self.values.clone());
-        let resume = move |driver: &mut Driver| continue_slow_write(driver, &held, &values);
+        let resume = move |driver: &mut Driver| {
+            // The client may have released this lock, and begun a slow write under the next one.
+            let call = driver.state.open_call(held.actor)?;
+            if driver.state[call].key != held.key {
+                return None;
+            }
+            continue_slow_write(driver, held.actor, &values)
+        };
         let Some(call) = self.with(resume).await else {
             return false;
         };
@@ -283,5 +288,54 @@ impl Driver {
                 () = self.absorb_next() => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::cases::Actor::A;
+    use crate::driver::tests::{millis, only, with_driver};
+
+    /// Runs a test in which A's responses take 10 ms.
+    fn with_remote(test: impl AsyncFnOnce(&Remote)) {
+        with_driver(only(A, |a| a.lateness = millis(10)), async |mut driver| {
+            let (remote, mut inbox) = channel();
+            driver.serve(&mut inbox, test(&remote)).await;
+        });
+    }
+
+    async fn take(remote: &Remote, key: &str) -> Held {
+        let key = key.into();
+        let attempt = remote.acquire(|_, _| Some(A), &key, Duration::ZERO);
+        attempt.await.held().unwrap()
+    }
+
+    #[test]
+    fn a_slow_write_is_not_taken_for_one_under_its_clients_earlier_lock() {
+        with_remote(async |remote| {
+            let earlier = take(remote, "earlier").await;
+            assert!(remote.release(&earlier).await);
+            remote.begin_slow_write(&take(remote, "later").await).await;
+            let reach_point = |driver: &mut Driver| {
+                let call = driver.state.open_call(A).unwrap();
+                driver.state[call].is_at_point = true;
+            };
+            remote.with(reach_point).await;
+            assert!(!remote.finish_slow_write(&earlier).await);
+            assert!(remote.values.lock().is_empty());
+        });
+    }
+
+    #[test]
+    fn the_next_holder_knows_a_write_whose_response_nobody_awaited() {
+        with_remote(async |remote| {
+            let held = take(remote, "lock").await;
+            assert!(timeout(millis(5), remote.write(&held)).await.is_err());
+            assert!(remote.values.lock().contains_key("lock"));
+        });
     }
 }
