@@ -1,5 +1,7 @@
 //! Names the symptom of a failed `fencepost test` case, and decides which cases show the same bug.
 
+use std::collections::BTreeSet;
+
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
@@ -105,6 +107,16 @@ impl Failure {
         let mut kinds = self.faults();
         kinds.retain(|kind| !self.audit_faults.iter().any(|other| other == kind));
         kinds
+    }
+
+    /// The case's kinds of fault by their effect: a power cut that lost nothing was only a crash.
+    fn effective_faults(&self) -> BTreeSet<&str> {
+        let has_lost_nothing = self.lost.as_ref().is_some_and(Vec::is_empty);
+        let by_effect = |kind| match kind {
+            "power-cut" if has_lost_nothing => "crash",
+            other => other,
+        };
+        self.case_faults().into_iter().map(by_effect).collect()
     }
 
     /// Whether both have the same symptom, after the same operation or faults.
@@ -219,7 +231,7 @@ impl CaseResult {
     }
 
     /// Whether a replica with a damaged state can cause both failures, and they come from one
-    /// attempt at a server case, or from crash points with the same faults.
+    /// server case, or from crash points with the same faults.
     pub(super) fn shares_damage_with(&self, other: &CaseResult) -> bool {
         let is_damage = |case: &CaseResult| {
             case.failure.as_ref().is_some_and(|failure| {
@@ -227,12 +239,13 @@ impl CaseResult {
                     && (failure.is_loss() || failure.key().symptom == STAYS_TAKEN.0)
             })
         };
-        let is_same_attempt = self.id == other.id && self.folder == other.folder;
         let failures = self.failure.as_ref().zip(other.failure.as_ref());
         let follow_same_crash = failures.is_some_and(|(a, b)| {
-            a.crash_point.is_some() && b.crash_point.is_some() && a.case_faults() == b.case_faults()
+            a.crash_point.is_some()
+                && b.crash_point.is_some()
+                && a.effective_faults() == b.effective_faults()
         });
-        (is_same_attempt || follow_same_crash)
+        (self.id == other.id || follow_same_crash)
             && self.known == other.known
             && is_damage(self)
             && is_damage(other)
@@ -377,6 +390,24 @@ mod tests {
         let lost = case(checks::DOUBLE_HOLDER_SERVICE, "crash");
         assert!(lost.shares_damage_with(&case(checks::FREED_IN_TIME, "crash")));
         assert!(!lost.shares_damage_with(&case(checks::FREED_IN_TIME, "pause")));
+        for (unsynced, is_one) in [(vec![], true), (vec!["9 bytes of log".to_owned()], false)] {
+            let mut cut = case(checks::FENCE_MONOTONIC, "power-cut");
+            cut.failure.as_mut().expect("it has failed").lost = Some(unsynced);
+            assert_eq!(lost.shares_damage_with(&cut), is_one);
+        }
+    }
+
+    #[test]
+    fn damage_from_two_attempts_at_a_server_case_is_one_finding() {
+        let attempt = |check: &str, folder: &str| {
+            let mut case = CaseResult::new("isolate.leader", String::new(), SERVICE);
+            case.failure = Some(Failure::new(check, SERVICE, String::new(), 0));
+            case.folder = Some(folder.into());
+            case
+        };
+        let first = attempt(checks::DOUBLE_HOLDER_SERVICE, "first");
+        assert!(first.shares_damage_with(&attempt(checks::FREED_IN_TIME, "second")));
+        assert!(!first.shares_damage_with(&attempt(checks::SERVERS_RUN_ON, "second")));
     }
 
     #[test]
