@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use fencepost_checker::exit::INTERRUPTED;
-use fencepost_reports::suite::{LineKind, TraceLine, read_trace};
+use fencepost_reports::suite::{Evidence, LineKind, TraceLine, read_trace};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -374,7 +374,7 @@ fn raftlock_passes_the_tries_of_a_phase_and_its_weakest_majority_serves_alone() 
         .join("out")
         .join(results["cases"][0]["folder"].as_str().unwrap());
     let trace = std::fs::read_to_string(folder.join("trace.jsonl")).unwrap();
-    let parts = Vec::from_iter(trace.split("released from the fault"));
+    let parts = Vec::from_iter(trace.split("started again"));
     assert_eq!(
         parts[0]
             .split("\"server ")
@@ -408,6 +408,27 @@ fn trace_of(out: &Path, state: &str) -> Vec<TraceLine> {
     let mut trace = read_trace(&out.join(results["cases"][0]["folder"].as_str().unwrap())).unwrap();
     trace.retain(|line| line.lock.as_ref().is_some_and(|lock| lock.ends_with(state)));
     trace
+}
+
+#[test]
+#[ignore = "needs redis-server and FUSE"]
+fn an_old_lock_is_tried_between_crash_points() {
+    require(&["redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let line = "test --servers --system redis --param aof=always --case kill.node0@load.1";
+    let out = fencepost(dir.path(), &format!("{line} --out out"));
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let folder = dir.path().join("out");
+    let results = json(&folder.join("test.json"));
+    let case = folder.join(results["cases"][0]["folder"].as_str().unwrap());
+    let points = Evidence::read(&case).unwrap().crash_points;
+    let mut refusals = trace_of(&folder, "-held");
+    refusals.retain(|line| line.kind == LineKind::Refusal);
+    assert!(points.len() > 1);
+    for pair in points.windows(2) {
+        let between = pair[0].time..pair[1].time;
+        assert!(refusals.iter().any(|line| between.contains(&line.time)));
+    }
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
         format!(" The service does not promise {promise}. If you can live with that, record it with `fencepost accept`.")
     });
     let unseen_syncs = if fault.contains("power-cut") {
-        " The simulated disk cannot see `sync` or `syncfs`, so this does not apply to a server that relies on them."
+        " The simulated disk sees each `fsync`, but not the system calls `sync` and `syncfs`, so this does not apply to a server that relies on those two."
     } else {
         ""
     };
@@ -96,7 +96,7 @@ pub(super) fn reached(results: &Results) -> Vec<String> {
         let phases = reached.operations.iter();
         let phases = phases.map(|(phase, operations)| format!("{phase} {}", operations.len()));
         sentences.push(format!(
-            "Faults struck at {}. Distinct disk operations by phase: {}.",
+            "Faults struck at {}. Distinct disk operations at those points, by phase: {}.",
             of(reached.crash_points, "crash point"),
             Vec::from_iter(phases).join(", ")
         ));

@@ -155,6 +155,15 @@ impl SharedCase {
         counts.into_iter().sum()
     }
 
+    /// Has rivals try the oldest held lock. A damaged snapshot loses only old grants, and if they
+    /// were tried only in the audit, the finding would name the last crash point of its case.
+    pub(super) async fn audit_oldest(&self) {
+        let oldest = self.locks.lock().held.first().cloned();
+        if let Some(held) = oldest {
+            self.audit_one(held).await;
+        }
+    }
+
     /// How long to wait for the response to a try of a held lock.
     pub(super) fn refusal_limit(&self) -> Duration {
         match self.lock.refusal {

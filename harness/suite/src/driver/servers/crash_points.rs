@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fencepost_checker::checks::plural;
 use fencepost_nemesis::fuse_disk::breakpoint::{Breakpoint, Operation, Recording, Request};
 use fencepost_reports::suite::{CrashPoint, Gap, GapKind, ProofKind};
 use fencepost_systems::system::SNAPSHOT_WRITES;
@@ -105,7 +106,11 @@ impl SharedCase {
                 "the server did not repeat its disk operations of the phase `{name}`"
             )));
         }
-        let mut text = format!("it struck {struck} times, and the phase has {count} crash points");
+        let mut text = format!(
+            "it struck {}, and the phase has {}",
+            plural(struck, "time"),
+            plural(count as u64, "crash point")
+        );
         if recorded.has_received_snapshot {
             text += "; the server logged the receipt of a snapshot";
         }
@@ -243,11 +248,13 @@ impl SharedCase {
         self.bring_back(&[]).await?;
         self.stop_tracking_writes().await?;
         self.await_recovery().await?;
+        let has_second_holder = self.probe_burst(&burst, node).await?;
+        self.audit_oldest().await;
         Ok(Pass {
             operations: recording.operations,
             has_struck: due.is_some(),
             has_received_snapshot: self.has_received_snapshot(node, began),
-            has_second_holder: self.probe_burst(&burst, node).await?,
+            has_second_holder,
         })
     }
 

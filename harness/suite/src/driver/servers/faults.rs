@@ -376,7 +376,11 @@ impl SharedCase {
     }
 
     fn announce_end(&self, Active { fault, nodes, .. }: &Active) {
-        self.announce(nodes, &format!("released from the fault `{fault}`"));
+        if fault.kills() || *fault == ServerFault::Stop {
+            self.announce(nodes, "started again");
+        } else {
+            self.announce(nodes, &format!("released from the fault `{fault}`"));
+        }
     }
 
     /// Ends the active fault that `heal.ROLE` means, without waiting for the servers.
