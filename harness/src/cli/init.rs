@@ -38,7 +38,8 @@ const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 /// This writes a lock client and its kit into lock-test/, the gate file gate.toml, and the GitHub
 /// workflow .github/workflows/fencepost.yml. If any of these files exists, nothing is written. It
 /// also adds runs/ to .gitignore. Replace the worker's acquire, renew and release with calls to
-/// your own lock. In a Maven, Gradle, Go or Node project, the worker can import your code.
+/// your own lock. In a Python, Maven, Gradle, Go or Node project, the worker can import your
+/// code.
 ///
 /// For a Compose file, this also writes the system file service.toml, and the gate tests the
 /// servers.

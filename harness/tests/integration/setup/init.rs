@@ -38,6 +38,20 @@ fn passes_as_generated(language: &str, system: &str, needs: &[&str]) {
     assert!(dir.path().join("runs/ci/junit.xml").exists());
 }
 
+#[test]
+#[ignore = "needs python3"]
+fn the_gate_lets_a_python_worker_import_the_project() {
+    require(&["python3"]);
+    let (dir, _) = project("python", "none");
+    write(dir.path(), "top_module.py", "");
+    fs::create_dir(dir.path().join("src")).unwrap();
+    write(dir.path(), "src/inner_module.py", "");
+    let worker = "import top_module, inner_module\nopen('imported', 'w').close()\n";
+    write(dir.path(), "lock-test/worker.py", worker);
+    let out = fencepost(dir.path(), "ci");
+    assert!(dir.path().join("imported").exists(), "{}", told(&out));
+}
+
 fn files(dir: &Path) -> Vec<PathBuf> {
     let walk = walkdir::WalkDir::new(dir).sort_by_file_name().into_iter();
     walk.map(|entry| entry.unwrap().into_path()).collect()
