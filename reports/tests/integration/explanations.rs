@@ -140,6 +140,19 @@ fn a_monotonic_clock_is_advised_only_if_the_wall_clock_alone_jumped_ahead() {
 }
 
 #[test]
+fn a_monotonic_clock_is_not_advised_if_another_fault_struck_the_servers_too() {
+    let receipt = json!({"node:0": {"4711": {"wall_ms": 3_600_000.0, "monotonic_ms": 1.5}}});
+    let history = start()
+        .acquire(0)
+        .inject("pause", &["node:0"], json!({}))
+        .inject("clock", &["node:0"], receipt)
+        .acquire(1);
+    let lines = history.report().lines;
+    assert_has(&lines.what, "a clock set ahead by 60 min at node 0");
+    assert!(!lines.remedy.contains("monotonic clock"), "{lines:?}");
+}
+
+#[test]
 fn a_stray_release_is_named_and_marked() {
     let report = start()
         .acquire(0)

@@ -204,11 +204,17 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
 /// The remedy for a fault that can make a server lose a grant or expire it early.
 fn for_lost_grant(run: &Run, details: &Details) -> Option<Remedy> {
     let system = run.facts.system.name.as_str();
+    // Most services are not affected by the time of day, so any other fault is the likelier cause.
+    let only_clock_faults = run
+        .server_faults(details)
+        .all(|(record, _)| record.kind == Some(FaultKind::Clock));
     run.server_faults(details).find_map(|(record, told)| {
         let wall_clock_only = told.jumped(&["wall_ms"]).is_some_and(|ns| ns > 0)
             && told.jumped(&["monotonic_ms"]).is_none();
         match (record.kind?, system) {
-            (FaultKind::Clock, _) if record.after_grant && wall_clock_only => Some(CLOCK),
+            (FaultKind::Clock, _) if record.after_grant && wall_clock_only && only_clock_faults => {
+                Some(CLOCK)
+            }
             (FaultKind::Failover, "redis-failover") => Some(WAIT),
             (FaultKind::Cut, "redis-failover") if took_over(run, details) => Some(WAIT),
             (FaultKind::Kill, "redlock") if record.after_grant => Some(RESTART),
