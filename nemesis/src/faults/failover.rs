@@ -11,7 +11,7 @@ use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::env::{Abilities, Env, LeaderClaims, LeaderHint};
+use crate::env::{Abilities, Env, LeaderClaims, LeaderHint, TransferLeader};
 use crate::fault::{Fault, Handle, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
@@ -89,8 +89,9 @@ impl Fault for Failover {
             let r = format!("{why}: a promotion then needs `how = \"promote\"` and `to`");
             return Installed::nothing(Receipt::skipped(Reason(r)));
         }
-        let asked = match (self.how, env.transfer_leader(), env.promote()) {
-            (How::Any | How::Transfer, Some(t), _) => t.transfer(self.to).await,
+        let transfer = env.transfer_leader().filter(|_| self.how != How::Promote);
+        let asked = match (self.how, transfer, env.promote()) {
+            (_, Some(t), _) => t.transfer(self.to).await,
             (How::Any | How::Promote, _, Some(p)) => p.promote(self.to).await,
             _ => Err("this system cannot change its leader by this method".into()),
         };
@@ -99,18 +100,22 @@ impl Fault for Failover {
             return Installed::new(Receipt::indeterminate(r).proof("was", before), Moved);
         }
         let wait = self.wait_ms.map_or(WAIT, Duration::from_millis);
-        Installed::new(changed(hint, before, self.to, wait).await, Moved)
+        Installed::new(changed(hint, transfer, before, self.to, wait).await, Moved)
     }
 }
 
+/// Waits for a new leader. A follower that is behind can lose the election that a transfer starts,
+/// so the transfer is requested again if the old leader steps down and is then elected again.
 async fn changed(
     hint: &dyn LeaderHint,
+    transfer: Option<&dyn TransferLeader>,
     before: Option<ProcId>,
     to: Option<ProcId>,
     wait: Duration,
 ) -> Receipt {
     let began = Instant::now();
     let mut claims = LeaderClaims::default();
+    let mut has_stepped_down = false;
     while began.elapsed() < wait {
         claims = hint.claims().await;
         let now = claims.leader;
@@ -120,6 +125,12 @@ async fn changed(
                 .proof("was", before)
                 .proof("is", now)
                 .proof("took_ms", json!(took as u64));
+        }
+        if claims.claimants.is_empty() {
+            has_stepped_down = true;
+        } else if let Some(transfer) = transfer.filter(|_| has_stepped_down && now == before) {
+            // A leader that has only just been elected may refuse, so a refusal is tried again.
+            has_stepped_down = transfer.transfer(to).await.is_err();
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -161,7 +172,7 @@ mod tests {
     use fencepost_history::body::FaultStatus;
 
     use super::*;
-    use crate::env::{Promote, TransferLeader};
+    use crate::env::Promote;
     use crate::testing::{block_on, order};
 
     struct Reports(LeaderClaims);
@@ -180,7 +191,7 @@ mod tests {
     fn two_leaders_and_a_hook_that_times_out_are_reported_as_such() {
         let reason = |claims| {
             let (before, wait) = (Some(ProcId::Node(0)), Duration::from_millis(50));
-            let receipt = block_on(changed(&Reports(claims), before, None, wait));
+            let receipt = block_on(changed(&Reports(claims), None, before, None, wait));
             receipt.reason.unwrap().0
         };
         let both = LeaderClaims::of(vec![ProcId::Node(0), ProcId::Node(1)]);
@@ -190,6 +201,42 @@ mod tests {
             ..LeaderClaims::default()
         };
         assert!(reason(silent).ends_with("the hook timed out"));
+    }
+
+    /// A service that reports these leaders in turn, and node 1 once it is asked for a transfer.
+    struct Elections(Mutex<Vec<Option<u32>>>);
+
+    #[async_trait]
+    impl LeaderHint for Elections {
+        async fn leader(&self) -> Option<ProcId> {
+            let mut leaders = self.0.lock().unwrap();
+            let leader = leaders[0];
+            if leaders.len() > 1 {
+                leaders.remove(0);
+            }
+            leader.map(ProcId::Node)
+        }
+    }
+
+    #[async_trait]
+    impl TransferLeader for Elections {
+        async fn transfer(&self, _to: Option<ProcId>) -> Result<(), String> {
+            *self.0.lock().unwrap() = vec![Some(1)];
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_transfer_is_repeated_only_if_the_old_leader_was_elected_again() {
+        let status = |leaders, wait| {
+            let service = Elections(Mutex::new(leaders));
+            let before = Some(ProcId::Node(0));
+            block_on(changed(&service, Some(&service), before, None, wait)).status
+        };
+        let elected_again = vec![Some(0), None, Some(0)];
+        assert_eq!(status(elected_again, WAIT), FaultStatus::Installed);
+        let still_transferring = status(vec![Some(0)], Duration::from_millis(100));
+        assert_eq!(still_transferring, FaultStatus::Indeterminate);
     }
 
     struct Cluster {
@@ -270,6 +317,7 @@ mod tests {
         let c = cluster(false);
         let got = block_on(changed(
             &c,
+            None,
             Some(ProcId::Node(0)),
             None,
             Duration::from_millis(60),
@@ -278,6 +326,7 @@ mod tests {
         *c.leader.lock().unwrap() = Some(ProcId::Node(1));
         let other = changed(
             &c,
+            None,
             Some(ProcId::Node(0)),
             Some(ProcId::Node(2)),
             Duration::from_millis(60),
@@ -319,11 +368,11 @@ mod tests {
         *c.leader.lock().unwrap() = None;
         let wait = Duration::from_millis(60);
         let to = Some(ProcId::Node(2));
-        let nobody = block_on(changed(&c, None, to, wait));
+        let nobody = block_on(changed(&c, None, None, to, wait));
         assert_eq!(nobody.status, FaultStatus::Indeterminate);
         // The old primary came back instead.
         *c.leader.lock().unwrap() = Some(ProcId::Node(0));
-        let old = block_on(changed(&c, None, to, wait));
+        let old = block_on(changed(&c, None, None, to, wait));
         assert_eq!(old.status, FaultStatus::Indeterminate);
         let healed = block_on(Moved.heal(&c));
         assert_eq!(healed.status, FaultStatus::Healed, "somebody leads");
