@@ -29,9 +29,9 @@ use crate::hunt::to_toml;
 ///
 ///   fencepost run --system etcd --faults partition,pause,clock,failover --rate 200
 #[derive(clap::Args)]
+#[command(group = clap::ArgGroup::new("what").required(true).args(["scenario", "faults"]))]
 pub(crate) struct Args {
     /// A built-in scenario (see `fencepost list scenarios`), or the path of a scenario file
-    #[arg(required_unless_present = "faults")]
     scenario: Option<String>,
     /// Generate the scenario from these faults, separated by commas: partition, pause, clock,
     /// failover, kill, packets and power-cut, or `all` or `none` (see `fencepost explain

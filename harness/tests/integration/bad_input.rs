@@ -66,6 +66,12 @@ fn scenarios() {
         2,
         "unknown field `x`",
     );
+    refused(
+        "run healthy --param node_timeout=500 --system redlock",
+        2,
+        "`node_timeout_ms`",
+    );
+    refused("run --system etcd", 2, "--faults");
 }
 
 #[test]

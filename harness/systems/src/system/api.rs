@@ -245,7 +245,12 @@ pub(crate) fn params<T: serde::de::DeserializeOwned>(
         let culprit = params.into_iter().find(|parameter| {
             read(Params::from_iter([parameter.clone()])).is_err_and(|alone| alone == reason)
         });
-        if let Some((name, _)) = culprit.filter(|_| !reason.starts_with("unknown field")) {
+        if reason.starts_with("unknown field") {
+            let of_client = locks::find(system).map_or(&[][..], |client| client.params);
+            if !of_client.is_empty() {
+                reason += &format!("; its client also has `{}`", of_client.join("`, `"));
+            }
+        } else if let Some((name, _)) = culprit {
             reason = format!("parameter `{name}`: {reason}");
         }
         wrong_params(system, reason)

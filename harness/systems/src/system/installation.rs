@@ -80,7 +80,7 @@ pub fn provenance(system: &dyn System, host: HostKind, image: Option<&str>) -> O
         .map(|group| {
             let names = group
                 .iter()
-                .map(|(index, node)| format!("{index} ({})", node.name));
+                .map(|(index, node)| format!("server {index} ({})", node.name));
             format!(
                 "{} from {}",
                 Vec::from_iter(names).join(", "),
