@@ -43,11 +43,11 @@ fn passes_as_generated(language: &str, system: &str, needs: &[&str]) {
 fn the_gate_lets_a_python_worker_import_the_project() {
     require(&["python3"]);
     let (dir, _) = project("python", "none");
-    write(dir.path(), "top_module.py", "");
+    fs::write(dir.path().join("top_module.py"), "").unwrap();
     fs::create_dir(dir.path().join("src")).unwrap();
-    write(dir.path(), "src/inner_module.py", "");
+    fs::write(dir.path().join("src/inner_module.py"), "").unwrap();
     let worker = "import top_module, inner_module\nopen('imported', 'w').close()\n";
-    write(dir.path(), "lock-test/worker.py", worker);
+    fs::write(dir.path().join("lock-test/worker.py"), worker).unwrap();
     let out = fencepost(dir.path(), "ci");
     assert!(dir.path().join("imported").exists(), "{}", told(&out));
 }
