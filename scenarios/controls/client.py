@@ -95,11 +95,13 @@ class Right(Lock):
     def checked(self, held, *command):
         """Does it where the owner is who it was, until it is done."""
         lock = f"lock:{held.key}"
-        if self.ask(("WATCH", lock), ("GET", lock))[1] != held.owner:
-            self.ask(("UNWATCH",))
-            return False
-        done = self.ask(("MULTI",), (command[0], lock, *command[1:]), ("EXEC",))[-1]
-        return done is not None and done[0] == 1
+        while self.ask(("WATCH", lock), ("GET", lock))[1] == held.owner:
+            done = self.ask(("MULTI",), (command[0], lock, *command[1:]), ("EXEC",))[-1]
+            # This client's own renewal also aborts the transaction, so an abort does not mean that the lock is lost.
+            if done is not None:
+                return done[0] == 1
+        self.ask(("UNWATCH",))
+        return False
 
     def renew(self, held):
         return self.checked(held, "PEXPIRE", round(held.ttl * 1000))

@@ -46,6 +46,28 @@ fn a_write_without_the_lock_is_flagged() {
     assert_eq!(rows(&out)[0]["state"], "proven");
 }
 
+/// A client's own renewal can abort the transaction of its release.
+#[test]
+#[ignore = "needs python3"]
+fn the_correct_client_repeats_an_aborted_release() {
+    require(&["python3"]);
+    let script = r#"
+from types import SimpleNamespace
+from client import Right
+owned, aborted, deleted = ["OK", "me"], ["OK", "QUEUED", None], ["OK", "QUEUED", [1]]
+responses = iter([owned, aborted, owned, deleted])
+lock = SimpleNamespace(ask=lambda *commands: next(responses))
+assert Right.checked(lock, SimpleNamespace(key="L", owner="me"), "DEL")
+"#;
+    let out = std::process::Command::new("python3")
+        .args(["-B", "-c", script])
+        .env("PYTHONPATH", repo("workloads/kits/python"))
+        .current_dir(repo("scenarios/controls"))
+        .output()
+        .unwrap();
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
 #[test]
 fn an_unknown_control_is_refused() {
     let dir = tempfile::tempdir().unwrap();
