@@ -31,6 +31,10 @@ const MAX_TURNS: usize = 200;
 /// The number of leases from one late write to the next, and the most late writes in a run.
 const LATE_WRITE_INTERVAL: u32 = 7;
 const MAX_LATE_WRITES: u32 = 20;
+/// The earliest time at which a holder is paused for a late write.
+const FIRST_HOLDER_PAUSE: Duration = Duration::from_secs(1);
+/// The leases that a healthy service needs to grant a lock, expire it and grant it again.
+const LEASES_PER_LATE_WRITE: f64 = 1.5;
 
 /// The plans that take turns. They come in rounds, each of which has every fault.
 pub(super) fn turns(faults: &[Possible], scenario: &Scenario, rng: &mut ChaCha8Rng) -> Vec<Plan> {
@@ -164,9 +168,11 @@ fn gap_after(previous: Option<&Plan>, rng: &mut ChaCha8Rng) -> Span {
 /// Keeps the servers healthy until the first late write. A new leader may restart every lease, so a
 /// paused holder can keep its lock for as long as the faults continue.
 pub(super) fn delay_first_turn(scenario: &mut Scenario, freed_within: Duration) {
-    let duration = longest(&scenario.load.duration, scenario.ttl());
+    let ttl = scenario.ttl();
+    let duration = longest(&scenario.load.duration, ttl);
+    let needed = FIRST_HOLDER_PAUSE + ttl.mul_f64(LEASES_PER_LATE_WRITE);
     if let Some(first) = scenario.faults.first_mut() {
-        first.calm = Some(Span::Fixed(freed_within.min(duration / 3)));
+        first.calm = Some(Span::Fixed(freed_within.min(needed.max(duration / 3))));
     }
 }
 
@@ -186,9 +192,9 @@ pub(super) fn late_writes(scenario: &Scenario, freed_within: Duration) -> Vec<Pl
             worker: Some(0),
             lock: Some(scenario.story.lock.as_str().into()),
             owner: None,
-            not_before: Some(Span::Fixed(Duration::from_secs(
-                1 + (duration * nth / count).as_secs(),
-            ))),
+            not_before: Some(Span::Fixed(
+                FIRST_HOLDER_PAUSE + Duration::from_secs((duration * nth / count).as_secs()),
+            )),
             skip: 0,
         }),
         until: Some(Until::AnotherWrite),

@@ -44,6 +44,19 @@ fn any_list_rate_and_duration_give_a_valid_scenario_that_begins_with_each_fault(
 }
 
 #[test]
+fn the_first_paused_holders_lease_ends_before_any_other_fault_however_short_the_run() {
+    for seconds in [1, 2, 10, 60] {
+        let s = made("all", seconds, |s| {
+            s.load.duration = Span::Fixed(Duration::from_secs(seconds));
+        });
+        let trigger = s.faults.iter().find_map(|plan| plan.on.as_ref()).unwrap();
+        let paused_at = longest(trigger.not_before.as_ref().unwrap(), s.ttl());
+        let first_turn = longest(s.faults[0].calm.as_ref().unwrap(), s.ttl());
+        assert!(first_turn > paused_at + s.ttl(), "{seconds} s");
+    }
+}
+
+#[test]
 fn a_seed_repeats_its_scenario_and_other_seeds_leave_out_other_things() {
     assert_eq!(made("kill,pause", 7, |_| ()), made("pause,kill", 7, |_| ()));
     let all: Vec<Scenario> = (0..20).map(|seed| made("kill", seed, |_| ())).collect();
