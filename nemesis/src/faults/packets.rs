@@ -17,11 +17,10 @@ use serde_json::{Map, json};
 use super::cuts::{self, Direction, From};
 use super::dual_stack;
 use super::shape::{Shape, Shaper};
-use super::shown::{Shown, load};
+use super::shown::{Shown, baseline, load};
 use crate::env::Env;
 use crate::fault::{Fault, Handle, Installed, Place};
 use crate::net::divert::{self, Divert, Hook};
-use crate::net::measure::Load;
 use crate::net::probe::{Link, Probe};
 use crate::net::queue::Running;
 use crate::net::{NetNs, nft};
@@ -185,7 +184,10 @@ async fn bend(
     bent.probe = Probe::open(&probed).await?;
     // A few packets are enough for the baseline of a healthy link, and a fault that an event
     // triggered must start quickly.
-    let before = bent.measure(FEW).await?;
+    let mut before = Vec::new();
+    for site in &bent.sites {
+        before.push(baseline(&fault.shape, || bent.measure_link(site.link, FEW)).await?);
+    }
     let mut probes = Vec::new();
     for site in &bent.sites {
         let (near, far) = bent.probe.both(site.link)?;
@@ -203,7 +205,7 @@ async fn bend(
         }
     }
     let in_place = Instant::now();
-    let during = bent.measure(u32::MAX).await?;
+    let during = bent.measure().await?;
     let receipt = bent.proof(&before, &during);
     Ok(Installed::new(receipt, bent).since(in_place))
 }
@@ -225,33 +227,28 @@ struct Bent {
 }
 
 impl Bent {
-    async fn measure(&self, at_most: u32) -> Result<Vec<Shown>, Reason> {
-        let s = &self.fault.shape;
-        let load = load(s);
-        let load = Load {
-            packets: load.packets.min(at_most),
-            ..load
-        };
+    async fn measure(&self) -> Result<Vec<Shown>, Reason> {
         let mut shown = Vec::new();
         for site in &self.sites {
-            let (asked, answered) = if s.drop_replies {
-                self.probe.ask(site.link, REPLY).await?
-            } else {
-                (true, true)
-            };
-            let load = if s.drop_replies {
-                Load { packets: 4, ..load }
-            } else {
-                load
-            };
-            let udp = self.probe.behaviour(site.link, load).await?;
-            shown.push(Shown {
-                udp,
-                asked,
-                answered,
-            });
+            shown.push(self.measure_link(site.link, u32::MAX).await?);
         }
         Ok(shown)
+    }
+
+    async fn measure_link(&self, link: Link, most_packets: u32) -> Result<Shown, Reason> {
+        let shape = &self.fault.shape;
+        let mut load = load(shape);
+        load.packets = load.packets.min(most_packets);
+        let (mut asked, mut answered) = (true, true);
+        if shape.drop_replies {
+            (asked, answered) = self.probe.ask(link, REPLY).await?;
+            load.packets = 4;
+        }
+        Ok(Shown {
+            udp: self.probe.behaviour(link, load).await?,
+            asked,
+            answered,
+        })
     }
 
     fn proof(&self, before: &[Shown], during: &[Shown]) -> Receipt {
@@ -310,7 +307,7 @@ impl Handle for Bent {
         let mut receipt = Receipt::healed();
         // A busy machine also delays and loses packets, so measure up to three times.
         for _ in 0..3 {
-            let shown = match self.measure(u32::MAX).await {
+            let shown = match self.measure().await {
                 Ok(shown) => shown,
                 Err(r) => return Receipt::indeterminate(r),
             };

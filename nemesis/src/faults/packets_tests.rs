@@ -132,7 +132,7 @@ fn rules_of_a_dead_controller_let_packets_pass() {
             queue: None,
             addrs,
         });
-        let shown = bent.measure(FEW).await.unwrap();
+        let shown = bent.measure().await.unwrap();
         assert!(shown[0].udp.back == shown[0].udp.sent, "{shown:?}");
         drop(bent);
     });

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::shape::Shape;
 use crate::net::measure::{Behaviour, Load};
+use crate::receipt::Reason;
 
 /// The payload of a probe packet, in bytes.
 const SIZE: usize = 1000;
@@ -14,6 +15,8 @@ const PATIENCE: Duration = Duration::from_millis(400);
 
 /// Probes per link. They are treated deterministically, so even a rare effect needs no more.
 const PROBES: f64 = 20.0;
+/// The most measurements that are taken for one baseline.
+const BASELINE_ATTEMPTS: u32 = 3;
 
 /// The measurements of one link.
 #[derive(Clone, Copy, Debug, serde::Serialize)]
@@ -42,6 +45,26 @@ pub(crate) fn load(s: &Shape) -> Load {
         size: SIZE,
         tail,
     }
+}
+
+/// Measures a link before the fault. A busy machine can slow down a whole measurement so much that
+/// it hides the shape's delay. Such a one is repeated, and the fastest counts.
+pub(crate) async fn baseline<Measurement: Future<Output = Result<Shown, Reason>>>(
+    shape: &Shape,
+    mut measure: impl FnMut() -> Measurement,
+) -> Result<Shown, Reason> {
+    let least_delay_ms = (shape.delay_ms - shape.jitter_ms).max(shape.delay_ms / 4.0);
+    let mut fastest = measure().await?;
+    for _ in 1..BASELINE_ATTEMPTS {
+        if shape.delay_ms <= 0.0 || fastest.udp.min_ms <= least_delay_ms * 0.5 {
+            break;
+        }
+        let next = measure().await?;
+        if next.udp.back >= fastest.udp.back && next.udp.min_ms < fastest.udp.min_ms {
+            fastest = next;
+        }
+    }
+    Ok(fastest)
 }
 
 impl Shown {
@@ -99,6 +122,7 @@ impl Shown {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn shown(sent: u32, back: u32, rtt_ms: f64) -> Shown {
@@ -149,6 +173,25 @@ mod tests {
         assert!(cut.lacks(&whole, &replies).is_none());
         assert!(cut.lacks(&cut, &replies).is_some());
         assert!(cut.still_bent(&whole, &replies));
+    }
+
+    #[test]
+    fn a_baseline_that_would_hide_the_delay_is_measured_again() {
+        let slow = Shape {
+            delay_ms: 40.0,
+            ..Shape::default()
+        };
+        let baseline_of = |round_trips: &[f64]| {
+            let mut measurements = round_trips.iter().map(|ms| shown(20, 20, *ms));
+            let measure = || std::future::ready(Ok(measurements.next().unwrap()));
+            crate::testing::block_on(baseline(&slow, measure)).unwrap()
+        };
+        let delayed = shown(20, 20, 53.0);
+        assert!(delayed.lacks(&baseline_of(&[46.0, 8.0]), &slow).is_none());
+        assert_eq!(baseline_of(&[1.0]).udp.min_ms, 1.0);
+        // A link that is slow by itself does not pass for a delayed one.
+        let always_slow = baseline_of(&[52.0, 50.0, 55.0]);
+        assert!(delayed.lacks(&always_slow, &slow).is_some());
     }
 
     #[test]
