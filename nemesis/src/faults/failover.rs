@@ -116,6 +116,7 @@ async fn changed(
     let began = Instant::now();
     let mut claims = LeaderClaims::default();
     let mut has_stepped_down = false;
+    let mut requests: u32 = 1;
     while began.elapsed() < wait {
         claims = hint.claims().await;
         let now = claims.leader;
@@ -124,13 +125,17 @@ async fn changed(
             return Receipt::installed()
                 .proof("was", before)
                 .proof("is", now)
+                .proof("requests", requests)
                 .proof("took_ms", json!(took as u64));
         }
         if claims.claimants.is_empty() {
             has_stepped_down = true;
         } else if let Some(transfer) = transfer.filter(|_| has_stepped_down && now == before) {
             // A leader that has only just been elected may refuse, so a refusal is tried again.
-            has_stepped_down = transfer.transfer(to).await.is_err();
+            requests += 1;
+            let left = wait.saturating_sub(began.elapsed());
+            let answer = tokio::time::timeout(left, transfer.transfer(to)).await;
+            has_stepped_down = !matches!(answer, Ok(Ok(())));
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -142,6 +147,7 @@ async fn changed(
     Receipt::indeterminate(Reason(r))
         .proof("was", before)
         .proof("is", claims.leader)
+        .proof("requests", requests)
 }
 
 /// The handle of a requested leadership change.
@@ -228,15 +234,17 @@ mod tests {
 
     #[test]
     fn a_transfer_is_repeated_only_if_the_old_leader_was_elected_again() {
-        let status = |leaders, wait| {
+        let receipt = |leaders, wait| {
             let service = Elections(Mutex::new(leaders));
             let before = Some(ProcId::Node(0));
-            block_on(changed(&service, Some(&service), before, None, wait)).status
+            block_on(changed(&service, Some(&service), before, None, wait))
         };
-        let elected_again = vec![Some(0), None, Some(0)];
-        assert_eq!(status(elected_again, WAIT), FaultStatus::Installed);
-        let still_transferring = status(vec![Some(0)], Duration::from_millis(100));
-        assert_eq!(still_transferring, FaultStatus::Indeterminate);
+        let elected_again = receipt(vec![Some(0), None, Some(0)], WAIT);
+        assert_eq!(elected_again.status, FaultStatus::Installed);
+        assert_eq!(elected_again.evidence["requests"], 2);
+        let still_transferring = receipt(vec![Some(0)], Duration::from_millis(100));
+        assert_eq!(still_transferring.status, FaultStatus::Indeterminate);
+        assert_eq!(still_transferring.evidence["requests"], 1);
     }
 
     struct Cluster {
