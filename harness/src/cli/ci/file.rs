@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use crate::batch::summary::with_variables;
 use crate::batch::{self, Planned, named, test};
+use crate::cli::arguments;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,8 +77,7 @@ pub(crate) struct Runs {
 
 fn budget<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     let DurationText(text) = DurationText::deserialize(deserializer)?;
-    let budget = scenario::absolute_time(&text);
-    budget.map(Some).map_err(de::Error::custom)
+    arguments::time(&text).map(Some).map_err(de::Error::custom)
 }
 
 fn one() -> NonZeroUsize {
@@ -369,6 +369,18 @@ mod tests {
         }
         let error = planned(&gate.replace("test-servers", "healthy")).unwrap_err();
         assert!(error.contains("applies only to `test-servers`"), "{error}");
+    }
+
+    #[test]
+    fn a_budget_of_zero_is_refused_as_on_the_command_line() {
+        let (runs, budget) = (
+            "[[runs]]\nscenarios = ['test-servers']\n",
+            "budget = '0s'\n",
+        );
+        for gate in [format!("{budget}{runs}"), format!("{runs}{budget}")] {
+            let error = planned(&gate).unwrap_err();
+            assert!(error.contains("longer than zero"), "{error}");
+        }
     }
 
     #[test]
