@@ -279,8 +279,7 @@ fn case(test: &Path, mut row: Row) -> Result<CaseResult, String> {
         None => case.folder = None,
     }
     case.status = status(row.outcome);
-    let was_not_applied = row.outcome == Came::Judged(Outcome::FaultNotApplied);
-    case.gap_cause = was_not_applied.then_some(GapCause::Machine);
+    case.gap_cause = gap_cause(&case.id, row.outcome);
     if !matches!(case.status, CaseStatus::Passed | CaseStatus::Failed) {
         case.reason = row.reason;
     }
@@ -294,6 +293,15 @@ fn case(test: &Path, mut row: Row) -> Result<CaseResult, String> {
         case.further.push_mut(template.clone()).failure = Some(failure);
     }
     Ok(case)
+}
+
+/// The run under all faults has only those that the machine can inject, unlike a fixed scenario.
+fn gap_cause(id: &str, outcome: Came) -> Option<GapCause> {
+    match outcome {
+        Came::Judged(Outcome::FaultNotApplied) if id == ALL_FAULTS => Some(GapCause::NotReached),
+        Came::Judged(Outcome::FaultNotApplied) => Some(GapCause::Machine),
+        _ => None,
+    }
 }
 
 fn status(outcome: Came) -> CaseStatus {
@@ -355,6 +363,14 @@ mod tests {
             assert!(skipped(system).is_empty(), "{system}");
         }
         assert_eq!(skipped("none"), SCENARIOS);
+    }
+
+    #[test]
+    fn the_machine_is_not_blamed_for_a_fault_that_was_tried_without_effect() {
+        let not_applied = Came::Judged(Outcome::FaultNotApplied);
+        let cause = |id| gap_cause(id, not_applied).unwrap();
+        assert_eq!(cause(ALL_FAULTS), GapCause::NotReached);
+        assert_eq!(cause("server/minority-partition"), GapCause::Machine);
     }
 
     #[test]
