@@ -172,6 +172,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
 
 fn print_plan(args: &Args, system: Option<&dyn System>, worker: &[String]) -> ExitCode {
     let mut lines = args.service.describe(system, worker);
+    let subject = if args.servers { "servers" } else { "client" };
+    let extent = if args.thorough { ", thoroughly" } else { "" };
+    lines.push(format!("Tests: the {subject}{extent}"));
     lines.push(
         "Cases: they depend on the lock, so --list-cases starts it to name and check them".into(),
     );

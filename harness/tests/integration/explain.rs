@@ -178,3 +178,15 @@ fn a_plan_shows_an_empty_argument() {
     let out = fencepost(dir.path(), "run healthy --system redis --plan");
     assert!(told(&out).contains("''"), "{}", told(&out));
 }
+
+#[test]
+fn the_plan_of_a_test_says_what_it_tests() {
+    let dir = tempfile::tempdir().unwrap();
+    for (flags, wanted) in [
+        ("--plan", "Tests: the client\n"),
+        ("--plan --servers --thorough", "the servers, thoroughly\n"),
+    ] {
+        let out = fencepost(dir.path(), &format!("test --system raftlock {flags}"));
+        assert!(stdout(&out).contains(wanted), "{}", told(&out));
+    }
+}
