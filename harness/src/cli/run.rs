@@ -36,7 +36,7 @@ pub(crate) struct Args {
     /// Generate the scenario from these faults, separated by commas: partition, pause, clock,
     /// failover, kill, packets and power-cut, or `all` or `none` (see `fencepost explain
     /// running-under-faults`)
-    #[arg(long, value_name = "LIST", conflicts_with = "scenario")]
+    #[arg(long, value_name = "LIST")]
     faults: Option<FaultList>,
     /// Make the store ignore fencing tokens, and fail if that does harm
     #[arg(long)]

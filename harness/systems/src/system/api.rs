@@ -242,15 +242,15 @@ pub(crate) fn params<T: serde::de::DeserializeOwned>(
     };
     read(params.clone()).map_err(|mut reason| {
         // serde does not name the key of a wrong value, so each parameter is tried alone.
-        let culprit = params.into_iter().find(|parameter| {
+        let is_culprit = |parameter: &(String, Value)| {
             read(Params::from_iter([parameter.clone()])).is_err_and(|alone| alone == reason)
-        });
+        };
         if reason.starts_with("unknown field") {
             let of_client = locks::find(system).map_or(&[][..], |client| client.params);
             if !of_client.is_empty() {
                 reason += &format!("; its client also has `{}`", of_client.join("`, `"));
             }
-        } else if let Some((name, _)) = culprit {
+        } else if let Some((name, _)) = params.into_iter().find(is_culprit) {
             reason = format!("parameter `{name}`: {reason}");
         }
         wrong_params(system, reason)
