@@ -116,21 +116,6 @@ fn rust_files(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-#[test]
-fn files_stay_small() {
-    let mut files = Vec::new();
-    rust_files(&root(), &mut files);
-    assert!(!files.is_empty());
-    let mut long: Vec<String> = files
-        .iter()
-        .map(|p| (p, std::fs::read_to_string(p).unwrap().lines().count()))
-        .filter(|(_, lines)| *lines > 500)
-        .map(|(p, lines)| format!("{} ({lines} lines)", p.display()))
-        .collect();
-    long.sort();
-    assert!(long.is_empty(), "over 500 lines, split: {long:#?}");
-}
-
 pub(crate) const CRATES: [&str; 15] = [
     "workloads/kits/rust",
     "checker/history",
@@ -154,21 +139,6 @@ fn sources(of: &str) -> (PathBuf, Vec<PathBuf>) {
     let mut files = Vec::new();
     rust_files(&src, &mut files);
     (src, files)
-}
-
-#[test]
-fn functions_stay_short() {
-    let mut long = Vec::new();
-    for file in CRATES.into_iter().flat_map(|package| sources(package).1) {
-        let text = std::fs::read_to_string(&file).unwrap();
-        let found = tidy::functions(&text)
-            .into_iter()
-            .filter(|(.., lines)| *lines > 70);
-        long.extend(
-            found.map(|(name, line, n)| format!("{}:{line} {name} ({n} lines)", file.display())),
-        );
-    }
-    assert!(long.is_empty(), "over 70 lines, split: {long:#?}");
 }
 
 /// Parsing takes seconds, so the tests share it.

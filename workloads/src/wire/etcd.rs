@@ -2,7 +2,8 @@
 //! one server at a time, and are never resent.
 //!
 //! etcd's client library is not used, because it balances across servers, retries, and needs protoc
-//! to build. `proto/` has the few messages that are needed.
+//! to build. `proto/` has the few messages that are needed, and the code that is generated from
+//! them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -16,12 +17,12 @@ use crate::locks::client::{CallError, ConfError};
 
 #[allow(clippy::all, missing_docs, unreachable_pub)]
 pub(crate) mod etcdserverpb {
-    tonic::include_proto!("etcdserverpb");
+    include!("../../proto/generated/etcdserverpb.rs");
 }
 
 #[allow(clippy::all, missing_docs, unreachable_pub)]
 pub(crate) mod v3lockpb {
-    tonic::include_proto!("v3lockpb");
+    include!("../../proto/generated/v3lockpb.rs");
 }
 
 use etcdserverpb as pb;
@@ -334,5 +335,19 @@ mod tests {
             let error = classify(&Status::resource_exhausted(message));
             assert_eq!(matches!(error, CallError::Definite(_)), definite, "{error}");
         }
+    }
+
+    #[test]
+    fn generated_client_is_current() {
+        let sources = concat!(
+            include_str!("../../proto/etcd.proto"),
+            include_str!("../../proto/lock.proto")
+        );
+
+        assert_eq!(
+            format!("{:08x}", crc32fast::hash(sources.as_bytes())),
+            include_str!("../../proto/generated/sources.crc32").trim(),
+            "run `cargo run --manifest-path workloads/proto/generator/Cargo.toml`"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Benchmarks for `cargo bench -p fencepost-checker`, in events per second. They measure the
+//! Benchmarks for `cargo bench` in this folder, in events per second. They measure the
 //! linearizability checkers (`fast/` and `search/`) on generated histories, including the time to
 //! turn events into operations. They also measure the JSON lines reader, and the lock-safety checks
 //! that are applied while a run is in progress.
