@@ -16,7 +16,10 @@ use super::processor::{HEAD, MARK};
 use crate::process::{Stat, thread_states};
 use crate::receipt::Reason;
 
-const WAIT: Duration = Duration::from_secs(3);
+const WAIT: Duration = Duration::from_secs(10);
+/// How long a process runs between two attempts to stop it, at first and at most.
+const SHORTEST_RUN: Duration = Duration::from_millis(1);
+const LONGEST_RUN: Duration = Duration::from_millis(500);
 
 /// A process whose vDSO has been patched.
 #[derive(Clone, Debug)]
@@ -40,6 +43,7 @@ impl Frozen {
     fn with_nobody_in(pid: i32, hot: &[Range<u64>]) -> Result<Frozen, Reason> {
         let ours = Stat::of(pid).is_some_and(|s| !s.is_stopped());
         let deadline = Instant::now() + WAIT;
+        let mut run_for = SHORTEST_RUN;
         loop {
             let frozen = Frozen { pid, ours };
             if ours {
@@ -62,8 +66,11 @@ impl Frozen {
                     "a thread of process {pid} did not leave the vDSO"
                 )));
             }
+
+            // On a busy machine, a thread that is stopped again too soon has not run at all.
             drop(frozen);
-            std::thread::sleep(Duration::from_millis(1));
+            std::thread::sleep(run_for);
+            run_for = (run_for * 4).min(LONGEST_RUN);
         }
     }
 }
