@@ -86,7 +86,8 @@ impl Outcome {
 
     /// The first error, or a hint if no cycle completed. It is `None` if the measurement went well.
     pub fn trouble(&self) -> Option<String> {
-        let short = || "no lock cycle completed during the measurement; raise --seconds".to_owned();
+        let short =
+            || "no lock cycle completed during the measurement; raise --duration".to_owned();
         let none = self.cycles == 0 && self.failures == 0;
         self.why.clone().or_else(|| none.then(short))
     }
