@@ -32,6 +32,7 @@ mod fault;
 mod fressian;
 mod intern;
 pub mod json;
+mod milestone;
 pub mod names;
 pub mod pairs;
 mod printable;
@@ -51,6 +52,7 @@ pub use self::body::{Body, F};
 pub use self::error::{ReadError, Warning};
 pub use self::event::{Event, EventType, Process, Refusal};
 pub use self::fault::{FaultKind, Serves, UnknownKind};
+pub use self::milestone::{Milestone, SituationEnd};
 pub use self::printable::{hostile, printable, without_colours};
 pub use self::read::{
     History, Reader, Reading, Record, Shape, import, read_bytes, read_file, read_path,

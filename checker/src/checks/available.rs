@@ -4,7 +4,7 @@
 //!
 //! A period is fault-free before the first fault, and once the allowed recovery time has passed
 //! after every fault. `busy` and a waiter's expired session are valid responses, not failures.
-//! Operations cut short by a worker's exit are not counted.
+//! Operations of the warm-up are not counted, and neither are those cut short by a worker's exit.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use fencepost_history::names::worker_gone;
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, Refusal, RunFile};
 
-use super::finding::{Findings, Otherwise, plural, seconds};
+use super::finding::{Findings, Otherwise, seconds};
 use super::liveness::serving::Serving;
 use super::tally::{Tally, fails};
 use super::{Answers, Check, Cx, Entry, Finding};
@@ -44,6 +44,10 @@ struct Available {
     allowed: i64,
     /// Acquires before the first fault.
     calm: Tally,
+    /// Acquires that were invoked after the heal, and those of them that were invoked after the
+    /// allowed recovery time.
+    since: Tally,
+    late: Tally,
     /// Other operations while no fault was active, by kind.
     quiet: BTreeMap<&'static str, Tally>,
     workers: BTreeMap<u32, Worker>,
@@ -93,10 +97,16 @@ impl Available {
         if failed || (kind == EventType::Fail && cx.fold.live_of(op.key).next().is_none()) {
             self.vain = Some(now);
         }
+
+        let is_late = op.invoke.time - healed.time > self.allowed;
+        self.since.add(cx, op, failed);
+        if is_late {
+            self.late.add(cx, op, failed);
+        }
         if let Some(w) = worker {
             w.last = Some(now);
             w.since.add(cx, op, failed);
-            if op.invoke.time - healed.time > self.allowed {
+            if is_late {
                 w.late.add(cx, op, failed);
             }
         }
@@ -141,6 +151,7 @@ impl Available {
                 self.recovery.healed(now.time);
                 self.recovered = None;
                 (self.last, self.vain) = (None, None);
+                (self.since, self.late) = Default::default();
                 for w in self.workers.values_mut() {
                     (w.since, w.late, w.last) = Default::default();
                 }
@@ -161,6 +172,16 @@ impl Available {
         for (what, tally) in self.quiet.iter().filter(|(_, t)| t.fails()) {
             let f = tally.finding("", what, "with no fault active");
             self.findings.add(f);
+        }
+    }
+
+    /// Reports a service that still fails acquires once its time for recovery is over.
+    fn below_baseline(&mut self) {
+        if let Some(healed) = self.healed.filter(|_| self.faulted && self.late.fails()) {
+            let when = format!("more than {} after the last heal", seconds(self.allowed));
+            let finding = self.late.finding("", "acquire", &when);
+            self.findings
+                .add(finding.tell(healed, "every fault is healed"));
         }
     }
 
@@ -223,7 +244,7 @@ impl Check for Available {
     fn event(&mut self, cx: &Cx<'_>) {
         match &cx.seen.what {
             What::Done(op, kind) if !self.drained => {
-                if worker_gone(cx.event.error.as_deref()) {
+                if worker_gone(cx.event.error.as_deref()) || cx.fold.is_cold(op.invoke) {
                     return;
                 }
                 match op.f {
@@ -244,9 +265,13 @@ impl Check for Available {
         self.calm_failed();
         let idle = self.serving.finish(run, fold, &mut self.findings);
         let recovery = self.slow();
+        if self.findings.is_empty() && fold.is_audited {
+            self.below_baseline();
+        }
         if self.findings.is_empty() {
             self.left_behind();
         }
+
         let exercised = self.calm.asked + u64::from(recovery.is_some());
         let otherwise = match &recovery {
             _ if idle.is_some() => Otherwise::Unknown(idle.unwrap_or_default()),
@@ -257,11 +282,13 @@ impl Check for Available {
                 Otherwise::Unknown("no acquire returned after the faults were healed".into())
             }
             None if self.calm.asked == 0 => Otherwise::Unknown("no client requested a lock".into()),
-            _ => Otherwise::Holds(format!(
-                "{} of {} received a response after the faults ended{}",
-                self.calm.asked - self.calm.failed,
-                plural(self.calm.asked, "acquire"),
-                recovery.unwrap_or_default()
+            None => Otherwise::Holds(format!(
+                "{} received a response",
+                self.calm.answered("acquire")
+            )),
+            Some(recovery) => Otherwise::Holds(format!(
+                "{} received a response after the faults ended{recovery}",
+                self.since.answered("acquire")
             )),
         };
         self.findings.conclude(exercised, otherwise).into()

@@ -1,14 +1,17 @@
 //! The `coverage` check: the run exercised enough for the other verdicts to be meaningful. The
 //! planned faults must have taken effect, and there must be enough grants. Otherwise its verdict is
 //! unknown. Takeovers, in which a lease expires and another client gets the lock, are counted but
-//! not required.
+//! not required. Every situation must have its evidence, and an audit must see every lock granted
+//! again.
 
-use fencepost_history::RunFile;
+use std::collections::BTreeSet;
+
+use fencepost_history::{Milestone, RunFile, SituationEnd};
 
 use super::finding::{plural, result};
 use super::safety::double_holder::turnover;
 use super::{Answers, Check, Cx, Entry};
-use crate::fold::{Faults, Fold, What};
+use crate::fold::{Faults, Fold, KeyId, What};
 use crate::verdict::Verdict;
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -25,6 +28,41 @@ struct Coverage {
     faulted: bool,
     /// Grants since the first fault began.
     since: u64,
+    /// The situations that have their evidence, and a description of each that has not.
+    reached: u64,
+    gaps: Vec<String>,
+    /// The locks that the audit has yet to see granted.
+    unaudited: BTreeSet<KeyId>,
+}
+
+impl Coverage {
+    fn milestone(&mut self, milestone: Milestone, fold: &Fold) {
+        match milestone {
+            Milestone::SituationEnded { name, end } => match end {
+                SituationEnd::Reached => self.reached += 1,
+                SituationEnd::Gap(why) => {
+                    self.gaps
+                        .push(format!("situation {name} was not reached: {why}"));
+                }
+                _ => {}
+            },
+            Milestone::AuditBegan => self.unaudited = (0..fold.keys()).collect(),
+            _ => {}
+        }
+    }
+
+    /// What the situations and the audit have left without evidence.
+    fn gap(&self, fold: &Fold) -> Option<String> {
+        let mut gaps = self.gaps.clone();
+        if let Some(key) = self.unaudited.first() {
+            gaps.push(format!(
+                "the audit did not get {} after the last heal, such as {:?}",
+                plural(self.unaudited.len() as u64, "lock"),
+                fold.key_name(*key)
+            ));
+        }
+        (!gaps.is_empty()).then(|| gaps.join("; "))
+    }
 }
 
 /// The number of faults that took effect, and a description of the first that did not.
@@ -72,20 +110,28 @@ impl Check for Coverage {
             self.grants += 1;
             self.since += u64::from(self.faulted);
             self.takeovers += u64::from(turnover(cx.fold, b).1);
+            self.unaudited.remove(&b.key);
+        }
+        if let Some(milestone) = Milestone::of(cx.event) {
+            self.milestone(milestone, cx.fold);
         }
         self.faulted |= matches!(cx.seen.what, What::Fault(_));
     }
 
     fn finish(self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers {
         let (sure, missed) = applied(&fold.faults, run.faults_planned);
-        let counts = format!(
+        let mut counts = format!(
             "{}, {} from a live holder, {} applied",
             plural(self.grants, "grant"),
             plural(self.takeovers, "takeover"),
             plural(sure, "fault")
         );
+        if self.reached > 0 {
+            counts += &format!(", {} reached", plural(self.reached, "situation"));
+        }
+
         let few = self.grants < run.allow.min_grants;
-        let (verdict, reason) = match missed {
+        let (verdict, reason) = match missed.or_else(|| self.gap(fold)) {
             Some(missed) => (Verdict::Unknown, format!("{missed}; {counts}")),
             None if self.faulted && self.since == 0 => (
                 Verdict::Unknown,

@@ -51,6 +51,15 @@ impl Tally {
         self.failed > HICCUP && self.failed * ONE_IN > self.asked
     }
 
+    /// The operations that did not fail, such as `98 of 100 acquires`.
+    pub(crate) fn answered(&self, what: &str) -> String {
+        format!(
+            "{} of {}",
+            self.asked - self.failed,
+            plural(self.asked, what)
+        )
+    }
+
     fn most_frequent(&self) -> &str {
         let most = self.errors.iter().max_by_key(|(_, n)| **n);
         most.map_or("no answer", |(error, _)| error)

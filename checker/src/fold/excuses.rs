@@ -54,8 +54,8 @@ pub(crate) enum Harm {
     Regranted { asked: Stamp },
     /// The service forgot a token or a release.
     Forgotten,
-    /// The store lost an update that was made with a fencing token, or without one.
-    LostUpdate { has_token: bool },
+    /// A write with a fencing token, or without one, may have come after its lease.
+    LateWrite { has_token: bool },
 }
 
 /// A fault that may excuse a violation, by its position in [`Faults::all`].
@@ -103,6 +103,11 @@ impl Excuses {
         }
     }
 
+    /// Whether the run accepts that the store cannot reject a former holder's write.
+    pub(super) fn store_is_defenceless(&self, has_token: bool) -> bool {
+        (self.token_is_optional && !has_token) || self.allowed.contains(&Excuse::LateWrite)
+    }
+
     /// Whether every server was dead from `from` to `to`. A grant in that time cannot have come
     /// from the service, so data loss on the servers does not excuse it.
     fn all_were_dead(&self, faults: &Faults, from: Stamp, to: Stamp) -> bool {
@@ -133,10 +138,9 @@ impl Excuses {
                 since.time > end.time.saturating_add(SETTLING) && !leaders.were_several(since)
             });
             match harm {
-                Harm::LostUpdate { has_token } => {
-                    let is_tokenless = self.token_is_optional && !has_token;
+                Harm::LateWrite { has_token } => {
                     let may_delay = on_server || fault.is(FaultKind::hides_the_loss);
-                    (may_delay && !has_settled && (is_tokenless || allows(Excuse::LateWrite)))
+                    (may_delay && !has_settled && self.store_is_defenceless(has_token))
                         .then_some(Excuse::LateWrite)
                 }
                 _ if !on_server => None,

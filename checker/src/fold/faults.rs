@@ -56,10 +56,11 @@ impl Fault {
         self.kind.is_some_and(of)
     }
 
-    /// Whether it affects the servers or the store, and no worker in particular. A partition that
-    /// isolates one worker also names the servers, but it does not disturb them.
+    /// Whether it is aimed at the servers or the store. A partition that isolates only a worker
+    /// also names the servers, but it does not disturb them.
     pub fn is_on_servers(&self) -> bool {
-        self.nodes && self.workers.is_empty()
+        let targets_server = || self.targets.iter().any(|name| name.starts_with("node:"));
+        self.nodes && (self.workers.is_empty() || targets_server())
     }
 
     /// The period in which the fault was active, or `None` if it was skipped. It begins when the
@@ -205,6 +206,22 @@ impl Faults {
         };
         let on_servers = || faults().find(|fault| fault.is_on_servers());
         faults().find(on_holder).or_else(on_servers)
+    }
+
+    /// A fault on the holder of `grant` that may still hide the end of its hold at `time`, by the
+    /// narrow rule of an audited run.
+    ///
+    /// The holder of a lease has a deadline, so only a pause or a skewed clock can mislead it, and
+    /// only for one more lease. Without a lease, a network fault can mislead it too, until
+    /// `recovery` nanoseconds after the heal.
+    pub(crate) fn still_hides(&self, grant: &Grant, time: i64, recovery: i64) -> Option<&Fault> {
+        let can_hide = |fault: &&Fault| match grant.ttl {
+            Some(_) => matches!(fault.kind, Some(FaultKind::Pause | FaultKind::Clock)),
+            None => fault.is(FaultKind::hides_the_loss),
+        };
+        let from = time.saturating_sub(grant.ttl.unwrap_or(recovery));
+        self.affecting(Scope::Worker(grant.worker?), from, time)
+            .find(can_hide)
     }
 
     /// The last moment between `from` and `to` at which a packet fault may have closed a connection

@@ -189,6 +189,10 @@ pub struct Fold {
     pub faults: Faults,
     pub(crate) leaders: Leaders,
     excuses: Excuses,
+    /// Whether the run began with a warm-up. It then ends with an audit, and has narrow excuses.
+    pub(crate) is_audited: bool,
+    /// The end of the warm-up.
+    warmed_up: Option<Stamp>,
 }
 
 /// The client or worker that refers to a grant.
@@ -229,6 +233,8 @@ impl Fold {
             faults: Faults::default(),
             leaders: Leaders::default(),
             excuses: Excuses::new(run, &[]),
+            is_audited: false,
+            warmed_up: None,
         }
     }
 
@@ -236,11 +242,21 @@ impl Fold {
         self.excuses = Excuses::new(run, excuses);
     }
 
+    /// Whether this event belongs to the warm-up, in which a failed request is no violation.
+    pub(crate) fn is_cold(&self, event: Stamp) -> bool {
+        self.is_audited && self.warmed_up.is_none_or(|end| event.index < end.index)
+    }
+
     /// The faults that may excuse a violation at `at`, in which the effect of a request from
     /// `since` was lost.
     pub(crate) fn excuses(&self, harm: Harm, since: Stamp, at: Stamp) -> Vec<Candidate> {
         let history = (&self.faults, &self.leaders);
         self.excuses.candidates(history, harm, since, at)
+    }
+
+    /// Whether the run accepts that the store cannot reject a former holder's write.
+    pub(crate) fn store_is_defenceless(&self, has_token: bool) -> bool {
+        self.excuses.store_is_defenceless(has_token)
     }
 
     /// Picks the candidate that the whole history confirms as an excuse. Call it after the last

@@ -6,11 +6,13 @@
 //! - `leak`: the lock was refused although its last holder had released it.
 //! - `wakeup`: a waiting client got the lock too long after its release.
 
-use fencepost_history::{F, RunFile, names};
+use std::collections::BTreeSet;
+
+use fencepost_history::{F, Refusal, RunFile, names};
 
 use super::refusals::{Refusals, Streak};
 use super::vacancy::{Vacancies, Vacancy};
-use crate::checks::finding::{Findings, holds_if, plural, seconds};
+use crate::checks::finding::{Findings, holds_if, plural, seconds, unknown};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{Fold, Grant, KeyId, Op, Scope, Stamp, What};
 use crate::verdict::Verdict;
@@ -39,6 +41,9 @@ struct Class {
 struct FreedInTime {
     vacancies: Vacancies,
     refusals: Vec<Refusals>,
+    /// The locks that are still refused after more than one timeout without a holder. Faults or
+    /// failures have restarted their deadlines, so that alone is no violation.
+    undecided: BTreeSet<KeyId>,
     orphan: Class,
     leak: Class,
     wakeup: Class,
@@ -49,6 +54,7 @@ impl FreedInTime {
         FreedInTime {
             vacancies: Vacancies::new(run),
             refusals: Vec::new(),
+            undecided: BTreeSet::new(),
             orphan: Class::default(),
             leak: Class::default(),
             wakeup: Class::default(),
@@ -68,7 +74,11 @@ impl FreedInTime {
             if let Some(vacancy) = vacancy {
                 self.granted(cx.fold, g, &vacancy);
             }
+            self.undecided.remove(&op.key);
+        } else if vacancy.is_some_and(|vacancy| is_long_refused(cx, op, &vacancy)) {
+            self.undecided.insert(op.key);
         }
+
         self.refusals(op.key).returned(cx, op, vacancy);
         while let Some(streak) = self.refusals(op.key).violation(cx.run) {
             let orphaned = streak.last.vacancy.orphaned;
@@ -112,6 +122,16 @@ impl FreedInTime {
             (WAKEUP, &self.wakeup),
         ]
     }
+}
+
+/// Whether `op` was refused although the lock's last holder left it more than one timeout earlier.
+fn is_long_refused(cx: &Cx<'_>, op: &Op, vacancy: &Vacancy) -> bool {
+    let last_holder = vacancy.last_holder.and_then(|id| cx.fold.grant(id));
+    let left = last_holder.and_then(|grant| grant.end);
+    let timeout = vacancy.deadline.map(|end| end - vacancy.since.time);
+    let is_long = (left.zip(timeout))
+        .is_some_and(|((_, left), timeout)| op.invoke.time - left.time > timeout);
+    is_long && cx.event.says(Refusal::Busy)
 }
 
 /// A finding whose trace starts with the last holder and the start of the vacancy.
@@ -197,7 +217,7 @@ impl Check for FreedInTime {
             .collect()
     }
 
-    fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
+    fn finish(self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers {
         let expires = self.vacancies.longest_ttl > 0 || run.system.ends_with_connection;
         let orphans = if expires { self.orphan.exercised } else { 0 };
         let conclude = |class: &Class, n: u64, what: &str| {
@@ -211,6 +231,17 @@ impl Check for FreedInTime {
         let mut orphan = conclude(&self.orphan, orphans, "a holder's death or loss");
         if !expires && orphan.verdict == Verdict::Unknown {
             orphan.reason = "the locks have no lease".into();
+        }
+        // A test decides its deadlines in an audit of its own.
+        if let Some(key) = self.undecided.first()
+            && orphan.verdict == Verdict::Holds
+            && !run.is_test_case()
+        {
+            orphan = unknown(format!(
+                "{} still refused without a holder when the run ended, before the deadline, such as {:?}",
+                plural(self.undecided.len() as u64, "lock"),
+                fold.key_name(*key)
+            ));
         }
         let leak = conclude(&self.leak, self.leak.exercised, "a release");
         let wakeup = conclude(

@@ -65,7 +65,7 @@ impl LostEarly {
     fn disturbed(&self, cx: &Cx<'_>, g: &Grant) -> bool {
         let from = g.acquire.time.saturating_sub(self.recovery);
         let faults = &cx.fold.faults;
-        faults.touch(g.worker, from, cx.seen.now.time)
+        cx.fold.is_cold(g.acquire) || faults.touch(g.worker, from, cx.seen.now.time)
     }
 
     fn lost(&mut self, cx: &Cx<'_>, g: &Grant) {

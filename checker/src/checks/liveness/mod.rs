@@ -5,6 +5,7 @@ pub(super) mod fair;
 mod fault_free;
 pub(super) mod freed_in_time;
 pub(super) mod herd;
+mod losses;
 pub(super) mod lost_early;
 mod refusals;
 pub(super) mod returns_in_time;

@@ -3,13 +3,15 @@
 //! must not wait too long.
 //!
 //! A client that polls is slower but not wrong, so the time limits come from its [`Baseline`]: the
-//! timings that `fencepost test` measures without faults. A history without one is not checked.
+//! timings that `fencepost test` measures without faults. An audited run has none, so
+//! only its [losses](super::losses) are checked. Any other history without one is not checked.
 
 use fencepost_history::body::Body;
 use fencepost_history::stamp::millis;
 use fencepost_history::{Baseline, EventType, F, FaultKind, Refusal, RunFile, names};
 use hashbrown::HashMap;
 
+use super::losses::{Losses, should_last};
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural, seconds};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Stamp, What};
@@ -36,6 +38,7 @@ struct Usable {
     locks: HashMap<KeyId, Lock>,
     findings: Findings,
     exercised: u64,
+    losses: Losses,
 }
 
 #[derive(Default)]
@@ -116,13 +119,7 @@ impl Usable {
     /// so.
     fn lost(&mut self, cx: &Cx<'_>, baseline: Baseline, g: &Grant, how: &str, is_refused: bool) {
         let now = cx.seen.now;
-        let is_due = match (g.ttl, g.earliest_expiry()) {
-            (None, expiry) => expiry.is_none_or(|end| now.time < end),
-            _ if g.self_renewing => true,
-            // A worker that counts the lease from the start of a long wait has little of it left.
-            (Some(ttl), _) if baseline.renews => g.ok.time - g.asked.time < ttl / 2,
-            (Some(ttl), expiry) => expiry.is_some_and(|end| now.time < end - ttl / 2),
-        };
+        let is_due = should_last(g, baseline.renews, now.time);
         let is_calm = |counts: &dyn Fn(&Fault) -> bool| {
             calm_since(cx.fold, counts).saturating_add(recovery(cx) / 2) <= g.acquire.time
         };
@@ -387,6 +384,13 @@ impl Usable {
 
 impl Check for Usable {
     fn event(&mut self, cx: &Cx<'_>) {
+        if cx.fold.is_audited {
+            if let Some(finding) = self.losses.event(cx) {
+                self.report(cx, Symptom::Lost, finding);
+            }
+            return;
+        }
+
         let Some(baseline) = self.baseline else {
             self.baseline = Baseline::of(cx.event);
             return;
@@ -409,7 +413,20 @@ impl Check for Usable {
         }
     }
 
-    fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
+    fn finish(self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
+        if fold.is_audited {
+            let Losses {
+                exercised,
+                overloaded,
+                ..
+            } = self.losses;
+            let mut holds = plural(exercised, "undisturbed hold") + ", and none was lost";
+            if overloaded > 0 {
+                holds += &format!(", apart from {overloaded} during an overload");
+            }
+            let otherwise = holds_if(exercised, holds, "no hold ended without a fault");
+            return self.findings.conclude(exercised, otherwise).into();
+        }
         if self.baseline.is_none() {
             return not_applicable("only `fencepost test` measures a client's usual times").into();
         }

@@ -125,6 +125,7 @@ pub(super) struct Vacancies {
     locks: Vec<Lock>,
     fault_free: FaultFree,
     is_server_case: bool,
+    is_audited: bool,
     /// The longest lease of any lock, in nanoseconds. It applies to locks that were never granted.
     pub longest_ttl: i64,
 }
@@ -135,6 +136,7 @@ impl Vacancies {
             locks: Vec::new(),
             fault_free: FaultFree::new(),
             is_server_case: run.is_server_case(),
+            is_audited: false,
             longest_ttl: millis(run.lease.ttl_ms.unwrap_or(0)),
         }
     }
@@ -155,8 +157,8 @@ impl Vacancies {
             self.longest_ttl
         };
         let lease = (ttl > 0).then(|| allowance(run, ttl));
-        // In a test, a lock that nothing frees after its holder's death is a violation too.
-        let session = run.system.ends_with_connection || run.is_test_case();
+        // In a test or an audit, a lock that nothing frees after its holder's death is a violation.
+        let session = run.system.ends_with_connection || run.is_test_case() || self.is_audited;
         let timeout = lease.or(session.then(|| millis(run.allow.recovery_ms)));
         let after = |at: Stamp, time: Option<i64>| time.map(|t| at.time.saturating_add(t));
 
@@ -209,8 +211,10 @@ impl Vacancies {
             .filter_map(|id| fold.grant(*id))
             .any(|old| old.conflicts(g) && is_being_killed(fold, old, g.ok));
         if g.mode == Mode::Exclusive {
+            // After a double grant, the earlier holder may still hold the lock on another primary.
+            let still_holds = |old: &Grant| !g.later_than(old) || old.is_in_use_at(g.ok);
             lock.holders
-                .retain(|id| fold.grant(*id).is_some_and(|old| !g.later_than(old)));
+                .retain(|id| fold.grant(*id).is_some_and(still_holds));
             lock.last_exclusive = g.asked;
         }
         lock.holders.push(g.id);
@@ -223,6 +227,7 @@ impl Vacancies {
     /// Handles any event except a new grant.
     pub(super) fn event(&mut self, cx: &Cx<'_>) {
         let now = cx.seen.now;
+        self.is_audited = cx.fold.is_audited;
         self.fault_free.event(cx);
         if let What::Done(op, EventType::Fail | EventType::Info) = &cx.seen.what
             && self.is_server_case

@@ -7,6 +7,7 @@
 //! - `limit`: as `client`, but a fault such as a pause hid the expiry, or the server ended an idle
 //!   session. This is a limitation of all leases.
 
+use fencepost_history::stamp::millis;
 use fencepost_history::{FaultKind, RunFile};
 use hashbrown::HashSet;
 
@@ -14,7 +15,9 @@ use super::overlapping_grants::{OverlappingGrants, overlaps};
 use super::store_order::StoreOrder;
 use crate::checks::finding::{Findings, Otherwise, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{Belief, End, Fault, Fold, Grant, GrantId, How, Mode, Scope, Stamp, What};
+use crate::fold::{
+    Belief, Candidate, End, Fault, Fold, Grant, GrantId, Harm, How, Mode, Scope, Stamp, What,
+};
 use crate::store::StoreOp;
 use crate::verdict::{CheckResult, Culprit, Role, Verdict};
 
@@ -41,12 +44,14 @@ const TOLD: usize = 1 << 14;
 
 struct DoubleHolder {
     permits: u64,
+    /// `allow.recovery`, in nanoseconds.
+    recovery: i64,
     service: OverlappingGrants,
     client: Findings,
     limit: Findings,
     store_order: Option<StoreOrder>,
-    /// The pairs of grants that have been reported. The flag lets a self-renewing holder be
-    /// reported once while a fault excuses it, and once afterwards.
+    /// The pairs of grants that have been reported. The flag lets a holder be reported once while
+    /// a fault excuses it, and once after that excuse has ended.
     told: HashSet<(GrantId, GrantId, bool)>,
     handovers: u64,
     takeovers: u64,
@@ -58,6 +63,7 @@ impl DoubleHolder {
         let permits = run.permits.unwrap_or(1).max(1);
         DoubleHolder {
             permits,
+            recovery: millis(run.allow.recovery_ms),
             service: OverlappingGrants::new(permits),
             client: Findings::default(),
             limit: Findings::default(),
@@ -115,15 +121,25 @@ impl DoubleHolder {
 
     fn overheld(&mut self, fold: &Fold, a: &Grant, others: &[&Grant], proof: &Proof) {
         let at = proof.at;
-        let fault = excuse(fold, a, proof);
+        let fault = if fold.is_audited {
+            narrow_excuse(fold, a, proof, self.recovery)
+        } else {
+            excuse(fold, a, proof)
+        };
         let fault = fault.filter(|fault| fault.start.index < at.index);
+        let excused =
+            fault.is_some() || may_have_idled(fold, a, at) || was_in_flight(a, others, proof);
+
         // Noticing a loss late is neither a claim nor a use.
-        let excused = fault.is_some() || a.ends_idle() || was_in_flight(a, others, proof);
         if !excused && proof.how == How::Noticed {
             return;
         }
+
+        let waivers = waivers(fold, a, others, at);
+        let is_provisional =
+            (a.self_renewing || fold.is_audited) && (excused || !waivers.is_empty());
         let first = others.first().map_or(a.id, |g| g.id);
-        if !self.told.insert((a.id, first, a.self_renewing && excused)) {
+        if !self.told.insert((a.id, first, is_provisional)) {
             return;
         }
         if self.told.len() > TOLD {
@@ -131,10 +147,15 @@ impl DoubleHolder {
             self.told
                 .retain(|(a, b, _)| fold.grant(*a).is_some() && fold.grant(*b).is_some());
         }
-        let finding = story(a, others, fault, proof).outlived(a, at, &fold.faults);
-        match excused {
-            true => self.limit.add(finding),
-            false => self.client.add(finding),
+
+        let mut finding = story(fold, a, others, fault, proof).outlived(a, at, &fold.faults);
+        if excused {
+            self.limit.add(finding);
+        } else {
+            for record in &mut finding.details.faults {
+                record.hid_expiry &= !fold.is_audited;
+            }
+            self.client.add_excusable(finding, waivers);
         }
     }
 }
@@ -249,6 +270,42 @@ fn excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof) -> Option<&'f Fault> {
     }
 }
 
+/// Like [`excuse`], for an audited run. Only a fault on the holder counts, and its excuse ends.
+fn narrow_excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof, recovery: i64) -> Option<&'f Fault> {
+    let Some(believed) = proof.believed else {
+        // Any fault on the holder can delay a write that was sent in time.
+        let sent = proof.from.unwrap_or(proof.at);
+        let mut during =
+            (fold.faults).affecting(Scope::Worker(a.worker?), sent.time, proof.at.time);
+        return during.find(|fault| fault.is(FaultKind::hides_the_loss));
+    };
+
+    // If the worker keeps the deadline, the fault must also have been active at that deadline.
+    let hid_the_end = a.self_renewing || excuse(fold, a, proof).is_some();
+    (fold.faults.still_hides(a, believed.time, recovery)).filter(|_| hid_the_end)
+}
+
+/// Whether the server may have ended the session of `a` by `at`, because it was idle.
+fn may_have_idled(fold: &Fold, a: &Grant, at: Stamp) -> bool {
+    let is_past_limit = a.earliest_expiry().is_some_and(|limit| limit <= at.time);
+    a.ends_idle() && (is_past_limit || !fold.is_audited)
+}
+
+/// The server faults within the last lease that the user has waived, and that may have made the
+/// service forget a self-renewing lock. For other locks, the class `service` reports that.
+fn waivers(fold: &Fold, a: &Grant, others: &[&Grant], at: Stamp) -> Vec<Candidate> {
+    let (Some(ttl), Some(rival), true) = (a.ttl, others.first(), a.self_renewing) else {
+        return Vec::new();
+    };
+
+    let mut candidates = fold.excuses(Harm::Regranted { asked: rival.asked }, a.asked, at);
+    candidates.retain(|candidate| {
+        let end = fold.faults.all[candidate.fault].end;
+        end.is_none_or(|end| at.time <= end.time.saturating_add(ttl))
+    });
+    candidates
+}
+
 /// Whether `b` was provably held at some moment between the end of `a` and `x`. It is false if both
 /// were provably held at once, because that is the class `service`.
 ///
@@ -277,11 +334,19 @@ fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
     both && !overlaps(a, b) && !overlaps(b, a)
 }
 
-fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> Finding {
+fn story(
+    fold: &Fold,
+    a: &Grant,
+    others: &[&Grant],
+    fault: Option<&Fault>,
+    proof: &Proof,
+) -> Finding {
     let is_unexplained = a.self_renewing && fault.is_none() && a.ended_otherwise().is_none();
     let why = match fault {
         Some(f) => format!("fault {:?} kept it from noticing", f.fault),
-        None if a.ends_idle() => "the server may end a session that is idle for so long".to_owned(),
+        None if may_have_idled(fold, a, proof.at) => {
+            "the server may end a session that is idle for so long".to_owned()
+        }
         None if was_in_flight(a, others, proof) => {
             "its write had begun before that report".to_owned()
         }
@@ -290,6 +355,10 @@ fn story(a: &Grant, others: &[&Grant], fault: Option<&Fault>, proof: &Proof) -> 
              granted too often"
                 .to_owned()
         }
+        None if fold.is_audited && fold.faults.hid_expiry(a).is_some() => match a.ttl {
+            Some(_) => "its own deadline should have stopped it".to_owned(),
+            None => "it should have noticed that after the fault was healed".to_owned(),
+        },
         None => "no fault kept it from noticing".to_owned(),
     };
     let after = match a.ended_otherwise() {
@@ -387,7 +456,7 @@ impl Check for DoubleHolder {
         let none = "no lock was taken over from a client that had not released it";
         let rest =
             |f: Findings| f.conclude(self.takeovers, holds_if(self.takeovers, why.clone(), none));
-        let (client, limit) = (rest(self.client), rest(self.limit));
+        let (client, limit) = (rest(self.client.settle(fold)), rest(self.limit));
         Answers {
             own: overall(&[&service, &client, &limit]),
             classes: vec![(SERVICE, service), (CLIENT, client), (LIMIT, limit)],

@@ -103,12 +103,14 @@ impl FenceMonotonic {
         };
         self.fences += 1;
         let b = Arc::new(b.clone());
+
+        let mut wrong = Vec::new();
         if let Some(top) = floor.filter(|a| a.fence.is_some()) {
             self.ordered += 1;
             if is_not_higher(&b, &top) {
                 let a = least_excusable(fold, &top, &b);
                 let finding = story(fold, a, &b, "which is not higher than");
-                self.findings.add_excusable(finding, excuses(fold, a, &b));
+                wrong.push((finding, excuses(fold, a, &b)));
             }
         }
         let slot = (b.key, fence);
@@ -117,9 +119,17 @@ impl FenceMonotonic {
             && !a.same_owner(&b)
             && !(a.mode == Mode::Shared && b.mode == Mode::Shared)
         {
-            let finding = story(fold, a, &b, "which repeats");
-            self.findings.add_excusable(finding, excuses(fold, a, &b));
+            wrong.push((story(fold, a, &b, "which repeats"), excuses(fold, a, &b)));
         }
+
+        // A token that breaks both rules is one violation, which is excused only if both are.
+        let least_excused = wrong
+            .into_iter()
+            .min_by_key(|(_, excuses)| !excuses.is_empty());
+        if let Some((finding, excuses)) = least_excused {
+            self.findings.add_excusable(finding, excuses);
+        }
+
         if self.young.len() >= RECENT {
             self.old = std::mem::take(&mut self.young);
         }

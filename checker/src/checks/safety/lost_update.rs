@@ -60,10 +60,60 @@ impl Update {
             since: grant.map_or(op.invoke, |g| g.asked),
         }
     }
+}
 
-    fn excuses(&self, fold: &Fold, at: Stamp) -> Vec<Candidate> {
-        let has_token = self.fence.is_some();
-        fold.excuses(Harm::LostUpdate { has_token }, self.since, at)
+/// A write that may have reached the store after its hold had ended.
+struct LateWrite {
+    /// The index at which its lock was requested, and that of its response, if one came.
+    since: u64,
+    done: Option<u64>,
+    excuses: Vec<Candidate>,
+}
+
+/// The late writes that a fault may excuse, by lock.
+#[derive(Default)]
+struct LateWrites(HashMap<u32, Vec<LateWrite>>);
+
+impl LateWrites {
+    /// Handles a write that was acknowledged, or whose outcome is unknown.
+    fn note(&mut self, fold: &Fold, op: &Op, kind: EventType, now: Stamp) {
+        let grant = op.grant.and_then(|id| fold.grant(id));
+        if kind == EventType::Ok && grant.is_some_and(|grant| grant.certain_at(now)) {
+            return;
+        }
+
+        let since = grant.map_or(op.invoke, |grant| grant.asked);
+        let has_token = op.fence.is_some();
+        let excuses = fold.excuses(Harm::LateWrite { has_token }, since, now);
+        if !excuses.is_empty() {
+            self.0.entry(op.key).or_default().push(LateWrite {
+                since: since.index,
+                done: (kind == EventType::Ok).then_some(now.index),
+                excuses,
+            });
+        }
+    }
+
+    /// The faults that may excuse the loss of an update whose lock was requested at `since`. A late
+    /// write must overlap it, unless a waived fault made the service grant the lock twice.
+    fn excuses(
+        &self,
+        fold: &Fold,
+        key: u32,
+        has_token: bool,
+        since: Stamp,
+        done: Stamp,
+    ) -> Vec<Candidate> {
+        let overlaps = |late: &&LateWrite| {
+            late.since < done.index && late.done.is_none_or(|end| since.index < end)
+        };
+        let late = self.0.get(&key).into_iter().flatten().filter(overlaps);
+        let mut excuses: Vec<Candidate> = late.flat_map(|late| late.excuses.clone()).collect();
+
+        if fold.store_is_defenceless(has_token) {
+            excuses.extend(fold.excuses(Harm::EndedEarly, since, done));
+        }
+        excuses
     }
 }
 
@@ -99,6 +149,7 @@ struct LostUpdate {
     /// Pairs of updates with the same `prev`. They give a clearer trace than those in `gone`.
     findings: Findings,
     gone: Findings,
+    late: LateWrites,
     registers: HashMap<u32, Register>,
     /// The first update that was made from each value.
     young: Consumed,
@@ -129,8 +180,11 @@ impl LostUpdate {
         match self.young.get(&slot).or_else(|| self.old.get(&slot)) {
             Some(first) => {
                 let finding = with_grants(shared(op, first, &update), fold, first, op, done);
-                let excuses = [first.excuses(fold, done), update.excuses(fold, done)];
-                self.findings.add_excusable(finding, excuses.concat());
+                let since = std::cmp::min_by_key(first.since, update.since, |at| at.index);
+                let excuses = self
+                    .late
+                    .excuses(fold, op.key, op.fence.is_some(), since, done);
+                self.findings.add_excusable(finding, excuses);
             }
             None => {
                 let room = if self.to_the_end {
@@ -175,7 +229,10 @@ impl LostUpdate {
             if let Some(register) = self.registers.get_mut(key) {
                 register.cover(value_hash(&end.value));
                 for tip in register.tips.values() {
-                    let excuses = tip.excuses(fold, tip.done);
+                    let has_token = tip.fence.is_some();
+                    let excuses = self
+                        .late
+                        .excuses(fold, *key, has_token, tip.since, tip.done);
                     self.gone.add_excusable(gone(name, tip, end.at), excuses);
                 }
             }
@@ -190,10 +247,9 @@ impl LostUpdate {
                 .cite(*invoke)
                 .tell(*done, "an add is acknowledged")
                 .tell(end.at, "the final set lacks its element");
-                let harm = Harm::LostUpdate {
-                    has_token: self.has_tokens,
-                };
-                let excuses = fold.excuses(harm, *invoke, *done);
+                let excuses = self
+                    .late
+                    .excuses(fold, *key, self.has_tokens, *invoke, *done);
                 self.gone.add_excusable(f, excuses);
             }
         }
@@ -286,6 +342,12 @@ fn gone(name: &str, u: &Update, at: Stamp) -> Finding {
 
 impl Check for LostUpdate {
     fn event(&mut self, cx: &Cx<'_>) {
+        if let What::Done(op, kind @ (EventType::Ok | EventType::Info)) = &cx.seen.what
+            && op.f.changes()
+        {
+            self.late.note(cx.fold, op, *kind, cx.seen.now);
+        }
+
         match &cx.seen.what {
             What::Invoked(p) => {
                 if let Some(op) = cx.fold.open(*p)

@@ -1,7 +1,7 @@
 //! Updates the state of the locks (`Fold`) for events of workers, the nemesis and the controller.
 
 use fencepost_history::body::{Body, Claim, Phase, PointState, Told};
-use fencepost_history::{Event, F, FaultKind};
+use fencepost_history::{Event, F, FaultKind, Milestone};
 
 use crate::fold::faults::First;
 use crate::fold::{By, End, Fold, GrantId, How, Seen, Stamp, What};
@@ -48,6 +48,11 @@ impl Fold {
                 }
             }
             Body::Exit { .. } | Body::NodeExit(_) => self.exit(worker, seen),
+            Body::Other => match Milestone::of(e) {
+                Some(Milestone::WarmUpBegan) => self.is_audited = true,
+                Some(Milestone::WarmedUp { .. }) => self.warmed_up = Some(seen.now),
+                _ => {}
+            },
             _ => {}
         }
     }

@@ -207,3 +207,24 @@ fn a_health_check_excuses_a_lost_session_but_not_a_second_holder() {
     assert!(fails(lost(brief(held(100), "cut"))));
     assert!(fails(lost(brief(held(5000), "cut").grant(1, "b", 2))));
 }
+
+/// A and B both read nothing and write. A's write returns at `written_ms`, during its pause.
+fn lost_update(granted_again_ms: i64, written_ms: i64) -> Script {
+    let unfenced = with(r#"{"system":{"lease":true,"durable":true},"lease":{"ttl_ms":1000}}"#);
+    let paused = unfenced.t(1).grant(0, "a", 1).fault_on("pause", "worker:0");
+    let rival = paused.t(granted_again_ms).grant(1, "b", 2);
+    let overwritten = rival.wr(1, "b", 2, "v", "null").ok(1).t(written_ms);
+    let healed = overwritten.fault_off("pause", "worker:0");
+    healed.wr(0, "a", 1, "w", "null").ok(0)
+}
+
+#[test]
+fn only_a_late_write_excuses_a_lost_update() {
+    let is_excused = |script: Script| {
+        let verdict = verdict(&script, &[Excuse::LateWrite]);
+        verdict.checks["lost-update"].details.all_excused
+    };
+
+    assert!(is_excused(lost_update(1100, 1200)));
+    assert!(!is_excused(lost_update(100, 200)));
+}

@@ -81,3 +81,15 @@ fn a_re_entry_may_raise_the_token() {
         }
     }
 }
+
+#[test]
+fn a_repeated_token_counts_once() {
+    let cycle = |s: Script, (process, owner): (u64, &str)| {
+        s.grant(process, owner, 7)
+            .rel(process, owner, 7)
+            .held(process, true)
+    };
+    let script = (0..).zip(["a", "b", "c"]).fold(script(), cycle);
+
+    assert_eq!(script.judge()["fence-monotonic"].count, 2);
+}

@@ -247,3 +247,18 @@ fn who_is_refused_late_may_have_been_in_the_way_for_twice_as_long() {
     assert_eq!(told(4049).found(CHECK), 1);
     assert_eq!(told(4050).found(CHECK), 0);
 }
+
+#[test]
+fn a_lock_that_is_still_refused_at_the_end_has_not_passed() {
+    let lost = script().grant(0, "a", 1).t(1000).lost(0, "a", 1, 990);
+    let taken_over = lost.t(1100).grant(1, "b", 2).t(2100).lost(1, "b", 2, 2090);
+    // The acquire of unknown outcome starts the deadline again.
+    let uncertain = taken_over.holds("freed-in-time").t(4000).acq(2).info(2);
+
+    let refused = uncertain
+        .t(5000)
+        .acq(3)
+        .fail(3, "busy")
+        .unknown("freed-in-time");
+    refused.t(5100).grant(3, "c", 3).holds("freed-in-time");
+}

@@ -152,3 +152,16 @@ fn an_acquire_that_a_partition_blocked_may_take_the_lock_long_after_the_heal() {
     refused_at(8500).clean();
     refused_at(13_000).violates(LEAK);
 }
+
+#[test]
+fn a_lock_that_was_granted_twice_is_no_leak_while_one_holder_is_left() {
+    let twice = script().grant(0, "a", 1).t(10).grant(1, "b", 2);
+    let refused = twice
+        .rel(1, "b", 2)
+        .held(1, true)
+        .t(700)
+        .acq(2)
+        .fail(2, "busy");
+
+    assert_eq!(refused.judge()["freed-in-time.leak"].count, 0);
+}

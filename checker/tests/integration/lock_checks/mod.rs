@@ -1,6 +1,7 @@
 //! Tests the lock checks, rule by rule and on random histories.
 
 mod asking;
+mod audited;
 mod available;
 mod calm;
 mod connections;
