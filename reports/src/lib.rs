@@ -31,6 +31,7 @@ pub use self::pages::{
 };
 pub use self::read::Pass;
 pub use self::read::batch::{limits, row};
+pub use self::read::rate::Rate;
 pub use self::read::scan::outage::{Outage, Outages};
 
 /// Writes `report.html`, `summary.md` and `junit.xml` into the run folder `folder`, from its

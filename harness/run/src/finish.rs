@@ -120,7 +120,13 @@ async fn final_state(setup: &Setup, options: &Options, ending: &mut Ending) -> R
     let admin = setup.store_admin(READ).map_err(|e| e.to_string())?;
     let story = &options.scenario.story.lock;
     let story = (!story.is_empty()).then(|| story.as_str().into());
-    for key in setup.holders.locks().iter().cloned().chain(story) {
+    let scripted = options
+        .scenario
+        .situation_locks()
+        .into_iter()
+        .map(Into::into);
+    let loaded = setup.holders.locks().iter().cloned();
+    for key in loaded.chain(story).chain(scripted) {
         let process = ending.next_process;
         ending.next_process += 1;
         let read = |kind, body| events::of_client(process, kind, F::Read, &key, body);

@@ -19,7 +19,7 @@ use super::reach;
 /// Rejects faults on external servers, unless their system file has commands that inject them.
 pub(super) fn may_touch(s: &Scenario, running: Option<&Running>) -> Result<(), RunError> {
     let hook = |deed| reach::has_hook(&s.system, deed);
-    reach::allowed(&s.faults, running, &hook)
+    reach::allowed(&s.all_plans(), running, &hook)
         .map_err(|why| RunError::Unfit(format!("system `{}` {why}", s.system)))
 }
 

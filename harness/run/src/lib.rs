@@ -145,6 +145,8 @@ async fn drive(
 
 fn scheduler(options: &Options, setup: &Setup) -> Result<Scheduler, RunError> {
     let s = &options.scenario;
+    setup.possible(&s.situation_plans())?;
+
     match &options.replay {
         Some(path) => replay::read_schedule(path),
         None => Scheduler::new(setup.possible(&s.faults)?, options.seed, s.ttl())

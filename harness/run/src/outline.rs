@@ -103,8 +103,15 @@ pub fn outline(options: &Options) -> Result<Outline, RunError> {
     for line in plan_text::load(s) {
         outline.add("load", &line);
     }
+    for line in plan_text::situations(s) {
+        outline.add("prove", &line);
+    }
     for line in faults(options)? {
         outline.add("break", &line);
+    }
+    if s.audited {
+        let audit = "that the service recovers, and that it grants every lock again";
+        outline.add("audit", audit);
     }
     for note in &s.untested {
         outline.add("skip", note);

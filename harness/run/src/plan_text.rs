@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fencepost_nemesis::schedule::{Demand, On, Plan, Span, Until};
 use fencepost_nemesis::{Target, Targets};
+use fencepost_systems::scenario::situation::{Situation, Step};
 use fencepost_systems::scenario::{Scenario, longest};
 use serde_json::{Map, Value, json};
 
@@ -19,6 +20,9 @@ pub(crate) fn load(s: &Scenario) -> Vec<String> {
         time(&load.duration),
         time(&load.calm)
     )];
+    if !s.situations.is_empty() {
+        lines[0] += "; the situations come first, under the same load";
+    }
     let total: f64 = load.mix.iter().map(|kind| kind.share).sum();
     for kind in &load.mix {
         let mut line = format!(
@@ -37,6 +41,28 @@ pub(crate) fn load(s: &Scenario) -> Vec<String> {
         lines.push(line);
     }
     lines
+}
+
+/// One line for each situation, with the faults that it injects.
+pub(crate) fn situations(s: &Scenario) -> Vec<String> {
+    let line = |situation: &Situation| {
+        let mut line = format!("{} (round {})", situation.name, situation.round);
+        if !situation.about.is_empty() {
+            line += &format!(": {}", situation.about.trim_end_matches('.'));
+        }
+        for step in &situation.steps {
+            if let Step::Inject {
+                fault: name,
+                target,
+                params,
+            } = step
+            {
+                line += &format!("; {}", fault(name, target, params));
+            }
+        }
+        line
+    };
+    s.situations.iter().map(line).collect()
 }
 
 /// One line for each fault that the scenario may inject.

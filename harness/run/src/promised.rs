@@ -6,8 +6,9 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use fencepost_checker::verdict::Excuse;
 use fencepost_history::RunFile;
-use fencepost_systems::scenario::{Mode, Scenario};
+use fencepost_systems::scenario::{Mode, Scenario, waivers};
 use fencepost_systems::system::Facts;
 use fencepost_systems::system::promises::merged;
 use fencepost_workloads::protocol::Promises;
@@ -23,6 +24,8 @@ pub(crate) struct Promised {
     known: Facts,
     told: OnceLock<Facts>,
     fence_declared: AtomicBool,
+    /// The excuses that the workers ask for by denying a promise.
+    waivers: OnceLock<Vec<Excuse>>,
     refused: Mutex<Option<String>>,
 }
 
@@ -34,6 +37,7 @@ impl Promised {
             service,
             told: OnceLock::new(),
             fence_declared: AtomicBool::new(scenario.promises.fence == Some(true)),
+            waivers: OnceLock::new(),
             refused: Mutex::default(),
         }
     }
@@ -61,6 +65,7 @@ impl Promised {
         if *self.told.get_or_init(|| facts.clone()) != facts {
             return Err("its `init` response declares different promises from another worker's; all workers must declare the same".into());
         }
+        self.waivers.get_or_init(|| waivers(said));
         let declared = facts.fence && said.fence == Some(true);
         self.fence_declared.fetch_or(declared, Ordering::Relaxed);
         fits(&self.scenario, &facts).map_err(|e| {
@@ -79,6 +84,15 @@ impl Promised {
     /// The lease that a cycle requests: `ttl_ms`, or `None` if the lock has no lease.
     pub(crate) fn lease(&self, ttl_ms: u64) -> Option<u64> {
         self.facts().lease.then_some(ttl_ms)
+    }
+
+    /// Adds the excuses that the workers have asked for.
+    pub(crate) fn add_waivers(&self, excuses: &mut Vec<Excuse>) {
+        for waiver in self.waivers.get().into_iter().flatten() {
+            if !excuses.contains(waiver) {
+                excuses.push(*waiver);
+            }
+        }
     }
 
     /// Stores the promises in `run.json`, where the checks read them.

@@ -47,8 +47,23 @@ pub(crate) fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Pat
         recovery: nanos(&s.allow.recovery),
         story,
         held: s.load.held,
+        audited: s.audited,
+        situations: s.situations.clone(),
+        scripted: scripted_clients(s),
+        freed_factor: s.allow.freed_factor,
+        takes_turns: s.take_turns,
         log_dir: run_dir.join("logs"),
     }
+}
+
+/// How many clients each worker keeps for the situations and the audit.
+fn scripted_clients(s: &Scenario) -> Vec<u32> {
+    let mut counts = vec![u32::from(s.audited); s.workers as usize];
+    for client in s.situation_clients() {
+        let count = &mut counts[client.worker as usize];
+        *count = (*count).max(client.number + 1);
+    }
+    counts
 }
 
 /// The kinds of cycle, with missing settings taken from `[load]`. Without a mix, there is one kind.

@@ -173,7 +173,10 @@ impl Setup {
     /// Fetches the images of other releases in advance. Building one can take minutes, which would
     /// delay its fault.
     async fn fetch_releases(&self, s: &Scenario, host: &dyn Host) -> Result<(), RunError> {
-        let (wanted, nodes) = (releases::wanted(&s.faults), self.system.nodes(host.site()));
+        let (wanted, nodes) = (
+            releases::wanted(&s.all_plans()),
+            self.system.nodes(host.site()),
+        );
         let ours = host.owns_nodes().then_some(host.site().kind);
         let unfit = |why| RunError::Unfit(format!("system `{}` {why}", self.file.system.name));
         for node in
@@ -304,7 +307,7 @@ impl Setup {
         let init = Init {
             protocol: protocol::VERSION,
             worker: 0,
-            clients: s.clients + u32::from(!s.story.lock.is_empty()) + 2 * u32::from(s.load.held),
+            clients: self.file.slots.iter().copied().max().unwrap_or(s.clients),
             seed: options.seed,
             system,
             store: self.store.clone(),
@@ -375,6 +378,9 @@ impl Setup {
             }
         }
         self.promised.put_into(&mut self.file);
+        if self.scenario.audited {
+            self.promised.add_waivers(&mut self.scenario.allow.excuses);
+        }
         self.file.status = status;
         self.file.ended = Some(record::now());
         if let Err(e) = record::write(&self.folder.dir, &self.file, &self.scenario) {

@@ -10,6 +10,7 @@ use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::{Outcome, VerdictFile};
 use fencepost_history::run::Facts;
 use fencepost_nemesis::schedule::{Line, Plan, read_lines};
+use fencepost_reports::Rate;
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
 use fencepost_reports::row::{Planned, Row, UNTESTED};
 use fencepost_reports::summary::first_of;
@@ -145,7 +146,8 @@ fn figures(latency: &Value, dir: &Path) -> Figures {
     Figures {
         acquire_p50_ms: acquire("p50"),
         acquire_p99_ms: acquire("p99"),
-        throughput: latency["achieved_rate"].as_f64(),
+        throughput: (Rate::of(latency).map(|rate| rate.served()))
+            .or_else(|| latency["achieved_rate"].as_f64()),
         target_rate: latency["target_rate"].as_f64(),
         granted: cycles("granted")
             .zip(cycles("due").filter(|due| *due > 0.0))

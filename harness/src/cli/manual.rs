@@ -46,6 +46,7 @@ pages! {
     "reference" / "services",
     "reference" / "worker-protocol",
     "reference" / "scenario",
+    "reference" / "situations",
     "reference" / "faults",
     "reference" / "checks",
     "reference" / "liveness",

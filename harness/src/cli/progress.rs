@@ -10,8 +10,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-const PHASES: [&str; 7] = [
+const PHASES: [&str; 9] = [
     "starting",
+    "warming up",
+    "situations",
     "running",
     "healing faults",
     "fault-free period",
@@ -30,7 +32,7 @@ pub(crate) fn start(s: &Scenario, progress: Arc<Progress>, quiet: bool) -> Bar {
         return Bar { task: None };
     }
     let ttl = s.ttl();
-    let length = longest(&s.load.duration, ttl) + longest(&s.load.calm, ttl);
+    let length = longest(&s.load.duration, ttl) + longest(&s.load.calm, ttl) + s.situation_time();
     let bar = ProgressBar::new(length.as_millis() as u64);
     let style = ProgressStyle::with_template("{prefix}\n{spinner} [{bar:12}] {wide_msg}")
         .unwrap_or_else(|_| ProgressStyle::default_bar());

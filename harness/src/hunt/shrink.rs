@@ -24,7 +24,7 @@ impl Size {
         let load = longest(&s.load.duration, s.ttl()) + longest(&s.load.calm, s.ttl());
         Size {
             faults: s
-                .faults
+                .all_plans()
                 .iter()
                 .map(|p| 1 + p.with.len() + p.mix.len().saturating_sub(1))
                 .sum(),
@@ -77,6 +77,15 @@ pub(crate) fn smaller(s: &Scenario) -> Vec<Smaller> {
         s.load.duration = load.clone()
     });
     step(format!("calm = {calm}"), &|s| s.load.calm = calm.clone());
+    for (at, situation) in s.situations.iter().enumerate() {
+        step(format!("without situation {}", situation.name), &|s| {
+            drop(s.situations.remove(at))
+        });
+    }
+    if s.take_turns {
+        // A situation alone often shows the bug, which saves a run for each plan.
+        step("without the fault plans".into(), &|s| s.faults.clear());
+    }
     for (at, plan) in s.faults.iter().enumerate() {
         step(format!("without {}", told(at, plan)), &|s| {
             drop(s.faults.remove(at))
@@ -93,6 +102,8 @@ pub(crate) fn smaller(s: &Scenario) -> Vec<Smaller> {
         true => 1,
         false => s.story.rivals + 1,
     };
+    let scripted = s.situation_clients().into_iter();
+    let least = scripted.fold(least, |least, client| least.max(client.worker + 1));
     for workers in [s.workers / 2, s.workers - 1] {
         let workers = workers.max(least).min(s.workers);
         step(plural(workers.into(), "worker"), &|s| s.workers = workers);

@@ -34,6 +34,7 @@ mod selftest;
 mod servers;
 mod settings;
 mod setup;
+mod situations;
 mod swarm;
 mod systems;
 mod test_attempts;

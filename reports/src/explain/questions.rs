@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, Verdict};
+use fencepost_history::{FaultKind, SituationEnd};
 
 use crate::read::Run;
+use crate::read::rate::Rate;
 use crate::words::{clip, count, of, rate};
 
 pub(crate) const FENCING_UNTESTED: &str = "Fencing was not tested";
@@ -63,6 +65,7 @@ fn holders(run: &Run) -> String {
         sentences.push(format!(
             "A held lock was granted to another client {often}{excuse}."
         ));
+        sentences.extend(missing_promise(run, service).map(String::from));
     }
     if let Some(client) = violation(run, checks::DOUBLE_HOLDER_CLIENT) {
         let often = times(client.count);
@@ -85,6 +88,31 @@ fn holders(run: &Run) -> String {
         }
         Some(service) => format!("Unknown: {}.", clip(&service.reason, 200)),
         None => "Not checked.".into(),
+    }
+}
+
+/// Explains a double grant after a fault that the system does not promise to survive, if nobody has
+/// waived that.
+fn missing_promise(run: &Run, double_grant: &CheckResult) -> Option<&'static str> {
+    if double_grant.as_expected() {
+        return None;
+    }
+
+    let faults = double_grant.details.faults.iter();
+    let kinds: Vec<FaultKind> = (faults.filter(|fault| fault.servers && fault.after_grant))
+        .filter_map(|fault| fault.kind)
+        .collect();
+    let system = &run.facts.system;
+    if !system.durable && kinds.contains(&FaultKind::Kill) {
+        Some(
+            "This system does not promise to keep its locks through a restart. To waive that, write `durable = false` in your own system file.",
+        )
+    } else if system.asynchronous && kinds.iter().any(|kind| kind.may_end_connections()) {
+        Some(
+            "This system does not promise to keep its locks through a failover. To waive that, write `asynchronous = true` in your own system file.",
+        )
+    } else {
+        None
     }
 }
 
@@ -162,6 +190,7 @@ fn faults(run: &Run) -> String {
             count(run.scan.more_faults)
         ));
     }
+    sentences.extend(situations(run));
     let untested = run.scenario["untested"].as_array().into_iter().flatten();
     for note in untested.filter_map(|note| note.as_str()) {
         sentences.push(format!("Not tested: {}.", clip(note, 400)));
@@ -169,35 +198,93 @@ fn faults(run: &Run) -> String {
     sentences.join(" ")
 }
 
+/// How many situations were reached, and why the others were not.
+fn situations(run: &Run) -> Vec<String> {
+    let all = &run.scan.situations;
+    if all.is_empty() {
+        return Vec::new();
+    }
+
+    let reached = all.iter().filter(|(_, end)| *end == SituationEnd::Reached);
+    let total = of(all.len(), "situation");
+    let mut sentences = vec![format!("Reached {} of {total}.", reached.count())];
+    for (name, end) in all {
+        if let SituationEnd::NotApplicable(why) | SituationEnd::Gap(why) = end {
+            let (name, why) = (clip(name, 60), clip(why, 200));
+            sentences.push(format!("Not tested: {name}, because {why}."));
+        }
+    }
+    sentences
+}
+
 fn load(run: &Run) -> String {
     let Some(target) = run.figures.target_rate.filter(|target| *target > 0.0) else {
         return "The run had no target rate.".into();
     };
-    let Some(between) = run
-        .figures
-        .between_faults
-        .filter(|b| b.seconds > 0.0 && b.served > 0)
-    else {
+    let measured = run.figures.rate;
+    let Some(measured) = measured.filter(|rate| rate.seconds > 0.0 && rate.cycles() > 0.0) else {
         return format!(
             "Not measured between the faults. The whole run reached {} of {target} cycles/s.",
             rate(run.figures.achieved_rate)
         );
     };
-    let achieved = between.served as f64 / between.seconds;
-    let verdict = if achieved >= target * RATE_HELD {
+
+    // A default rate that the service cannot carry is replaced, but the user's own rate is missed.
+    let is_default = run.option("--faults").is_some() && run.option("--rate").is_none();
+    let expected = measured.lowered_to.filter(|_| is_default).unwrap_or(target);
+    let verdict = if measured.served() >= expected * RATE_HELD {
         "Held"
     } else {
         "NOT held"
     };
-    let backlog = if achieved * RATE_HELD > target {
-        ", plus the backlog"
+    let period = if measured.between_faults {
+        " without faults"
     } else {
         ""
     };
-    format!(
-        "{verdict}: {} cycles/s in {:.0} s without faults (target {target}{backlog}). {:.0}% got their lock, and the others found it busy.",
-        rate(achieved),
-        between.seconds,
-        100.0 * between.granted as f64 / between.served as f64
-    )
+    let mut answer = format!(
+        "{verdict}: {} cycles/s in {:.0} s{period} (target {expected}). {}",
+        rate(measured.served()),
+        measured.seconds,
+        outcomes(&measured)
+    );
+
+    match measured.lowered_to {
+        Some(_) if is_default => {
+            answer += &format!(
+                " The service could not carry the default of {target} cycles/s, so the target was lowered."
+            );
+        }
+        Some(lowered) => {
+            answer += &format!(
+                " The rate of {target} cycles/s was too high for the service, so the run went on at {lowered}."
+            );
+        }
+        None => {}
+    }
+    answer
+}
+
+/// A sentence with the share of each outcome of a cycle.
+fn outcomes(measured: &Rate) -> String {
+    let share = |count: u64| match 100.0 * count as f64 / measured.cycles() {
+        percent if count > 0 && percent < 1.0 => "under 1%".to_owned(),
+        percent => format!("{percent:.0}%"),
+    };
+
+    let mut sentences = format!(
+        "{} got their lock, and {} found it busy.",
+        share(measured.granted),
+        share(measured.busy)
+    );
+    if measured.errors > 0 {
+        sentences += &format!(" Errors ended {}.", share(measured.errors));
+    }
+    if measured.rejected > 0 {
+        sentences += &format!(
+            " The store rejected the holder's token in {}, which is an outage.",
+            share(measured.rejected)
+        );
+    }
+    sentences
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fencepost_checker::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED, told};
-use fencepost_checker::verdict::{CheckResult, Expected, Outcome, Step, Verdict, VerdictFile};
+use fencepost_checker::verdict::{
+    CheckResult, Excuse, Expected, Outcome, Step, Verdict, VerdictFile,
+};
 use fencepost_history::printable;
 
 use super::files::write_run;
@@ -170,10 +172,7 @@ pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
     let reason = |text: &str| clip(&plainly(text), REASON);
     lines.extend(match verdict.outcome {
         Outcome::AsExpected if violated.is_empty() => wrap("PASS  ", "No check was violated."),
-        Outcome::AsExpected => wrap(
-            "PASS  ",
-            "Every violation is one that this scenario expects or allows.",
-        ),
+        Outcome::AsExpected => wrap("PASS  ", &allowed(verdict)),
         Outcome::Violated => {
             let names = names(&violated, |check| !check.as_expected());
             let s = if names.len() == 1 { "" } else { "s" };
@@ -194,6 +193,28 @@ pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
     let footer = context.footer.iter();
     lines.extend(footer.map(|line| printable(line).into_owned()));
     lines
+}
+
+/// Why a run with violations passes. It names each waiver that the pass depends on.
+fn allowed(verdict: &VerdictFile) -> String {
+    let is_used = |excuse: Excuse| {
+        let mut excused = verdict.checks.values().flat_map(|c| &c.details.excused);
+        excused.any(|excused| excused.excuse == excuse)
+    };
+    let waivers = [
+        (Excuse::Crash, "`durable = false`"),
+        (Excuse::Failover, "`asynchronous = true`"),
+        (Excuse::Clock, "the excuse `clock`"),
+        (Excuse::HealthCheck, "`health_checks = true`"),
+    ];
+    let used = waivers.into_iter().filter(|(excuse, _)| is_used(*excuse));
+    let used: Vec<&str> = used.map(|(_, waiver)| waiver).collect();
+
+    let mut sentence = "Every violation is one that this scenario expects or allows.".to_owned();
+    if !used.is_empty() {
+        sentence += &format!(" Waived by {}.", used.join(" and "));
+    }
+    sentence
 }
 
 fn data(verdict: &VerdictFile) -> String {

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use fencepost_history::F;
-use serde::Deserialize;
 use serde_json::Value;
 
+use crate::read::rate::Rate;
 use crate::read::scan::Scan;
 use crate::read::scan::latency::percentile_ms;
 use crate::words::rate;
@@ -23,16 +23,7 @@ pub struct Figures {
     /// The completed operations of all kinds per second.
     pub requests_per_s: f64,
     pub operations: BTreeMap<String, Operation>,
-    pub(crate) between_faults: Option<BetweenFaults>,
-}
-
-/// The load while no fault was active, as `latency.json` records it.
-#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
-pub(crate) struct BetweenFaults {
-    pub seconds: f64,
-    /// The cycles that got their locks or found one busy.
-    pub served: u64,
-    pub granted: u64,
+    pub(crate) rate: Option<Rate>,
 }
 
 /// The counts and latencies of one kind of operation. A latency is `None` if no call was timed.
@@ -93,8 +84,7 @@ impl Figures {
             achieved_rate: told("achieved_rate").unwrap_or(per_s(cycles)),
             requests_per_s: told("requests_per_second").unwrap_or(per_s(answered.sum())),
             operations: operations.collect(),
-            between_faults: file
-                .and_then(|f| BetweenFaults::deserialize(&f["between_faults"]).ok()),
+            rate: file.and_then(|file| Rate::of(file).or_else(|| Rate::of_older(file))),
         }
     }
 

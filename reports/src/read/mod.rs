@@ -10,6 +10,7 @@ pub(crate) mod logs;
 pub(crate) mod metadata;
 pub(crate) mod metrics;
 mod pass;
+pub(crate) mod rate;
 pub(crate) mod review;
 mod run;
 pub(crate) mod scan;

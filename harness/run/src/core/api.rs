@@ -6,6 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use fencepost_nemesis::schedule::Span;
+use fencepost_systems::scenario::situation::Situation;
 use fencepost_systems::scenario::{Workload, longest};
 use fencepost_testbed::record::Recorder;
 use fencepost_testbed::record::events::Ended;
@@ -49,6 +50,15 @@ pub(crate) struct Settings {
     /// Whether each worker has two extra clients (`load.held`): one that keeps a lock throughout
     /// the run, and one that tries to acquire the locks that the other workers keep.
     pub held: bool,
+    /// Whether the run has a warm-up and an audit.
+    pub audited: bool,
+    pub situations: Vec<Situation>,
+    /// How many clients each worker keeps for the situations and the audit.
+    pub scripted: Vec<u32>,
+    /// A dead holder's lock must be free within this multiple of its lease.
+    pub freed_factor: f64,
+    /// Whether the faults take turns, in which case the rate is measured between them.
+    pub takes_turns: bool,
     /// The folder with the workers' logs, for use in messages.
     pub log_dir: std::path::PathBuf,
 }

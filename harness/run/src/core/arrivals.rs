@@ -74,6 +74,11 @@ impl Arrivals {
         !self.waiting.is_empty()
     }
 
+    /// The number of due cycles that wait for a client.
+    pub(crate) fn backlog(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Removes and returns the due cycle that has waited longest for a client.
     pub(crate) fn take(&mut self) -> Option<Arrival> {
         self.waiting.pop_front()

@@ -39,6 +39,9 @@ impl Index<usize> for Clients {
 /// How many times per lease a [`Role::Prober`] tries a lock, and a [`Role::Keeper`] checks its own.
 const PROBES_PER_LEASE: u32 = 8;
 
+/// The clients of the load that get lower numbers than a worker's scripted clients.
+const FIRST_LOAD_CLIENTS: u32 = 4;
+
 fn held_lock(worker: usize) -> Arc<str> {
     format!("held-{worker}").into()
 }
@@ -48,25 +51,31 @@ fn slots(cfg: &Settings) -> Vec<Slot> {
     let mut all = Vec::new();
     for worker in 0..cfg.workers {
         let story = cfg.story.as_ref().filter(|s| worker <= s.rivals);
-        if let Some(s) = story {
-            all.push(Slot::parked(worker, 0, Role::Story, s.lock.clone()));
-        }
-        let first = u32::from(story.is_some());
-        for client in 0..cfg.clients {
-            all.push(Slot::parked(
-                worker,
-                first + client,
-                Role::Load,
-                lock_name(0),
-            ));
-        }
+        let mut roles = Vec::from_iter(story.map(|s| (Role::Story, s.lock.clone())));
+
+        // A worker may support fewer clients than it is asked for, and the last ones then stay
+        // inactive. The load can spare clients, but a script cannot.
+        let scripted = cfg.scripted.get(worker).copied().unwrap_or(0);
+        let spare = if scripted > 0 {
+            cfg.clients.saturating_sub(FIRST_LOAD_CLIENTS)
+        } else {
+            0
+        };
+        let several = |role, count: u32| vec![(role, lock_name(0)); count as usize];
+        roles.extend(several(Role::Load, cfg.clients - spare));
+
         // All keepers have the same client number, so that they spread evenly over the servers if
         // a worker chooses a server by its own number plus the client's.
-        let mut roles = [Role::Keeper, Role::Prober];
-        roles.rotate_left(usize::from(cfg.story.is_some() && story.is_none()));
-        for (client, role) in (first + cfg.clients..).zip(roles).filter(|_| cfg.held) {
-            all.push(Slot::parked(worker, client, role, held_lock(worker)));
+        if cfg.held {
+            let mut held = [Role::Keeper, Role::Prober];
+            held.rotate_left(usize::from(cfg.story.is_some() && story.is_none()));
+            roles.extend(held.map(|role| (role, held_lock(worker))));
         }
+        roles.extend(several(Role::Scripted, scripted));
+        roles.extend(several(Role::Load, spare));
+
+        let numbered = (0..).zip(roles);
+        all.extend(numbered.map(|(client, (role, lock))| Slot::parked(worker, client, role, lock)));
     }
     for (n, s) in all.iter_mut().enumerate() {
         s.process = n as u64;
@@ -100,6 +109,21 @@ impl Clients {
     /// A history process id that no client has used yet.
     pub(crate) fn next_process(&self) -> u64 {
         self.next_process
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Slot> {
+        self.slots.iter()
+    }
+
+    /// The value that the next write must use.
+    pub(crate) fn next_value(&self) -> i64 {
+        self.next_value
+    }
+
+    /// Makes an idle [`Role::Scripted`] client wait for the response to an operation on `lock`.
+    pub(crate) fn occupy(&mut self, slot: usize, lock: Arc<str>) {
+        self.slots[slot].key = lock;
+        self.slots[slot].step = Step::Scripted;
     }
 
     /// Whether every client is idle or inactive (parked).
@@ -261,7 +285,7 @@ impl Clients {
         if self.slots[slot].step != Step::Idle {
             return None;
         }
-        if self.slots[slot].role.is_of_held_lock() {
+        if matches!(self.slots[slot].role, Role::Keeper | Role::Prober) {
             return Some(self.held_cycle(slot, now));
         }
         let cfg = self.cfg.clone();
@@ -313,6 +337,7 @@ impl Clients {
         match self.slots[slot].role {
             Role::Keeper => return Some(self.probe_interval() / 2),
             Role::Prober => return Some(self.probe_interval()),
+            Role::Scripted => return None,
             Role::Load | Role::Story => {}
         }
         let cfg = self.cfg.clone();
@@ -342,6 +367,9 @@ impl Clients {
             self.next_value += 1;
         }
         let slot = &mut self.slots[slot];
+        if slot.step == Step::Acquiring && slot.held.is_empty() {
+            slot.cycle_sent = at;
+        }
         slot.op_start = slot.due(op).unwrap_or(at);
     }
 

@@ -12,7 +12,7 @@ use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::throughput::Throughput;
+use super::throughput::{Cycles, Outcome, Throughput};
 
 /// The operations whose latency is measured. `None` stands for the whole cycle.
 const TIMED: [Option<OpName>; 7] = [
@@ -76,12 +76,31 @@ pub struct Figures {
     /// The duration of the load, in nanoseconds.
     pub load_ns: i64,
     pub(crate) between_faults: Throughput,
+    whole_load: Cycles,
+    /// Whether the run's rate is that between the faults, and not that of the whole load.
+    is_between_faults: bool,
+    /// The rate at which the load went on, if the service could not carry the target.
+    pub(crate) lowered_rate: Option<f64>,
     series: [Series; TIMED.len()],
     /// How often each error message occurred. Only the first [`TEXTS`] distinct ones are counted.
     errors: BTreeMap<Arc<str>, u64>,
 }
 
 impl Figures {
+    pub(crate) fn new(is_between_faults: bool) -> Figures {
+        Figures {
+            is_between_faults,
+            ..Figures::default()
+        }
+    }
+
+    /// Counts a cycle of the load that was sent at `sent`, and has ended.
+    pub(crate) fn count_cycle(&mut self, outcome: Outcome, sent: i64, now: i64) {
+        self.ended += 1;
+        self.whole_load.add(outcome);
+        self.between_faults.count_cycle(outcome, sent, now);
+    }
+
     fn of(&mut self, op: Option<OpName>) -> Option<&mut Series> {
         let at = TIMED.iter().position(|o| *o == op)?;
         self.series.get_mut(at)
@@ -177,11 +196,22 @@ impl Figures {
             (name.to_owned(), row)
         });
         let between = &self.between_faults;
+        let (nanos, cycles) = if self.is_between_faults {
+            (between.nanos, between.cycles)
+        } else {
+            (self.load_ns, self.whole_load)
+        };
+        let rate = json!({
+            "between_faults": self.is_between_faults, "seconds": round(nanos as f64 / 1e9), "lowered_to": self.lowered_rate,
+            "granted": cycles.granted, "busy": cycles.busy, "rejected": cycles.rejected, "errors": cycles.errors,
+        });
+
         json!({
             "format": 1, "target_rate": target_rate, "achieved_rate": round(self.achieved()),
             "requests_per_second": round(self.requests_per_second()), "load_s": round(self.load_ns as f64 / 1e9),
             "cycles": {"due": self.due, "ended": self.ended, "busy": self.busy, "granted": self.granted}, "requests": self.requests,
-            "between_faults": {"seconds": round(between.nanos as f64 / 1e9), "served": between.served, "granted": between.granted},
+            "between_faults": {"seconds": round(between.nanos as f64 / 1e9), "served": between.cycles.granted + between.cycles.busy, "granted": between.cycles.granted},
+            "rate": rate,
             "ops": serde_json::Map::from_iter(ops),
         })
     }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use fencepost_history::{Event, Refusal};
+use fencepost_history::Event;
 use fencepost_nemesis::schedule::{Cue, CueKind};
 use fencepost_testbed::record::events;
 use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Op, OpName, WorkerEvent};
@@ -26,10 +26,13 @@ enum Wait {
 }
 
 pub(crate) struct Load {
+    cfg: Arc<Settings>,
     pub clients: Clients,
     pub figures: Figures,
     pub holders: Arc<Holders>,
     arrivals: Arrivals,
+    /// When the load took its current rate.
+    rate_since: i64,
     /// Each timer has its client's index and process id. It is ignored if that id has changed.
     waits: Timers<(Wait, usize, u64)>,
 }
@@ -38,18 +41,39 @@ impl Load {
     pub(crate) fn new(cfg: Arc<Settings>, holders: Arc<Holders>) -> Self {
         Load {
             arrivals: Arrivals::new(cfg.rate, cfg.locks, cfg.seed),
-            clients: Clients::new(cfg),
-            figures: Figures::default(),
+            clients: Clients::new(cfg.clone()),
+            figures: Figures::new(cfg.takes_turns),
+            cfg,
             holders,
+            rate_since: 0,
             waits: Timers::default(),
         }
     }
 
-    pub(crate) fn begin(&mut self, now: i64) {
-        self.arrivals.start(now);
+    pub(crate) fn begin(&mut self, rate: f64, now: i64) {
+        self.set_rate(rate, now);
         for slot in self.clients.begin() {
             self.rest(slot, now);
         }
+    }
+
+    /// Starts the arrivals again at this rate. The cycles that wait for a client are dropped.
+    pub(crate) fn set_rate(&mut self, rate: f64, now: i64) {
+        self.arrivals = Arrivals::new(rate, self.cfg.locks, self.cfg.seed);
+        self.arrivals.start(now);
+        self.rate_since = now;
+    }
+
+    /// Ends the warm-up, whose cycles count in no figure. The load goes on at `rate`.
+    pub(crate) fn warmed_up(&mut self, rate: f64, now: i64) {
+        self.set_rate(rate, now);
+        self.figures = Figures::new(self.cfg.takes_turns);
+        self.figures.lowered_rate = (rate < self.cfg.rate).then_some(rate);
+    }
+
+    /// The number of due cycles that wait for a client.
+    pub(crate) fn backlog(&self) -> usize {
+        self.arrivals.backlog()
     }
 
     /// Stops scheduling new cycles, and makes elected leaders release their lock.
@@ -58,10 +82,17 @@ impl Load {
         self.clients.end_terms(|_| true);
     }
 
-    /// Ends the load, which lasted for `lasted` nanoseconds.
-    pub(crate) fn end(&mut self, lasted: i64) {
-        (self.figures.load_ns, self.figures.due) = (lasted, self.arrivals.due());
+    /// Ends the load. The cycles in progress still finish.
+    pub(crate) fn end(&mut self, now: i64) {
+        self.figures.load_ns = now - self.rate_since;
+        self.figures.due = self.arrivals.due();
+        self.figures.between_faults.end(now);
         self.stop();
+
+        // The audit has decided every deadline, so the remaining work would only delay the result.
+        if self.cfg.audited {
+            self.waits.expire_all(now);
+        }
     }
 
     /// When the next cycle is due, or when the next client's timer expires if that is earlier.
@@ -118,7 +149,7 @@ impl Load {
         self.figures.requests += 1;
         let s = &self.clients[slot];
         matches!(op, Op::Acquire(_)).then(|| {
-            if !s.role.is_of_held_lock() {
+            if s.role.is_counted() {
                 self.holders.waits(&s.key, s.worker as u32);
             }
             self.cue(CueKind::Acquire, slot)
@@ -135,7 +166,7 @@ impl Load {
     ) -> (Next, Option<Cue>) {
         let s = &self.clients[slot];
         let (worker, key) = (s.worker as u32, s.key.clone());
-        let is_counted = !s.role.is_of_held_lock();
+        let is_counted = s.role.is_counted();
         if is_counted {
             self.figures.answered(op, answer, at - s.op_start);
         }
@@ -154,10 +185,6 @@ impl Load {
         let has_every_lock =
             matches!(answer, Answer::Granted(_)) && !matches!(next, Next::Ask(Op::Acquire(_)));
         self.figures.granted += u64::from(of_load && has_every_lock);
-        let is_busy = matches!(answer, Answer::Fail(why) if Refusal::Busy.is(why));
-        if of_load && (has_every_lock || is_busy) {
-            self.figures.between_faults.count_cycle(has_every_lock, at);
-        }
         let cue = cue_kind(op, answer).map(|kind| {
             let owner = match answer {
                 Answer::Granted(g) => Some(g.owner.clone()),
@@ -176,7 +203,7 @@ impl Load {
             Next::Work => self.waits.set(now + s.work, (Wait::Work, slot, s.process)),
             Next::Over { whole } => {
                 if s.role == Role::Load {
-                    self.figures.ended += 1;
+                    self.figures.count_cycle(s.outcome, s.cycle_sent, now);
                     if whole {
                         self.figures.cycled(now - s.cycle_start);
                     }

@@ -11,10 +11,12 @@
 //! - [`workers`] sends requests to the workers, and reads their output.
 //! - [`recording`] writes the history.
 //! - [`schedule`] drives the fault schedule.
+//! - [`warm_up`] raises the rate, [`situations`] runs the scripts, and [`audit`] ends the run.
 //! - [`phases`] decides when the run moves to its next phase.
 
 mod api;
 mod arrivals;
+mod audit;
 mod clients;
 mod figures;
 mod holders;
@@ -25,11 +27,14 @@ mod poll;
 mod recording;
 mod router;
 mod schedule;
+mod scripted;
+mod situations;
 mod slot;
 #[cfg(test)]
 mod tests;
 mod throughput;
 mod timers;
+mod warm_up;
 mod workers;
 
 use std::collections::BTreeSet;
@@ -37,13 +42,14 @@ use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use fencepost_history::{Event, body};
+use fencepost_history::{Event, Milestone, body};
 use fencepost_nemesis::schedule::{Action, Scheduler};
 use fencepost_testbed::record::{Recorder, events};
 use tokio::sync::mpsc as tokio_mpsc;
 
 use self::api::Early;
 pub(crate) use self::api::{Command, CoreHandle, Ending, Kind, Settings, StoryClients};
+use self::audit::Audit;
 pub(crate) use self::clients::clients_of_each;
 pub use self::figures::{Figures, Progress};
 pub(crate) use self::holders::Holders;
@@ -53,11 +59,16 @@ use self::poll::Wakes;
 use self::recording::Recording;
 use self::router::Router;
 use self::schedule::Schedule;
+use self::scripted::Scripted;
+use self::situations::Situations;
 use self::timers::Timers;
+use self::warm_up::WarmUp;
 use self::workers::Workers;
 
 /// How often the core checks for hung workers and for the end of a phase, in nanoseconds.
 const WATCH: i64 = 100_000_000;
+/// How often the core lets the situations and the audit take their next steps, in nanoseconds.
+const SCRIPT_TICK: i64 = 10_000_000;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
@@ -69,6 +80,8 @@ enum Timer {
 
 pub(crate) struct Core {
     router: Router,
+    /// The target rate, in cycles per second.
+    rate: f64,
     timers: Timers<Timer>,
     commands: mpsc::Receiver<Command>,
     wakes: Wakes,
@@ -103,10 +116,16 @@ impl Core {
         let cfg = Arc::new(cfg);
         let mut timers = Timers::default();
         timers.set(cfg.start_timeout, Timer::Greeted);
+        let load = Load::new(cfg.clone(), holders);
         let core = Core {
+            rate: cfg.rate,
             router: Router {
                 recording: Recording::new(recorder),
-                load: Load::new(cfg.clone(), holders),
+                scripted: Scripted::new(cfg.clone(), &load.clients),
+                warm_up: WarmUp::new(&cfg),
+                situations: Situations::new(cfg.clone()),
+                audit: Audit::new(cfg.clone()),
+                load,
                 schedule: Schedule::new(scheduler, schedule, nemesis),
                 phases: Phases::new(&cfg),
                 workers: Workers::new(cfg),
@@ -185,6 +204,7 @@ impl Core {
                 recorded,
             } => router.reported(&report, holds, recorded),
             Command::NothingToHeal { id } => {
+                router.situations.healed(&id);
                 router.schedule.nothing_to_heal(&id, router.since_load())
             }
             Command::ExpectExit { worker } => router.workers.expect_exit(worker),
@@ -200,7 +220,9 @@ impl Core {
                 if claims.claimants.len() > 1 {
                     event.set_claimants(&claims.claimants.iter().map(name).collect::<Vec<_>>());
                 }
-                router.recording.record(event);
+                let stamp = router.recording.record(event);
+                router.situations.observe_leaders(claims);
+                router.audit.restart_deadlines(stamp.time);
             }
             Command::Interrupt if !router.early.interrupted => {
                 router.early.interrupted = true;
@@ -263,7 +285,7 @@ impl Core {
         self.winding_up = true;
         match self.router.phases.now() {
             Phase::Setup => self.enter(Phase::Closing),
-            Phase::Load => self.enter(Phase::Healing),
+            Phase::WarmUp | Phase::Situations | Phase::Load => self.enter(Phase::Healing),
             _ => {}
         }
         self.router.load.stop();
@@ -272,32 +294,42 @@ impl Core {
     fn enter(&mut self, phase: Phase) {
         let router = &mut self.router;
         let now = router.recording.now();
-        let began = router.phases.since_load(now).unwrap_or_default();
+        let had_load = router.phases.under_load();
         router.phases.enter(phase, now);
-        match phase {
-            Phase::Load => {
-                router.recording.record(events::phase(body::Phase::Load));
-                self.timers.set(now, Timer::Watch);
-                router.load.begin(now);
+
+        if router.phases.under_load() && !had_load {
+            router.recording.record(events::phase(body::Phase::Load));
+            self.timers.set(now, Timer::Watch);
+            if phase == Phase::WarmUp {
+                router.recording.record(Milestone::WarmUpBegan.to_event());
+                router.load.begin(router.warm_up.begin(now), now);
+            } else {
+                router.load.begin(self.rate, now);
             }
+        }
+
+        match phase {
             Phase::Healing => {
                 router
                     .recording
                     .record(events::phase(body::Phase::FaultsEnd));
-                let actions = router.schedule.end(router.since_load());
+                let mut actions = router.situations.abort(&mut router.scripted);
+                actions.extend(router.schedule.end(router.since_load()));
                 router.act(actions);
             }
             Phase::Calm => {
                 router.workers.begin_calm();
                 router.recording.record(events::phase(body::Phase::Healed));
+                if !router.early.any() && router.audit.begin(&router.scripted, now) {
+                    router.recording.record(Milestone::AuditBegan.to_event());
+                }
             }
             Phase::Drain => {
-                router.load.end(began.as_nanos() as i64);
-                router.load.figures.between_faults.end(now);
+                router.load.end(now);
                 router.recording.record(events::phase(body::Phase::Drain));
             }
             Phase::Closing => router.close_workers("no answer when the run ended"),
-            Phase::Setup | Phase::Done => {}
+            Phase::Setup | Phase::WarmUp | Phase::Situations | Phase::Load | Phase::Done => {}
         }
     }
 
@@ -308,12 +340,14 @@ impl Core {
             .schedule
             .next()
             .filter(|_| router.phases.under_load());
+        let is_scripted = router.phases.now() == Phase::Situations || router.audit.is_running();
         let due = [
             self.timers.next(),
             router.load.next(),
             router.workers.next_ping(),
             fault.and_then(|at| router.phases.in_load(at)),
             router.phases.due(now),
+            is_scripted.then_some(now + SCRIPT_TICK),
         ];
         let next = due.into_iter().flatten().min().unwrap_or(now + WATCH);
         Duration::from_nanos((next - now).clamp(0, WATCH) as u64)

@@ -1,5 +1,6 @@
-//! Decides when a run moves to its next phase. The phases are setup, load with faults, healing,
-//! load without faults, waiting for open operations, and closing the workers. It does no I/O.
+//! Decides when a run moves to its next phase. The phases are setup, warm-up, situations, load with
+//! faults, healing, load without faults, waiting for open operations, and closing the workers. It
+//! does no I/O.
 
 use std::time::Duration;
 
@@ -9,6 +10,10 @@ use super::api::Settings;
 #[repr(u8)]
 pub(crate) enum Phase {
     Setup,
+    /// The load rises to its rate. Only an audited run has this phase.
+    WarmUp,
+    Situations,
+    /// The fault plans run.
     Load,
     /// No new fault starts, and the active ones are healed.
     Healing,
@@ -38,6 +43,12 @@ const PING_ROUND: i64 = 900_000_000;
 pub(crate) trait Standing {
     /// Whether every worker has responded to `init`.
     fn ready(&self) -> bool;
+    /// Whether the warm-up is over.
+    fn warm(&self) -> bool;
+    /// Whether a situation has yet to end.
+    fn in_situation(&self) -> bool;
+    /// Whether the audit has yet to be decided.
+    fn auditing(&self) -> bool;
     /// Whether the run must end as soon as it can do so cleanly.
     fn hurried(&self) -> bool;
     /// Whether a fault is being injected or healed.
@@ -74,6 +85,11 @@ pub(crate) enum Turn {
 pub(crate) struct Phases {
     now: Phase,
     since: i64,
+    /// The phase that follows the setup.
+    first: Phase,
+    /// When that phase began.
+    began: Option<i64>,
+    /// When [`Phase::Load`] began, from which the times of the fault plans count.
     load_began: Option<i64>,
     first_grant: i64,
     patience: i64,
@@ -84,9 +100,18 @@ pub(crate) struct Phases {
 
 impl Phases {
     pub(crate) fn new(cfg: &Settings) -> Self {
+        let first = if cfg.audited {
+            Phase::WarmUp
+        } else if cfg.situations.is_empty() {
+            Phase::Load
+        } else {
+            Phase::Situations
+        };
         Phases {
             now: Phase::Setup,
             since: 0,
+            first,
+            began: None,
             load_began: None,
             first_grant: cfg.first_grant(),
             patience: cfg.patience(),
@@ -102,17 +127,26 @@ impl Phases {
 
     /// Whether new cycles may begin. They may from the start of the load until the drain phase.
     pub(crate) fn under_load(&self) -> bool {
-        (Phase::Load..Phase::Drain).contains(&self.now)
+        (Phase::WarmUp..Phase::Drain).contains(&self.now)
     }
 
     pub(crate) fn enter(&mut self, phase: Phase, at: i64) {
         (self.now, self.since) = (phase, at);
+        if phase == self.first {
+            self.began = Some(at);
+        }
         if phase == Phase::Load {
             self.load_began = Some(at);
         }
     }
 
-    /// The time since the load began, or `None` if it has not.
+    /// The time since the first cycle could begin.
+    pub(crate) fn elapsed(&self, now: i64) -> Duration {
+        let nanos = self.began.map_or(0, |began| (now - began).max(0));
+        Duration::from_nanos(nanos.unsigned_abs())
+    }
+
+    /// The time since [`Phase::Load`] began, or `None` if it has not.
     pub(crate) fn since_load(&self, now: i64) -> Option<Duration> {
         let began = self.load_began?;
         Some(Duration::from_nanos((now - began).max(0).unsigned_abs()))
@@ -127,8 +161,11 @@ impl Phases {
     pub(crate) fn turn(&self, now: i64, run: &impl Standing) -> Option<Turn> {
         let so_far = now - self.since;
         let (over, turn) = match self.now {
-            Phase::Setup => (run.ready(), Turn::To(Phase::Load)),
+            Phase::Setup => (run.ready(), Turn::To(self.first)),
             Phase::Done => return None,
+            Phase::WarmUp if run.never_granted() => (run.warm(), Turn::Useless),
+            Phase::WarmUp => (run.warm(), Turn::To(Phase::Situations)),
+            Phase::Situations => (!run.in_situation(), Turn::To(Phase::Load)),
             Phase::Load if so_far > self.first_grant && run.never_granted() => {
                 (true, Turn::Useless)
             }
@@ -167,14 +204,14 @@ impl Phases {
     /// extended beyond the allowed recovery time, so that a short period cannot hide an outage.
     fn calm_is_over(&self, so_far: i64, run: &impl Standing) -> bool {
         let enough = self.recovery.saturating_add(self.patience);
-        so_far >= self.calm && (!run.unserved() || so_far > enough)
+        so_far >= self.calm && (!run.unserved() || so_far > enough) && !run.auditing()
     }
 
     /// The time at which the phase is planned to end, if it has one.
     pub(crate) fn due(&self, now: i64) -> Option<i64> {
         match self.now {
             Phase::Load => Some(self.since + self.duration).filter(|end| *end > now),
-            Phase::Calm => Some(self.since + self.calm),
+            Phase::Calm => Some(self.since + self.calm).filter(|end| *end > now),
             _ => None,
         }
     }
@@ -187,6 +224,9 @@ mod tests {
     #[derive(Default)]
     struct Run {
         ready: bool,
+        warm: bool,
+        in_situation: bool,
+        auditing: bool,
         hurried: bool,
         acting: bool,
         rolling: bool,
@@ -210,6 +250,9 @@ mod tests {
     }
     standing!(
         ready,
+        warm,
+        in_situation,
+        auditing,
         hurried,
         acting,
         rolling,
@@ -228,6 +271,8 @@ mod tests {
         Phases {
             now,
             since: 0,
+            first: Phase::Load,
+            began: None,
             load_began: None,
             first_grant: 2 * SECOND,
             patience: 10 * SECOND,

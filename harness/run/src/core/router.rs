@@ -9,20 +9,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_history::body::{self, FaultStatus};
-use fencepost_history::{Event, Stamp};
+use fencepost_history::{Event, Milestone, Stamp};
 use fencepost_nemesis::Report;
 use fencepost_nemesis::schedule::{Action, Cue, CueKind};
 use fencepost_testbed::record::events;
 use fencepost_testbed::worker::{Heard, WorkerError};
-use fencepost_workloads::protocol::{Answer, Hello, Op, OpName};
+use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Hello, Op, OpName, WorkerEvent};
 use tokio::sync::oneshot;
 
 use super::api::Early;
+use super::audit::Audit;
 use super::figures::Progress;
 use super::load::Load;
 use super::phases::{Phase, Phases, Standing};
 use super::recording::Recording;
 use super::schedule::Schedule;
+use super::scripted::{Request, Scripted};
+use super::situations::{Effect, Situations};
+use super::slot::Role;
+use super::warm_up::{Change, WarmUp};
 use super::workers::{Silent, Workers};
 
 /// A run ends if this many acquires fail before any fault, and none is granted or found busy.
@@ -33,6 +38,10 @@ pub(crate) struct Router {
     pub load: Load,
     pub workers: Workers,
     pub schedule: Schedule,
+    pub scripted: Scripted,
+    pub warm_up: WarmUp,
+    pub situations: Situations,
+    pub audit: Audit,
     pub phases: Phases,
     pub early: Early,
     pub progress: Arc<Progress>,
@@ -45,26 +54,87 @@ impl Router {
             self.ask(slot, op);
         }
         self.workers.ping(self.recording.stamp(), self.closing());
-        if self.phases.under_load() {
-            let actions = self.schedule.tick(self.since_load());
-            self.act(actions);
+        match self.phases.now() {
+            Phase::WarmUp => self.raise_load(now),
+            Phase::Situations => self.run_situations(now),
+            Phase::Load | Phase::Healing => {
+                let actions = self.schedule.tick(self.since_load());
+                self.act(actions);
+            }
+            Phase::Calm => self.run_audit(now),
+            _ => {}
         }
         while let Some((slot, op)) = self.load.arrive(now, |w| self.workers.is_stopped(w)) {
             self.ask(slot, op);
         }
     }
 
+    fn raise_load(&mut self, now: i64) {
+        match self.warm_up.tick(self.load.backlog(), now) {
+            Some(Change::Rate(rate)) => self.load.set_rate(rate, now),
+            Some(Change::WarmedUp(rate)) => {
+                self.recording
+                    .record(Milestone::WarmedUp { rate }.to_event());
+                self.load.warmed_up(rate, now);
+            }
+            None => {}
+        }
+    }
+
+    fn run_situations(&mut self, now: i64) {
+        self.scripted.refresh(&self.load.clients);
+        while let Some(effect) = self.situations.next(&mut self.scripted, now) {
+            match effect {
+                Effect::Request(request) => self.ask_scripted(request),
+                Effect::Act(action) => self.act(vec![action]),
+                Effect::Record(milestone) => {
+                    if let Milestone::SituationBegan { name } = &milestone {
+                        self.progress.set_note(name.to_string());
+                    }
+                    self.recording.record(milestone.to_event());
+                }
+            }
+        }
+    }
+
+    fn run_audit(&mut self, now: i64) {
+        if !self.audit.is_running() {
+            return;
+        }
+        if self.audit.dismisses_keepers(now) {
+            self.load
+                .clients
+                .end_terms(|slot| slot.role == Role::Keeper);
+        }
+
+        self.scripted.refresh(&self.load.clients);
+        while let Some(request) = self.audit.next(&self.scripted, now) {
+            self.ask_scripted(request);
+        }
+    }
+
+    /// Sends the operation that a situation or the audit has chosen.
+    fn ask_scripted(&mut self, request: Request) {
+        let fresh = self.load.clients.next_value();
+        let (slot, lock, op) = self.scripted.prepare(request, fresh);
+        self.load.clients.occupy(slot, lock);
+        self.ask(slot, op);
+    }
+
     /// Records a client's operation, and queues it for sending.
     fn ask(&mut self, slot: usize, mut op: Op) {
         let s = &self.load.clients[slot];
         let (worker, name) = (s.worker, op.name());
-        if self.phases.now() == Phase::Load {
+        if self.phases.now() == Phase::Load && s.role != Role::Scripted {
             self.schedule
                 .stop_at_point(worker as u32, &s.key, &mut op, self.since_load());
         }
         let Some(invocation) = events::invocation(worker, s.process, &op, s.due(&op)) else {
             return;
         };
+        if name == OpName::Acquire {
+            self.audit.requested(s);
+        }
         let stamp = self.recording.record(invocation);
         let cue = self.load.invoked(slot, &op, stamp.time);
         self.cue(cue);
@@ -82,6 +152,11 @@ impl Router {
         let completion = events::completion(s.process, f, &s.key, answer, after);
         let stamp = self.recording.record(completion);
         self.workers.answered(s.worker, op, answer);
+        self.scripted.answered(slot, &s.key, op, answer);
+        self.audit.answered(s, op, answer, stamp.time);
+        if op == OpName::Acquire && self.phases.now() == Phase::WarmUp {
+            self.warm_up.answered(s.worker, answer);
+        }
         let (next, cue) = self.load.completed(slot, op, answer, stamp.time);
         self.cue(cue);
         if let Some(op) = self.load.proceed(slot, next, self.recording.now()) {
@@ -113,11 +188,21 @@ impl Router {
                 Heard::Event { event, after } => {
                     let empty = self.workers.output_empty(worker);
                     let cue = self.load.grant_event(worker, &event);
+                    if let WorkerEvent::Lost { key, .. } = &event {
+                        self.audit.vacated(key, self.recording.now());
+                    }
                     self.record(events::grant_event(name, &event, after, empty), cue);
                 }
                 Heard::Of { event, slot } => {
                     let s = &self.load.clients[slot];
                     let told = events::call_event(name, &s.key, s.process, &event);
+                    if let WorkerEvent::Point { id, .. } = &event
+                        && self.scripted.stopped(slot, *id)
+                    {
+                        // Its situation lets it continue, so the fault schedule must not see it.
+                        self.record(told, None);
+                        continue;
+                    }
                     self.record(told, self.load.client_event(slot, event));
                 }
             }
@@ -141,7 +226,12 @@ impl Router {
             return self.worker_failed(worker, &e);
         }
         self.schedule.worker_has(worker as u32, &hello.points);
-        let begun = self.phases.now() >= Phase::Load;
+        let can_stop = hello
+            .points
+            .iter()
+            .any(|point| **point == *BEFORE_STORE_WRITE);
+        self.scripted.greeted(worker, hello.clients, can_stop);
+        let begun = self.phases.now() > Phase::Setup;
         self.load.revive(worker, hello.clients, begun, now);
     }
 
@@ -191,6 +281,7 @@ impl Router {
         self.abandon(worker, why);
         self.workers.forget(worker);
         self.load.clients.park(worker);
+        self.scripted.exited(worker);
     }
 
     fn abandon(&mut self, worker: usize, why: &str) {
@@ -267,6 +358,7 @@ impl Router {
         self.progress.set_note(format!("{} {state}", report.fault));
         self.workers.note_pauses(report, self.recording.now());
         if report.status != FaultStatus::Started {
+            self.situations.reported(report, holds);
             let actions = self.schedule.ended(report, holds, self.since_load());
             self.act(actions);
         }
@@ -285,8 +377,11 @@ impl Router {
         }
         self.workers.send(self.recording.is_mute());
         let phase = self.phases.now() as u8;
-        self.progress
-            .set(&self.load.figures, phase, self.since_load());
+        self.progress.set(
+            &self.load.figures,
+            phase,
+            self.phases.elapsed(self.recording.now()),
+        );
     }
 
     /// Fails the run because of a worker's error.
@@ -309,6 +404,19 @@ impl Router {
 impl Standing for Router {
     fn ready(&self) -> bool {
         self.workers.all_ready()
+    }
+
+    fn warm(&self) -> bool {
+        self.warm_up.is_over(self.recording.now())
+    }
+
+    fn in_situation(&self) -> bool {
+        !self.situations.are_over()
+    }
+
+    fn auditing(&self) -> bool {
+        self.audit
+            .is_undecided(&self.scripted, self.recording.now())
     }
 
     fn hurried(&self) -> bool {

@@ -6,6 +6,8 @@ use fencepost_history::Refusal;
 use fencepost_systems::scenario::Workload;
 use fencepost_workloads::protocol::{Acquire, Add, Answer, Hold, Item, Mode, Op, Write};
 
+use super::throughput::Outcome;
+
 /// The kind of cycles that a client runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -18,12 +20,14 @@ pub(crate) enum Role {
     Keeper,
     /// Tries to acquire the lock of each other worker's [`Role::Keeper`] in turn, without waiting.
     Prober,
+    /// Does what a situation or the audit tells it to.
+    Scripted,
 }
 
 impl Role {
-    /// Whether this is a keeper or a prober. Statistics and fault targets exclude those clients.
-    pub(crate) fn is_of_held_lock(self) -> bool {
-        matches!(self, Role::Keeper | Role::Prober)
+    /// Whether statistics and the fault targets `holder` and `waiter` include such a client.
+    pub(crate) fn is_counted(self) -> bool {
+        matches!(self, Role::Load | Role::Story)
     }
 }
 
@@ -39,6 +43,8 @@ pub(crate) enum Step {
     Releasing,
     /// The client is repeating an earlier release.
     ReleasingAgain,
+    /// The client is waiting for the response to an operation that a script chose.
+    Scripted,
     /// The client is inactive: its worker is not running or cannot host it, or its call hangs.
     #[default]
     Parked,
@@ -108,6 +114,8 @@ pub(crate) struct Slot {
     pub work: i64,
     /// When the cycle was meant to start.
     pub cycle_start: i64,
+    /// When the cycle really started, which is later if no client was idle.
+    pub cycle_sent: i64,
     /// The time from which the pending operation's latency counts.
     pub op_start: i64,
     /// The grants that the client holds, oldest first.
@@ -125,6 +133,8 @@ pub(crate) struct Slot {
     pub term: Option<Term>,
     /// How many locks the client has tried as a [`Role::Prober`].
     pub probes: usize,
+    /// How the service and the store have treated this cycle so far.
+    pub outcome: Outcome,
     /// Whether every acquire and release of this cycle has succeeded so far.
     whole: bool,
 }
@@ -169,6 +179,7 @@ impl Slot {
         self.held.clear();
         self.read = None;
         self.whole = true;
+        self.outcome = Outcome::Granted;
         self.acquire()
     }
 
@@ -187,6 +198,7 @@ impl Slot {
     /// Handles the response to the pending operation. `fresh` is a value that no other client
     /// writes.
     pub(crate) fn answered(&mut self, answer: &Answer, fresh: i64) -> Next {
+        self.note_outcome(answer);
         match (self.step, answer) {
             (Step::Acquiring, Answer::Granted(g)) => {
                 self.held.push(Hold {
@@ -224,7 +236,7 @@ impl Slot {
                 self.whole &= given_back;
                 self.release()
             }
-            (Step::ReleasingAgain, _) => {
+            (Step::ReleasingAgain | Step::Scripted, _) => {
                 self.step = Step::Idle;
                 Next::Rest
             }
@@ -233,6 +245,23 @@ impl Slot {
                 self.over()
             }
         }
+    }
+
+    /// A client that gives up at its own deadline was still served, and so was one whose release
+    /// fails.
+    fn note_outcome(&mut self, answer: &Answer) {
+        let (Answer::Fail(why) | Answer::Info(why)) = answer else {
+            return;
+        };
+        self.outcome = match self.step {
+            Step::Acquiring if Refusal::Busy.is(why) => Outcome::Busy,
+            Step::Reading | Step::Writing if Refusal::StaleFence.is(why) => Outcome::Rejected,
+            Step::Reading | Step::Writing if Refusal::ALL.iter().any(|known| known.is(why)) => {
+                return;
+            }
+            Step::Acquiring | Step::Reading | Step::Writing => Outcome::Error,
+            _ => return,
+        };
     }
 
     /// The next step of an elected leader, which reads, works and writes until its library ends its

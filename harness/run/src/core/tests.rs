@@ -122,6 +122,11 @@ pub(crate) fn settings(workers: usize) -> Settings {
         recovery: 0,
         story: None,
         held: false,
+        audited: false,
+        situations: Vec::new(),
+        scripted: Vec::new(),
+        freed_factor: 2.0,
+        takes_turns: false,
         log_dir: "logs".into(),
     }
 }
@@ -187,7 +192,7 @@ fn run(
 ) -> Ran {
     let dir = tempfile::tempdir().unwrap();
     let workers = cfg.workers;
-    let clients = cfg.clients + 1;
+    let clients = cfg.clients + 2;
     let Wiring {
         core,
         handle,
@@ -494,4 +499,40 @@ fn a_lost_event_records_when_the_output_was_last_empty() {
         Some(index("output_empty")) < lost["index"].as_u64(),
         "{lost}"
     );
+}
+
+/// Runs one worker with a situation that acquires the lock "stuck", which is always busy.
+fn run_with_stuck_lock() -> Ran {
+    let steps = "[{ do = 'acquire', client = '0/0', lock = 'stuck' }]";
+    let situation = toml::from_str(&format!("name = 'take'\nsteps = {steps}")).unwrap();
+    let cfg = Settings {
+        audited: true,
+        situations: vec![situation],
+        scripted: vec![1],
+        rate: 8.0,
+        freed_factor: 1.0,
+        ..settings(1)
+    };
+
+    let refuse = |_: usize, id: u64, op: &Op| {
+        let is_stuck = matches!(op, Op::Acquire(acquire) if &*acquire.key == "stuck");
+        is_stuck.then(|| format!("{{\"id\":{id},\"type\":\"fail\",\"error\":\"busy\"}}\n"))
+    };
+    run(cfg, vec![], refuse, |_, _| {})
+}
+
+#[test]
+fn a_stuck_lock_is_a_gap_and_is_tried_beyond_its_deadline() {
+    let ran = run_with_stuck_lock();
+
+    let event = |f: &str| ran.lines.iter().rfind(|line| line["f"] == f).unwrap();
+    assert_eq!(event("situation")["value"]["state"], "gap");
+
+    let last_try = ran
+        .lines
+        .iter()
+        .rfind(|line| line["key"] == "stuck")
+        .unwrap();
+    let time = |line: &serde_json::Value| line["time"].as_i64().unwrap();
+    assert!(time(last_try) - time(event("audit")) > 1_000_000_000);
 }

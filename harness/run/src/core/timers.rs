@@ -20,6 +20,14 @@ impl<T: Ord> Timers<T> {
         self.0.peek().map(|Reverse((at, _))| *at)
     }
 
+    /// Makes every timer due at `now`.
+    pub(crate) fn expire_all(&mut self, now: i64) {
+        let timers = std::mem::take(&mut self.0).into_iter();
+        self.0 = timers
+            .map(|Reverse((_, timer))| Reverse((now, timer)))
+            .collect();
+    }
+
     pub(crate) fn pop_due(&mut self, now: i64) -> Option<T> {
         if self.next()? > now {
             return None;

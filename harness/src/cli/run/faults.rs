@@ -4,6 +4,7 @@
 use fencepost_history::FaultKind;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_run::check_in_advance;
+use fencepost_systems::host::Site;
 use fencepost_systems::scenario::generate::{FaultList, generate};
 use fencepost_systems::scenario::{HostKind, Scenario};
 use fencepost_testbed::RunError;
@@ -40,7 +41,8 @@ pub(super) fn scenario(
     let mut facts = system.facts();
     // The user's lock may add a lease to the service, which is known only once its worker runs.
     facts.lease |= has_own_worker;
-    Ok(generate(s, &faults, &facts, seed))
+    let servers = system.nodes(&Site::planned(s.host)).len();
+    Ok(generate(s, &faults, &facts, servers, seed))
 }
 
 fn missing_support(host: HostKind) -> Vec<Finding> {

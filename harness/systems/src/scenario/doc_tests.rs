@@ -41,6 +41,8 @@ fn leaves() -> BTreeMap<String, Value> {
     let default = Scenario::default();
     let mut all = BTreeMap::from([
         ("take_turns".to_owned(), Value::from(default.take_turns)),
+        ("audited".to_owned(), default.audited.into()),
+        ("situations".to_owned(), Value::Array(Vec::new())),
         ("untested".to_owned(), default.untested.into()),
         ("load.long_names".to_owned(), default.load.long_names.into()),
     ]);

@@ -9,6 +9,7 @@ mod mix;
 mod parse;
 mod purpose;
 mod recovery;
+pub mod situation;
 #[cfg(test)]
 mod table_tests;
 mod times;
@@ -20,4 +21,4 @@ pub use self::builtin::{builtin, builtins};
 pub use self::parse::{ScenarioError, find, parse, validate};
 pub use self::purpose::Purpose;
 pub use self::times::absolute_time;
-pub use self::types::{Kind, Scenario, longest};
+pub use self::types::{Kind, Scenario, longest, waivers};

@@ -8,8 +8,9 @@ use fencepost_nemesis::Targets;
 use fencepost_nemesis::registry::build_fault;
 use fencepost_nemesis::schedule::Plan;
 
+use super::situation::Step;
 use super::types::{Scenario, longest, shortest};
-use super::{Mode, builtin, builtins, mix, times};
+use super::{Mode, builtin, builtins, mix, situation, times};
 use crate::quantities;
 use crate::refusal::{self, Refusal, nearest};
 use crate::system::{FileError, move_added_keys};
@@ -86,7 +87,7 @@ pub fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
     }
     fencepost_secrets::passwords::publish(path);
     fencepost_secrets::passwords::publish(&s.name);
-    s.faults.iter_mut().for_each(convert_quantities);
+    convert_quantities(&mut s);
     validate(&s).map_err(|what| ScenarioError::Value {
         path: path.into(),
         what,
@@ -95,10 +96,19 @@ pub fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
 }
 
 /// Turns durations and sizes in the parameters of faults into numbers, which `run.json` records.
-fn convert_quantities(plan: &mut Plan) {
-    let mix = plan.mix.iter_mut().map(|choice| &mut choice.params);
-    let with = plan.with.iter_mut().map(|piece| &mut piece.params);
-    for params in mix.chain(with).chain([&mut plan.params]) {
+fn convert_quantities(s: &mut Scenario) {
+    let of_plans = s.faults.iter_mut().flat_map(|plan| {
+        let mix = plan.mix.iter_mut().map(|choice| &mut choice.params);
+        let with = plan.with.iter_mut().map(|piece| &mut piece.params);
+        mix.chain(with).chain([&mut plan.params])
+    });
+    let steps = s.situations.iter_mut().flat_map(|each| &mut each.steps);
+    let of_situations = steps.filter_map(|step| match step {
+        Step::Inject { params, .. } => Some(params),
+        _ => None,
+    });
+
+    for params in of_plans.chain(of_situations) {
         quantities::convert(params);
         let tables = params.values_mut().filter_map(|v| v.as_object_mut());
         tables.for_each(quantities::convert);
@@ -159,6 +169,7 @@ pub fn validate(s: &Scenario) -> Result<(), String> {
     }
     mix::validate(s)?;
     validate_election(s)?;
+    situation::validate(s)?;
     if s.load.held && s.mode != Mode::Exclusive {
         return Err("`load.held` needs an exclusive lock; remove `mode`".into());
     }

@@ -86,7 +86,7 @@ fn is_relative(span: &Span) -> bool {
 
 /// Rejects a reversed range. A mixed range such as `1s..2 ttl` is always accepted, because its
 /// order depends on the lease.
-fn in_order(span: &Span) -> Result<(), String> {
+pub(super) fn in_order(span: &Span) -> Result<(), String> {
     let Span::Between(from, to) = span else {
         return Ok(());
     };

@@ -11,6 +11,7 @@ use fencepost_workloads::protocol::Promises;
 use fencepost_workloads::stores::witness;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::situation::Situation;
 use crate::host::Placement;
 use crate::system::{self, Which};
 
@@ -44,6 +45,12 @@ pub struct Scenario {
     /// Whether the repeating fault plans run one after another, instead of independently.
     #[serde(skip_serializing_if = "is_default")]
     pub take_turns: bool,
+    /// Whether the run begins with a warm-up, ends with an audit, and allows only narrow excuses.
+    #[serde(skip_serializing_if = "is_default")]
+    pub audited: bool,
+    /// The scripts that run before the fault plans.
+    #[serde(skip_serializing_if = "is_default")]
+    pub situations: Vec<Situation>,
     /// Notes on what the scenario does not test, which the result repeats.
     #[serde(skip_serializing_if = "is_default")]
     pub untested: Vec<String>,
@@ -176,6 +183,8 @@ impl Default for Scenario {
             params: serde_json::Map::new(),
             faults: Vec::new(),
             take_turns: false,
+            audited: false,
+            situations: Vec::new(),
             untested: Vec::new(),
             fail_fast: false,
             expect: BTreeMap::new(),
@@ -246,7 +255,7 @@ impl Default for Allow {
     }
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -279,6 +288,13 @@ impl Scenario {
     pub fn timeout(&self) -> Duration {
         longest(&self.timeout, self.ttl())
     }
+}
+
+/// The excuses that a user asks for by denying a promise. A default waives nothing.
+pub fn waivers(declared: &Promises) -> Vec<Excuse> {
+    let crash = (declared.durable == Some(false)).then_some(Excuse::Crash);
+    let failover = (declared.asynchronous == Some(true)).then_some(Excuse::Failover);
+    crash.into_iter().chain(failover).collect()
 }
 
 /// The duration of a span, or its lower bound if it is a range.

@@ -57,9 +57,9 @@ pub enum Metric {
     Recovery,
     /// Share of the acknowledged updates that were lost.
     Lost,
-    /// Lock cycles per second.
+    /// The lock cycles per second that got their lock or found it busy.
     Rate,
-    /// The share of the requested lock cycles that ended, including those that were refused.
+    /// That rate, as a share of the target rate.
     Served,
     /// The share of the requested lock cycles in which the lock was granted.
     Granted,

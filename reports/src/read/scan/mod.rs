@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use fencepost_checker::fold::{F, Fold, KeyId, Op, Seen, Stamp, What};
 use fencepost_history::body::{Body, Phase};
-use fencepost_history::{Event, EventType, Process, RunFile, Value};
+use fencepost_history::{Event, EventType, Milestone, Process, RunFile, SituationEnd, Value};
 
 use self::excerpt::Close;
 use self::latency::Latencies;
@@ -61,6 +61,8 @@ pub struct Scan {
     /// The number of faults beyond the limit, whose receipts are not kept.
     pub more_faults: u64,
     pub phases: Vec<(String, i64)>,
+    /// The name and the end of each situation.
+    pub(crate) situations: Vec<(Arc<str>, SituationEnd)>,
     /// Each observed change of the leading server.
     pub leaders: Vec<(Stamp, Option<u32>)>,
     /// The first time at which several servers claimed to be the leader, and their names.
@@ -96,6 +98,7 @@ impl Default for Scan {
             faults: Vec::new(),
             more_faults: 0,
             phases: Vec::new(),
+            situations: Vec::new(),
             leaders: Vec::new(),
             several_leaders: None,
             errors: BTreeMap::new(),
@@ -165,6 +168,11 @@ impl Scan {
             if claimants.len() > 1 {
                 self.several_leaders.get_or_insert((seen.now, claimants));
             }
+        }
+        if let Some(Milestone::SituationEnded { name, end }) = Milestone::of(event)
+            && self.situations.len() < MAX_PHASES
+        {
+            self.situations.push((name, end));
         }
         self.whole.push(seen, late);
     }

@@ -7,6 +7,7 @@
 mod clients;
 mod list;
 mod schedule;
+mod situations;
 #[cfg(test)]
 mod tests;
 
@@ -19,8 +20,8 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 pub use self::list::{FaultList, FaultName, Impossible, Possible};
-use super::types::{Scenario, longest};
-use crate::system::Facts;
+use super::types::{Scenario, longest, waivers};
+use crate::system::{Facts, Which};
 
 /// The number of workers. `forms.toml` gives each its part.
 const WORKERS: u32 = 4;
@@ -28,8 +29,8 @@ const WORKERS: u32 = 4;
 const LEASE: Duration = Duration::from_secs(3);
 const DEFAULT_RATE: f64 = 100.0;
 const DEFAULT_DURATION: Duration = Duration::from_secs(60);
-/// The time for a last election, and for clients to try every lock after its deadline.
-const FINAL_PROBES: Duration = Duration::from_secs(4);
+/// The audit lasts this much longer than a lease, after which no fault excuses a stale claim.
+const FINAL_CLAIMS: Duration = Duration::from_secs(1);
 
 impl FaultList {
     /// The settings that the command line may override before [`generate`] completes them.
@@ -38,6 +39,7 @@ impl FaultList {
             name: format!("faults-{self}").replace(',', "-"),
             about: format!("Clients of several kinds share locks under the faults `{self}`."),
             workers: WORKERS,
+            audited: true,
             take_turns: *self != FaultList::Named(Vec::new()),
             ..Scenario::default()
         };
@@ -47,8 +49,15 @@ impl FaultList {
     }
 }
 
-/// Adds the clients, the fault plans and the expected results to [`FaultList::defaults`].
-pub fn generate(mut scenario: Scenario, faults: &[Possible], facts: &Facts, seed: u64) -> Scenario {
+/// Adds the clients, the situations, the fault plans and the expected results to
+/// [`FaultList::defaults`].
+pub fn generate(
+    mut scenario: Scenario,
+    faults: &[Possible],
+    facts: &Facts,
+    servers: usize,
+    seed: u64,
+) -> Scenario {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let ttl = LEASE.max(Duration::from_millis(facts.min_ttl_ms));
     scenario.lease.ttl = Span::Fixed(ttl);
@@ -56,22 +65,27 @@ pub fn generate(mut scenario: Scenario, faults: &[Possible], facts: &Facts, seed
     for check in [checks::DOUBLE_HOLDER_SERVICE, checks::LOST_UPDATE] {
         scenario.expect.insert(check.into(), Expected::Holds);
     }
+
+    // The situations take their time from the duration, but leave at least half of it.
+    scenario.situations = situations::of(faults, servers);
+    let duration = longest(&scenario.load.duration, ttl);
+    let rest = duration.saturating_sub(scenario.situation_time());
+    scenario.load.duration = Span::Fixed(rest.max(duration / 2));
     if faults.is_empty() {
         return scenario;
     }
 
     let has = |name: FaultName| faults.iter().any(|fault| fault.name == name);
-    let freed_within = time_to_free(&scenario, facts);
-    scenario.load.calm = Span::Fixed(freed_within + FINAL_PROBES);
+    scenario.load.calm = Span::Fixed(ttl + FINAL_CLAIMS);
     scenario.faults = schedule::turns(faults, &scenario, &mut rng);
     if has(FaultName::Pause) && facts.lease {
-        schedule::delay_first_turn(&mut scenario, freed_within);
-        let pauses = schedule::late_writes(&scenario, freed_within);
+        let pauses = schedule::late_writes(&scenario, time_to_free(&scenario, facts));
         scenario.faults.extend(pauses);
     }
     if has(FaultName::PowerCut) {
         scenario.params.insert("disk".into(), "layered".into());
     }
+
     allow_the_unavoidable(&mut scenario);
     scenario
 }
@@ -88,13 +102,15 @@ fn time_to_free(scenario: &Scenario, facts: &Facts) -> Duration {
     (longest_lease + lock_delay).mul_f64(scenario.allow.freed_factor)
 }
 
-/// Allows what no lease can prevent, and what the system does not promise to prevent. The checker
-/// applies an excuse only if the promise is missing.
+/// Allows what no lease can prevent, and what the user's own system file waives. The checker
+/// excuses a late write only if the lock has no token.
 fn allow_the_unavoidable(scenario: &mut Scenario) {
     for check in [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN] {
         scenario.expect.insert(check.into(), Expected::Any);
     }
-    scenario.allow.excuses = vec![Excuse::Crash, Excuse::Failover];
+    if let Which::Described(file) = &scenario.system {
+        scenario.allow.excuses = waivers(&file.promises);
+    }
     if scenario.store.fenced {
         scenario.allow.excuses.push(Excuse::LateWrite);
     }

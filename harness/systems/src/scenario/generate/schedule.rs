@@ -33,8 +33,6 @@ const LATE_WRITE_INTERVAL: u32 = 7;
 const MAX_LATE_WRITES: u32 = 20;
 /// The earliest time at which a holder is paused for a late write.
 const FIRST_HOLDER_PAUSE: Duration = Duration::from_secs(1);
-/// The leases that a healthy service needs to grant a lock, expire it and grant it again.
-const LEASES_PER_LATE_WRITE: f64 = 1.5;
 
 /// The plans that take turns. They come in rounds, each of which has every fault.
 pub(super) fn turns(faults: &[Possible], scenario: &Scenario, rng: &mut ChaCha8Rng) -> Vec<Plan> {
@@ -165,24 +163,14 @@ fn gap_after(previous: Option<&Plan>, rng: &mut ChaCha8Rng) -> Span {
     Span::Between(fixed(from_ms), fixed(to_ms))
 }
 
-/// Keeps the servers healthy until the first late write. A new leader may restart every lease, so a
-/// paused holder can keep its lock for as long as the faults continue.
-pub(super) fn delay_first_turn(scenario: &mut Scenario, freed_within: Duration) {
-    let ttl = scenario.ttl();
-    let duration = longest(&scenario.load.duration, ttl);
-    let needed = FIRST_HOLDER_PAUSE + ttl.mul_f64(LEASES_PER_LATE_WRITE);
-    if let Some(first) = scenario.faults.first_mut() {
-        first.calm = Some(Span::Fixed(freed_within.min(needed.max(duration / 3))));
-    }
-}
-
 /// Pauses that stop worker 0 just before a write, until its successor has written. They do not take
-/// turns, so they overlap whichever fault is active.
+/// turns, so they overlap whichever fault is active. A short run has none, because a situation
+/// already forces a late write.
 pub(super) fn late_writes(scenario: &Scenario, freed_within: Duration) -> Vec<Plan> {
     let ttl = scenario.ttl();
     let duration = longest(&scenario.load.duration, ttl);
-    let fitting = duration.div_duration_f64(ttl * LATE_WRITE_INTERVAL).round();
-    let count = (fitting as u32).clamp(1, MAX_LATE_WRITES);
+    let fitting = duration.div_duration_f64(ttl * LATE_WRITE_INTERVAL);
+    let count = (fitting as u32).min(MAX_LATE_WRITES);
     let pause = |nth: u32| Plan {
         fault: Some(FaultName::Pause.name().into()),
         target: Targets(vec![Target::Trigger]),

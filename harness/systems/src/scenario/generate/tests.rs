@@ -6,6 +6,7 @@ use fencepost_nemesis::schedule::Plan;
 use rand::RngExt;
 
 use super::*;
+use crate::scenario::situation::Step;
 use crate::scenario::validate;
 
 fn made(list: &str, seed: u64, change: impl FnOnce(&mut Scenario)) -> Scenario {
@@ -13,7 +14,7 @@ fn made(list: &str, seed: u64, change: impl FnOnce(&mut Scenario)) -> Scenario {
     let (faults, _) = list.select(&|_| Ok(())).unwrap();
     let mut defaults = list.defaults();
     change(&mut defaults);
-    generate(defaults, &faults, &Facts::leased("any"), seed)
+    generate(defaults, &faults, &Facts::leased("any"), 3, seed)
 }
 
 fn injected(plan: &Plan) -> &str {
@@ -38,22 +39,53 @@ fn any_list_rate_and_duration_give_a_valid_scenario_that_begins_with_each_fault(
         let first_round: BTreeSet<&str> = s.faults[..names.len()].iter().map(injected).collect();
         assert_eq!(first_round, names, "seed {seed}");
         assert!(s.faults.iter().all(|plan| names.contains(injected(plan))));
-        let has_late_write = s.faults.iter().any(|plan| plan.until.is_some());
+        let mut steps = s.situations.iter().flat_map(|each| &each.steps);
+        let has_late_write = steps.any(|step| matches!(step, Step::ResumeWrite { .. }));
         assert_eq!(has_late_write, names.contains("pause"), "seed {seed}");
     }
 }
 
 #[test]
-fn the_first_paused_holders_lease_ends_before_any_other_fault_however_short_the_run() {
-    for seconds in [1, 2, 10, 60] {
-        let s = made("all", seconds, |s| {
-            s.load.duration = Span::Fixed(Duration::from_secs(seconds));
-        });
-        let trigger = s.faults.iter().find_map(|plan| plan.on.as_ref()).unwrap();
-        let paused_at = longest(trigger.not_before.as_ref().unwrap(), s.ttl());
-        let first_turn = longest(s.faults[0].calm.as_ref().unwrap(), s.ttl());
-        assert!(first_turn > paused_at + s.ttl(), "{seconds} s");
+fn no_seed_or_duration_changes_the_situations() {
+    let situations = |list, seed| {
+        let duration = Span::Fixed(Duration::from_secs(seed));
+        made(list, seed, |s| s.load.duration = duration).situations
+    };
+
+    for (list, wanted) in [
+        ("none", "renewal"),
+        ("packets", "renewal"),
+        ("pause", "renewal paused-holder"),
+        ("partition", "renewal partitioned-holder isolated-leader"),
+        (
+            "failover,clock",
+            "renewal new-leader rival-clock-jump clock-jump",
+        ),
+        ("kill,power-cut", "renewal restart power-cut"),
+    ] {
+        let first = situations(list, 1);
+        let names: Vec<&str> = first.iter().map(|each| each.name.as_str()).collect();
+        assert_eq!(names.join(" "), wanted);
+        assert!((2..30).all(|seed| situations(list, seed) == first));
     }
+}
+
+#[test]
+fn only_the_users_own_file_waives_a_crash_or_a_failover() {
+    let excuses = |promises: &str| {
+        let file = crate::system::Definition {
+            promises: toml::from_str(promises).unwrap(),
+            ..Default::default()
+        };
+        let own = made("all", 1, |s| s.system = Which::Described(file.into()));
+        own.allow.excuses
+    };
+
+    assert_eq!(excuses("lease = true"), [Excuse::LateWrite]);
+    assert_eq!(excuses("durable = false")[0], Excuse::Crash);
+    assert_eq!(excuses("asynchronous = true")[0], Excuse::Failover);
+    let redis = made("all", 1, |s| s.system = "redis".into());
+    assert_eq!(redis.allow.excuses, [Excuse::LateWrite]);
 }
 
 #[test]
@@ -75,7 +107,7 @@ fn a_higher_rate_gets_more_clients_and_locks() {
 #[test]
 fn nothing_excuses_a_clock_jump_an_unfenced_store_or_a_run_without_faults() {
     let unfenced = made("all", 1, |s| s.store.fenced = false);
-    assert_eq!(unfenced.allow.excuses, [Excuse::Crash, Excuse::Failover]);
+    assert_eq!(unfenced.allow.excuses, []);
     let none = made("none", 1, |_| ());
     assert!(none.allow.excuses.is_empty() && none.faults.is_empty());
     assert!(none.expect.values().all(|e| *e == Expected::Holds));

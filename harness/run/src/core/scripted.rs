@@ -1,0 +1,314 @@
+//! The clients that carry out the situations and the audit. A script says what a client does next,
+//! and this module turns that into an operation and remembers the response. It does no I/O.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_nemesis::schedule::Action;
+use fencepost_systems::scenario::situation::Client;
+use fencepost_workloads::protocol::{
+    Acquire, Answer, BEFORE_STORE_WRITE, Hold, Item, Mode, Op, OpName, Renew, Write,
+};
+use foldhash::HashMap;
+
+use super::api::Settings;
+use super::clients::Clients;
+use super::slot::{Role, Step};
+
+/// The position of a client among the scripted clients.
+pub(crate) type ActorId = usize;
+
+/// An operation that a script wants an idle client to send.
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub actor: ActorId,
+    pub call: Call,
+}
+
+#[derive(Debug)]
+pub(crate) enum Call {
+    /// Tries the lock once, with this lease.
+    Acquire(Arc<str>, Duration),
+    Read(Hold),
+    Write(Hold),
+    /// A write that stops just before it reaches the store.
+    StoppedWrite(Hold),
+    Renew(Hold),
+    Release(Hold),
+}
+
+/// What is known about one scripted client.
+pub(crate) struct Actor {
+    pub name: Client,
+    slot: usize,
+    /// The client's number in the worker protocol.
+    number: u32,
+    pub is_idle: bool,
+    /// Whether its worker supports this many clients.
+    pub exists: bool,
+    /// Whether its worker can stop a write before it reaches the store.
+    pub can_stop: bool,
+    /// How often its worker has exited.
+    pub exits: u32,
+    /// The response to its last operation, if there was one.
+    pub response: Option<Answer>,
+    /// Its last grant, which it keeps after a release or a loss.
+    pub grant: Option<Hold>,
+    /// Whether it has yet to send a release for that grant.
+    pub must_release: bool,
+    /// The request id of its write that has stopped.
+    pub stopped_write: Option<u64>,
+    ttl_ms: Option<u64>,
+    last_read: Option<Item>,
+}
+
+impl Actor {
+    /// The release that the client owes, if it is free to send it.
+    pub(crate) fn due_release(&self) -> Option<Call> {
+        let grant = self.grant.as_ref();
+        let owed = grant.filter(|_| self.must_release && self.is_idle);
+        owed.cloned().map(Call::Release)
+    }
+}
+
+pub(crate) struct Scripted {
+    cfg: Arc<Settings>,
+    actors: Vec<Actor>,
+    by_slot: HashMap<usize, ActorId>,
+    /// The longest lease that any client was granted for each lock, in milliseconds.
+    longest_lease: HashMap<Arc<str>, u64>,
+}
+
+impl std::ops::Index<ActorId> for Scripted {
+    type Output = Actor;
+
+    fn index(&self, actor: ActorId) -> &Actor {
+        &self.actors[actor]
+    }
+}
+
+impl Scripted {
+    pub(crate) fn new(cfg: Arc<Settings>, clients: &Clients) -> Scripted {
+        let mut actors: Vec<Actor> = Vec::new();
+        let slots = clients.iter().enumerate();
+        for (slot, client) in slots.filter(|(_, client)| client.role == Role::Scripted) {
+            let worker = client.worker as u32;
+            let earlier = actors.iter().filter(|other| other.name.worker == worker);
+            let number = earlier.count() as u32;
+            actors.push(Actor {
+                name: Client { worker, number },
+                slot,
+                number: client.client,
+                is_idle: false,
+                exists: true,
+                can_stop: false,
+                exits: 0,
+                response: None,
+                grant: None,
+                must_release: false,
+                stopped_write: None,
+                ttl_ms: None,
+                last_read: None,
+            });
+        }
+
+        Scripted {
+            cfg,
+            by_slot: actors.iter().map(|actor| actor.slot).zip(0..).collect(),
+            actors,
+            longest_lease: HashMap::default(),
+        }
+    }
+
+    pub(crate) fn ids(&self) -> std::ops::Range<ActorId> {
+        0..self.actors.len()
+    }
+
+    pub(crate) fn find(&self, name: Client) -> ActorId {
+        let found = self.actors.iter().position(|actor| actor.name == name);
+        found.expect("invariant: every client of a situation has a slot")
+    }
+
+    /// Notes which clients can send an operation now.
+    pub(crate) fn refresh(&mut self, clients: &Clients) {
+        for actor in &mut self.actors {
+            actor.is_idle = clients[actor.slot].step == Step::Idle;
+        }
+    }
+
+    /// Handles a worker's response to `init`. It supports the clients below `carries`.
+    pub(crate) fn greeted(&mut self, worker: usize, carries: u32, can_stop: bool) {
+        for actor in self.of_worker(worker) {
+            (actor.exists, actor.can_stop) = (actor.number < carries, can_stop);
+        }
+    }
+
+    /// Forgets the grants of a worker that has exited.
+    pub(crate) fn exited(&mut self, worker: usize) {
+        for actor in self.of_worker(worker) {
+            actor.exits += 1;
+            (actor.grant, actor.stopped_write) = (None, None);
+            (actor.is_idle, actor.must_release) = (false, false);
+        }
+    }
+
+    fn of_worker(&mut self, worker: usize) -> impl Iterator<Item = &mut Actor> {
+        let all = self.actors.iter_mut();
+        all.filter(move |actor| actor.name.worker as usize == worker)
+    }
+
+    /// Returns the client's slot, the lock and the operation for a request. A write uses the value
+    /// `fresh`.
+    pub(crate) fn prepare(&mut self, request: Request, fresh: i64) -> (usize, Arc<str>, Op) {
+        let actor = &mut self.actors[request.actor];
+        (actor.is_idle, actor.response) = (false, None);
+
+        let mut write = |hold: Hold, stop_at: Option<&str>| {
+            let write = Write {
+                hold: hold.clone(),
+                value: Item::Int(fresh),
+                prev: actor.last_read.replace(Item::Int(fresh)),
+                stop_at: stop_at.map(Into::into),
+            };
+            (hold.key, Op::Write(write))
+        };
+        let (lock, op) = match request.call {
+            Call::Write(hold) => write(hold, None),
+            Call::StoppedWrite(hold) => write(hold, Some(BEFORE_STORE_WRITE)),
+            Call::Read(hold) => (hold.key.clone(), Op::Read(hold)),
+            Call::Acquire(lock, ttl) => {
+                actor.ttl_ms = self.cfg.promised.lease(ttl.as_millis() as u64);
+                let acquire = Acquire {
+                    client: actor.number,
+                    key: lock.clone(),
+                    mode: Mode::Exclusive,
+                    ttl_ms: actor.ttl_ms,
+                    wait_ms: 0,
+                    permits: None,
+                };
+                (lock, Op::Acquire(acquire))
+            }
+            Call::Renew(hold) => {
+                let ttl_ms = actor.ttl_ms;
+                (hold.key.clone(), Op::Renew(Renew { hold, ttl_ms }))
+            }
+            Call::Release(hold) => {
+                actor.must_release = false;
+                (hold.key.clone(), Op::Release(hold))
+            }
+        };
+        (actor.slot, lock, op)
+    }
+
+    /// Handles the response to any client's operation on `lock`.
+    pub(crate) fn answered(&mut self, slot: usize, lock: &Arc<str>, op: OpName, answer: &Answer) {
+        if self.actors.is_empty() {
+            return;
+        }
+        if let Answer::Granted(granted) = answer {
+            let longest = self.longest_lease.entry(lock.clone()).or_default();
+            *longest = granted.ttl_ms.unwrap_or(0).max(*longest);
+        }
+
+        let Some(actor) = self.by_slot.get(&slot).map(|id| &mut self.actors[*id]) else {
+            return;
+        };
+        match answer {
+            Answer::Granted(granted) => {
+                actor.grant = Some(Hold {
+                    client: actor.number,
+                    key: lock.clone(),
+                    owner: granted.owner.clone(),
+                    fence: granted.fence,
+                });
+                (actor.must_release, actor.last_read) = (true, None);
+            }
+            Answer::Value(value) => actor.last_read = value.clone(),
+            _ if op == OpName::Write => actor.stopped_write = None,
+            _ => {}
+        }
+        actor.response = Some(answer.clone());
+    }
+
+    /// Notes that the write with this request id has stopped. Returns false if its client is not
+    /// scripted.
+    pub(crate) fn stopped(&mut self, slot: usize, id: u64) -> bool {
+        let Some(actor) = self.by_slot.get(&slot) else {
+            return false;
+        };
+        self.actors[*actor].stopped_write = Some(id);
+        true
+    }
+
+    /// The action that lets the client's write continue, if it has stopped.
+    pub(crate) fn resume_write(&mut self, actor: ActorId) -> Option<Action> {
+        let actor = &mut self.actors[actor];
+        Some(Action::Go {
+            worker: actor.name.worker,
+            op: actor.stopped_write.take()?,
+        })
+    }
+
+    /// How long `freed-in-time` lets this lock stay taken without a holder, in nanoseconds.
+    pub(crate) fn time_to_free(&self, lock: &str) -> i64 {
+        let facts = self.cfg.promised.facts();
+        if !facts.lease {
+            return self.cfg.recovery;
+        }
+
+        let granted = self.longest_lease.get(lock).copied().unwrap_or(0);
+        let lease = self.cfg.ttl.max(Duration::from_millis(granted));
+        let delayed = lease.saturating_add(Duration::from_millis(facts.lock_delay_ms));
+        (delayed.as_nanos() as f64 * self.cfg.freed_factor) as i64
+    }
+}
+
+/// A client that tries one lock after another, and releases each that it gets.
+pub(crate) struct Rival {
+    pub actor: ActorId,
+    /// The pause before each attempt, and the time for which it keeps a lock, in nanoseconds.
+    every: i64,
+    hold: i64,
+    due: Option<i64>,
+}
+
+impl Rival {
+    pub(crate) fn new(actor: ActorId, every: i64, hold: i64) -> Rival {
+        Rival {
+            actor,
+            every,
+            hold,
+            due: Some(0),
+        }
+    }
+
+    /// The rival's next operation, if it is due. `acquire` chooses the next attempt.
+    pub(crate) fn next(
+        &mut self,
+        scripted: &Scripted,
+        now: i64,
+        acquire: impl FnOnce() -> Option<Call>,
+    ) -> Option<Request> {
+        let actor = &scripted[self.actor];
+        if !actor.is_idle {
+            return None;
+        }
+
+        let release = actor.due_release();
+        let pause = if release.is_some() {
+            self.hold
+        } else {
+            self.every
+        };
+        if now < *self.due.get_or_insert(now + pause) {
+            return None;
+        }
+
+        let call = release.or_else(acquire)?;
+        self.due = None;
+        Some(Request {
+            actor: self.actor,
+            call,
+        })
+    }
+}

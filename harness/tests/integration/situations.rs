@@ -1,0 +1,83 @@
+//! Tests that the situations and the audit of `run --faults` find bugs whatever the seed is. The
+//! runs are too short for their mixed faults to matter.
+
+use std::path::Path;
+
+use fencepost_testkit::needs::require;
+
+use crate::common::{code, fencepost, json, told, unwrapped};
+
+const SHORT: &str = "--rate 5 --duration 1s";
+
+/// Runs a broken lock, and returns the reason of the check that it must violate.
+fn violation(line: &str, check: &str) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(dir.path(), &format!("run {line} {SHORT} --out run"));
+    assert_eq!(code(&out), 1, "{}", told(&out));
+
+    let verdict = json(&dir.path().join("run/verdict.json"));
+    let result = &verdict["checks"][check];
+    assert_eq!(result["verdict"], "violated", "{}", told(&out));
+    result["reason"].as_str().unwrap().into()
+}
+
+#[test]
+fn the_manuals_example_is_reached() {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/situations.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    let example = page.lines().filter_map(|line| line.strip_prefix("    "));
+    let scenario = Vec::from_iter(example).join("\n");
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("own.toml"), scenario).unwrap();
+
+    let out = fencepost(dir.path(), &format!("run own.toml {SHORT} --verbose"));
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(unwrapped(&out).contains("Reached 1 of 1 situation."));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_paused_holder_shows_a_missing_owner_check() {
+    require(&["redis-server"]);
+    let line = "--system redis --faults pause --param bug=unchecked-delete --fail-fast";
+    violation(line, "double-holder.service");
+}
+
+#[test]
+#[ignore = "needs redis-server and root"]
+fn a_partition_does_not_excuse_a_holder_without_a_deadline() {
+    require(&["redis-server"]);
+    let line = "--system redis --faults partition --param bug=told-losses --fail-fast";
+    let reason = violation(line, "double-holder.client");
+    assert!(reason.contains("worker 2"), "{reason}");
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_watchdog_that_dies_is_found_without_faults() {
+    require(&["redis-server"]);
+    let line = "--system redis --faults none --param bug=dead-watchdog";
+    let reason = violation(line, "double-holder.client");
+    assert!(reason.contains("no fault"), "{reason}");
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn only_the_users_file_waives_a_restart_that_loses_locks() {
+    require(&["redis-server"]);
+    violation(
+        "--system redis --faults kill --fail-fast",
+        "double-holder.service",
+    );
+
+    let dir = tempfile::tempdir().unwrap();
+    let system = "like = 'redis'\n[promises]\ndurable = false";
+    std::fs::write(dir.path().join("own.toml"), system).unwrap();
+    let out = fencepost(
+        dir.path(),
+        &format!("run --system own.toml --faults kill {SHORT}"),
+    );
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(unwrapped(&out).contains("Waived by `durable = false`"));
+}
