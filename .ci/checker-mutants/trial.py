@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from listing import Memory, digest, say
 
 ENVIRONMENT = {
+    "FENCEPOST_TEST_SCALE": "8",
     "PROPTEST_RNG_SEED": "1",
     "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
     "PROPTEST_MAX_SHRINK_ITERS": "0",

@@ -135,6 +135,8 @@ async fn leader(env: &dyn Env) -> Result<ProcId, Reason> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::task::{Context, Poll, Waker};
+
     use super::*;
     use crate::process::Members;
     use crate::testing::{TestEnv, block_on, order};
@@ -193,13 +195,12 @@ mod tests {
         let o = order("pause", "holder", serde_json::json!({}));
         assert!(block_on(resolve_within(&env, &o, wait)).is_err());
         assert!(began.elapsed() >= wait);
-        let began = Instant::now();
+
+        // A process that does not exist is not waited for, so the first poll gives the error.
         let o = order("pause", "node:9", serde_json::json!({}));
-        assert!(block_on(resolve_within(&env, &o, Duration::from_secs(60))).is_err());
-        assert!(
-            began.elapsed() < Duration::from_secs(60),
-            "a name does not come to be"
-        );
+        let resolving = std::pin::pin!(resolve_within(&env, &o, Duration::from_secs(60)));
+        let polled = resolving.poll(&mut Context::from_waker(Waker::noop()));
+        assert!(matches!(polled, Poll::Ready(Err(_))));
     }
 
     #[test]

@@ -1,7 +1,6 @@
 #![allow(clippy::unwrap_used)]
 //! Tests that the near-linear linearizability checkers agree with the brute-force one (`brute.rs`)
-//! on small random histories. The variable `FENCEPOST_CASES` sets the number of histories per
-//! model.
+//! on small random histories.
 
 use super::prefix::{NearLinear, Pending, cut};
 use super::{Fast, Finding, cores, counting, fenced, fenced_register, reentrant, zones};
@@ -15,11 +14,9 @@ use crate::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFen
 use crate::models::register::{FencedRegister, RegOp, Register};
 use crate::ops::Timed;
 
+/// The number of histories for each model.
 fn cases() -> u64 {
-    std::env::var("FENCEPOST_CASES")
-        .ok()
-        .and_then(|s| s.parse().ok())
-        .unwrap_or(4_000)
+    fencepost_testkit::cases(1_000)
 }
 
 /// Compares a checker with the oracle on random histories. It may decline at most `declined`

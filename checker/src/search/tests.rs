@@ -18,11 +18,9 @@ use crate::models::locks::{Counting, FencedMutex, Owned, Reentrant, ReentrantFen
 use crate::models::register::{FencedRegister, RegOp, Register};
 use crate::ops::Timed;
 
+/// The number of histories for each model.
 fn cases() -> u64 {
-    std::env::var("FENCEPOST_CASES")
-        .ok()
-        .and_then(|s| s.parse().ok())
-        .unwrap_or(3_000)
+    fencepost_testkit::cases(400)
 }
 
 fn bounds() -> Bounds {

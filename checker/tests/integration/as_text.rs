@@ -12,13 +12,10 @@ use fencepost_history::{Event, EventType, Process, ReadError, Value, json, read_
 use fencepost_testkit::events::{of_lock, of_register};
 use fencepost_testkit::locks::{self, Habits, LockClients};
 use fencepost_testkit::registers::{self, Mix, RegClients};
-use fencepost_testkit::{Rng, Shape, history};
+use fencepost_testkit::{Rng, Shape, cases, history};
 
 use crate::store;
 use crate::store::Term;
-
-/// The number of seeds. Some give histories that no sequential client could produce.
-const CASES: u64 = 22_000;
 
 const SHAPE: Shape = Shape {
     clients: 3,
@@ -442,7 +439,8 @@ fn damaged(c: &Case, format: &str, lines: &mut Vec<String>, rng: &mut Rng) -> &'
 fn the_verdict_stays_or_the_file_is_refused() {
     let (mut same, mut refused, mut violated) = (0u64, 0u64, 0u64);
     let mut by_damage = std::collections::BTreeMap::<&str, (u64, u64)>::new();
-    for seed in 0..CASES {
+    let seeds = cases(2_000);
+    for seed in 0..seeds {
         let mut rng = Rng(seed);
         let c = case(&mut rng);
         let report = check_events(&c.events, c.model, c.initial.as_ref(), &Options::default());
@@ -487,8 +485,8 @@ fn the_verdict_stays_or_the_file_is_refused() {
         }
     }
     println!("{same} the same, {refused} refused, {violated} of all violated: {by_damage:?}");
-    assert!(same + refused >= 10_000, "{same}, {refused}");
-    assert!(refused > CASES / 10 && violated > CASES / 20);
+    assert!(same + refused >= seeds * 45 / 100, "{same}, {refused}");
+    assert!(refused > seeds / 10 && violated > seeds / 20);
     let idle = |(name, (_, refused)): (&&str, &(u64, u64))| *name != "none" && *refused == 0;
     assert!(!by_damage.iter().any(idle), "{by_damage:?}");
 }

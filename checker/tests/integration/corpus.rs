@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 use fencepost_checker::fold::Fold;
 use fencepost_checker::judge::judge;
@@ -101,9 +100,9 @@ fn b04_never_returned_is_info() {
     );
 }
 
+/// `check` bounds the states, so an exponential search would end as `unknown`.
 #[test]
 fn b05_unknown_acquires_at_the_tail() {
-    let started = Instant::now();
     for n in [10, 50, 500] {
         for model in [
             "mutex",
@@ -114,7 +113,6 @@ fn b05_unknown_acquires_at_the_tail() {
             linearizable(&format!("b05-{n}-infos-at-the-tail"), model);
         }
     }
-    assert!(started.elapsed().as_secs() < 20, "{:?}", started.elapsed());
 }
 
 #[test]

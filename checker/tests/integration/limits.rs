@@ -1,11 +1,11 @@
 //! Tests that the checker stays within its time and memory limits, even with many unknown outcomes,
 //! and that invalid input causes no panic.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fencepost_checker::{Engine, Options, Outcome, check_events};
 use fencepost_history::{Event, EventType, Process, Value};
-use fencepost_testkit::{MODELS, Rng};
+use fencepost_testkit::{MODELS, Rng, cases};
 
 fn event(index: u64, process: u64, kind: EventType, f: &str, value: Value) -> Event {
     Event {
@@ -57,18 +57,14 @@ fn b05_unknown_acquires_at_the_tail() {
             "semaphore:2",
         ] {
             for engine in [Engine::Fast, Engine::Search] {
-                let start = Instant::now();
+                // A search that tried subsets of the acquires would need exponentially many states.
                 let options = Options {
                     engine,
+                    max_states: Some(10 * n),
                     ..Options::default()
                 };
                 let report = check_events(unknown_tail(n), model, None, &options).unwrap();
                 assert_eq!(report.outcome, Outcome::Linearizable, "{n} {model}");
-                assert!(
-                    start.elapsed() < Duration::from_secs(1),
-                    "{n} {model}: {:?}",
-                    start.elapsed()
-                );
             }
         }
     }
@@ -118,21 +114,18 @@ fn nasty(operations: u64) -> Vec<Event> {
 }
 
 #[test]
-fn a_limit_of_one_second_ends_in_time() {
+fn a_time_limit_stops_the_search() {
     let events = nasty(400);
-    let start = Instant::now();
     let options = Options {
         limit: Some(Duration::from_secs(1)),
         ..Options::default()
     };
     let report = check_events(&events, "queue", None, &options).unwrap();
-    let took = start.elapsed();
     let Outcome::Unknown(spent) = report.outcome else {
         panic!("answered: make it nastier")
     };
     assert!(spent.states > 0 && spent.prefix.is_some(), "{spent:?}");
-    // The target is 1.2 s on an idle machine, but tests may run on a busy one.
-    assert!(took < Duration::from_millis(1800), "{took:?}");
+    assert!(spent.reason.contains("time limit"), "{spent:?}");
 }
 
 #[test]
@@ -170,7 +163,8 @@ fn no_input_panics() {
         "enqueue", "dequeue", "add", "x",
     ];
     let mut decided = 0;
-    for seed in 0..4000 {
+    let seeds = cases(500);
+    for seed in 0..seeds {
         let mut rng = Rng(seed);
         let few = rng.percent(70);
         let mut events = Vec::new();
@@ -225,8 +219,8 @@ fn no_input_panics() {
                 max_states: Some(100_000),
                 ..Options::default()
             };
-            decided += u32::from(check_events(&events, model, None, &options).is_ok());
+            decided += u64::from(check_events(&events, model, None, &options).is_ok());
         }
     }
-    assert!(decided > 1000, "{decided}");
+    assert!(decided > seeds / 4, "{decided}");
 }

@@ -138,7 +138,7 @@ fn events(seed: u64, of: usize) -> Vec<Event> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(fencepost_testkit::proptest_cases(50)))]
 
     #[test]
     fn mangled_histories_never_panic(

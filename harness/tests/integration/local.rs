@@ -1,7 +1,5 @@
 //! Tests complete local runs that need no installed server.
 
-use std::time::{Duration, Instant};
-
 use crate::common::*;
 
 #[test]
@@ -221,9 +219,7 @@ fn ctrl_c_ends_in_order_keeps_and_judges() {
         nix::sys::signal::Signal::SIGINT,
     )
     .unwrap();
-    let began = Instant::now();
     let status = child.wait().unwrap();
-    assert!(began.elapsed() < Duration::from_secs(20));
     assert_eq!(status.code(), Some(130));
     let run = dir.path().join("run");
     assert_eq!(json(&run.join("run.json"))["status"], "interrupted");

@@ -10,7 +10,8 @@ fn misbehaves(how: &str, wanted: &str) {
     misbehaves_in(SHORT, how, &[wanted]);
 }
 
-fn misbehaves_in(scenario: &str, how: &str, wanted: &[&str]) {
+/// Returns the number of acquires that the run invoked.
+fn misbehaves_in(scenario: &str, how: &str, wanted: &[&str]) -> usize {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("short.toml"), scenario).unwrap();
     let worker = format!(
@@ -45,6 +46,7 @@ fn misbehaves_in(scenario: &str, how: &str, wanted: &[&str]) {
     );
     assert!(run.join("verdict.json").is_file(), "{how}: and was judged");
     nothing_left(&run);
+    acquires
 }
 
 #[test]
@@ -116,9 +118,8 @@ fn a_worker_that_dies_while_clients_wait() {
 #[test]
 fn a_worker_that_speaks_to_another_service() {
     let wanted = ["no acquire was granted before any fault", "400 Bad Request"];
-    let began = std::time::Instant::now();
-    misbehaves_in(SHORT, "elsewhere", &wanted);
-    assert!(began.elapsed().as_secs() < 20, "{:?}", began.elapsed());
+    let acquires = misbehaves_in(SHORT, "elsewhere", &wanted);
+    assert!(acquires < 400, "{acquires} of the load's 600 acquires");
 }
 
 #[test]

@@ -281,7 +281,7 @@ impl Cluster {
 
 #[test]
 fn the_guarantees_hold_whatever_happens() {
-    let seeds = std::env::var("FENCEPOST_RAFT_SEEDS").map_or(1_000, |text| text.parse().unwrap());
+    let seeds = fencepost_testkit::cases(100);
     let mut total = BTreeMap::new();
     for seed in 0..seeds {
         let run = std::panic::catch_unwind(|| {

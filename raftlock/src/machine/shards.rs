@@ -164,6 +164,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(fencepost_testkit::proptest_cases(64)))]
+
         #[test]
         fn it_is_a_map(steps in prop::collection::vec((0u8..5, 0u16..40, any::<u32>()), 0..200)) {
             let (mut map, mut model) = (Shards::default(), BTreeMap::new());

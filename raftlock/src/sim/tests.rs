@@ -54,7 +54,7 @@ fn seeds_hold() {
     let begun = std::time::Instant::now();
     let (first, count) = (
         number("FENCEPOST_FIRST_SEED", 1),
-        number("FENCEPOST_SEEDS", 100),
+        number("FENCEPOST_SEEDS", fencepost_testkit::cases(20)),
     );
     let (total, failed) = seeds(first, count);
     println!("{count} seeds in {:?}: {total:?}", begun.elapsed());

@@ -110,11 +110,11 @@ async fn replicas_whose_clocks_are_all_set_back_elect_another_leader() {
         .collect();
     let leader = eventually("a leader", async || replicas.leader(0).await).await;
     replicas.nodes[leader] = None;
-    let begun = Instant::now();
     let api = replicas.api();
     let opened = async || api.create_session(60_000, "test", None).await.ok();
-    eventually("a session of the next leader", opened).await;
-    assert!(begun.elapsed() < SOON);
+    timeout(SOON, eventually("a session of the next leader", opened))
+        .await
+        .expect("the election waits for the clock");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

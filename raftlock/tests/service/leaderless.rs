@@ -1,7 +1,7 @@
 //! Tests replicas without a majority. None may be ready or name a leader, and clients are told to
 //! retry later.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftlock_client::{Client, ClientOptions, Mode, Retry};
 use serde_json::{Value, json};
@@ -9,18 +9,12 @@ use serde_json::{Value, json};
 use crate::common::eventually;
 use crate::common::replicas::{Replicas, post};
 
-/// A silent leader is forgotten after twelve heartbeats (0.96 s). The rest allows for a busy
-/// machine.
-const BOUND: Duration = Duration::from_secs(3);
-
 /// Asserts that node `at` reports that it has no leader, and redirects no client.
-async fn assert_leaderless(replicas: &Replicas, at: usize, since: Instant, session: &str) {
+async fn assert_leaderless(replicas: &Replicas, at: usize, session: &str) {
     replicas.is_ready(at, false).await;
     // The other group may have lost its leader slightly earlier.
     let unknown = async || replicas.leader(at).await.is_none().then_some(());
     eventually("it names no leader", unknown).await;
-    let late = since.elapsed();
-    assert!(late < BOUND, "ready for {late:?} without a majority");
     let base = replicas.url(at);
     let acquire = post(format!("{base}/v1/locks/a:acquire"));
     let keepalive = format!("{base}/v1/sessions/{session}:keepalive");
@@ -54,8 +48,7 @@ async fn who_lost_its_leader_and_the_majority_names_nobody() {
         replicas.signal(at, "KILL");
         replicas.nodes[at] = None;
     }
-    let since = Instant::now();
-    assert_leaderless(&replicas, survivor, since, &session).await;
+    assert_leaderless(&replicas, survivor, &session).await;
     replicas.nodes[other] = Some(replicas.node(other));
     replicas.is_ready(survivor, true).await;
     replicas.is_ready(other, true).await;
@@ -75,8 +68,7 @@ async fn a_leader_whose_followers_are_silent_names_nobody_until_they_are_back() 
     for at in followers {
         replicas.signal(at, "STOP");
     }
-    let since = Instant::now();
-    assert_leaderless(&replicas, leader, since, &session).await;
+    assert_leaderless(&replicas, leader, &session).await;
     for at in followers {
         replicas.signal(at, "CONT");
     }

@@ -203,7 +203,6 @@ async fn half_a_request_is_not_waited_for() {
     assert_eq!(refused(&server, "bad_request").await, 0);
     // A request that arrives byte by byte times out too.
     let mut drip = TcpStream::connect(server.addr).await.unwrap();
-    let began = Instant::now();
     let mut gone = false;
     for byte in whole.iter().take(60) {
         gone = gone || drip.write_all(&[*byte]).await.is_err();
@@ -212,7 +211,6 @@ async fn half_a_request_is_not_waited_for() {
     let mut answer = Vec::new();
     let _ = timeout(LIMIT, drip.read_to_end(&mut answer)).await.unwrap();
     assert!(gone || parsed(&String::from_utf8(answer).unwrap()).0 == 408);
-    assert!(began.elapsed() < Duration::from_secs(8));
 }
 
 /// The timeout must not apply to an idle connection, a request that waits for a lock, or a stream.

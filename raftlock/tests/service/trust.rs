@@ -3,7 +3,6 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use crate::common::{Server, certificates, free_addr, scratch};
 
@@ -56,15 +55,10 @@ fn who_is_not_trusted_is_said_at_once_and_what_to_do() {
     ];
     for (at, ca, hint) in trouble {
         let ca = ca.map(|path| path.as_path());
-        // Without this error, the command would wait a minute for the lock.
-        let began = Instant::now();
+        // Without this error, the command would wait a minute for the lock, and exit with
+        // another code.
         let (code, said) = raftlock(at, ca, &["lock", "a", "--", "true"]);
         assert_eq!(code, 78, "{said}");
-        assert!(
-            began.elapsed() < Duration::from_secs(10),
-            "{:?}",
-            began.elapsed()
-        );
         assert!(said.contains(hint) && said.lines().count() == 1, "{said}");
         for args in [
             &["status"][..],

@@ -143,6 +143,8 @@ fn an_ok_with_an_error_keeps_both() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(fencepost_testkit::proptest_cases(256)))]
+
     #[test]
     fn edn_and_text_bytes_never_panic(s in "[\\[\\](){}:;#_^\"\\\\a-z0-9 ,\t\n\u{e9}]{0,120}") {
         for head in ["[", "(", "#", "{:a ", "0\t:ok\t"] {

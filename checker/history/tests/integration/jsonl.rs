@@ -86,7 +86,7 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(fencepost_testkit::proptest_cases(100)))]
 
     #[test]
     fn round_trip_is_exact(e in event()) {

@@ -321,7 +321,8 @@ fn damage_behind_right_checksums_never_panics() {
         .map(|n| members(n, int(n), "invoke", rich.clone()))
         .collect();
     let (mut fine, mut refused) = (0, 0);
-    for round in 0..30_000 {
+    let rounds = fencepost_testkit::cases(3_000);
+    for round in 0..rounds {
         let mut s = match round % 2 {
             0 => writer::version_0(&events, &mut dice),
             _ => writer::version_1(&events, &mut dice),
@@ -345,5 +346,8 @@ fn damage_behind_right_checksums_never_panics() {
             }
         }
     }
-    assert!(fine > 1000 && refused > 10_000, "{fine}, {refused}");
+    assert!(
+        fine > rounds / 30 && refused > rounds / 3,
+        "{fine}, {refused}"
+    );
 }

@@ -6,9 +6,6 @@
 //! counterexample that starts in mid-history lists the states that the object may have had at that
 //! point. It must be illegal both from those states and from every state that the earlier history
 //! allows.
-//!
-//! `FENCEPOST_CASES=10000 cargo test --release -p fencepost-checker --test integration faults:: --
-//! --nocapture` sets the number of illegal histories for each model.
 
 mod clients;
 mod locks;
@@ -29,9 +26,9 @@ use self::objects::Kind;
 use self::oracle::{Object, legal, operations, show};
 use self::witness::Stands;
 
+/// The number of illegal histories for each model.
 fn wanted() -> u64 {
-    let cases = std::env::var("FENCEPOST_CASES").ok();
-    cases.and_then(|s| s.parse().ok()).unwrap_or(120)
+    fencepost_testkit::cases(30)
 }
 
 /// Every fourth history is long and narrow, so that a search's window can begin late.

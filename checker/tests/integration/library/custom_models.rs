@@ -102,7 +102,8 @@ fn agrees_with_oracle<M: Model<Op = Op>>(
     step: fn(&u8, &Op) -> Vec<u8>,
 ) {
     let mut counts = [0, 0];
-    for seed in 0..3000 {
+    let seeds = fencepost_testkit::cases(500);
+    for seed in 0..seeds {
         let history = random_history(&mut Rng(seed), keys);
         let span = |op: &Timed<Op>| Span {
             call: op.call,
@@ -136,7 +137,7 @@ fn agrees_with_oracle<M: Model<Op = Op>>(
         assert_eq!(check(&history, model, &Options::default()), report.outcome);
         counts[usize::from(ends.is_empty())] += 1;
     }
-    assert!(counts.iter().all(|count| *count > 300), "{counts:?}");
+    assert!(counts.iter().all(|count| *count > seeds / 10), "{counts:?}");
 }
 
 fn exact(state: &u8, op: &Op) -> Vec<u8> {

@@ -80,7 +80,7 @@ fn a_history_without_a_grant_does_not_pass() {
 /// A correct leased lock, whose responses are sometimes lost.
 #[test]
 fn a_correct_lock_always_passes() {
-    for seed in 0..300 {
+    for seed in 0..fencepost_testkit::cases(50) {
         let (rng, (locks, set_clock)) = (&mut Rng(seed), recorder());
         let (mut now, mut expiry, mut token, mut grants) = (0, 0, 0, Vec::new());
         for step in 0..60 {

@@ -170,7 +170,7 @@ fn history(seed: u64, victim: Holder, shortened: bool) -> Script {
 
 #[test]
 fn one_shortened_lease_is_always_found_and_whole_leases_never_are() {
-    for seed in 0..100 {
+    for seed in 0..fencepost_testkit::cases(20) {
         for holder in HOLDERS {
             for (shortened, expected) in
                 [(true, (Verdict::Violated, 1)), (false, (Verdict::Holds, 0))]

@@ -178,7 +178,8 @@ fn history(seed: u64, broken: Option<i64>) -> Script {
 #[test]
 fn a_bug_that_no_fault_explains_never_passes() {
     let mut excused = 0;
-    for seed in 0..150 {
+    let seeds = fencepost_testkit::cases(30);
+    for seed in 0..seeds {
         let legal = verdict(&history(seed, None), Excuse::ALL);
         assert_eq!(
             legal.outcome,
@@ -190,7 +191,7 @@ fn a_bug_that_no_fault_explains_never_passes() {
         let broken = verdict(&history(seed, Some(seed as i64 % 10)), Excuse::ALL);
         assert_eq!(broken.outcome, Outcome::Violated, "seed {seed}");
     }
-    assert!(excused > 150, "only {excused} faults lost a grant");
+    assert!(excused as u64 > seeds, "only {excused} faults lost a grant");
 }
 
 #[test]

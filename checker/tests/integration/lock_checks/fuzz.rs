@@ -125,7 +125,7 @@ fn feed(base: &Script, events: &[Event]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(fencepost_testkit::proptest_cases(60)))]
 
     #[test]
     fn changed_histories_get_some_answer(

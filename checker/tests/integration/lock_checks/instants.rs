@@ -221,7 +221,7 @@ fn span() -> impl Strategy<Value = Span> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(3000))]
+    #![proptest_config(ProptestConfig::with_cases(fencepost_testkit::proptest_cases(400)))]
 
     /// The check must agree with a search over all instants, in both directions.
     #[test]

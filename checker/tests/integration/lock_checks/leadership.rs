@@ -181,7 +181,10 @@ fn sampled(periods: &Periods, n: usize) -> Vec<bool> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(46), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(46),
+        ..ProptestConfig::with_cases(fencepost_testkit::proptest_cases(50))
+    })]
 
     #[test]
     fn the_bounds_enclose_the_truth_and_meet_if_losses_are_reported_at_once(

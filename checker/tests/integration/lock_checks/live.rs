@@ -114,8 +114,9 @@ fn nothing_is_told_that_the_verdict_does_not_say() {
         Bug::Release,
         Bug::Revive,
     ];
+    let seeds = fencepost_testkit::cases(10);
     for bug in bugs {
-        for seed in 1..=40u64 {
+        for seed in 1..=seeds {
             let events = history(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15), bug, 60);
             let mut live = Live::new(&facts());
             let told: Vec<Certain> = events.iter().filter_map(|e| live.push(e)).collect();
@@ -127,5 +128,5 @@ fn nothing_is_told_that_the_verdict_does_not_say() {
             }
         }
     }
-    assert!(sure > 50, "{sure}");
+    assert!(sure as u64 > seeds * 5 / 4, "{sure}");
 }

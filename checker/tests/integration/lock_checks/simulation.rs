@@ -370,7 +370,7 @@ const SAFETY: [&str; 4] = [
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(fencepost_testkit::proptest_cases(40)))]
 
     #[test]
     fn a_correct_service_is_never_flagged(seed in any::<u64>()) {

@@ -108,9 +108,11 @@ mod tests {
         let (waker, mut wakes) = waker().unwrap();
         waker.wake();
         waker.wake();
-        let began = Instant::now();
         wakes.wait(&[], Duration::from_secs(5));
-        assert!(began.elapsed() < Duration::from_secs(1));
+        // A wait that times out leaves the flag raised.
+        assert!(!wakes.raised.load(Ordering::Acquire));
+
+        let began = Instant::now();
         wakes.wait(&[], Duration::from_millis(20));
         assert!(began.elapsed() >= Duration::from_millis(20));
     }

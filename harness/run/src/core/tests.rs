@@ -294,7 +294,6 @@ fn misbehaviour_ends_the_run_keeps_the_history_and_names_the_line() {
         let odd = move |worker: usize, id: u64, op: &Op| {
             (worker == 0 && id > 20 && matches!(op, Op::Read(_))).then(|| text.to_owned())
         };
-        let began = Instant::now();
         let ran = run(
             Settings {
                 duration: 30_000_000_000,
@@ -304,10 +303,11 @@ fn misbehaviour_ends_the_run_keeps_the_history_and_names_the_line() {
             odd,
             |_, _| {},
         );
-        assert!(began.elapsed() < Duration::from_secs(20));
         let failure = ran.ending.early.failure.clone().unwrap();
         assert!(failure.starts_with(wanted), "{failure}");
         assert!(ran.count("type", "invoke") > 5);
+        let acquires = ran.count("f", "acquire") / 2;
+        assert!(acquires < 4_000, "{acquires} of the load's 6,000 acquires");
         let open = ran.count("type", "invoke")
             - ran
                 .lines

@@ -5,10 +5,12 @@
 mod common;
 mod messages;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use futures_util::FutureExt;
 use raftlock_client::{Client, ClientOptions, Mode};
 use serde_json::json;
 use tokio::task::JoinHandle;
@@ -142,19 +144,20 @@ async fn a_loss_that_the_node_tells_of_is_told_at_once() {
         let name = format!("n{number}/a");
         let guard = client.lock(&name, Mode::Exclusive, LONG).await.unwrap();
         late.push(tokio::spawn(async move {
-            let begun = Instant::now();
-            guard.lost().await;
-            assert!(!guard.is_valid());
-            begun.elapsed()
+            let mut lost = pin!(guard.lost());
+            let mut is_told = false;
+            while guard.is_valid() {
+                is_told = lost.as_mut().now_or_never().is_some();
+                sleep(Duration::from_millis(5)).await;
+            }
+            assert!(is_told || lost.now_or_never().is_some());
         }));
     }
     for told in late {
-        let after = told.await.unwrap();
-        assert!(
-            after < Duration::from_secs(4),
-            "told after {after:?}, the notice came after 2 s"
-        );
+        told.await.unwrap();
     }
+    // A session that waited for its deadline would have repeated its keepalive.
+    assert_eq!(node.asked(":keepalive").len(), 10);
 }
 
 /// The first renewal gets no response, and the second gets one after the deadline.
@@ -218,12 +221,12 @@ async fn a_group_that_does_not_answer_keeps_nobody_from_the_others() {
 #[tokio::test]
 async fn callers_of_a_silent_group_do_not_time_out_one_after_the_other() {
     let node = node_with_a_silent_group();
-    let begun = Instant::now();
     for is_granted in ask_the_silent_group(&node.client()) {
         assert!(!is_granted.await.unwrap());
     }
-    let took = begun.elapsed();
-    assert!(took < Duration::from_secs(3), "{took:?}");
+    // Callers that took turns would each have sent a request of their own.
+    let requests = node.asked("/v1/sessions").len();
+    assert!(requests < 6, "{requests} requests for 20 callers");
 }
 
 #[tokio::test]
