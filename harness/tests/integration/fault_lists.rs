@@ -45,12 +45,23 @@ fn an_impossible_fault_is_refused_or_listed_before_anything_starts() {
             .output()
             .unwrap()
     };
-    let gate = "[[runs]]\nfaults = ['pause', 'failover']\nsystems = ['zookeeper']";
+    let gate = "[[runs]]\nfaults = ['pause', 'failover']\nsystems = ['redlock']";
     std::fs::write(dir.path().join("gate.toml"), gate).unwrap();
+    let system = "worker = 'true'\nnodes = 3\nport = 7400\nprogram = 'true'";
+    std::fs::write(dir.path().join("own.toml"), system).unwrap();
     for (line, why) in [
-        ("run --system redis --faults failover", "has one server"),
+        (
+            "run --system redis --faults failover",
+            "`--system sentinel`",
+        ),
+        ("run --system postgres --faults failover", "use `kill`"),
+        ("run --param nodes=1 --faults failover", "`--param nodes=3`"),
+        (
+            "run --system own.toml --faults failover",
+            "add a `leader` hook",
+        ),
         ("hunt --faults partition", "this machine lacks namespaces"),
-        ("ci", "cannot change its leader on request"),
+        ("ci", "use `kill`"),
     ] {
         let refused = restricted(line);
         assert!(
@@ -66,6 +77,22 @@ fn an_impossible_fault_is_refused_or_listed_before_anything_starts() {
             && plan.contains("break failover of leader"),
         "{plan}"
     );
+}
+
+#[test]
+#[ignore = "needs root and ZooKeeper"]
+fn a_failover_restarts_the_leader_of_zookeeper() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = "run --system zookeeper --faults failover --rate 10 --duration 4s --seed 1";
+    let plan = fencepost(dir.path(), &format!("{line} --plan"));
+    assert!(unwrapped(&plan).contains(r#"failover of leader (how = "restart")"#));
+
+    let out = fencepost(dir.path(), &format!("{line} --out run"));
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(unwrapped(&out).contains("failover by restarting the leader"));
+    let receipt = &receipts(&dir.path().join("run"), "failover", "installed")[0];
+    assert_eq!(receipt["how"], "restart");
+    assert_ne!(receipt["was"], receipt["is"]);
 }
 
 #[test]

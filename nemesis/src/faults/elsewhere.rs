@@ -10,7 +10,7 @@ use fencepost_history::FaultKind;
 use serde_json::Map;
 
 use crate::env::{Deed, Elsewhere, Env};
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
@@ -21,6 +21,10 @@ const WAIT: Duration = Duration::from_secs(20);
 /// If a pause or kill targets external servers, returns a fault that runs the user's hooks instead.
 /// Otherwise returns the fault unchanged.
 pub(crate) fn or_here(fault: Box<dyn Fault>, env: &dyn Env, targets: &[Proc]) -> Box<dyn Fault> {
+    // A failover by restart calls this function for its own kill, and then waits for a new leader.
+    if fault.deposes() && fault.place() == Place::Controller {
+        return fault;
+    }
     let nodes = targets.iter().any(|p| matches!(p.id, ProcId::Node(_)));
     match (env.elsewhere().filter(|_| nodes), fault.kind()) {
         (Some(_), FaultKind::Pause) => Box::new(Asked {

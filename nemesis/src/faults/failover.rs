@@ -1,25 +1,33 @@
 //! The `failover` fault, which asks the lock service to change its leader: it transfers leadership
-//! gracefully, or promotes a replica to primary.
+//! gracefully, or promotes a replica to primary. With `how = "restart"` it kills the leader
+//! instead, which needs no support from the service.
 //!
-//! Verified when the service reports a different leader. There is nothing to undo, so healing only
-//! checks that some node leads.
+//! Verified when the service reports a different leader. Healing restarts a killed leader.
+//! Otherwise there is nothing to undo, so it only checks that some node leads.
 
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use fencepost_history::FaultKind;
+use fencepost_history::body::FaultStatus;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::elsewhere;
+use super::kill::Kill;
 use crate::env::{Abilities, Env, LeaderClaims, LeaderHint, TransferLeader};
+use crate::far::shares;
 use crate::fault::{Fault, Handle, Installed, Place};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
-pub(crate) const ABOUT: &str = "transfer leadership, or promote a replica";
+pub(crate) const ABOUT: &str = "transfer leadership, promote a replica, or restart the leader";
 
 const WAIT: Duration = Duration::from_secs(10);
+/// The longest wait for a killed leader's successor, including the kill. The runner abandons an
+/// install after 30 s, and the leader would then never be restarted.
+const RESTART_LIMIT: Duration = Duration::from_secs(25);
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -27,7 +35,8 @@ pub(crate) struct Failover {
     how: How,
     /// The node that should become the leader. By default the service chooses.
     to: Option<ProcId>,
-    /// How long the new leader may take to appear. The default is [`WAIT`].
+    /// How long the new leader may take to appear. The default is [`WAIT`], or [`RESTART_LIMIT`]
+    /// for a restart.
     wait_ms: Option<u64>,
 }
 
@@ -39,12 +48,61 @@ enum How {
     Any,
     Transfer,
     Promote,
+    /// Kills the leader, and restarts it on its data once another server leads.
+    Restart,
+}
+
+impl Failover {
+    async fn restart(
+        &self,
+        env: &dyn Env,
+        hint: &dyn LeaderHint,
+        order: &Order,
+        leader: &Proc,
+    ) -> Installed {
+        let began = Instant::now();
+        let targets = std::slice::from_ref(leader);
+        let order = Order {
+            fault: "kill".into(),
+            params: serde_json::Map::new(),
+            ..order.clone()
+        };
+
+        let kill = elsewhere::or_here(Box::new(Kill::default()), env, targets);
+        let kill = shares::or_here(kill, targets);
+        if let Err(reason) = kill.available(env, &order, targets) {
+            return Installed::nothing(Receipt::skipped(reason));
+        }
+        let mut killed = kill.install(env, &order, targets).await;
+        if killed.receipt.status != FaultStatus::Installed {
+            return killed;
+        }
+
+        let left = RESTART_LIMIT.saturating_sub(began.elapsed());
+        let wait = self
+            .wait_ms
+            .map_or(left, |ms| left.min(Duration::from_millis(ms)));
+        let mut receipt = changed(hint, None, Some(leader.id), None, wait).await;
+        receipt.evidence.remove("requests");
+        receipt.evidence.append(&mut killed.receipt.evidence);
+        killed.receipt = receipt.proof("how", "restart");
+        killed
+    }
 }
 
 #[async_trait]
 impl Fault for Failover {
+    /// A restart counts as a kill, because the server loses its memory and its connections.
     fn kind(&self) -> FaultKind {
-        FaultKind::Failover
+        if self.kills() {
+            FaultKind::Kill
+        } else {
+            FaultKind::Failover
+        }
+    }
+
+    fn kills(&self) -> bool {
+        self.how == How::Restart
     }
 
     fn place(&self) -> Place {
@@ -56,10 +114,16 @@ impl Fault for Failover {
     }
 
     fn suits(&self, service: Abilities) -> Result<(), Reason> {
+        if self.kills() && self.to.is_some() {
+            return Err(Reason::new(
+                "elects its own leader after a restart, so `to` cannot apply",
+            ));
+        }
         let moves = match self.how {
             How::Any => service.transfer_leader || service.promote,
             How::Transfer => service.transfer_leader,
             How::Promote => service.promote,
+            How::Restart => true,
         };
         match (moves, service.leader_hint) {
             (false, _) if self.how == How::Any => {
@@ -76,12 +140,23 @@ impl Fault for Failover {
         self.suits(Abilities::of(env)).map_err(missing)
     }
 
-    async fn install(&self, env: &dyn Env, _order: &Order, _targets: &[Proc]) -> Installed {
+    async fn install(&self, env: &dyn Env, order: &Order, targets: &[Proc]) -> Installed {
         let Some(hint) = env.leader_hint() else {
             return Installed::nothing(Receipt::skipped(Reason::new("no server reports a leader")));
         };
         let claims = hint.claims().await;
         let before = claims.leader;
+        if self.kills() {
+            // The history already names the targets as the servers that are killed.
+            return match (before, targets) {
+                (Some(leader), [target]) if target.id == leader => {
+                    self.restart(env, hint, order, target).await
+                }
+                _ => Installed::nothing(Receipt::skipped(Reason::new(
+                    "a restart must target the current leader, and no other process",
+                ))),
+            };
+        }
         // If there is no leader, the new primary must be named. Otherwise the old one coming back
         // would look like a successful promotion.
         if before.is_none() && (self.how != How::Promote || self.to.is_none()) {
@@ -175,11 +250,9 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::sync::Mutex;
 
-    use fencepost_history::body::FaultStatus;
-
     use super::*;
-    use crate::env::Promote;
-    use crate::testing::{block_on, order};
+    use crate::env::{Promote, Restart};
+    use crate::testing::{TestEnv, block_on, order};
 
     struct Reports(LeaderClaims);
 
@@ -384,6 +457,70 @@ mod tests {
         assert_eq!(old.status, FaultStatus::Indeterminate);
         let healed = block_on(Moved.heal(&c));
         assert_eq!(healed.status, FaultStatus::Healed, "somebody leads");
+    }
+
+    /// A service whose leader is node 0 while that runs, and then `successor`.
+    struct Electing {
+        env: TestEnv,
+        successor: Option<ProcId>,
+    }
+
+    impl Env for Electing {
+        fn run_id(&self) -> &'static str {
+            "t"
+        }
+        fn procs(&self) -> Vec<Proc> {
+            self.env.procs()
+        }
+        fn ttl(&self) -> Duration {
+            WAIT
+        }
+        fn leader_hint(&self) -> Option<&dyn LeaderHint> {
+            Some(self)
+        }
+        fn restart(&self) -> Option<&dyn Restart> {
+            self.env.restart()
+        }
+    }
+
+    #[async_trait]
+    impl LeaderHint for Electing {
+        async fn leader(&self) -> Option<ProcId> {
+            if self.procs()[0].alive() {
+                Some(ProcId::Node(0))
+            } else {
+                self.successor
+            }
+        }
+    }
+
+    #[test]
+    fn a_restart_counts_only_if_another_server_takes_over() {
+        let params = json!({"how": "restart", "wait_ms": 200});
+        let fault: Failover = serde_json::from_value(params.clone()).unwrap();
+        let order = order("failover", "leader", params);
+        assert_eq!(fault.kind(), FaultKind::Kill);
+
+        for (successor, status) in [
+            (Some(ProcId::Node(1)), FaultStatus::Installed),
+            (None, FaultStatus::Indeterminate),
+        ] {
+            let (_running, env) = TestEnv::with_nodes(2);
+            let service = Electing { env, successor };
+            let nodes = service.procs();
+            let on_follower = block_on(fault.install(&service, &order, &nodes[1..]));
+            assert_eq!(on_follower.receipt.status, FaultStatus::Skipped);
+
+            fault.available(&service, &order, &nodes[..1]).unwrap();
+            let done = block_on(fault.install(&service, &order, &nodes[..1]));
+            assert_eq!(done.receipt.status, status);
+            assert_eq!(done.receipt.evidence["how"], "restart");
+            assert!(!nodes[0].alive() && nodes[1].alive());
+
+            let healed = block_on(done.handle.unwrap().heal(&service));
+            assert_eq!(healed.status, FaultStatus::Healed);
+            assert_eq!(service.env.started.lock().unwrap()[0].0, ProcId::Node(0));
+        }
     }
 
     #[test]

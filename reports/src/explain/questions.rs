@@ -138,6 +138,8 @@ fn faults(run: &Run) -> String {
         };
         let name = if told.is_power_cut() {
             "power-cut"
+        } else if told.is_failover_by_restart() {
+            "failover by restarting the leader"
         } else {
             told.name()
         };

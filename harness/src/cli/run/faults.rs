@@ -4,8 +4,10 @@
 use fencepost_history::FaultKind;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_run::check_in_advance;
-use fencepost_systems::scenario::generate::{FaultList, generate};
+use fencepost_systems::host::Site;
+use fencepost_systems::scenario::generate::{FaultList, FaultName, generate};
 use fencepost_systems::scenario::{HostKind, Scenario};
+use fencepost_systems::system::{System, Which};
 use fencepost_testbed::RunError;
 
 use crate::doctor::{self, Finding, NAMESPACES};
@@ -32,15 +34,42 @@ pub(super) fn scenario(
         check_machine(form, &s, &missing)
     };
     let (faults, left_out) = list.select(&check).map_err(|impossible| {
-        RunError::Unfit(format!(
-            "{impossible}; remove it from the list, or use `all` for the faults that are possible"
-        ))
+        let advice = if impossible.name == FaultName::Failover {
+            instead_of_failover(&s, &*system)
+        } else {
+            "remove it from the list, or use `all` for the faults that are possible"
+        };
+        RunError::Unfit(format!("{impossible}; {advice}"))
     })?;
     s.untested = left_out.iter().map(ToString::to_string).collect();
     let mut facts = system.facts();
     // The user's lock may add a lease to the service, which is known only once its worker runs.
     facts.lease |= has_own_worker;
     Ok(generate(s, &faults, &facts, seed))
+}
+
+/// What to use if a system can neither change its leader nor have it restarted.
+fn instead_of_failover(s: &Scenario, system: &dyn System) -> &'static str {
+    let has_one_server = system.nodes(&Site::planned(s.host)).len() < 2;
+    let is_resizable = system.parameters().iter().any(|name| name == "nodes");
+    let has_leader = system.leader_access().is_reported;
+
+    match &s.system {
+        Which::Named(name) if name == "redis" => {
+            "use `--system sentinel` for Redis with replicas, or use `kill` to restart the one server"
+        }
+        _ if has_one_server && is_resizable && has_leader => {
+            "start more servers with `--param nodes=3`, or use `kill` to restart the one server"
+        }
+        _ if has_one_server => "use `kill` instead, which restarts the server",
+        _ if has_leader => {
+            "add a `transfer` hook to the system file, or the hooks `kill` and `start`"
+        }
+        Which::Described(_) => {
+            "add a `leader` hook to the system file, or use `kill` if the service has no leader"
+        }
+        Which::Named(_) => "use `kill` instead, which restarts servers",
+    }
 }
 
 fn missing_support(host: HostKind) -> Vec<Finding> {

@@ -6,8 +6,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use fencepost_checker::fold::{Fault, Stamp};
-use fencepost_history::Value;
 use fencepost_history::body::{self, Action, FaultStatus};
+use fencepost_history::{FaultKind, Value};
 
 use crate::words::{clip, targets};
 
@@ -51,6 +51,11 @@ impl Told {
     /// Whether this is a disk fault that makes a kill lose only the unsynced writes.
     pub(crate) fn is_power_cut(&self) -> bool {
         self.name() == "disk-lost-fsync" && !self.may_end
+    }
+
+    /// Whether this is a failover that killed the leader, instead of asking it to hand over.
+    pub(crate) fn is_failover_by_restart(&self) -> bool {
+        self.name() == "failover" && self.fault.kind == Some(FaultKind::Kill)
     }
 
     /// The fault's targets in words.

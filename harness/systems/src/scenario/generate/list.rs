@@ -73,6 +73,10 @@ impl FaultList {
             let mut forms = catalogue.remove(name.name()).unwrap_or_default();
             let reason = forms.iter().find_map(|form| check(form).err());
             forms.retain(|form| check(form).is_ok());
+            if name == FaultName::Failover {
+                // A restart also loses the leader's memory, so it is only the last resort.
+                forms.truncate(1);
+            }
             match reason.filter(|_| forms.is_empty()) {
                 None => possible.push(Possible { name, forms }),
                 Some(reason) if *self == FaultList::All => {

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 use std::collections::BTreeSet;
 
+use fencepost_history::FaultKind;
 use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
 use rand::RngExt;
@@ -94,6 +95,22 @@ fn an_impossible_fault_is_refused_if_it_is_named_and_listed_otherwise() {
         named.select(&leaderless).unwrap_err().to_string(),
         "`failover` cannot be injected, because there is no leader"
     );
+}
+
+#[test]
+fn a_failover_restarts_the_leader_only_as_a_last_resort() {
+    let list: FaultList = "failover".parse().unwrap();
+    let kinds = |can_transfer: bool| -> Vec<FaultKind> {
+        let check = |form: &Plan| {
+            let is_possible = can_transfer || form.params.contains_key("how");
+            is_possible.then_some(()).ok_or(String::new())
+        };
+        let (possible, _) = list.select(&check).unwrap();
+        let faults = possible[0].forms.iter().flat_map(Plan::faults);
+        faults.map(|(fault, _)| fault.kind()).collect()
+    };
+    assert_eq!(kinds(true), [FaultKind::Failover]);
+    assert_eq!(kinds(false), [FaultKind::Kill]);
 }
 
 #[test]
