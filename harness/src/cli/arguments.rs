@@ -1,7 +1,9 @@
 //! The arguments that the commands which start a service have in common.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use fencepost_nemesis::schedule::Span;
@@ -14,7 +16,7 @@ use fencepost_systems::scenario::{absolute_time, longest};
 use fencepost_systems::system::{self, Params, System, Usage, Which};
 use fencepost_testbed::worker::launch;
 
-use crate::batch::summary::with_variables;
+use crate::batch::summary::{with_variables, words_with_variables};
 
 const ZERO_TIME: &str = "it must be longer than zero, such as 30s";
 const NO_WORKER: &str = "--env sets a variable of your worker; give the worker's command after --";
@@ -87,7 +89,9 @@ impl ServiceArgs {
                     has_image,
                     has_worker,
                 };
-                usage.check(which, system).map_err(|e| e.to_string())
+                usage.check(which, system).map_err(|e| e.to_string())?;
+                warn_of_misspellings(params, which, system);
+                Ok(())
             }
         }
     }
@@ -127,6 +131,28 @@ impl ServiceArgs {
     }
 }
 
+/// Warns of parameters that nearly match one of the system's. Each warning is printed once,
+/// although a batch checks every run.
+pub(super) fn warn_of_misspellings(params: &Params, which: &Which, system: &dyn System) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+    for name in params.keys() {
+        let Some(near) = system::misspelt_parameter(name, system) else {
+            continue;
+        };
+        let warning = format!(
+            "system {} has no parameter `{name}`, so only the worker gets it; did you mean `{near}`?",
+            which.name()
+        );
+        if PRINTED
+            .lock()
+            .is_ok_and(|mut printed| printed.insert(warning.clone()))
+        {
+            eprintln!("warning: {warning}");
+        }
+    }
+}
+
 #[derive(clap::Args)]
 pub(crate) struct WorkerArgs {
     /// Your worker's command line, instead of the words after --
@@ -156,7 +182,7 @@ impl WorkerArgs {
             }
             Some(Some(words)) => words,
         };
-        Ok([self.env.clone(), words].concat())
+        Ok(words_with_variables(&self.env, &words))
     }
 
     /// The variables and the command as one line, with the user's own quoting.

@@ -181,10 +181,14 @@ impl Args {
             s.load.duration = duration.clone();
         }
         s.params.extend(parameters(&self.service.params)?);
-        let prefers_docker = s
-            .system
-            .open(s.params.clone())
-            .is_ok_and(|system| system.prefers_docker());
+        let system = s.system.open(s.params.clone()).ok();
+        // Without a worker of the user's, an unknown parameter is refused later.
+        if let Some(system) = &system
+            && (self.worker.is_given() || s.system.has_worker())
+        {
+            super::arguments::warn_of_misspellings(&s.params, &s.system, &**system);
+        }
+        let prefers_docker = system.is_some_and(|system| system.prefers_docker());
         if self.service.on().is_none() && s.host == HostKind::Local && prefers_docker {
             s.host = HostKind::Docker;
         }

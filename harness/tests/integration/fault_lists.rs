@@ -96,6 +96,25 @@ fn a_failover_restarts_the_leader_of_zookeeper() {
 }
 
 #[test]
+fn a_parameter_that_nearly_matches_one_of_the_systems_gets_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let system = "worker = 'true'\nport = 7400\nprogram = 'true'\nargs = ['{nodes_each}']\n\
+                  params = { nodes_each = 1 }";
+    std::fs::write(dir.path().join("own.toml"), system).unwrap();
+
+    for command in ["run --faults none", "test"] {
+        let warnings = |param: &str| {
+            let line = format!("{command} --system own.toml --plan --param {param}=2");
+            let out = fencepost(dir.path(), &line);
+            assert_eq!(code(&out), 0, "{}", told(&out));
+            stderr(&out).matches("did you mean `nodes_each`?").count()
+        };
+        assert_eq!(warnings("ndoes_each"), 1, "{command}");
+        assert_eq!(warnings("nodes_each") + warnings("mode"), 0, "{command}");
+    }
+}
+
+#[test]
 fn a_matrix_passes_its_rate_on_and_a_run_without_late_writes_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let out = fencepost(

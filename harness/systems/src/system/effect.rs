@@ -72,6 +72,26 @@ impl Usage<'_> {
     }
 }
 
+/// The system's parameter that `name` nearly matches, unless `name` is known itself. A user's
+/// worker may take any parameter, so such a name cannot be refused.
+#[doc(hidden)]
+pub fn misspelt_parameter(name: &str, system: &dyn System) -> Option<String> {
+    let mut own = system.parameters();
+    own.extend(common::NAMES.map(String::from));
+    let client = system.client(&Site::planned(HostKind::Local)).name;
+    if own.iter().any(|known| known == name) || locks::params_of(&client).any(|known| known == name)
+    {
+        return None;
+    }
+
+    // Short names are often two edits apart by chance, as `mode` and `nodes` are.
+    let most_edits = if name.len() < 8 { 1 } else { 2 };
+    let edits = |known: &String| strsim::osa_distance(&name.to_lowercase(), known);
+    own.into_iter()
+        .filter(|known| edits(known) <= most_edits)
+        .min_by_key(edits)
+}
+
 fn unused_by_client(system: &dyn System, mut params: Params) -> Option<String> {
     let client = system.client(&Site::planned(HostKind::Local));
     let own = system.parameters();

@@ -47,7 +47,7 @@ pub use self::described::{Definition, Promises};
 #[doc(hidden)]
 pub use self::described::{find_compose, worker_line};
 #[doc(hidden)]
-pub use self::effect::Usage;
+pub use self::effect::{Usage, misspelt_parameter};
 #[doc(hidden)]
 pub use self::files::names as defined_in_files;
 pub use self::installation::{Requirement, provenance, requirements};
