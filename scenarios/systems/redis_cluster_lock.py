@@ -16,6 +16,8 @@ IF_OWNER = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call({}) 
 
 
 class ClusterLock(Lock):
+    seed_node = 0
+
     def acquire(self, ask: Acquire) -> Held | None:
         owner = secrets.token_hex(8)
         fence = self.evaluate(ACQUIRE, ask.key, owner, ask.ttl)
@@ -28,10 +30,17 @@ class ClusterLock(Lock):
         return self.evaluate(IF_OWNER.format("'DEL', KEYS[1]"), held.key, held.owner, held.ttl) == 1
 
     def evaluate(self, script: str, key: str, owner: str, ttl: float | None) -> int:
-        """Runs a script that returns an integer, on the server to which the first one redirects it."""
+        """Runs a script that returns an integer, on the server to which the seed node redirects it."""
         words = ["EVAL", script, "2", f"{{{key}}}", f"{{{key}}}:fence", owner, str(round((ttl or 0) * 1000))]
         request = f"*{len(words)}\r\n" + "".join(f"${len(word.encode())}\r\n{word}\r\n" for word in words)
-        response = self.send(self.setup.endpoints[0], request)
+
+        node = self.seed_node
+        try:
+            response = self.send(self.setup.endpoints[node], request)
+        except OSError:
+            self.seed_node = (node + 1) % len(self.setup.endpoints)
+            raise
+
         if response.startswith("-MOVED"):
             response = self.send(response.split()[2], request)
         if not response.startswith(":"):

@@ -44,21 +44,16 @@ class Job(Lock):
         self.flag = setup.params.get("flag", False)
 
     def connect(self):
-        wire = Wire(self.setup, answer, self.gone)
+        wire = Wire(self.setup, answer, lambda reason: None)
         hello = struct.pack("!I", 196608) + b"user\0postgres\0database\0postgres\0\0"
         wire.ask(struct.pack("!I", len(hello) + 4) + hello)
         query(wire, TABLES)
         return wire
 
-    def gone(self, reason):
-        idle = [wire for wire in self.spare if wire.ended]
-        for wire in idle:
-            self.spare.remove(wire)
-        if not idle:
-            self.setup.lose(reason)
-
     def acquire(self, ask):
+        self.spare = [wire for wire in self.spare if not wire.ended]
         wire = self.spare.pop() if self.spare else self.connect()
+        wire.closed = ask.lose  # The end of this connection ends no other job.
         try:
             query(wire, f"INSERT INTO job VALUES ('{ask.key}') ON CONFLICT DO NOTHING")
             query(wire, "BEGIN")

@@ -21,6 +21,12 @@ class Wire:
             raise NoEffect(f"connect: {e}") from e
         self.sock.settimeout(None)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        # A server may end the session during a partition, and its reset is then lost. A probe every second draws a new
+        # reset after the heal. If the probes gave up first, a server without keepalives would keep the lock for ever.
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 120)
         self.file = self.sock.makefile("rb")
         Thread(target=self.listen, args=(read,), daemon=True).start()
 

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"fencepost"
@@ -18,8 +19,9 @@ import (
 
 // The lock is a key with a lease, and its fencing token is the revision that created the key.
 type etcdLock struct {
-	url    string
-	client *http.Client
+	endpoints []string
+	server    *atomic.Int64 // The index of the endpoint in use.
+	client    *http.Client
 }
 
 type object = map[string]any
@@ -66,9 +68,6 @@ func (l etcdLock) Renew(held *fencepost.Held) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if stream.Result == nil {
-		return false, errors.New("lease/keepalive: the response has no result")
-	}
 	return stream.Result.TTL > 0, nil
 }
 
@@ -80,12 +79,25 @@ func (l etcdLock) Release(held *fencepost.Held) (bool, error) {
 	return err == nil, err
 }
 
-func (l etcdLock) post(path string, body object) (result response, err error) {
+// post moves on to the next server after an error.
+func (l etcdLock) post(path string, body object) (response, error) {
+	server := l.server.Load()
+	result, err := l.send(l.endpoints[server], path, body)
+	if err == nil && path == "lease/keepalive" && result.Result == nil {
+		err = errors.New("lease/keepalive: the response has no result")
+	}
+	if err != nil {
+		l.server.Store((server + 1) % int64(len(l.endpoints)))
+	}
+	return result, err
+}
+
+func (l etcdLock) send(endpoint, path string, body object) (result response, err error) {
 	data, err := json.Marshal(body)
 	if err != nil {
 		return result, err
 	}
-	reply, err := l.client.Post(l.url+path, "application/json", bytes.NewReader(data))
+	reply, err := l.client.Post("http://"+endpoint+"/v3/"+path, "application/json", bytes.NewReader(data))
 	if err != nil {
 		return result, err
 	}
@@ -104,6 +116,6 @@ func (l etcdLock) post(path string, body object) (result response, err error) {
 func main() {
 	fencepost.Run("EtcdLock", func(setup fencepost.Setup) (fencepost.Lock, error) {
 		client := &http.Client{Timeout: setup.Timeout, Transport: &http.Transport{}}
-		return etcdLock{"http://" + setup.Endpoints[0] + "/v3/", client}, nil
+		return etcdLock{setup.Endpoints, new(atomic.Int64), client}, nil
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"fencepost"
@@ -16,8 +17,9 @@ import (
 
 // Each grant has a session of its own, which is its lease.
 type sessionLock struct {
-	url    string
-	client *http.Client
+	endpoints []string
+	server    *atomic.Int64 // The index of the endpoint in use.
+	client    *http.Client
 }
 
 type object = map[string]any
@@ -63,15 +65,25 @@ func (l sessionLock) Release(held *fencepost.Held) (bool, error) {
 	return session.Closed, err
 }
 
-// call returns an empty response if the lock is taken or the session has ended.
-func (l sessionLock) call(method, path string, body object) (result response, err error) {
+// call returns an empty response if the lock is taken or the session has ended. After an error, it moves on to the next server.
+func (l sessionLock) call(method, path string, body object) (response, error) {
+	server := l.server.Load()
+	result, err := l.send(l.endpoints[server], method, path, body)
+	if err != nil {
+		l.server.Store((server + 1) % int64(len(l.endpoints)))
+	}
+	return result, err
+}
+
+// send follows a redirect to the leader.
+func (l sessionLock) send(endpoint, method, path string, body object) (result response, err error) {
 	var data []byte
 	if body != nil {
 		if data, err = json.Marshal(body); err != nil {
 			return result, err
 		}
 	}
-	request, err := http.NewRequest(method, l.url+path, bytes.NewReader(data))
+	request, err := http.NewRequest(method, "http://"+endpoint+"/v1/"+path, bytes.NewReader(data))
 	if err != nil {
 		return result, err
 	}
@@ -93,6 +105,6 @@ func (l sessionLock) call(method, path string, body object) (result response, er
 func main() {
 	fencepost.Run("SessionLock", func(setup fencepost.Setup) (fencepost.Lock, error) {
 		client := &http.Client{Timeout: setup.Timeout, Transport: &http.Transport{}}
-		return sessionLock{"http://" + setup.Endpoints[0] + "/v1/", client}, nil
+		return sessionLock{setup.Endpoints, new(atomic.Int64), client}, nil
 	})
 }

@@ -6,6 +6,7 @@ import java.net.URI;
 import java.util.Base64;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * A Fencepost worker for a lock on etcd, through its HTTP gateway. The lock is a key with a lease, and its fencing token is the
@@ -14,7 +15,11 @@ import java.util.Map;
  * <p>To test your own lock, call it in acquire, renew and release, and connect it to {@code setup.endpoints()}. Fencepost.java
  * documents these methods. Times are in milliseconds. Any exception but NoEffect means that the outcome is unknown.
  */
-record Worker(Fencepost.Setup setup) implements Fencepost.Lock {
+record Worker(Fencepost.Setup setup, AtomicInteger server) implements Fencepost.Lock {
+    Worker(Fencepost.Setup setup) {
+        this(setup, new AtomicInteger());
+    }
+
     /** Waiters poll, so they are not served in order as they are by etcd's own lock service. */
     @Override
     public Map<String, Object> promises() {
@@ -41,11 +46,7 @@ record Worker(Fencepost.Setup setup) implements Fencepost.Lock {
 
     @Override
     public boolean renew(Fencepost.Held held) throws IOException {
-        var stream = post("lease/keepalive", Map.of("ID", held.owner()));
-        if (!stream.containsKey("result")) {
-            throw new IOException("lease/keepalive: " + stream);
-        }
-        return number(stream.get("result"), "TTL") > 0;
+        return number(post("lease/keepalive", Map.of("ID", held.owner())).get("result"), "TTL") > 0;
     }
 
     @Override
@@ -58,18 +59,34 @@ record Worker(Fencepost.Setup setup) implements Fencepost.Lock {
         return ((Map<?, ?>) object).get(field) instanceof String digits ? Long.parseLong(digits) : 0;
     }
 
-    /** Returns the response, which is empty for an unknown lease. */
+    /** After an error, the next request goes to another server. */
     private Map<String, Object> post(String path, Map<String, ?> body) throws IOException {
-        var http = (HttpURLConnection) URI.create("http://" + setup.endpoints().get(0) + "/v3/" + path).toURL().openConnection();
+        int index = server.get();
+        try {
+            return send(setup.endpoints().get(index), path, body);
+        } catch (IOException e) {
+            server.set((index + 1) % setup.endpoints().size());
+            throw e;
+        }
+    }
+
+    /** Returns the response, which is empty if the lease to revoke is unknown. */
+    private Map<String, Object> send(String endpoint, String path, Map<String, ?> body) throws IOException {
+        var http = (HttpURLConnection) URI.create("http://" + endpoint + "/v3/" + path).toURL().openConnection();
         http.setConnectTimeout((int) setup.timeout());
         http.setReadTimeout((int) setup.timeout());
         http.setDoOutput(true);
         http.getOutputStream().write(Fencepost.Json.text(body).getBytes(UTF_8));
-        if (http.getResponseCode() == HttpURLConnection.HTTP_NOT_FOUND) {
+        if (http.getResponseCode() == HttpURLConnection.HTTP_NOT_FOUND && path.equals("lease/revoke")) {
             return Map.of();
         }
-        try (var response = http.getInputStream()) {
-            return Fencepost.Json.object(new String(response.readAllBytes(), UTF_8));
+        try (var stream = http.getInputStream()) {
+            var response = Fencepost.Json.object(new String(stream.readAllBytes(), UTF_8));
+            // A keepalive is a stream, which reports an error in its body.
+            if (response.containsKey("error")) {
+                throw new IOException(path + ": " + response);
+            }
+            return response;
         }
     }
 

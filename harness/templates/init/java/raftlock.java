@@ -5,6 +5,7 @@ import java.net.HttpURLConnection;
 import java.net.URI;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * A Fencepost worker for a lock on raftlock, through its HTTP API. Each grant has a session of its own, which is its lease.
@@ -12,8 +13,12 @@ import java.util.Set;
  * <p>To test your own lock, call it in acquire, renew and release, and connect it to {@code setup.endpoints()}. Fencepost.java
  * documents these methods. Times are in milliseconds. Any exception but NoEffect means that the outcome is unknown.
  */
-record Worker(Fencepost.Setup setup) implements Fencepost.Lock {
+record Worker(Fencepost.Setup setup, AtomicInteger server) implements Fencepost.Lock {
     static final Set<String> REFUSALS = Set.of("busy", "delayed", "session_unknown");
+
+    Worker(Fencepost.Setup setup) {
+        this(setup, new AtomicInteger());
+    }
 
     /** Waiters poll instead of joining raftlock's queue, and the lock is exclusive. */
     @Override
@@ -45,10 +50,37 @@ record Worker(Fencepost.Setup setup) implements Fencepost.Lock {
         return call("DELETE", "sessions/" + held.owner(), Map.of()).containsKey("closed");
     }
 
-    /** Returns the response, which has only an error if the lock is taken or the session has ended. */
+    /**
+     * Returns the leader's response, which has only an error if the lock is taken or the session has ended. After an exception, the
+     * next call begins with another server.
+     */
     private Map<String, Object> call(String method, String path, Map<String, ?> body) throws IOException {
-        var http = (HttpURLConnection) URI.create("http://" + setup.endpoints().get(0) + "/v1/" + path).toURL().openConnection();
+        int first = server.get();
+        int count = setup.endpoints().size();
+        for (int index = first; index < first + count; index++) {
+            Map<String, Object> response;
+            try {
+                response = send(setup.endpoints().get(index % count), method, path, body);
+            } catch (IOException e) {
+                server.set((index + 1) % count);
+                throw e;
+            }
+
+            if (!(response.get("error") instanceof Map<?, ?> error) || REFUSALS.contains(error.get("code"))) {
+                return response;
+            }
+            server.set((index + 1) % count);
+            if (!"not_leader".equals(error.get("code"))) {
+                throw new IOException(path + ": " + error.get("message"));
+            }
+        }
+        throw new IOException(path + ": no server is the leader");
+    }
+
+    private Map<String, Object> send(String endpoint, String method, String path, Map<String, ?> body) throws IOException {
+        var http = (HttpURLConnection) URI.create("http://" + endpoint + "/v1/" + path).toURL().openConnection();
         http.setRequestMethod(method);
+        http.setInstanceFollowRedirects(false);
         http.setConnectTimeout((int) setup.timeout());
         http.setReadTimeout((int) setup.timeout());
         if (body != null) {
@@ -61,11 +93,7 @@ record Worker(Fencepost.Setup setup) implements Fencepost.Lock {
             }
         }
         try (var stream = http.getResponseCode() < 400 ? http.getInputStream() : http.getErrorStream()) {
-            var response = Fencepost.Json.object(new String(stream.readAllBytes(), UTF_8));
-            if (response.get("error") instanceof Map<?, ?> error && !REFUSALS.contains(error.get("code"))) {
-                throw new IOException(path + ": " + error.get("message"));
-            }
-            return response;
+            return Fencepost.Json.object(new String(stream.readAllBytes(), UTF_8));
         }
     }
 

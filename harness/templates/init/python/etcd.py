@@ -22,6 +22,7 @@ class EtcdLock(Lock):
 
     # Waiters poll, so they are not served in order as they are by etcd's own lock service.
     promises: ClassVar[dict[str, bool]] = {"fifo": False}
+    server = 0
 
     def acquire(self, ask: Acquire) -> Held | None:
         """Makes one attempt, and returns None if the lock is busy."""
@@ -43,14 +44,25 @@ class EtcdLock(Lock):
         return "header" in self.post("lease/revoke", ID=held.owner)
 
     def post(self, path: str, **body: object) -> Any:
-        """Returns the response, which is empty for an unknown lease. An exception means that the outcome is unknown."""
-        with closing(HTTPConnection(*self.setup.address(), timeout=self.setup.timeout)) as connection:
+        """An exception means that the outcome is unknown. The next request then goes to another server."""
+        server = self.server
+        try:
+            return self.send(server, path, body)
+        except Exception:
+            self.server = (server + 1) % len(self.setup.endpoints)
+            raise
+
+    def send(self, server: int, path: str, body: object) -> Any:
+        """Returns the response, which is empty if the lease to revoke is unknown."""
+        with closing(HTTPConnection(*self.setup.address(server), timeout=self.setup.timeout)) as connection:
             connection.request("POST", f"/v3/{path}", json.dumps(body))
             response = connection.getresponse()
             text = response.read().decode()
-        if response.status == HTTPStatus.NOT_FOUND:
+
+        if response.status == HTTPStatus.NOT_FOUND and path == "lease/revoke":
             return {}
-        if response.status != HTTPStatus.OK:
+        # A keepalive is a stream, which reports an error in its body.
+        if response.status != HTTPStatus.OK or "error" in json.loads(text):
             raise ConnectionError(f"{path}: {text}")
         return json.loads(text)
 

@@ -91,6 +91,43 @@ fn the_java_projects_pass() {
     passes_as_generated("java", "raftlock", &["javac"]);
 }
 
+/// Runs the project's own gate, with its test replaced by a run under faults.
+fn survives_faults(language: &str, system: &str, faults: &str) {
+    let (dir, _) = project(language, system);
+    let path = dir.path().join("gate.toml");
+    let gate = fs::read_to_string(&path).unwrap();
+    let run = format!("faults = {faults}\nrate = 20\nduration = '20s'\nseed = 1");
+    assert!(gate.contains(r#"scenarios = ["test"]"#));
+    fs::write(path, gate.replace(r#"scenarios = ["test"]"#, &run)).unwrap();
+
+    let out = fencepost(dir.path(), "ci");
+    assert_eq!(code(&out), 0, "{language}, {system}: {}", told(&out));
+}
+
+#[test]
+#[ignore = "needs root, python3, go, javac and etcd"]
+fn the_workers_of_replicated_services_survive_faults() {
+    require(&["python3", "go", "javac", "etcd"]);
+    for language in ["python", "go", "java"] {
+        // No server is paused, because a paused etcd leader can revoke leases when it resumes.
+        survives_faults(language, "etcd", "['partition', 'clock', 'failover']");
+        survives_faults(
+            language,
+            "raftlock",
+            "['partition', 'pause', 'clock', 'failover']",
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs root, python3 and psql"]
+fn the_workers_without_a_lease_survive_faults() {
+    require(&["python3", "psql"]);
+    for system in ["postgres", "skip-locked"] {
+        survives_faults("python", system, "['partition', 'pause', 'clock']");
+    }
+}
+
 #[test]
 #[ignore = "needs python3"]
 fn the_workflow_runs_the_gate_once_it_has_a_tarball() {
@@ -114,6 +151,36 @@ fn the_workflow_runs_the_gate_once_it_has_a_tarball() {
             .unwrap()
             .starts_with("# ✅")
     );
+}
+
+/// A waiver turns a failure into a pass, so only the user may write one.
+fn assert_no_waiver(file: &Path) {
+    let text = fs::read_to_string(file).unwrap().to_lowercase();
+    let text = text.replace([' ', '"', '\''], "").replace([':', ','], "=");
+    for waiver in [
+        "durable=false",
+        "asynchronous=true",
+        "excuses=",
+        "expect=",
+        "[expect]",
+    ] {
+        assert!(!text.contains(waiver), "{}: {waiver}", file.display());
+    }
+}
+
+#[test]
+fn a_compose_project_has_no_waiver() {
+    for like in ["", "--system redis", "--system sentinel"] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("compose.yaml"), "").unwrap();
+        let out = fencepost(
+            dir.path(),
+            format!("init --compose-file compose.yaml {like}").trim(),
+        );
+        assert_eq!(code(&out), 0, "{}", told(&out));
+        assert_no_waiver(&dir.path().join("service.toml"));
+        assert_no_waiver(&dir.path().join("gate.toml"));
+    }
 }
 
 #[test]
@@ -144,6 +211,7 @@ fn every_offered_project_has_a_valid_gate_and_cites_no_file_of_the_checkout() {
                 for banned in ["docs/guides", "docs/reference", "workloads/", "examples/"] {
                     assert!(!text.contains(banned), "{}: {banned}", file.display());
                 }
+                assert_no_waiver(file);
             }
         }
     }

@@ -4,7 +4,7 @@
 //! `Setup::endpoints`. With the argument `--unchecked-delete`, this lock has a bug.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, ToSocketAddrs};
 
 use fencepost_worker::{Acquire, Held, Lock, Result, Setup, run};
 
@@ -25,7 +25,9 @@ impl RedisLock {
         );
         let words = ["EVAL", script, "2", &held.key, &counter, &held.owner, &ttl];
         let words = words.map(|word| format!("${}\r\n{word}\r\n", word.len()));
-        let mut stream = TcpStream::connect(&self.0.endpoints[0])?;
+        let mut addresses = self.0.endpoints[0].to_socket_addrs()?;
+        let address = addresses.next().ok_or("the server has no address")?;
+        let mut stream = TcpStream::connect_timeout(&address, self.0.timeout)?;
         stream.set_read_timeout(Some(self.0.timeout))?;
         stream.write_all(format!("*{}\r\n{}", words.len(), words.concat()).as_bytes())?;
         let mut line = String::new();
