@@ -2,7 +2,11 @@
 
 import secrets
 import sys
-from time import monotonic
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from threading import Event, Thread
+from time import monotonic, sleep
+from typing import Any, ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, Setup, run
 from redis import Redis, RedisError
@@ -178,6 +182,99 @@ class TokenPerClient(Correct):
         return bool(self.redis.eval(RELEASE, 1, held.key, self.token))
 
 
+class RenewalExtendsNothing(Correct):
+    """Renews with the command of an acquire, whose NX leaves an existing key as it is."""
+
+    SCRIPT = IF_OWNER + "redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) return 1"
+
+    def renew(self, held: Held) -> bool:
+        return bool(self.redis.eval(self.SCRIPT, 1, held.key, held.owner, millis(held.ttl)))
+
+
+class CorrectFenced(Correct):
+    """Draws a fencing token from a counter, in the script that takes the lock."""
+
+    TAKE = """if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
+        return redis.call('INCR', KEYS[2])"""
+
+    def acquire(self, ask: Acquire) -> Held | None:
+        token = secrets.token_hex(8)
+        fence = int(self.redis.eval(self.TAKE, 2, ask.key, self.counter(ask.key, token), token, millis(ask.ttl)))
+        return Held(token, fence=fence, ttl=ask.ttl) if fence else None
+
+    def counter(self, key: str, token: str) -> str:
+        return f"{key}:fence"
+
+
+class ConstantFence(CorrectFenced):
+    def counter(self, key: str, token: str) -> str:
+        return f"{key}:{token}:fence"
+
+
+@dataclass
+class Lease:
+    """What a watchdog knows about its grant."""
+
+    deadline: float
+    is_refused: bool = False
+    released: Event = field(default_factory=Event)
+
+
+class CorrectWatchdog(Correct):
+    """Waits and renews by itself. It gives up a lock at its own deadline, or when a renewal is refused."""
+
+    promises: ClassVar[Mapping[str, Any]] = {"self_renewing": True}
+    TRUSTED_SHARE = 0.9
+
+    def acquire(self, ask: Acquire) -> Held | None:
+        until, ttl = monotonic() + ask.wait, millis(ask.ttl) / 1000
+        while True:
+            ask.stamp()
+            sent = monotonic()
+            if held := super().acquire(ask):
+                break
+            if monotonic() >= until:
+                return None
+            sleep(0.02)
+
+        held.handle = Lease(sent + ttl * self.TRUSTED_SHARE)
+        Thread(target=self.keep_renewing, args=(ask.key, held, ttl), daemon=True).start()
+        return held
+
+    def keep_renewing(self, key: str, held: Held, ttl: float) -> None:
+        lease: Lease = held.handle
+        while not lease.released.wait(ttl / 4) and self.is_held(held):
+            sent = monotonic()
+            try:
+                is_renewed = self.redis.eval(RENEW, 1, key, held.owner, millis(ttl))
+            except RedisError:
+                continue
+
+            if not is_renewed:
+                lease.is_refused = True
+                return
+            if self.is_held(held):
+                lease.deadline = sent + ttl * self.TRUSTED_SHARE
+
+    def is_held(self, held: Held) -> bool:
+        lease: Lease = held.handle
+        return not lease.is_refused and monotonic() < lease.deadline
+
+    def release(self, held: Held) -> bool | None:
+        held.handle.released.set()
+        return super().release(held)
+
+
+class NoDeadline(CorrectWatchdog):
+    def is_held(self, held: Held) -> bool:
+        return not held.handle.is_refused
+
+
+class LossNotReported(CorrectWatchdog):
+    def is_held(self, held: Held) -> bool:
+        return True
+
+
 CLIENTS: dict[str, type[Lock]] = {
     "correct": Correct,
     "separate-expire": SeparateExpire,
@@ -193,6 +290,12 @@ CLIENTS: dict[str, type[Lock]] = {
     "correct-scripts": CorrectScripts,
     "script-loaded-once": ScriptLoadedOnce,
     "token-per-client": TokenPerClient,
+    "renewal-extends-nothing": RenewalExtendsNothing,
+    "correct-fenced": CorrectFenced,
+    "constant-fence": ConstantFence,
+    "correct-watchdog": CorrectWatchdog,
+    "no-deadline": NoDeadline,
+    "loss-not-reported": LossNotReported,
 }
 
 if __name__ == "__main__":

@@ -70,6 +70,14 @@ def read_clients() -> list[Client]:
     return clients
 
 
+def select(clients: Sequence[Client], names: Sequence[str]) -> list[Client]:
+    """The clients with one of these systems, names or ids. Without names, it returns all."""
+    for name in names:
+        if not any(name in (client.system, client.name, client.id) for client in clients):
+            raise LookupError(f"{name!r} is not a system or a client in {HERE / 'clients.toml'}")
+    return [client for client in clients if not names or {client.system, client.name, client.id} & {*names}]
+
+
 @dataclass(frozen=True)
 class Run:
     client: Client
@@ -192,13 +200,12 @@ def main() -> int:
     args = parser.parse_args()
     if not 0 <= args.latency <= 10:
         parser.error("--latency must be between 0 and 10 seconds")
-    clients = [replace(client, latency=args.latency) for client in read_clients()]
-    for name in args.only:
-        if not any(name in (client.system, client.name, client.id) for client in clients):
-            parser.error(f"{name!r} is not a system or a client in {HERE / 'clients.toml'}")
+    try:
+        chosen = [replace(client, latency=args.latency) for client in select(read_clients(), args.only)]
+    except LookupError as error:
+        parser.error(str(error))
     if not shutil.which(args.fencepost):
         parser.error(f"cannot run {args.fencepost!r}; give the program's path with --fencepost")
-    chosen = [client for client in clients if not args.only or {client.system, client.name, client.id} & {*args.only}]
     args.out.mkdir(parents=True, exist_ok=True)
     out = Path(tempfile.mkdtemp(prefix="track-record-", dir=args.out))
     fencepost = Fencepost(args.fencepost, out, args.out / "track-record-packages", args.jobs)
