@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """A Fencepost worker for a lock on raftlock, through its HTTP API.
 
 To test your own lock, call it in acquire, renew and release, and connect it to `self.setup.endpoints`.
