@@ -6,6 +6,7 @@ does not pass, or a run ends without a verdict. A missed bug is only reported.
 """
 
 import argparse
+import re
 import shlex
 import shutil
 import sys
@@ -20,6 +21,12 @@ from timed_run import timed_run
 NO_SYSTEM = "none"
 
 
+def last_line(log: Path) -> str:
+    """The run's verdict or error, unwrapped. Only the path of the report may follow it."""
+    lines = re.sub(r"\n +", " ", log.read_text(errors="replace")).splitlines()
+    return next((line for line in reversed(lines) if line and not line.startswith(("Report:", "Repeat:"))), "")
+
+
 def run_under_faults(command: Sequence[str], client: Client, worker: Sequence[str], out: Path) -> Run:
     """Runs one client, and prints its exit code and the last line of its output."""
     folder = out / f"{client.system}-{client.name}"
@@ -27,8 +34,8 @@ def run_under_faults(command: Sequence[str], client: Client, worker: Sequence[st
     timed = timed_run([*command, "--system", client.system, "--out", str(folder), "--", *worker], log)
     run = Run(client, folder, timed.exit_code, timed.seconds, timed.peak_bytes)
 
-    last_line = log.read_text(errors="replace").strip().rpartition("\n")[2]
-    print(f"{client.id}: {run.result}, exit code {run.exit_code}, {run.seconds:.0f} s\n    {last_line}", flush=True)
+    outcome = f"{client.id}: {run.result}, exit code {run.exit_code}, {run.seconds:.0f} s"
+    print(f"{outcome}\n    {last_line(log)}", flush=True)
     return run
 
 
