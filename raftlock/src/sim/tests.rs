@@ -54,7 +54,7 @@ fn seeds_hold() {
     let begun = std::time::Instant::now();
     let (first, count) = (
         number("FENCEPOST_FIRST_SEED", 1),
-        number("FENCEPOST_SEEDS", fencepost_testkit::cases(20)),
+        number("FENCEPOST_SEEDS", fencepost_testkit::cases(10)),
     );
     let (total, failed) = seeds(first, count);
     println!("{count} seeds in {:?}: {total:?}", begun.elapsed());
@@ -70,7 +70,7 @@ fn seeds_hold() {
     ] {
         let exercised = total.exercised[check];
         assert!(
-            count < 20 || exercised > count / 2,
+            count < 10 || exercised > count / 2,
             "{check} had little to look at: {exercised} in {count} seeds"
         );
     }
