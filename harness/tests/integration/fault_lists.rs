@@ -47,7 +47,7 @@ fn an_impossible_fault_is_refused_or_listed_before_anything_starts() {
     };
     let gate = "[[runs]]\nfaults = ['pause', 'failover']\nsystems = ['redlock']";
     std::fs::write(dir.path().join("gate.toml"), gate).unwrap();
-    let system = "worker = 'true'\nnodes = 3\nport = 7400\nprogram = 'true'";
+    let system = "worker = 'true'\nnodes = 3\nport = 7400\nprogram = 'true'\npromises.lease = true";
     std::fs::write(dir.path().join("own.toml"), system).unwrap();
     for (line, why) in [
         (
@@ -99,7 +99,7 @@ fn a_failover_restarts_the_leader_of_zookeeper() {
 fn a_parameter_that_nearly_matches_one_of_the_systems_gets_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let system = "worker = 'true'\nport = 7400\nprogram = 'true'\nargs = ['{nodes_each}']\n\
-                  params = { nodes_each = 1 }";
+                  params = { nodes_each = 1 }\npromises.lease = true";
     std::fs::write(dir.path().join("own.toml"), system).unwrap();
 
     for command in ["run --faults none", "test"] {
