@@ -241,7 +241,7 @@ mod tests {
         assert!(
             outcome
                 .trouble()
-                .is_some_and(|why| why.contains("--seconds"))
+                .is_some_and(|why| why.contains("--duration"))
         );
         assert!((1000.0..1001.0).contains(&outcome.acquire_ms(0.5)));
     }

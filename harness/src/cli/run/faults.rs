@@ -7,7 +7,7 @@ use fencepost_run::check_in_advance;
 use fencepost_systems::host::Site;
 use fencepost_systems::scenario::generate::{FaultList, FaultName, generate};
 use fencepost_systems::scenario::{HostKind, Scenario};
-use fencepost_systems::system::{System, Which};
+use fencepost_systems::system::{self, Params, System, Which};
 use fencepost_testbed::RunError;
 
 use crate::doctor::{self, Finding, NAMESPACES};
@@ -37,7 +37,7 @@ pub(super) fn scenario(
         let advice = if impossible.name == FaultName::Failover {
             instead_of_failover(&s, &*system)
         } else {
-            "remove it from the list, or use `all` for the faults that are possible"
+            "remove it from the list, or use `all` for the faults that are possible".into()
         };
         RunError::Unfit(format!("{impossible}; {advice}"))
     })?;
@@ -50,19 +50,23 @@ pub(super) fn scenario(
 }
 
 /// What to use if a system can neither change its leader nor have it restarted.
-fn instead_of_failover(s: &Scenario, system: &dyn System) -> &'static str {
+fn instead_of_failover(s: &Scenario, system: &dyn System) -> String {
     let has_one_server = system.nodes(&Site::planned(s.host)).len() < 2;
     let is_resizable = system.parameters().iter().any(|name| name == "nodes");
     let has_leader = system.leader_access().is_reported;
 
-    match &s.system {
-        Which::Named(name) if name == "redis" => {
-            "use `--system sentinel` for Redis with replicas, or use `kill` to restart the one server"
+    if has_one_server {
+        let restart = "use `kill` to restart the one server";
+        if is_resizable && has_leader {
+            return format!("start more servers with `--param nodes=3`, or {restart}");
         }
-        _ if has_one_server && is_resizable && has_leader => {
-            "start more servers with `--param nodes=3`, or use `kill` to restart the one server"
-        }
-        _ if has_one_server => "use `kill` instead, which restarts the server",
+        return match replicated_versions(system) {
+            names if names.is_empty() => restart.into(),
+            names => format!("use `--system` with {}, or {restart}", names.join(" or ")),
+        };
+    }
+
+    let advice = match s.system {
         _ if has_leader => {
             "add a `transfer` hook to the system file, or the hooks `kill` and `start`"
         }
@@ -70,7 +74,25 @@ fn instead_of_failover(s: &Scenario, system: &dyn System) -> &'static str {
             "add a `leader` hook to the system file, or use `kill` if the service has no leader"
         }
         Which::Named(_) => "use `kill` instead, which restarts servers",
-    }
+    };
+    advice.into()
+}
+
+/// The built-in systems that run the same program as `single` on several servers with a leader.
+fn replicated_versions(single: &dyn System) -> Vec<String> {
+    let site = Site::planned(HostKind::Local);
+    let own = single.nodes(&site).pop().map(|node| node.program);
+    let is_replicated = |other: Box<dyn System>| {
+        let nodes = other.nodes(&site);
+        let has_program = nodes.iter().any(|node| Some(&node.program) == own.as_ref());
+        has_program && nodes.len() > 1 && other.leader_access().is_changeable
+    };
+
+    let names = system::all().into_iter().map(|(name, _)| name);
+    names
+        .filter(|name| system::open(name, Params::new()).is_ok_and(is_replicated))
+        .map(|name| format!("`{name}`"))
+        .collect()
 }
 
 fn missing_support(host: HostKind) -> Vec<Finding> {

@@ -9,6 +9,7 @@ mod mix;
 mod parse;
 mod purpose;
 mod recovery;
+mod scripts;
 pub mod situation;
 #[cfg(test)]
 mod table_tests;

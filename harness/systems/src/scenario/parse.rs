@@ -10,7 +10,7 @@ use fencepost_nemesis::schedule::Plan;
 
 use super::situation::Step;
 use super::types::{Scenario, longest, shortest};
-use super::{Mode, builtin, builtins, mix, situation, times};
+use super::{Mode, builtin, builtins, mix, scripts, times};
 use crate::quantities;
 use crate::refusal::{self, Refusal, nearest};
 use crate::system::{FileError, move_added_keys};
@@ -169,7 +169,7 @@ pub fn validate(s: &Scenario) -> Result<(), String> {
     }
     mix::validate(s)?;
     validate_election(s)?;
-    situation::validate(s)?;
+    scripts::validate(s)?;
     if s.load.held && s.mode != Mode::Exclusive {
         return Err("`load.held` needs an exclusive lock; remove `mode`".into());
     }

@@ -23,8 +23,6 @@ pub use self::list::{FaultList, FaultName, Impossible, Possible};
 use super::types::{Scenario, longest, waivers};
 use crate::system::{Facts, Which};
 
-/// The number of workers. `forms.toml` gives each its part.
-const WORKERS: u32 = 4;
 /// A holder can keep a lease of this length through an ordinary election.
 const LEASE: Duration = Duration::from_secs(3);
 const DEFAULT_RATE: f64 = 100.0;
@@ -38,7 +36,7 @@ impl FaultList {
         let mut scenario = Scenario {
             name: format!("faults-{self}").replace(',', "-"),
             about: format!("Clients of several kinds share locks under the faults `{self}`."),
-            workers: WORKERS,
+            workers: situations::WORKERS,
             audited: true,
             take_turns: *self != FaultList::Named(Vec::new()),
             ..Scenario::default()

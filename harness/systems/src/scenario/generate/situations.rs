@@ -12,6 +12,8 @@ use fencepost_nemesis::{ProcId, Target, Targets};
 use super::list::{FaultName, Possible};
 use crate::scenario::situation::{Client, Situation, Step};
 
+/// The number of workers.
+pub(super) const WORKERS: u32 = 4;
 const PAUSED: u32 = 0;
 const KILLED: u32 = 1;
 const PARTITIONED: u32 = 2;
@@ -277,7 +279,7 @@ struct Rounds {
     servers: usize,
     round: u32,
     /// How many clients of each worker the current round uses.
-    used: [u32; super::WORKERS as usize],
+    used: [u32; WORKERS as usize],
     situations: Vec<Situation>,
 }
 

@@ -1,0 +1,177 @@
+//! Validates and summarises the scripts of a scenario's `[[situations]]`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use fencepost_nemesis::schedule::Plan;
+
+use super::Mode;
+use super::situation::{Client, Step};
+use super::times::in_order;
+use super::types::{Scenario, longest};
+
+/// The most clients that situations may use in one worker.
+const MAX_CLIENTS: u32 = 64;
+
+impl Scenario {
+    fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.situations.iter().flat_map(|each| &each.steps)
+    }
+
+    /// A plan for each fault that a situation injects.
+    pub fn situation_plans(&self) -> Vec<Plan> {
+        self.steps().filter_map(Step::plan).collect()
+    }
+
+    /// The plans of the situations' faults, followed by those of `faults`.
+    pub fn all_plans(&self) -> Vec<Plan> {
+        [self.situation_plans(), self.faults.clone()].concat()
+    }
+
+    /// A rough estimate of how long the situations take: the waits of the longest one in each
+    /// round, and half a lease for the other steps.
+    pub fn situation_time(&self) -> Duration {
+        let ttl = self.ttl();
+        let mut rounds: BTreeMap<u32, Duration> = BTreeMap::new();
+        for situation in &self.situations {
+            let waits = situation.steps.iter().filter_map(|step| match step {
+                Step::Wait { time } => Some(longest(time, ttl)),
+                _ => None,
+            });
+            let round = rounds.entry(situation.round).or_default();
+            *round = (*round).max(waits.sum::<Duration>() + ttl / 2);
+        }
+        rounds.values().sum()
+    }
+
+    /// The clients that the situations use.
+    pub fn situation_clients(&self) -> BTreeSet<Client> {
+        self.steps().filter_map(Step::client).collect()
+    }
+
+    /// The locks that the situations acquire in order to hold them or to write under them.
+    pub fn situation_locks(&self) -> BTreeSet<&str> {
+        let locks = self.steps().filter_map(|step| match step {
+            Step::Acquire { lock, .. } => Some(lock.as_str()),
+            _ => None,
+        });
+        locks.collect()
+    }
+}
+
+/// Checks what the types of the situations do not enforce.
+pub(super) fn validate(scenario: &Scenario) -> Result<(), String> {
+    let is_scripted = !scenario.situations.is_empty() || scenario.audited;
+    if is_scripted && scenario.mode != Mode::Exclusive {
+        return Err("`situations` and `audited` need an exclusive lock; remove `mode`".into());
+    }
+
+    let mut users: BTreeMap<(u32, Client), usize> = BTreeMap::new();
+    for (index, situation) in scenario.situations.iter().enumerate() {
+        if situation.name.is_empty() || situation.name.contains(char::is_control) {
+            return Err(format!("`situations[{index}]` needs a `name` of one line"));
+        }
+        if situation.steps.is_empty() {
+            return Err(format!("`situations[{index}]` needs `steps`"));
+        }
+
+        for (position, step) in situation.steps.iter().enumerate() {
+            let place = format!("situations[{index}].steps[{position}]");
+            validate_step(step, &situation.steps[..position], scenario.workers)
+                .map_err(|what| format!("`{place}` {what}"))?;
+
+            let Some(client) = step.client() else {
+                continue;
+            };
+            let user = *users.entry((situation.round, client)).or_insert(index);
+            if user != index {
+                return Err(format!(
+                    "`{place}` uses client {client}, as `situations[{user}]` does in the same round; \
+                     change the client or the round"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn validate_step(step: &Step, earlier: &[Step], workers: u32) -> Result<(), String> {
+    for time in step.times() {
+        in_order(time).map_err(|why| format!("has the time \"{time}\", which {why}"))?;
+    }
+
+    if let Some(client) = step.client() {
+        if client.worker >= workers || client.number >= MAX_CLIENTS {
+            return Err(format!(
+                "uses client {client}; the worker must be below {workers}, and the number below {MAX_CLIENTS}"
+            ));
+        }
+        let own = || {
+            earlier
+                .iter()
+                .filter(|other| other.client() == Some(client))
+        };
+        if own().any(|other| matches!(other, Step::Contend { .. })) {
+            return Err(format!(
+                "uses client {client}, which is a rival by then; use another client"
+            ));
+        }
+        let needs_grant = !matches!(
+            step,
+            Step::Acquire { .. } | Step::Try { .. } | Step::Contend { .. }
+        );
+        if needs_grant && !own().any(|other| matches!(other, Step::Acquire { .. })) {
+            return Err(format!(
+                "needs a grant; let client {client} `acquire` a lock first"
+            ));
+        }
+    }
+
+    let is_contended = |lock: &String| {
+        let mut earlier = earlier.iter();
+        earlier.any(|other| matches!(other, Step::Contend { locks, .. } if locks.contains(lock)))
+    };
+    let no_rival =
+        || Err("waits for a rival, so let a client `contend` for its locks first".into());
+    match step {
+        Step::Contend { locks, .. } if locks.is_empty() => Err("needs `locks`".into()),
+        Step::AwaitGrant { lock } if !is_contended(lock) => no_rival(),
+        Step::AwaitTries { locks } if !locks.iter().all(is_contended) => no_rival(),
+        Step::Inject { target, .. } if target.0.is_empty() => Err("needs a `target`".into()),
+        Step::Inject { fault, params, .. } => {
+            let built = fencepost_nemesis::registry::build_fault(fault, params);
+            built.map(drop).map_err(|why| format!("is invalid: {why}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use crate::scenario::parse;
+
+    #[test]
+    fn an_invalid_step_is_named() {
+        let acquire = "{ do = 'acquire', client = '0/0', lock = 'x' }";
+        for (steps, wanted) in [
+            (
+                "{ do = 'renew', client = '0/0' }",
+                "steps[0]` needs a grant",
+            ),
+            ("{ do = 'read', client = 'A' }", "such as \"1/0\""),
+            ("{ do = 'try', client = '9/0', lock = 'x' }", "below 3"),
+            ("{ do = 'wait', for = '2s..1s' }", "ends before it starts"),
+            ("{ do = 'inject', fault = 'x', target = 'all' }", "invalid"),
+            ("{ do = 'heal', for = '1s' }", "`for`"),
+            ("{ do = 'await-grant', lock = 'x' }", "`contend`"),
+            (acquire, "in the same round"),
+        ] {
+            let text = format!(
+                "situations = [{{ name = 'a', steps = [{acquire}] }}, {{ name = 'b', steps = [{steps}] }}]"
+            );
+            let error = parse("own.toml", &text).unwrap_err().to_string();
+            assert!(error.contains(wanted), "{error}");
+        }
+    }
+}
