@@ -62,7 +62,7 @@ fn instead_of_failover(s: &Scenario, system: &dyn System) -> String {
         }
         return match replicated_versions(system) {
             names if names.is_empty() => restart.into(),
-            names => format!("use `--system` with {}, or {restart}", names.join(" or ")),
+            names => format!("use {}, or {restart}", names.join(" or ")),
         };
     }
 
@@ -91,7 +91,7 @@ fn replicated_versions(single: &dyn System) -> Vec<String> {
     let names = system::all().into_iter().map(|(name, _)| name);
     names
         .filter(|name| system::open(name, Params::new()).is_ok_and(is_replicated))
-        .map(|name| format!("`{name}`"))
+        .map(|name| format!("`--system {}`", system::usual_name(&name)))
         .collect()
 }
 

@@ -54,6 +54,6 @@ pub use self::installation::{Requirement, provenance, requirements};
 #[doc(hidden)]
 pub use self::registry::DEFAULT;
 #[doc(hidden)]
-pub use self::registry::canonical;
+pub use self::registry::{canonical, usual_name};
 pub use self::registry::{SYSTEMS, all, open};
 pub use self::which::{FileError, Which};

@@ -35,14 +35,22 @@ pub fn all() -> Vec<(String, String)> {
     coded.chain(described).collect()
 }
 
-/// Resolves the alias `sentinel`.
+/// The names that the manual uses for systems, each with the name that the system is stored under.
+const ALIASES: &[(&str, &str)] = &[("sentinel", super::redis_failover::ENTRY.name)];
+
+/// Resolves an alias, such as `sentinel`.
 #[doc(hidden)]
 pub fn canonical(name: &str) -> &str {
-    if name == "sentinel" {
-        super::redis_failover::ENTRY.name
-    } else {
-        name
-    }
+    let entry = ALIASES.iter().find(|(alias, _)| *alias == name);
+    entry.map_or(name, |(_, stored)| stored)
+}
+
+/// The name to suggest to a user: the system's alias, if it has one.
+#[doc(hidden)]
+#[must_use]
+pub fn usual_name(name: &str) -> &str {
+    let entry = ALIASES.iter().find(|(_, stored)| *stored == name);
+    entry.map_or(name, |(alias, _)| alias)
 }
 
 /// Configures the system with this name.
