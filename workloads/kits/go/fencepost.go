@@ -403,6 +403,9 @@ func (w *worker) close(id int) {
 
 // A grant is a lock from its answer to its release or its loss.
 type grant struct {
+	// enclosing is the live grant in which this one was nested, although the lock is not re-entrant.
+	enclosing *grant
+
 	outerDeadline time.Time // a re-entry with a shorter lease does not shorten the hold
 
 	id       holdID
@@ -738,6 +741,9 @@ func (c *client) begin(id int, held *Held, sent time.Time, after int, lost *loss
 		g.depth += before.depth
 		g.first, g.outerDeadline = before.first, before.deadline
 	}
+	if previous := c.granted[held.Key]; previous != nil && previous.continues() && c.w.promises["reentrant"] != true {
+		g.enclosing = previous
+	}
 	c.granted[held.Key], c.w.live[g.id] = g, g
 	value := object{"owner": g.id.name, "fence": g.claim()["fence"], "ttl_ms": nil, "after": after}
 	if held.TTL != 0 {
@@ -791,6 +797,9 @@ func (c *client) release(r *request) (any, error) {
 		if live.depth--; live.depth == 0 {
 			delete(c.w.live, live.id)
 		}
+	}
+	if g != nil && g.id.name == r.Owner && g.enclosing != nil {
+		c.granted[r.Key] = g.enclosing
 	}
 	c.w.Unlock()
 	if g == nil || g.id.name != r.Owner {

@@ -12,7 +12,7 @@ const { setTimeout: sleep } = require("node:timers/promises");
  * @typedef {import("./fencepost.cjs").Lock<Json>} Lock
  * @typedef {import("./fencepost.cjs").Held<Json>} Held
  * @typedef {import("./fencepost.cjs").Acquire} Acquire
- * @typedef {{ held: Held, name: string }} Granted `name` is the owner as the controller knows it.
+ * @typedef {{ held: Held, name: string, enclosing?: Granted }} Granted `name` is the owner as the controller knows it.
  * @typedef {Granted & { client: Client, depth: number, deadline: number, outerDeadline?: number, confirmed: number, probing: boolean }} Hold
  */
 
@@ -136,7 +136,9 @@ class Client {
     const isShared = lastOwners.get(key) === owner && !reentrant;
     lastOwners.set(key, owner);
     const name = previous && previous.held.owner === owner ? previous.name : isShared ? `${owner}#${this.number}` : owner;
-    return { held: { ...grant, key, owner, ttl: grant.ttl ?? ttl }, name };
+    // The grant in which this one is nested must be released too.
+    const enclosing = !reentrant && previous && live.has(holdId(claim(previous))) ? previous : undefined;
+    return { held: { ...grant, key, owner, ttl: grant.ttl ?? ttl }, name, enclosing };
   }
 
   // It responds by itself, so that no event about the grant can come first.
@@ -226,7 +228,8 @@ class Client {
   // The grant is no longer claimed, whatever the service responds.
   /** @param {Json} request */
   async release(request) {
-    const [{ held }, hold] = [this.grantOf(request), live.get(holdId(request))];
+    const [{ held, enclosing }, hold] = [this.grantOf(request), live.get(holdId(request))];
+    if (enclosing) this.granted.set(held.key, enclosing);
     if (hold && --hold.depth === 0) live.delete(holdId(request));
     const result = await this.lock.release(held);
     return { held: typeof result === "boolean" || (typeof result === "number" && result >= 0) ? Boolean(result) : null };
@@ -300,6 +303,16 @@ function onlyOnce(name, make) {
   return shared.get(name);
 }
 
+/** @param {boolean} keeps @returns {import("./fencepost.cjs").Setup["lockObject"]} */
+function objectKeeper(keeps) {
+  const objects = new Map();
+  return (key, make) => {
+    if (!keeps) return make();
+    if (!objects.has(key)) objects.set(key, make());
+    return objects.get(key);
+  };
+}
+
 /** @param {number} number */
 function openLate(number) {
   const made = making.then(makers[number]);
@@ -318,7 +331,8 @@ async function init(request, open) {
   for (let number = 0; number < request.clients; number++) {
     const loseAll = (/** @type {string} */ reason) => live.forEach((hold) => hold.client === clients[number] && lose(hold, reason));
     const setup = { endpoints, params: system.params, ttl: request.ttl_ms, timeout: request.timeout_ms, lose: loseAll, once: onlyOnce };
-    makers.push(async () => void (clients[number] = new Client(await open(setup), request, number)));
+    const lockObject = objectKeeper(Boolean(system.params.keep_objects));
+    makers.push(async () => void (clients[number] = new Client(await open({ ...setup, lockObject }), request, number)));
     // Many clients are seldom all used, so each is made for its first acquire.
     if (number === 0 || request.clients <= 2) await makers[number]();
   }
@@ -373,14 +387,13 @@ function run(open) {
 
 /** @type {typeof import("./fencepost.cjs").callbackLock} */
 function callbackLock({ withLock, ...rest }) {
-  /** @type {Map<string, () => Promise<unknown>>} What ends the callback of each key. */
+  /** @type {Map<string, (() => Promise<unknown>)[]>} What ends the callbacks of each key, with a nested one last. */
   const sections = new Map();
   const failure = new Error("the work under the lock has failed");
   let throwsNext = false;
   /** @param {{ key: string }} held */
   async function release({ key }) {
-    const end = sections.get(key);
-    sections.delete(key);
+    const end = sections.get(key)?.pop();
     try {
       await end?.();
     } catch (error) {
@@ -397,7 +410,8 @@ function callbackLock({ withLock, ...rest }) {
         /** @param {any} grant @returns {Promise<void>} */
         const work = (grant) =>
           new Promise((leave, fail) => {
-            sections.set(ask.key, () => (throwsNext ? fail(failure) : leave(), ended));
+            const end = () => (throwsNext ? fail(failure) : leave(), ended);
+            sections.set(ask.key, [...(sections.get(ask.key) ?? []), end]);
             granted(grant ?? {});
           });
         /** @type {Promise<unknown>} */
@@ -410,11 +424,11 @@ function callbackLock({ withLock, ...rest }) {
 
 /** @type {typeof import("./fencepost.cjs").elector} */
 function elector({ timeout }, { start, promises }) {
-  /** @type {Map<string, () => Promise<unknown>>} What stops the candidate of each key. */
+  /** @type {Map<string, (() => Promise<unknown>)[]>} What stops the candidates of each key, with a nested one last. */
   const terms = new Map();
   /** @param {Acquire} ask */
   async function acquire(ask) {
-    /** @type {{ grant?: Json, refusedAt: number, hasRequests?: boolean, resigned?: Promise<unknown> }} */
+    /** @type {{ grant?: Json, refusedAt: number, hasRequests?: boolean, failure?: { error: unknown }, resigned?: Promise<unknown> }} */
     const state = { refusedAt: Infinity };
     const end = performance.now() + ask.wait;
     const resign = () => state.resigned ?? (state.resigned = candidate.then((stop) => stop()));
@@ -425,9 +439,14 @@ function elector({ timeout }, { start, promises }) {
       stopped: (reason) => void (state.grant && (ask.lose(reason ?? "stopped leading"), resign().catch(console.error))),
       requesting: () => void Object.assign(state, { hasRequests: true, refusedAt: Infinity }),
       refused: () => void Object.assign(state, { hasRequests: true, refusedAt: performance.now() }),
+      failed: (error) => (state.grant ? campaign.stopped(String(error)) : void (state.failure = { error })),
     };
     const candidate = Promise.resolve().then(() => start(ask, campaign));
     for (await candidate; !state.grant; await sleep(5)) {
+      if (state.failure) {
+        await resign().catch(console.error);
+        throw state.failure.error;
+      }
       const [late, isRefused] = [performance.now() - end, performance.now() - state.refusedAt > SETTLING];
       if ((isRefused && late >= 0) || late > (state.hasRequests ? timeout : (ask.ttl || timeout) / 4) || ask.signal.aborted) {
         await resign();
@@ -435,10 +454,10 @@ function elector({ timeout }, { start, promises }) {
         throw new Error("the candidate was stopped, and may have been elected");
       }
     }
-    terms.set(ask.key, resign);
+    terms.set(ask.key, [...(terms.get(ask.key) ?? []), resign]);
     return state.grant;
   }
-  return { promises: { self_renewing: true, ...promises }, acquire, release: async ({ key }) => void (await terms.get(key)?.()) };
+  return { promises: { self_renewing: true, ...promises }, acquire, release: async ({ key }) => void (await terms.get(key)?.pop()?.()) };
 }
 
 module.exports = { run, callbackLock, elector, NoEffect };

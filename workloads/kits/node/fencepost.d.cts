@@ -15,6 +15,8 @@ export interface Setup {
   lose(reason: string): void;
   /** Calls `make` once in this process, such as for a pool or a schema, and gives every client its result. */
   once<T>(name: string, make: () => T): T;
+  /** The library's lock object for one acquire: a new one, or a kept one if the parameter `keep_objects` is true. */
+  lockObject<T>(key: string, make: () => T): T;
 }
 
 /** How a lock differs from its service. `fencepost explain promises` describes each. A duration is a text such as "1s". */
@@ -38,6 +40,8 @@ export interface Promises {
   synchronised_clocks?: boolean;
   /** If it is true, the kit calls `acquire` once, with the whole wait. */
   waits?: boolean;
+  /** The lock gets its objects from `setup.lockObject`, so that it is tested with new and with kept ones. */
+  reusable?: boolean;
   /** The name and version of the library under test, for the summary of a finding. */
   library?: string;
 }
@@ -104,6 +108,8 @@ export interface Campaign {
   requesting(): void;
   /** The elector has seen another leader. Without this call, a wait that ends has an unknown outcome. */
   refused(): void;
+  /** The campaign has ended in an error. The acquire fails with it at once, or a leader reports its loss. */
+  failed(error: unknown): void;
 }
 
 export interface Elector {

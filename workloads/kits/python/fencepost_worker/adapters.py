@@ -32,7 +32,7 @@ class CallbackLock(Lock):
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        self._sections: dict[str, tuple[Event, Future[Any]]] = {}
+        self._sections: dict[str, list[tuple[Event, Future[Any]]]] = {}  # of each key, with a nested one last
 
     def with_lock(self, ask: Acquire, work: Work) -> object:
         """Calls `work` under the lock, or returns without calling it if another client holds the lock.
@@ -45,7 +45,7 @@ class CallbackLock(Lock):
         leave = Event()
 
         def work(held: Held | None = None) -> None:
-            self._sections[ask.key] = (leave, ended)
+            self._sections.setdefault(ask.key, []).append((leave, ended))
             granted.set_result(held or Held(ttl=ask.ttl))
             leave.wait()
             if self._throws:
@@ -64,8 +64,8 @@ class CallbackLock(Lock):
         return granted.result()
 
     def release(self, held: Held) -> None:
-        if held.key in self._sections:
-            leave, ended = self._sections.pop(held.key)
+        if self._sections.get(held.key):
+            leave, ended = self._sections[held.key].pop()
             leave.set()
             with suppress(WorkError):
                 ended.result()
@@ -111,7 +111,7 @@ class Elector(Lock):
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        self._terms: dict[str, tuple[Event, Future[Any]]] = {}
+        self._terms: dict[str, list[tuple[Event, Future[Any]]]] = {}  # of each key, with a nested one last
 
     def start(self, ask: Acquire, campaign: Campaign) -> Callable[[], object]:
         """Starts a candidate in the background. Returns a function that stops it, and waits until it has resigned."""
@@ -138,10 +138,11 @@ class Elector(Lock):
                 resigned.set_exception(e)
 
         Thread(target=resign, daemon=True).start()
-        self._terms[ask.key] = (campaign._over, resigned)
+        self._terms.setdefault(ask.key, []).append((campaign._over, resigned))
         return campaign._held
 
     def release(self, held: Held) -> None:
-        over, resigned = self._terms[held.key]
-        over.set()
-        resigned.result()
+        if self._terms.get(held.key):
+            over, resigned = self._terms[held.key].pop()
+            over.set()
+            resigned.result()

@@ -174,6 +174,8 @@ class Client:
         grant.extend(sent)
         with self.lines.lock:
             self.grants.name(grant, previous, self.number)
+            if previous is not None and self.grants.is_live(previous) and not self.rules.reentrant:
+                grant.enclosing = previous
             self.granted[held.key] = loss.grant = grant
             self.grants.add(grant)
             if self.monitored:
@@ -219,6 +221,7 @@ class Client:
         grant = self.of(r)
         with self.lines.lock:  # whatever the service answers
             self.grants.give_back(grant.id)
+            self.granted[r["key"]] = grant.enclosing or grant
         return {"held": was_held(settled(self.lock.release(grant.held)))}
 
     def lose(self, reason: str) -> None:

@@ -54,6 +54,8 @@ class Grant:
         self.depth = 1
         self.first = self
         """The outermost grant of a re-entrant hold."""
+        self.enclosing: Optional[Grant] = None
+        """The client's live grant of the same key, if this one was nested in it without a promise of re-entrance."""
         self.monitor: Optional[Monitor] = None
         self.outer_deadline = -math.inf
         """A re-entry with a shorter lease does not shorten the hold."""

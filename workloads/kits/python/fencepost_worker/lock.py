@@ -37,6 +37,7 @@ class Setup:
     lose: Callable[[str], None] = field(repr=False)
     """To be called, from any thread, once the service told that what this client holds is over: with the reason.
     This ends every grant of the client. To end only one, call `Acquire.lose`."""
+    _objects: dict[str, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def address(self, server: int = 0) -> tuple[str, int]:
         host, port = self.endpoints[server].rsplit(":", 1)
@@ -49,6 +50,17 @@ class Setup:
                 _shared[name] = make()
             shared: Shared = _shared[name]
             return shared
+
+    def lock_object(self, key: str, make: Callable[[], Shared]) -> Shared:
+        """Returns the library's lock object for one acquire. That is a new one from `make`, unless the parameter
+        `keep_objects` tells this client to keep one for each key. Promise `reusable` to have both ways tested."""
+        if not self.params.get("keep_objects"):
+            return make()
+
+        if key not in self._objects:
+            self._objects[key] = make()
+        kept: Shared = self._objects[key]
+        return kept
 
 
 def _nothing(*_: object) -> None:
