@@ -14,6 +14,8 @@ use fencepost_workloads::locks;
 pub use fencepost_workloads::protocol::{Endpoint, Params, SystemConf};
 use serde_json::Value;
 
+pub(super) use super::http::cause;
+use super::operator::{Intervention, Operator};
 use crate::host::images::Say;
 use crate::host::{Host, HostError, NodeSpec, Running, Site, Unit};
 
@@ -127,6 +129,27 @@ pub trait System: Send + Sync {
         _node: usize,
     ) -> Result<(), String> {
         Err(unknown_maintenance(name))
+    }
+
+    /// How an operator can end a client's hold. This must have no side effects.
+    fn operator(&self) -> Operator {
+        Operator::default()
+    }
+
+    /// Ends the hold of `lock` from outside, and describes what was removed.
+    ///
+    /// # Errors
+    /// If [`System::operator`] does not offer that, the lock is not found, or a request fails.
+    async fn intervene(
+        &self,
+        host: &Arc<dyn Host>,
+        intervention: Intervention,
+        lock: &str,
+    ) -> Result<String, String> {
+        let service = self.client(host.site());
+        self.operator()
+            .intervene(&service, intervention, lock)
+            .await
     }
 
     /// Called once the nodes are running. Forms the cluster if that needs a command, waits until it
@@ -351,11 +374,6 @@ pub(super) async fn bounded<T>(
 ) -> Result<T, String> {
     let answer = tokio::time::timeout(within, ask).await;
     answer.unwrap_or_else(|_| Err(format!("{node} does not respond")))
-}
-
-/// The root cause of a client library's error. The outer error only says that a request failed.
-pub(super) fn cause(e: impl Into<anyhow::Error>) -> String {
-    e.into().root_cause().to_string()
 }
 
 /// A lock service that is implemented in Rust: its name, description and constructor.

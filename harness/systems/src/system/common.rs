@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use fencepost_nemesis::release::is_release;
 use serde::Deserialize;
 
+use super::operator::{Intervention, Operator};
 use super::{
     Facts, LeaderAccess, Params, ServerInfo, Service, System, SystemConf, SystemError, startup,
 };
@@ -167,6 +168,19 @@ impl System for Configured {
 
     async fn maintain(&self, host: &Arc<dyn Host>, name: &str, node: usize) -> Result<(), String> {
         self.inner.maintain(host, name, node).await
+    }
+
+    fn operator(&self) -> Operator {
+        self.inner.operator()
+    }
+
+    async fn intervene(
+        &self,
+        host: &Arc<dyn Host>,
+        intervention: Intervention,
+        lock: &str,
+    ) -> Result<String, String> {
+        self.inner.intervene(host, intervention, lock).await
     }
 
     /// Waits until the service is ready, and checks its release. Fails at once if a server exits.

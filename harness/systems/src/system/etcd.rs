@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::api::{bounded, unknown_maintenance};
 use super::cluster::Cluster;
+use super::operator::{Operator, Protocol};
 use super::{
     Facts, LeaderAccess, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry,
     SystemError, USUAL_SNAPSHOT_WRITES, addr, http, servers, until_ready, voting,
@@ -128,6 +129,10 @@ impl System for Etcd {
 
     fn leader_access(&self) -> LeaderAccess {
         LeaderAccess::FULL
+    }
+
+    fn operator(&self) -> Operator {
+        Operator::of(Protocol::Etcd)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

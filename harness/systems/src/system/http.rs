@@ -6,11 +6,15 @@ use raftlock_client::Security;
 use reqwest::RequestBuilder;
 use serde_json::Value;
 
-use super::api::cause;
 use crate::certificates::authority;
 
 /// The most bytes of a response that are read.
 const MAX_BODY: usize = 1 << 20;
+
+/// The root cause of a client library's error. The outer error only says that a request failed.
+pub(super) fn cause(e: impl Into<anyhow::Error>) -> String {
+    e.into().root_cause().to_string()
+}
 
 /// Sends a request, and returns the body of a 2xx response. HTTPS trusts the run's authority.
 pub(crate) async fn request(

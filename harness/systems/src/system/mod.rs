@@ -15,6 +15,7 @@ mod files;
 mod http;
 mod installation;
 mod noop;
+mod operator;
 mod postgres;
 #[doc(hidden)]
 pub mod promises;
@@ -51,6 +52,7 @@ pub use self::effect::Usage;
 #[doc(hidden)]
 pub use self::files::names as defined_in_files;
 pub use self::installation::{Requirement, provenance, requirements};
+pub use self::operator::{Intervention, Operator, Protocol};
 #[doc(hidden)]
 pub use self::registry::DEFAULT;
 #[doc(hidden)]

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::api::{bounded, odd};
 use super::cluster::Cluster;
+use super::operator::{Operator, Protocol};
 use super::{
     Facts, LeaderAccess, Params, Service, System, SystemConf, SystemEntry, SystemError, addr, http,
     servers, until_ready, voting,
@@ -148,6 +149,10 @@ impl System for Raftlock {
 
     fn leader_access(&self) -> LeaderAccess {
         LeaderAccess::FULL
+    }
+
+    fn operator(&self) -> Operator {
+        Operator::of(Protocol::Raftlock)
     }
 
     fn port(&self, node: usize) -> Option<u16> {

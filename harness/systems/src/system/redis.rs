@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api::{bounded, password};
 use super::cluster::Cluster;
+use super::operator::{Operator, Protocol};
 use super::{
     Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
     until_ready,
@@ -87,6 +88,10 @@ impl System for Redis {
 
     fn parameters(&self) -> Vec<String> {
         super::api::field_names(self)
+    }
+
+    fn operator(&self) -> Operator {
+        Operator::of(Protocol::Redis)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

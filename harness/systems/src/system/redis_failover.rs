@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
+use super::operator::{Operator, Protocol};
 use super::redis::{self, Aof, PORT, Servers};
 use super::{
     Endpoint, Facts, LeaderAccess, Params, Service, System, SystemConf, SystemEntry, SystemError,
@@ -186,6 +187,10 @@ impl System for Failover {
 
     fn leader_access(&self) -> LeaderAccess {
         LeaderAccess::FULL
+    }
+
+    fn operator(&self) -> Operator {
+        Operator::of(Protocol::Redis)
     }
 
     fn port(&self, node: usize) -> Option<u16> {

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
+use super::operator::{Operator, Protocol};
 use super::redis::{self, Aof, PORT};
 use super::{Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
@@ -71,6 +72,10 @@ impl System for Redlock {
 
     fn parameters(&self) -> Vec<String> {
         super::api::field_names(self)
+    }
+
+    fn operator(&self) -> Operator {
+        Operator::of(Protocol::Redis)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

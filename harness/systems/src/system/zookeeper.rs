@@ -15,6 +15,7 @@ use zookeeper_client::{Client, EnsembleUpdate};
 
 use super::api::{bounded, cause, wrong_params};
 use super::cluster::Cluster;
+use super::operator::{Operator, Protocol};
 use super::{
     Facts, LeaderAccess, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry,
     SystemError, USUAL_SNAPSHOT_WRITES, servers, until_ready, voting,
@@ -231,6 +232,10 @@ impl System for ZooKeeper {
             is_reported: true,
             is_changeable: false,
         }
+    }
+
+    fn operator(&self) -> Operator {
+        Operator::of(Protocol::Zookeeper)
     }
 
     fn port(&self, _node: usize) -> Option<u16> {

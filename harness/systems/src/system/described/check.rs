@@ -316,11 +316,14 @@ fn unknown_placeholder(d: &Definition) -> Wrong {
         .chain(of_hooks.iter().map(|t| (t, true)));
     for (text, hook) in tagged {
         let target = TARGET.iter().copied().filter(|_| hook);
+        let mut of_operator = d.hooks.delete.iter().chain(&d.hooks.revoke);
+        let has_lock = hook && of_operator.any(|command| command.run.contains(text));
         let known: Vec<&str> = PLACEHOLDERS
             .iter()
             .chain(CERTIFICATES)
             .copied()
             .chain(target)
+            .chain(has_lock.then_some(fill::LOCK))
             .chain(roles.iter().map(String::as_str))
             .chain(own())
             .collect();

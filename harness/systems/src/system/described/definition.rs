@@ -222,6 +222,15 @@ pub struct Hooks {
     pub kill: Option<Command>,
     /// The command that starts a killed remote server.
     pub start: Option<Command>,
+    /// The command with which an operator deletes the key of `{lock}`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) delete: Option<Command>,
+    /// The command with which an operator ends the session that holds `{lock}`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) revoke: Option<Command>,
+    /// The built-in operator to use if `delete` or `revoke` is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) operator: Option<crate::system::operator::Protocol>,
     /// The maintenance tasks by name. [`move_added_keys`] moves them here from the top level.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) maintenance: BTreeMap<String, Command>,
@@ -256,6 +265,8 @@ impl Hooks {
             ("resume", &self.resume),
             ("kill", &self.kill),
             ("start", &self.start),
+            ("delete", &self.delete),
+            ("revoke", &self.revoke),
         ];
         all.into_iter()
             .filter_map(|(what, c)| Some((what, c.as_ref()?)))

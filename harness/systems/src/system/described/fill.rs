@@ -19,6 +19,8 @@ pub(crate) const PLACEHOLDERS: &[&str] = &[
 pub(crate) const CERTIFICATES: &[&str] = &["tls_ca", "tls_ca_base64", "tls_cert", "tls_key"];
 /// The placeholders for a hook's target node, which only hooks may use.
 pub(crate) const TARGET: &[&str] = &["to", "to_name", "to_ip", "to_addr"];
+/// The placeholder for the name of a lock, which only the hooks `delete` and `revoke` may use.
+pub(super) const LOCK: &str = "lock";
 
 /// The placeholder `ROLE_ip` of each node. It expands to the address of the role's first node.
 pub(super) fn role_placeholders(definition: &Definition) -> impl Iterator<Item = String> {
@@ -63,6 +65,7 @@ impl Known {
             site,
             node,
             to: None,
+            lock: None,
         }
     }
 }
@@ -75,6 +78,8 @@ pub(crate) struct Filler<'a> {
     pub node: usize,
     /// The target node of a hook.
     pub to: Option<usize>,
+    /// The lock whose hold a hook ends.
+    pub lock: Option<&'a str>,
 }
 
 impl Filler<'_> {
@@ -130,6 +135,7 @@ impl Filler<'_> {
             "to_name" => to(&|i| d.node_name(i)),
             "to_ip" => to(&ip),
             "to_addr" => to(&addr),
+            LOCK if self.lock.is_some() => self.lock?.into(),
             own => match (d.lists.get(own), system.params.get(own)) {
                 // A list inside a list could recurse forever, so it expands to nothing.
                 (Some(one), _) => each(&|node| {

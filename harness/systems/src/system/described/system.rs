@@ -19,6 +19,7 @@ use crate::host::{
     Host, HostError, HostKind, NodeSpec, OwnImage, Prepare, RunAs, Running, Site, Unit,
 };
 use crate::system::api::{unknown_maintenance, wrong_params};
+use crate::system::operator::{Intervention, Operator};
 use crate::system::{
     Endpoint, Facts, LeaderAccess, Params, ServerInfo, Service, System, SystemConf, SystemError,
     addr, client_params, files, until_ready,
@@ -416,6 +417,41 @@ impl System for Described {
             (None, Some(like)) => like.maintain(host, name, node).await,
             (None, None) => Err(unknown_maintenance(name)),
         }
+    }
+
+    fn operator(&self) -> Operator {
+        let hooks = &self.known.definition.hooks;
+        let inherited = self.known.like.as_ref().map(|like| like.operator());
+        let mut operator = inherited.unwrap_or_default();
+        operator.protocol = hooks.operator.or(operator.protocol);
+        operator.has_delete_hook = hooks.delete.is_some();
+        operator.has_revoke_hook = hooks.revoke.is_some();
+        operator
+    }
+
+    async fn intervene(
+        &self,
+        host: &Arc<dyn Host>,
+        intervention: Intervention,
+        lock: &str,
+    ) -> Result<String, String> {
+        let hooks = &self.known.definition.hooks;
+        let (key, hook) = match intervention {
+            Intervention::Delete => ("delete", &hooks.delete),
+            Intervention::Revoke => ("revoke", &hooks.revoke),
+        };
+        let Some(hook) = hook else {
+            let service = self.client(host.site());
+            return self
+                .operator()
+                .intervene(&service, intervention, lock)
+                .await;
+        };
+
+        let mut filler = self.known.filler(host.site(), 0);
+        filler.lock = Some(lock);
+        filler.run(host, key, hook).await?;
+        Ok(format!("what the hook `{key}` names"))
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
