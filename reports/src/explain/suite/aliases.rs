@@ -42,6 +42,15 @@ pub(crate) fn with_lock_alias(text: &str) -> String {
     GENERATED.replace_all(text, alias).into()
 }
 
+/// The generated names of locks in `text`, each with any suffix such as `-other1`.
+pub(super) fn locks_in(text: &str) -> impl Iterator<Item = &str> {
+    static NAME: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"fp[0-9a-f]{8}-[0-9]{4,}(?:-other[0-9]+|-again)*")
+            .expect("invariant: the pattern is valid")
+    });
+    NAME.find_iter(text).map(|found| found.as_str())
+}
+
 #[derive(Default)]
 pub(super) struct Aliases {
     /// The number of each token, by its first six and its last four characters.

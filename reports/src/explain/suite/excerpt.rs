@@ -1,11 +1,11 @@
 //! Cuts the request trace of a failed `fencepost test` case down to the few rows that a report
 //! shows. It keeps what led to the failure, joins each result to its request, and folds loops.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_history::printable;
 
-use super::aliases::Aliases;
+use super::aliases::{self, Aliases};
 use super::loops;
 use crate::read::suite::{Effect, Failure, LineKind, TraceLine};
 use crate::words::{fold, of};
@@ -35,6 +35,9 @@ const REFUSALS: [&str; 12] = [
     "ERR",
     "ERROR",
 ];
+
+/// The responses with which servers confirm a deletion.
+const APPLIED: [&str; 6] = ["1", "OK", "200 true", "succeeded", "DELETE 1", "UPDATE 1"];
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Row {
@@ -98,11 +101,14 @@ fn same_process(a: &TraceLine, b: &TraceLine) -> bool {
 /// The rows up to a failure: all that the client under test did, and what changed for its rivals.
 pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
     let end = failure.time;
+    let clean_ups = clean_ups(trace, failure);
     let trace = &trace[..trace.partition_point(|line| line.time <= end)];
+    let trace = &*with_errors_once(about_lock(trace, failure));
     let under_test = |line: &TraceLine| line.actor.starts_with('A');
     // A refusal matters only if it is the violation.
     let last = trace.last().filter(|line| line.kind == LineKind::Refusal);
-    let causes = earlier_refusals(trace, failure);
+    let mut causes = earlier_refusals(trace, failure);
+    causes.extend(clean_ups.iter().map(|clean_up| clean_up.refusal));
     let results: Vec<&TraceLine> = (trace.iter().filter(|line| line.kind == LineKind::Result))
         .chain(last)
         .chain(causes.iter().copied())
@@ -131,11 +137,13 @@ pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
                 let mut requests = trace.iter().filter(|other| other.kind == LineKind::Request);
                 belongs_to(line, result) && !requests.any(|other| belongs_to(other, result))
             };
-            line.disturbed.is_some() || (under_test(line) && results.iter().any(is_whole))
+            let is_telling = results.iter().any(is_whole) || states_terms(line, trace);
+            line.disturbed.is_some() || (under_test(line) && is_telling)
         }
         LineKind::Request => {
             let has_result = results.iter().any(|result| belongs_to(line, result));
-            let matters = under_test(line) || (has_result && !is_superseded(line));
+            let is_clean_up = clean_ups.iter().any(|clean_up| clean_up.request == *line);
+            let matters = under_test(line) || is_clean_up || (has_result && !is_superseded(line));
             matters && !is_set_up(line, trace)
         }
         LineKind::Refusal => under_test(line) || last == Some(line) || causes.contains(line),
@@ -147,11 +155,99 @@ pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
         shorten(fold_loops(rows(trace.iter().filter(relevant)))),
         Aliases::default(),
     );
-    for row in rows.iter_mut().filter(|row| row.is_request()) {
+    for row in &mut rows {
+        if !row.is_request() {
+            row.line.text = aliases::with_lock_alias(&row.line.text);
+            continue;
+        }
         row.line.text = aliases.apply(&row.line.text);
         row.line.response = (row.line.response.as_ref()).map(|text| aliases.apply(text));
     }
     rows
+}
+
+/// A request with which a refused client has changed the lock.
+struct CleanUp<'a> {
+    refusal: &'a TraceLine,
+    request: &'a TraceLine,
+}
+
+/// Each rival's last clean-up before the failure. It follows a refused request, either within the
+/// same call or in the background after that call has returned.
+fn clean_ups<'a>(trace: &'a [TraceLine], failure: &Failure) -> Vec<CleanUp<'a>> {
+    let calls = Vec::from_iter(trace.iter().filter(|line| line.invoked.is_some()));
+    let requests = trace.iter().filter(|line| {
+        line.kind == LineKind::Request && line.time <= failure.time && !line.actor.starts_with('A')
+    });
+
+    let mut found: Vec<CleanUp<'_>> = Vec::new();
+    for request in requests.clone().rev().filter(|line| is_applied(line)) {
+        let mut own_calls = calls.iter().filter(|call| same_process(call, request));
+        let Some(call) = own_calls.rfind(|call| call.invoked <= Some(request.time)) else {
+            continue;
+        };
+        let is_known = found
+            .iter()
+            .any(|known| same_process(known.request, request));
+        if call.kind != LineKind::Refusal || is_known {
+            continue;
+        }
+
+        let is_earlier_refusal = |line: &TraceLine| {
+            let is_between = call.invoked <= Some(line.time) && line.time < request.time;
+            is_between && same_process(line, request) && is_refused(line)
+        };
+        if request.time > call.time || requests.clone().any(is_earlier_refusal) {
+            found.push(CleanUp {
+                refusal: call,
+                request,
+            });
+        }
+    }
+    found
+}
+
+fn is_applied(request: &TraceLine) -> bool {
+    APPLIED.contains(&request.response.as_deref().unwrap_or_default())
+}
+
+/// Leaves the requests about the case's other locks out of a long trace, unless they were
+/// disturbed.
+fn about_lock(trace: &[TraceLine], failure: &Failure) -> Vec<TraceLine> {
+    let lock = failure.lock.as_deref().filter(|_| trace.len() > RESULTS);
+    let is_about_other = |line: &TraceLine| {
+        let mut named = aliases::locks_in(&line.text).peekable();
+        named.peek().is_some() && lock.is_some_and(|lock| named.all(|name| name != lock))
+    };
+
+    let mut lines = trace.to_vec();
+    lines.retain(|line| !is_request(line) || line.disturbed.is_some() || !is_about_other(line));
+    lines
+}
+
+/// Replaces each error that a client has had before, apart from its numbers, by a reference.
+fn with_errors_once(mut trace: Vec<TraceLine>) -> Vec<TraceLine> {
+    let mut seen = BTreeSet::new();
+    for line in trace.iter_mut().filter(|line| line.is_error) {
+        let error = loops::without_numbers(&aliases::with_lock_alias(&line.text));
+        if !seen.insert((line.actor.clone(), error)) {
+            line.text = "gets the same error again".into();
+        }
+    }
+    trace
+}
+
+/// Whether this is a client's first keepalive whose response has named fields. They state the
+/// session's real terms, which differ from the requested ones if the server ignored a setting.
+fn states_terms(keepalive: &TraceLine, trace: &[TraceLine]) -> bool {
+    let mut with_fields = trace.iter().filter(|line| {
+        let has_fields = line
+            .response
+            .as_ref()
+            .is_some_and(|r| r.contains(['=', '{']));
+        line.kind == LineKind::Keepalive && has_fields && same_process(line, keepalive)
+    });
+    with_fields.next() == Some(keepalive)
 }
 
 /// Whether the request only loads a script, or is repeated once that has been done.

@@ -153,3 +153,68 @@ fn a_grant_is_kept_however_many_rows_follow() {
     trace.extend((2..99).map(|n| request(n, "A", &format!("GET k{n}"), "nil")));
     assert_eq!(text(&excerpt(&trace, 99), 80)[0], "B  acquires the lock");
 }
+
+#[test]
+fn a_clean_up_after_a_refusal_is_shown() {
+    // The clean-up comes within the refused call, or after it has returned.
+    for returned in [6, 4] {
+        let mut trace = vec![
+            result(0, 1, "A", LineKind::Result, "acquires the lock"),
+            request(3, "B", "SET k b NX", "nil"),
+            request(5, "B", "DEL k", "1"),
+            result(2, returned, "B", LineKind::Refusal, "is refused the lock"),
+            result(7, 8, "C", LineKind::Result, "acquires the lock"),
+        ];
+        trace.sort_by_key(|line| line.time);
+
+        let shown = text(&excerpt(&trace, 8), 80).join("\n");
+        assert!(
+            shown.contains("DEL k") && shown.contains("is refused"),
+            "{shown}"
+        );
+    }
+}
+
+#[test]
+fn a_repeated_error_is_spelt_out_once() {
+    let error = |time: i64| {
+        let text = format!("gets an error from acquire(): no route after {time}1 ms");
+        let mut line = result(time, time, "A", LineKind::Result, &text);
+        line.is_error = true;
+        line
+    };
+    let trace = [error(1), request(2, "A", "GET k", "nil"), error(3)];
+
+    let shown = text(&excerpt(&trace, 3), 80).join("\n");
+    assert_eq!(shown.matches("no route").count(), 1, "{shown}");
+    assert!(shown.contains("the same error"), "{shown}");
+}
+
+#[test]
+fn the_first_keepalive_shows_the_terms_of_the_session() {
+    let keepalive = |time, response| {
+        let mut line = request(time, "A", "PUT /v1/session/renew", response);
+        line.kind = LineKind::Keepalive;
+        line
+    };
+    let trace = [
+        keepalive(1, "200"),
+        keepalive(2, "200 LockDelay=15s"),
+        keepalive(3, "200 LockDelay=15s"),
+    ];
+
+    let shown = text(&excerpt(&trace, 3), 80);
+    assert_eq!(shown, ["A  PUT /v1/session/renew  -> 200 LockDelay=15s"]);
+}
+
+#[test]
+fn a_long_trace_keeps_the_requests_about_the_violated_lock() {
+    let lock = "fp0d3ec5bc-0002";
+    let mut trace = vec![request(0, "A", &format!("SET {lock}"), "OK")];
+    trace.extend((1..60).map(|n| request(n, "A", &format!("SET {lock}-other{n}"), "OK")));
+    let mut failure = Failure::new("double-holder", "", String::new(), 60);
+    failure.lock = Some(lock.into());
+
+    let shown = text(&super::excerpt(&trace, &failure), 80);
+    assert_eq!(shown, ["A  SET lock  -> OK"]);
+}

@@ -9,13 +9,13 @@ use fencepost_checker::exit;
 
 use super::aliases::with_lock_alias;
 use super::excerpt::{self, Row, excerpt};
-use super::{gaps, server_logs, server_story, servers};
+use super::{crash, gaps, server_logs, server_story, servers};
 use crate::read::metadata::shell_line;
 use crate::read::suite::{
-    CaseResult, CaseStatus, Failure, GapCause, MANY_CALLS, Recorded, Results, Tally, TraceLine,
-    Trigger, read_trace,
+    CLIENT_CRASH, CaseResult, CaseStatus, Failure, GapCause, MANY_CALLS, Recorded, Results, Tally,
+    TraceLine, Trigger, read_trace,
 };
-use crate::words::{Tone, of};
+use crate::words::{Tone, fold, of};
 
 /// The number of case names that are listed. The rest are only counted.
 const NAMED: usize = 3;
@@ -177,11 +177,21 @@ impl<'a> Finding<'a> {
             let table = server_story::table(&server_story::story(&trace, self.failure), width);
             return [table, server_logs::logs(test, &trace, self.failure, width)].concat();
         }
-        match self.rows(test) {
+        let mut lines = match self.rows(test) {
             Ok(rows) if rows.is_empty() => vec!["The trace is empty.".into()],
             Ok(rows) => excerpt::text(&rows, width),
             Err(why) => vec![format!("The trace is not available: {why}")],
+        };
+
+        let crashed = (self.case.dir(test)).filter(|_| self.failure.check == CLIENT_CRASH);
+        if let Some(frames) = crashed.map(|dir| crash::frames(&dir))
+            && !frames.is_empty()
+        {
+            lines.push("A  crashes in this code, with the innermost call first:".into());
+            let indented = frames.iter().map(|frame| format!("     {frame}"));
+            lines.extend(indented.flat_map(|line| fold(&line, width, "       ")));
         }
+        lines
     }
 
     pub(crate) fn headline(&self) -> &'static str {
@@ -210,6 +220,7 @@ fn phrase(trigger: Trigger) -> &'static str {
         Trigger::ExpiredLease => "an expired lease",
         Trigger::ClockOrRestart => "a skewed clock or a restart",
         Trigger::Misuse => "misuse",
+        Trigger::Operator => "an operator's action",
     }
 }
 

@@ -13,7 +13,10 @@ impl Results {
         let by_symptom = merge(single, |earlier, new| earlier[0].explains(new));
         let is_related = |earlier: &[&CaseResult], new: &CaseResult| {
             earlier.iter().any(|case| {
-                case.shares_damage_with(new) || is_leak_of(case, new) || is_leak_of(new, case)
+                case.shares_damage_with(new)
+                    || case.shares_process_state_with(new)
+                    || is_leak_of(case, new)
+                    || is_leak_of(new, case)
             })
         };
         // A late case can link two earlier groups, which the second pass then joins.

@@ -196,8 +196,47 @@ impl CaseResult {
         }
         let is_repeated =
             own_key.symptom == other_key.symptom || (is_basic(self) && is_basic(other));
-        let is_alike = own_key == other_key || (is_contained && is_repeated);
-        (is_alike || self.has_cause_of(other)) && self.known == other.known
+        let is_alike = own_key == other_key || self.has_cause_of(other);
+        let is_same_bug = (is_contained && is_repeated) || (is_alike && !self.is_apart_from(other));
+        is_same_bug && self.known == other.known
+    }
+
+    /// Whether two client cases have failed in different code: in different functions, or else in
+    /// different modes. One fix can apply to several functions, but not to several modes.
+    fn is_apart_from(&self, other: &CaseResult) -> bool {
+        // The fingerprint of a crash, and the line of a hang, name the code more exactly.
+        let is_located = |case: &CaseResult| {
+            case.crash().is_some() || case.hang().and_then(Hang::line).is_some()
+        };
+        if is_located(self) && is_located(other) {
+            return false;
+        }
+
+        let has_same_fix = self.fix.is_some() && self.fix == other.fix;
+        match self.sending_function().zip(other.sending_function()) {
+            Some((own, others)) if own == others => false,
+            Some(_) if !has_same_fix => true,
+            _ => self.mode != other.mode,
+        }
+    }
+
+    /// The file and the function that sent the disturbed request.
+    fn sending_function(&self) -> Option<(&str, &str)> {
+        let frame = self.source.as_ref()?.frames.first()?;
+        Some((&frame.file, &frame.function))
+    }
+
+    /// Whether the state that earlier calls have left in one process can cause both failures, as an
+    /// exhausted pool does. One of them occurred only in a used process, and the other did too or
+    /// shows a leak.
+    pub(super) fn shares_process_state_with(&self, other: &CaseResult) -> bool {
+        let follows_use = |case: &CaseResult| {
+            let is_loss = case.failure.as_ref().is_some_and(Failure::is_loss);
+            let is_stale_claim = case.key().is_some_and(|key| key.method.is_none());
+            (case.needs_used_process || case.id == MANY_CALLS) && !is_loss && !is_stale_claim
+        };
+        let is_either_used = self.needs_used_process || other.needs_used_process;
+        is_either_used && follows_use(self) && follows_use(other) && self.known == other.known
     }
 
     /// Whether two client cases point to one cause, whichever operation met it: they have the same
@@ -363,6 +402,50 @@ mod tests {
         assert!(finding.explains(&finding) && finding.explains(&case(8, true, false)));
         assert!(!finding.explains(&case(8, false, false)));
         assert!(!finding.explains(&case(7, false, true)));
+    }
+
+    fn failed(id: &str, check: &str) -> CaseResult {
+        let mut case = CaseResult::new(id, String::new(), "acquire");
+        case.failure = Some(Failure::new(check, "acquire", String::new(), 0));
+        case
+    }
+
+    fn sent_from(function: &str, line: u32) -> CaseResult {
+        let mut case = failed("case", checks::DOUBLE_HOLDER_SERVICE);
+        case.source.get_or_insert_default().frames.push(Frame {
+            file: "lock.py".into(),
+            line,
+            function: function.into(),
+            in_project: true,
+        });
+        case
+    }
+
+    #[test]
+    fn failures_in_different_functions_stay_apart() {
+        assert!(sent_from("take", 7).explains(&sent_from("take", 9)));
+        assert!(!sent_from("take", 7).explains(&sent_from("clean_up", 20)));
+    }
+
+    #[test]
+    fn failures_in_different_modes_stay_apart() {
+        let mutex = failed("case", checks::DOUBLE_HOLDER_SERVICE);
+        let mut semaphore = mutex.clone();
+        semaphore.mode = Some(fencepost_history::Mode::Semaphore);
+        assert!(semaphore.explains(&semaphore) && !semaphore.explains(&mutex));
+    }
+
+    #[test]
+    fn a_leak_joins_the_failures_of_used_processes() {
+        let leak = failed(MANY_CALLS, checks::FREED_IN_TIME);
+        let mut hang = failed("case", checks::RETURNS_IN_TIME);
+        assert!(!leak.shares_process_state_with(&hang));
+        hang.needs_used_process = true;
+        assert!(leak.shares_process_state_with(&hang));
+
+        let mut two_holders = failed("case", checks::DOUBLE_HOLDER_SERVICE);
+        two_holders.needs_used_process = true;
+        assert!(!leak.shares_process_state_with(&two_holders));
     }
 
     #[test]

@@ -14,7 +14,8 @@ use crate::words::{clip, of};
 /// With its indentation, a trace fits 100 columns.
 const TRACE_WIDTH: usize = 96;
 
-/// What the test covered, then its findings, and last its outcome. `dir` is the test's folder.
+/// The findings of a test, then what it left open, and last its outcome. `dir` is the test's
+/// folder.
 pub fn text(dir: &Path, results: &Results) -> String {
     let findings = findings::findings(results);
     let mut lines = wrap("", &findings::lock(results));
@@ -28,22 +29,7 @@ pub fn text(dir: &Path, results: &Results) -> String {
     if findings.is_empty() {
         lines.extend(coverage(results));
     }
-    for (status, reason, ids) in findings::without_verdict(results) {
-        let is_gap = results.gaps().any(|case| case.reason == reason);
-        if status == CaseStatus::NotApplicable && (is_gap || results.servers.is_some()) {
-            lines.extend(wrap(
-                "Not tested: ",
-                &format!("{} ({reason})", some_of(&ids)),
-            ));
-        } else if status != CaseStatus::NotApplicable {
-            let label = format!("{}: ", findings::label(status));
-            lines.extend(wrap(&label, &format!("{} ({reason})", some_of(&ids))));
-        }
-    }
-    for finding in &findings::known_findings(results) {
-        lines.extend(title("KNOWN ", finding));
-        lines.extend(wrap("  ", &finding.known().unwrap_or_default()));
-    }
+
     for finding in &findings {
         lines.push(String::new());
         lines.extend(of_finding(dir, finding));
@@ -52,6 +38,12 @@ pub fn text(dir: &Path, results: &Results) -> String {
             lines.push(format!("If it is: {accept}"));
         }
     }
+    let others = without_new_finding(results);
+    if !findings.is_empty() && !others.is_empty() {
+        lines.push(String::new());
+    }
+    lines.extend(others);
+
     lines.push(String::new());
     // The first findings may have scrolled out of view.
     if findings.len() > 1 {
@@ -65,6 +57,29 @@ pub fn text(dir: &Path, results: &Results) -> String {
     lines.extend(wrap(&format!("{status}  "), &findings::counts(results)));
     let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();
     lines.join("\n")
+}
+
+/// The cases that have no verdict, and the known findings.
+fn without_new_finding(results: &Results) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (status, reason, ids) in findings::without_verdict(results) {
+        let is_gap = results.gaps().any(|case| case.reason == reason);
+        if status == CaseStatus::NotApplicable && (is_gap || results.servers.is_some()) {
+            lines.extend(wrap(
+                "Not tested: ",
+                &format!("{} ({reason})", some_of(&ids)),
+            ));
+        } else if status != CaseStatus::NotApplicable {
+            let label = format!("{}: ", findings::label(status));
+            lines.extend(wrap(&label, &format!("{} ({reason})", some_of(&ids))));
+        }
+    }
+
+    for finding in &findings::known_findings(results) {
+        lines.extend(title("KNOWN ", finding));
+        lines.extend(wrap("  ", &finding.known().unwrap_or_default()));
+    }
+    lines
 }
 
 fn coverage(results: &Results) -> Vec<String> {

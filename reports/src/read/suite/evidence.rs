@@ -47,6 +47,8 @@ words! {
         ClockOrRestart = "clock-or-restart",
         /// A call that a correct application does not make, such as a second release.
         Misuse = "misuse",
+        /// An operator ended a hold, or ran the servers' maintenance.
+        Operator = "operator",
     }
 }
 

@@ -87,7 +87,7 @@ pub struct Failure {
     /// The name of each server in its Compose project.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<String>,
-    /// In a server case, the lock whose trace shows the violation.
+    /// The lock whose trace shows the violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<String>,
     /// Completes "The service does not promise …", if such a promise would rule the failure out.

@@ -91,6 +91,12 @@ pub struct CaseResult {
     /// A search made this case up, so no earlier test can have listed it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_searched: bool,
+    /// The mode in which the client under test acquires the lock, unless that is exclusive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<fencepost_history::Mode>,
+    /// It failed in a process that had served other cases, and not in a fresh one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_used_process: bool,
 }
 
 /// What a file of known findings says about one of them.

@@ -79,6 +79,9 @@ pub struct TraceLine {
     /// For a call that never returned, where it was stuck.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hang: Option<Hang>,
+    /// Whether it is the result of a call that returned an error.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_error: bool,
 }
 
 impl TraceLine {
@@ -96,6 +99,7 @@ impl TraceLine {
             lock: None,
             leader: None,
             hang: None,
+            is_error: false,
         }
     }
 }
