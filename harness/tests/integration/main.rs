@@ -42,6 +42,7 @@ mod test_diagnosis;
 mod test_evidence;
 mod test_findings;
 mod test_gate;
+mod test_holders;
 mod test_servers;
 mod test_stateful;
 mod tidy;

@@ -11,7 +11,7 @@ from contextlib import suppress
 from time import monotonic
 from typing import ClassVar
 
-from fencepost_worker import CallbackLock, Held, Lock, NoEffect, run
+from fencepost_worker import Acquire, CallbackLock, Held, Lock, NoEffect, run
 
 BUG = sys.argv[1]
 IF_OWNER = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call({}) end return 0"
@@ -509,6 +509,69 @@ class ExpiresWhenWatched(Redis):
         return super().release(held)
 
 
+class HasWatchdog(Redis):
+    """Renews by itself. One bug ignores the server's response, and one gives up after 2 s without a renewal."""
+
+    promises: ClassVar = {"self_renewing": True, "waits": False}
+
+    def acquire(self, ask: Acquire) -> Held | None:
+        held = super().acquire(ask)
+        if held:
+            held.key, held.handle = ask.key, threading.Event()
+            threading.Thread(target=self.watchdog, args=(ask, held), daemon=True).start()
+        return held
+
+    def watchdog(self, ask: Acquire, held: Held) -> None:
+        while not held.handle.wait(ask.ttl / 4):
+            is_overdue = BUG == "fixed-timer" and ask.ttl / 4 > 2
+            is_renewed = self.renew(held) or BUG == "ignores-deletion"
+            if is_overdue or not is_renewed:
+                ask.lose("the lease has ended")
+                return
+
+    def release(self, held: Held) -> bool:
+        held.handle.set()
+        return super().release(held)
+
+
+class KeepsObjects(Redis):
+    """Its lock objects refuse a second acquire. With a bug they block, or count it only on the server."""
+
+    promises: ClassVar = {"reusable": True}
+
+    def acquire(self, ask: Acquire) -> Held | None:
+        state = self.setup.lock_object(ask.key, dict)
+        if state and BUG == "object-blocks":
+            threading.Event().wait()
+        if state and BUG == "object-miscounts":
+            self.call("INCR", f"{ask.key}:depth")
+            self.call("PERSIST", ask.key)
+            return Held(state["owner"], ttl=ask.ttl, handle=state)
+
+        held = super().acquire(ask)
+        if held:
+            state["owner"], held.handle = held.owner, state
+        return held
+
+    def renew(self, held: Held) -> bool:
+        return bool(self.call("GET", f"{held.key}:depth")) or super().renew(held)
+
+    def release(self, held: Held) -> bool | None:
+        if not held.handle.pop("owner", None) or self.call("GET", f"{held.key}:depth"):
+            return None
+        return super().release(held)
+
+
+class WaitsOnHistory(Redis):
+    """A waiter spins for ever once the server's history has been compacted."""
+
+    def acquire(self, ask: Acquire) -> Held | None:
+        held = super().acquire(ask)
+        while not held and ask.wait and self.call("EXISTS", "compacted"):
+            threading.Event().wait(0.05)
+        return held
+
+
 class RaisesAfterRelease(Redis):
     def release(self, held):
         super().release(held)
@@ -607,6 +670,9 @@ OTHERS = {
     "frees-after-exception": RunsCallback,
     "renewal-overwrites": RenewalOverwrites,
     "expires-when-watched": ExpiresWhenWatched,
+    **dict.fromkeys(["has-watchdog", "ignores-deletion", "fixed-timer"], HasWatchdog),
+    **dict.fromkeys(["keeps-objects", "object-blocks", "object-miscounts"], KeepsObjects),
+    "waits-on-history": WaitsOnHistory,
     "wrong-login": WrongLogin,
     "flock": Flock,
     "lock-file": LockFile,

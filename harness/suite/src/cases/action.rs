@@ -21,9 +21,13 @@ use std::time::Duration;
 use fencepost_history::Mode;
 use fencepost_proxy::{RequestId, StopAt};
 use fencepost_reports::suite::Trigger;
+use fencepost_systems::system::Intervention;
 
 use super::actor::Actor;
 use super::operation::Operation;
+
+/// The name of the fault in which an operator ends client A's hold.
+pub(crate) const INTERVENTION: &str = "operator";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Action {
@@ -63,6 +67,8 @@ pub(crate) enum Action {
     /// Client A acquires the lock that it already holds, although the lock is not reentrant. If
     /// that succeeds, A releases the inner hold.
     Nest,
+    /// Client A releases the outer hold of a `Nest` that was granted.
+    Unnest,
     /// The callback that client A runs under the lock throws. The evidence is that its call ends.
     Throw,
     /// All clients release the main lock. Client A releases last.
@@ -157,6 +163,12 @@ pub(crate) enum Action {
     Skew(f64),
     /// Kills all servers, restarts them, and waits until they are ready.
     Restart,
+    /// An operator ends client A's hold. The evidence is the server's response.
+    Intervene(Intervention),
+    /// Waits until client A reports the loss of its lock, or has had a whole lease to renew it.
+    AwaitRenewal,
+    /// The servers run each of their maintenance tasks, such as a compaction of their history.
+    Maintain,
 
     /// Client A begins a write, and stops just before it reaches the reference store.
     BeginWrite,
@@ -193,6 +205,7 @@ impl Action {
             }
             Skew(_) | Restart => Trigger::ClockOrRestart,
             ReleaseAgain(_) | Nest => Trigger::Misuse,
+            Intervene(_) | Maintain => Trigger::Operator,
             _ => return None,
         })
     }

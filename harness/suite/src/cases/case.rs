@@ -17,6 +17,9 @@ use super::lock::{Lock, Need};
 use super::operation::Operation;
 use super::sequences::{self, Lease, Sequence, Waiver};
 
+/// The first part of the name of a case in which client A keeps its lock objects.
+pub(super) const KEPT: &str = "kept";
+
 /// A disturbance together with the request that it is applied to.
 #[derive(Clone)]
 pub(crate) struct Injection {
@@ -32,6 +35,8 @@ pub(crate) struct Injection {
 pub(crate) struct Case {
     /// The mode in which the client under test acquires the lock.
     pub mode: Mode,
+    /// Whether the client under test uses one lock object for all its acquires of a name.
+    pub keeps_object: bool,
     /// The client steps of a generated case, such as `A.acquire+B.wait`, which also form its name.
     pub(super) list: Option<List>,
     pub(super) sequences: Vec<&'static Sequence>,
@@ -93,6 +98,10 @@ impl Case {
             !self.is_basic()
         } else if let Some(operation) = smaller.records() {
             self.operation() == Some(operation) && !self.injections.is_empty()
+        } else if smaller.keeps_object {
+            false
+        } else if self.keeps_object {
+            self.id() == format!("{KEPT}/{}", smaller.id())
         } else {
             begins_alike && smaller.size() == 1 && self.id() != smaller.id()
         }
@@ -197,6 +206,7 @@ impl Case {
     pub(crate) fn id(&self) -> String {
         let names: Vec<_> = self.sequences.iter().map(|s| s.name).collect();
         let mut parts = Vec::from_iter(self.other_mode().map(|mode| mode.to_string()));
+        parts.extend(self.keeps_object.then(|| KEPT.into()));
         parts.extend(self.list.as_ref().map(List::to_string));
         parts.extend((!names.is_empty()).then(|| names.join("+")));
         parts.extend(self.operation.map(|operation| operation.to_string()));
@@ -226,6 +236,9 @@ impl Case {
             let what = i.disturbance.about().description;
             sentences.push(format!("{lead} {number} ({command}) {what}"));
         }
+        if self.keeps_object {
+            sentences.push("A uses one lock object throughout".into());
+        }
         sentences.join(". ") + "."
     }
 
@@ -238,6 +251,7 @@ impl Case {
 
     pub(crate) fn needs(&self) -> Vec<Need> {
         let mut needs = vec![Need::Mode(self.mode)];
+        needs.extend(self.keeps_object.then_some(Need::Reusable));
         needs.extend(self.sequences.iter().flat_map(|sequence| sequence.needs));
         needs.extend(
             self.operation
@@ -262,7 +276,8 @@ impl Case {
     }
 
     pub(crate) fn waiver(&self, lock: &Lock) -> Option<Waiver> {
-        self.sequences.iter().find_map(|s| (s.waiver)(lock))
+        let own = self.sequences.iter().find_map(|s| (s.waiver)(lock));
+        own.or_else(|| sequences::waiver_of_operator(lock, &self.actions(lock)))
     }
 
     /// The mode and the operation whose requests this case disturbs or records.
@@ -316,7 +331,7 @@ impl Case {
             self.size(),
             self.list_length(),
             !self.sequences.iter().any(is_about_quorum),
-            self.mode != Mode::Exclusive,
+            (self.mode != Mode::Exclusive, self.keeps_object),
             order,
             // Blame an acquire last. A release comes first, because it needs the fewest actions.
             Reverse(self.operation.filter(|_| self.is_basic())),
@@ -342,6 +357,8 @@ impl Case {
         match (self.operation, self.size()) {
             (_, 2..) => 11,
             _ if self.list_length() > Some(LENGTH) => 11,
+            // It sleeps for about half of a test, and must not be the last to end.
+            _ if self.lease() == Lease::Realistic => 1,
             (Some(Acquire | Renew | Release), 0) if is_exclusive => 0,
             (Some(Acquire | Renew | Release), _) if is_exclusive && is_fruitful => {
                 if self.injections.iter().any(acts) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fencepost_history::Mode;
 use fencepost_proxy::StopAt;
+use fencepost_systems::system::Intervention;
 
 use super::action::{Action, Name, Passage, Race, Reach, Target, Trap};
 
@@ -76,6 +77,7 @@ fn of_client(action: &Action) -> Option<String> {
         Action::Release(actor, name) => format!("{actor} releases {name}"),
         Action::ReleaseAgain(actor) => format!("{actor} releases the lock a second time"),
         Action::Nest => "A tries the lock that it holds, and releases any inner hold".into(),
+        Action::Unnest => "A releases its outer hold, if it had an inner one".into(),
         Action::Throw => "A's work throws an exception".into(),
         Action::Free => "All clients release the lock".into(),
         Action::ReleaseAll => "All clients release their locks".into(),
@@ -143,6 +145,10 @@ fn of_rest(action: &Action) -> String {
         Action::Resume => "A is resumed".into(),
         Action::Skew(jump) => format!("A's wall clock jumps by {jump:+.1} s"),
         Action::Restart => "All servers are killed and restarted".into(),
+        Action::Intervene(Intervention::Delete) => "An operator deletes A's lock".into(),
+        Action::Intervene(_) => "An operator ends A's session".into(),
+        Action::AwaitRenewal => "A reports the loss, or has a lease in which to renew".into(),
+        Action::Maintain => "The servers run their maintenance tasks".into(),
         Action::BeginWrite => "A begins a write, and stops just before the store".into(),
         Action::Write(actor) => format!("{actor} writes to the store"),
         Action::FinishWrite => "A's write goes on to the store".into(),

@@ -41,7 +41,8 @@ pub(super) fn lists(lock: &Lock, length: usize) -> Vec<List> {
 fn all_moves() -> Vec<Move> {
     let mut moves = Vec::new();
     for who in PLAYERS {
-        for verb in Verb::ALL {
+        // An operator's move has a named case, whose ending already shows what follows from it.
+        for verb in Verb::ALL.iter().filter(|v| v.intervention().is_none()) {
             let plain = Move::plain(who, *verb);
             let modes = if verb.requests_lock() {
                 Mode::ALL

@@ -9,6 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use fencepost_history::{Mode, words};
+use fencepost_systems::system::Intervention;
 
 use super::action::{Name, Target, Terms};
 use super::actor::Actor::{self, A, A2, B};
@@ -33,6 +34,8 @@ words! {
         Pause = "pause",
         Outage = "outage",
         Restart = "restart",
+        Delete = "delete",
+        Revoke = "revoke",
     }
 }
 
@@ -42,7 +45,18 @@ impl Verb {
     }
 
     pub(super) fn is_fault(self) -> bool {
-        matches!(self, Verb::Kill | Verb::Pause) || self.is_interruption()
+        matches!(self, Verb::Kill | Verb::Pause)
+            || self.is_interruption()
+            || self.intervention().is_some()
+    }
+
+    /// What an operator does to the client's hold, if this is an operator's move.
+    pub(super) fn intervention(self) -> Option<Intervention> {
+        match self {
+            Verb::Delete => Some(Intervention::Delete),
+            Verb::Revoke => Some(Intervention::Revoke),
+            _ => None,
+        }
     }
 
     /// Whether this is an outage or a restart, whose effect shows only in the client's next move.
@@ -96,6 +110,8 @@ impl Move {
             Verb::Pause => format!("{who} is paused past its lease"),
             Verb::Outage => format!("{who} loses its connections for a while"),
             Verb::Restart => format!("{who} crashes, and restarts under its old identity"),
+            Verb::Delete => format!("An operator deletes {who}'s lock"),
+            Verb::Revoke => format!("An operator ends {who}'s session"),
         }
     }
 }

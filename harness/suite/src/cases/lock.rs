@@ -8,8 +8,8 @@ use std::time::Duration;
 use fencepost_history::{Baseline, Mode};
 use fencepost_proxy::RequestId;
 use fencepost_reports::suite::Frame;
-use fencepost_systems::system::Facts;
 use fencepost_systems::system::promises::merged;
+use fencepost_systems::system::{Facts, Intervention, Operator};
 use fencepost_workloads::protocol::{BEFORE_STORE_WRITE, Hello};
 use tokio::sync::SetOnce;
 
@@ -25,6 +25,9 @@ pub(crate) const SLACK: Duration = Duration::from_secs(1);
 /// The length of a `.long` lease, as a multiple of the usual lease. Even a client that renews after
 /// a twelfth of the long lease then sends nothing for longer than a usual lease.
 pub(crate) const LONG_LEASE: u32 = 20;
+
+/// A lease as applications use it. Some bugs depend on a fixed timer that a short lease hides.
+pub(crate) const REALISTIC_LEASE: Duration = Duration::from_secs(10);
 
 /// How many leases an acquire waits so that it can see a lock unchanged for one whole lease.
 pub(crate) const WATCHED_LEASES: u32 = 2;
@@ -56,6 +59,10 @@ pub(crate) enum Need {
     LastingHold,
     Refusal,
     Waiting,
+    Operator(Intervention),
+    Maintenance,
+    ShortLease,
+    Reusable,
 }
 
 /// Properties of the lock that are measured while the first cases run.
@@ -121,6 +128,11 @@ pub(crate) struct Lock {
     pub synchronised_clocks: bool,
     pub owns_servers: bool,
     pub uses_quorum: bool,
+    pub operator: Operator,
+    /// Whether the service has maintenance tasks, such as a compaction.
+    pub has_maintenance: bool,
+    /// The worker can keep one lock object for all acquires of a name.
+    pub is_reusable: bool,
     /// The stack frames that all requests share. They are omitted from reported call sites.
     pub helpers: Vec<Frame>,
     pub measured: Arc<Measured>,
@@ -170,6 +182,11 @@ impl Lock {
     /// Whether a client can keep the lock for as long as it likes.
     pub(crate) fn can_hold(&self) -> bool {
         self.renews || !self.facts.lease
+    }
+
+    /// Whether the lock's session is its connection, so that closing that revokes the lock.
+    pub(crate) fn is_bound_to_connection(&self) -> bool {
+        self.facts.ends_with_connection && !self.facts.lease && self.endpoints > 0
     }
 
     /// Whether the lock of a dead holder is ever freed.
@@ -269,6 +286,20 @@ impl Lock {
                 "the client blocks until the lock is free",
             ),
             Need::Waiting => (!self.cannot_wait, "the worker promises that it cannot wait"),
+            Need::Operator(intervention @ Intervention::Delete) => (
+                self.operator.offers(intervention),
+                "the system has no `delete` hook",
+            ),
+            Need::Operator(intervention) => (
+                self.operator.offers(intervention) || self.is_bound_to_connection(),
+                "the system has no `revoke` hook",
+            ),
+            Need::Maintenance => (self.has_maintenance, "the system has no maintenance hook"),
+            Need::ShortLease => (
+                self.lease < REALISTIC_LEASE && !self.has_fixed_lease,
+                "the lease is fixed, or realistic already",
+            ),
+            Need::Reusable => (self.is_reusable, "the worker does not promise `reusable`"),
             Need::StopsBeforeWrite => (
                 self.stops_before_write,
                 "the worker cannot stop before a write",

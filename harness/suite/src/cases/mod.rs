@@ -31,12 +31,16 @@ mod sequences;
 pub(super) mod servers;
 pub(super) mod walk;
 
-pub(super) use self::action::{Action, Name, Passage, Race, Reach, Target, Terms, Trap};
+pub(super) use self::action::{
+    Action, INTERVENTION, Name, Passage, Race, Reach, Target, Terms, Trap,
+};
 pub(super) use self::actor::Actor;
 pub(super) use self::case::Case;
 pub(super) use self::list::{List, Move, Verb};
 pub use self::lock::NO_SYSTEM;
-pub(super) use self::lock::{LONG_LEASE, Lock, Need, PERMITS, SLACK, WATCHED_LEASES};
+pub(super) use self::lock::{
+    LONG_LEASE, Lock, Need, PERMITS, REALISTIC_LEASE, SLACK, WATCHED_LEASES,
+};
 pub(super) use self::operation::Operation;
 pub(super) use self::sequences::{Lease, Waiver};
 pub(super) use self::servers::{

@@ -3,6 +3,7 @@
 //! translates the others into the actions of a test case.
 
 use fencepost_history::Mode;
+use fencepost_systems::system::Intervention;
 
 use super::action::Action::{self, *};
 use super::action::{Name, Reach, Target};
@@ -12,6 +13,8 @@ use super::lock::{Lock, Need, PERMITS};
 
 pub(super) const NO_TAKEOVER_IN_PROCESS: &str =
     "a second caller cannot take over before the first releases";
+
+const ONLY_A: &str = "faults can only hit A; swap the roles of the clients";
 
 /// The simulated holders and waiters of a case's locks after some moves.
 #[derive(Clone, Default)]
@@ -82,7 +85,11 @@ impl Model {
             (self.has_aged, Need::LastingHold),
         ];
         let needed = needs.into_iter().filter(|(is_needed, _)| *is_needed);
-        needed.map(|(_, need)| need).collect()
+        let mut needs: Vec<Need> = needed.map(|(_, need)| need).collect();
+        if let Some(intervention) = next.verb.intervention() {
+            needs.extend([Need::Operator(intervention), Need::LastingHold]);
+        }
+        needs
     }
 
     /// Applies the move `next` to the model, and returns the actions that perform it.
@@ -113,7 +120,37 @@ impl Model {
             Verb::Try | Verb::Wait | Verb::Timeout => self.request_held(next, lock),
             Verb::Release => self.release(next),
             Verb::Kill | Verb::Pause | Verb::Outage | Verb::Restart => self.disturb(next),
+            Verb::Delete => self.intervene(next, Intervention::Delete),
+            Verb::Revoke => self.intervene(next, Intervention::Revoke),
         }
+    }
+
+    /// An operator ends A's hold. No rival asks for the lock before A could have noticed that,
+    /// because no client can prevent two holders until then.
+    fn intervene(&mut self, next: Move, intervention: Intervention) -> Result<Vec<Action>, String> {
+        if next.who != A {
+            return Err(ONLY_A.into());
+        }
+        let is_plain_hold = |hold: &Move| *hold == Move::plain(A, Verb::Acquire);
+        if self.holds.is_empty() || !self.holds.iter().all(is_plain_hold) {
+            return Err("A must be the only holder, after an `acquire` without options".into());
+        }
+        if let Some(waiter) = self.waiter {
+            return Err(format!(
+                "{} is waiting, and would get the lock before A can notice its loss",
+                waiter.who
+            ));
+        }
+
+        self.lost.append(&mut self.holds);
+        Ok(vec![
+            Intervene(intervention),
+            AwaitRenewal,
+            TakeOver(C),
+            NeedsHolder(C, "the operator's action does not free the lock"),
+            Notice,
+            Release(C, Name::Lock),
+        ])
     }
 
     fn acquire(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
@@ -214,7 +251,7 @@ impl Model {
 
     fn disturb(&mut self, next: Move) -> Result<Vec<Action>, String> {
         if next.who != A {
-            return Err("faults can only hit A; swap the roles of the clients".into());
+            return Err(ONLY_A.into());
         }
         let is_hit = |hold: &mut Move| hold.who.is_under_test();
         let ended: Vec<Move> = self.holds.extract_if(.., is_hit).collect();

@@ -5,7 +5,7 @@
 use fencepost_history::Mode;
 use fencepost_proxy::RequestId;
 
-use super::case::{Case, Injection};
+use super::case::{Case, Injection, KEPT};
 use super::disturbances::{self, Position};
 use super::generate::{self, LENGTH};
 use super::list::List;
@@ -71,6 +71,15 @@ pub(crate) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
     cases
 }
 
+/// The sequences that run again with one lock object for all acquires.
+pub(crate) fn with_kept_objects() -> impl Iterator<Item = Case> {
+    let repeated = sequences::all().filter(|sequence| sequence.with_kept_object);
+    repeated.map(|sequence| Case {
+        keeps_object: true,
+        ..Case::of_sequences(vec![sequence])
+    })
+}
+
 /// The generated cases, except the lists that already exist as named sequences.
 pub(crate) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
     let named: Vec<List> = sequences::all().filter_map(Sequence::list).collect();
@@ -106,6 +115,7 @@ pub(crate) fn words() -> impl Iterator<Item = &'static str> + Clone {
                 .flat_map(|d| d.about().name.split('/')),
         )
         .chain(sequences::all().flat_map(|sequence| sequence.name.split('/')))
+        .chain([KEPT])
 }
 
 /// `id` with its misspelt words corrected, if it has any.

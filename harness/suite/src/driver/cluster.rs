@@ -22,6 +22,8 @@ use serde_json::Value;
 use tokio::process::Child;
 use tokio::sync::{Notify, Semaphore};
 
+use super::meter::cores;
+use super::server_meter::ServerMeter;
 use super::worker::Worker;
 use crate::cases::{NO_SYSTEM, SLACK};
 use crate::options::Options;
@@ -55,6 +57,7 @@ pub(crate) struct Cluster {
     pub service: Option<Arc<dyn System>>,
     /// The handle through which server faults reach the servers.
     pub env: Option<Arc<FaultEnv>>,
+    pub(super) server_meter: ServerMeter,
     system: SystemConf,
     /// The endpoints, followed by the other servers that a client may be sent to.
     servers: Vec<Server>,
@@ -68,10 +71,6 @@ pub(crate) struct Cluster {
     /// The lock is a command that does not renew its lease.
     is_unrenewed: Arc<AtomicBool>,
     _witness: Arc<Child>,
-}
-
-pub(crate) fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 impl Cluster {
@@ -94,6 +93,7 @@ impl Cluster {
             own_nodes: 0,
             service: None,
             env: None,
+            server_meter: ServerMeter::default(),
             system: SystemConf {
                 name: NO_SYSTEM.into(),
                 endpoints: Vec::new(),
@@ -140,6 +140,13 @@ impl Cluster {
         self.system = system.client(testbed.host.site());
         self.servers = servers(&self.system, &testbed.nodes, &**system)?;
         Ok(())
+    }
+
+    /// Begins to measure how long the servers are kept waiting, for the noise of client cases.
+    pub(crate) fn meter_servers(&mut self) {
+        if let Some(env) = &self.env {
+            self.server_meter = ServerMeter::start(&env.nodes);
+        }
     }
 
     /// Validates the worker's command line, so that a wrong one is a usage error and not a harness

@@ -141,8 +141,10 @@ pub(crate) struct Driver {
     pub sent_from: Vec<Frame>,
     /// For each client whose call never returned, the place in its code where the call is stuck.
     pub(super) hangs: Vec<(Actor, Hang)>,
-    /// Trace lines for the results of nested calls, which are not recorded in the history.
-    pub(super) nested_results: Vec<TraceLine>,
+    /// Trace lines for what the history does not record, such as the results of nested calls.
+    pub(super) extra_lines: Vec<TraceLine>,
+    /// Whether client A was granted the lock that it held, although that is not reentrant.
+    pub(super) has_nested: bool,
     /// When the warm-up ended, in nanoseconds.
     pub(super) trace_from: i64,
     /// Wakes the driver whenever client A's proxy sees traffic.
@@ -195,7 +197,8 @@ impl Driver {
             was_silent: false,
             sent_from: Vec::new(),
             hangs: Vec::new(),
-            nested_results: Vec::new(),
+            extra_lines: Vec::new(),
+            has_nested: false,
             trace_from: 0,
             activity: Arc::default(),
             seats: Actor::ALL.map(|_| None).into(),

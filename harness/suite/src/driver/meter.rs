@@ -37,6 +37,10 @@ struct ThreadTimes {
     waited: u64,
 }
 
+pub(crate) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
 /// The file that measures this machine's or this container's waits for a disk. Inside a container,
 /// `/proc/pressure` would measure the whole host.
 fn disk_pressure_file() -> &'static str {
@@ -80,7 +84,7 @@ impl Waits {
     /// The longest processor wait of any thread since `earlier`, plus the wait for the disk. The
     /// time for which the other measured threads kept the processors busy does not count,
     /// because a livelock would otherwise excuse itself.
-    fn since(&self, earlier: &Waits, cores: usize) -> u64 {
+    pub(super) fn since(&self, earlier: &Waits, cores: usize) -> u64 {
         let growth = |(thread, total): (&i32, &ThreadTimes)| {
             let before = earlier.threads.get(thread).copied().unwrap_or_default();
             ThreadTimes {
@@ -110,7 +114,7 @@ pub fn probe_overload() -> Option<Delay> {
         Some(waited()?.run_delay - before.run_delay)
     };
     let waited = std::thread::scope(|scope| {
-        let other = (super::cores() > 1).then(|| scope.spawn(spin));
+        let other = (cores() > 1).then(|| scope.spawn(spin));
         spin().max(other.and_then(|thread| thread.join().ok().flatten()))
     });
     let delay = Delay::new(0..PERIOD.as_nanos() as i64, waited? as i64);
@@ -157,13 +161,13 @@ impl Meter {
         if let Some((earlier, start)) = self.waits.take() {
             self.add(Delay::new(
                 start..time,
-                waits.since(&earlier, super::cores()) as i64,
+                waits.since(&earlier, cores()) as i64,
             ));
         }
         self.waits = Some((waits, time));
     }
 
-    fn add(&mut self, delay: Delay) {
+    pub(super) fn add(&mut self, delay: Delay) {
         if delay.waited >= LEAST_DELAY {
             self.noise.delays.push(delay);
         }

@@ -11,6 +11,7 @@
 //! | `probes` | other clients try for a held lock or take it over, and leases run out |
 //! | `operation`, `traffic` | the operation under test, and what the proxy does to its requests |
 //! | `faults` | kills, pauses, clocks and restarts |
+//! | `operator` | a hold that is ended from outside, and maintenance |
 //! | `races` | loops whose order is left to chance |
 //! | `servers` | the actions of `fencepost test --servers` |
 
@@ -29,6 +30,7 @@ mod meter;
 mod nested;
 mod noise;
 mod operation;
+mod operator;
 #[cfg(test)]
 mod overload_tests;
 mod probes;
@@ -37,6 +39,7 @@ mod races;
 mod releases;
 mod run;
 mod sender;
+mod server_meter;
 mod servers;
 mod state;
 #[cfg(test)]
@@ -49,9 +52,10 @@ mod worker;
 mod writes;
 
 pub(super) use self::calls::Outcome;
-pub(super) use self::cluster::{Cluster, WorkerSpec, cores};
+pub(super) use self::cluster::{Cluster, WorkerSpec};
 pub(super) use self::core::{Driver, Round, Stop};
 pub(super) use self::journal::Journal;
+pub(super) use self::meter::cores;
 pub use self::meter::probe_overload;
 pub(super) use self::process::{Process, now};
 pub(super) use self::servers::{ServerCase, Unhealthy};

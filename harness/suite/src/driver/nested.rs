@@ -1,18 +1,28 @@
 //! Nests an acquire and a release inside a hold of a lock that does not promise `reentrant`.
 //!
-//! Such a lock may refuse the inner acquire, block it or count it, but the outer hold must last.
-//! The history therefore has only the outer hold, and the inner calls appear in the trace.
+//! Such a lock may refuse the inner acquire or count it, but the outer hold must last. The history
+//! therefore has only the outer hold, and the inner calls appear in the trace. An inner call enters
+//! the history only if it does not return, so that the checks can report the hang.
+
+use std::time::Instant;
 
 use fencepost_history::F;
 use fencepost_reports::suite::{LineKind, ProofKind, TraceLine};
 use fencepost_workloads::protocol::{Acquire, Answer, Hold, Op};
-use tokio::sync::mpsc::unbounded_channel;
-use tokio::time::timeout;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::time::timeout_at;
 
 use super::calls::{Outcome, proved};
-use super::core::{Driver, Proved, Stop};
-use super::process::{Call, Report, now};
+use super::core::{Driver, Proved, Stop, already};
+use super::process::{Call, Envelope, Report, now};
 use crate::cases::Actor::A;
+
+const NEW_OBJECT: &str = "A nested acquire used a new connection, so the worker probably makes a \
+    lock object for each acquire. To test two acquires on the same lock object too, promise \
+    `reusable`.";
+
+const LOST_OUTER_GRANT: &str = "The worker could not release the outer hold after a nested acquire, \
+    so the test did not see whether the lock becomes free.";
 
 impl Driver {
     pub(super) async fn nest(&mut self) -> Result<Proved, Stop> {
@@ -25,6 +35,7 @@ impl Driver {
         for grant in &mut self.state.grants {
             grant.is_lapsing |= self.lock.facts.self_renewing;
         }
+
         let acquire = Op::Acquire(Acquire {
             client: outer.client,
             key: outer.key.clone(),
@@ -33,40 +44,111 @@ impl Driver {
             wait_ms: self.lock.least_wait.as_millis() as u64,
             permits: None,
         });
-        let inner = match self.call_nested(F::Acquire, acquire).await? {
-            Outcome::Returned(Answer::Granted(inner)) => inner,
-            outcome => return Ok(proved(A, &outcome)),
+        let (began, connections) = (now(), self.proxy().capture().accepted);
+        let outcome = self.call_nested(F::Acquire, outer.client, acquire).await?;
+        let Outcome::Returned(Answer::Granted(inner)) = outcome else {
+            let has_connected = self.proxy().capture().accepted > connections;
+            if has_connected && self.may_keep_objects() {
+                self.notes.push(NEW_OBJECT.into());
+            }
+            return Ok(proved(A, &outcome));
         };
+
+        // Such a grant is no re-entry: the call has waited until the outer lease ran out.
+        if !self.lock.can_hold() && now() - began > self.lock.lease / 2 {
+            self.kill(A).await?;
+            return Err(Stop::OtherPath("a nested acquire() blocks".into()));
+        }
+
+        self.has_nested = true;
         let release = Op::Release(Hold {
             owner: inner.owner,
             fence: inner.fence,
             ..outer
         });
-        let released = self.call_nested(F::Release, release).await?;
+        let released = self.call_nested(F::Release, outer.client, release).await?;
         let text = format!("A was granted the lock again, and its release {released}");
         Ok(Proved(ProofKind::Response, text))
     }
 
-    async fn call_nested(&mut self, f: F, op: Op) -> Result<Outcome, Stop> {
+    /// Whether the worker could promise `reusable`, and the lock's connection shows its object.
+    fn may_keep_objects(&self) -> bool {
+        let is_foreign = self.servers.as_ref().is_some_and(|c| c.foreign_worker);
+        let lock = &self.lock;
+        is_foreign && lock.is_bound_to_connection() && !lock.is_reusable && !lock.is_command
+    }
+
+    /// Releases the outer hold. A worker that keeps only its newest grant refuses that. Its process
+    /// is then replaced, and the case goes on with a new lock.
+    pub(super) async fn unnest(&mut self) -> Result<Proved, Stop> {
+        if !self.has_nested {
+            return Ok(already("A had no inner hold"));
+        }
+
+        let call = self.start_under_grant(A, &self.name.clone(), Op::Release)?;
+        let answer = self.response(call).await?;
+        if !matches!(answer, Answer::Fail(_)) {
+            return Ok(proved(A, &Outcome::Returned(answer)));
+        }
+
+        self.notes.push(LOST_OUTER_GRANT.into());
+        self.kill(A).await?;
+        self.release_all(None).await?;
+        self.rename();
+        self.respawn().await
+    }
+
+    async fn call_nested(&mut self, f: F, client: u32, op: Op) -> Result<Outcome, Stop> {
         let (mut subscriber, invoked) = (self.subscriber(A), now());
         let (sender, mut reports) = unbounded_channel();
         subscriber.channel = sender;
-        self.victim()
-            .call(&subscriber, Call(self.state.calls.len()), op);
-        let patience = self.lock.silence() + self.lock.refusal.unwrap_or_default();
-        while let Ok(Some((_, at, report))) = timeout(patience, reports.recv()).await {
-            if let Report::Answer { answer, .. } = report {
-                let outcome = Outcome::Returned(answer);
-                let text = format!("{outcome} in a nested {f}()");
-                let mut line =
-                    TraceLine::new(self.state.time(at), A.to_string(), LineKind::Result, text);
-                line.invoked = Some(self.state.time(invoked));
-                self.nested_results.push(line);
-                return Ok(outcome);
-            }
+        let unrecorded = Call(self.state.calls.len());
+        let id = self.victim().call(&subscriber, unrecorded, op.clone());
+        // The channel now closes if the worker exits.
+        drop(subscriber);
+
+        let patience = self.lock.timeout() + self.lock.refusal.unwrap_or_default();
+        if let Some((at, answer)) = next_answer(&mut reports, invoked + patience).await {
+            let outcome = Outcome::Returned(answer);
+            let text = format!("{outcome} in a nested {f}()");
+            let mut line =
+                TraceLine::new(self.state.time(at), A.to_string(), LineKind::Result, text);
+            line.invoked = Some(self.state.time(invoked));
+            self.extra_lines.push(line);
+            return Ok(outcome);
         }
-        // The client is stuck in the nested call, so it could never release its outer hold.
-        self.kill(A).await?;
-        Err(Stop::OtherPath(format!("a nested {f}() blocks")))
+
+        self.absorb();
+        let missing = || Stop::Missing(format!("no evidence came that a nested {f}() returns"));
+        if !self.is_usable(A) {
+            return Err(missing());
+        }
+        let call = self.state.invoke(A, client, &op).ok_or_else(missing)?;
+        self.state[call].id = id;
+        if next_answer(&mut reports, self.deadline(call))
+            .await
+            .is_some()
+        {
+            // The history cannot show what the call did, so the kill leaves its outcome unknown.
+            self.kill(A).await?;
+            return Err(Stop::Suspect(format!(
+                "a nested {f}() blocks for a long time"
+            )));
+        }
+        self.absorb();
+        Err(missing())
     }
+}
+
+/// The response to a call and its time, unless the worker ends or `deadline` passes first.
+async fn next_answer(
+    reports: &mut UnboundedReceiver<Envelope>,
+    deadline: Instant,
+) -> Option<(Instant, Answer)> {
+    while let Ok(Some((_, at, report))) = timeout_at(deadline.into(), reports.recv()).await {
+        if let Report::Answer { answer, .. } = report {
+            return Some((at, answer));
+        }
+    }
+    None
 }

@@ -1,17 +1,11 @@
 //! Collects the noise of a case: the delays of its workers and servers, and connections that were
 //! left broken or refused. Only such a record can excuse a failure that does not recur.
 
-use std::ops::Range;
-use std::time::Instant;
-
-use fencepost_history::F;
-use fencepost_workloads::protocol::Answer;
+use fencepost_reports::suite::Delay;
 
 use super::core::Driver;
 use super::meter::Waits;
 use super::process::{names_connection_limit, now};
-use super::state::CallRecord;
-use crate::cases::Actor::{A, B, C};
 
 /// A delay is long enough to affect a case if it exceeds the lease divided by this.
 pub(super) const NOTABLE_DELAYS_PER_LEASE: u32 = 20;
@@ -26,9 +20,16 @@ impl Driver {
 
     /// Adds to the evidence what could excuse a failure, such as delays of workers or servers.
     pub(crate) fn record_noise(&mut self) {
-        for period in self.response_times() {
-            self.state.meter.add_silence(period);
+        let meter = self.servers.as_ref().map(|cluster| &cluster.server_meter);
+        let readings = meter.map(|meter| meter.since(self.state.origin));
+        for (period, waited) in readings.unwrap_or_default() {
+            let share = waited as f64 / (period.end - period.start).as_nanos() as f64;
+            let period = self.state.time(period.start)..self.state.time(period.end);
+            // A reading may have begun before the case did.
+            let waited = share.min(1.0) * (period.end - period.start) as f64;
+            self.state.meter.add(Delay::new(period, waited as i64));
         }
+
         let noise = self.state.meter.noise.clone();
         let longest_ms = noise
             .stalls()
@@ -39,48 +40,6 @@ impl Driver {
         self.evidence.noise = noise;
         self.evidence.noise.connection_limit = self.has_met_connection_limit();
         self.evidence.noise.stale_connections = self.has_stale_connections();
-    }
-
-    /// The periods during which a request of this case was waiting for a server's response.
-    fn response_times(&self) -> Vec<Range<i64>> {
-        let mut periods = Vec::new();
-        for (actor, process) in [A, B, C].map(|actor| (actor, self.process(actor))) {
-            let Some(process) = process else { continue };
-            for exchange in &process.proxy().capture().exchanges {
-                let request = exchange.request.as_ref();
-                let names_lock = request.is_some_and(|r| r.text.contains(&*self.prefix));
-                let is_of_case = self.state.time(exchange.seen) > 0
-                    && (actor == A || names_lock || !self.lock.shows_name);
-                let times = exchange.forwarded.zip(exchange.responded);
-                if let Some((sent, responded)) = times.filter(|_| is_of_case)
-                    && !self.waits_for_holder(actor.worker(), sent)
-                {
-                    periods.push(self.state.time(sent)..self.state.time(responded));
-                }
-            }
-        }
-        periods
-    }
-
-    /// Whether a client of `worker` was waiting for a held lock at `time`. Many servers respond to
-    /// such a client only when its wait ends.
-    fn waits_for_holder(&self, worker: usize, time: Instant) -> bool {
-        self.state.calls.iter().any(|call| {
-            let is_open = call.invoked <= time && call.result.as_ref().is_none_or(|r| time <= r.0);
-            let is_wait = call.actor.worker() == worker && !call.wait.is_zero();
-            is_wait && is_open && self.meets_holder(call)
-        })
-    }
-
-    /// Whether another client had acquired the lock, and had not released it when `wait` began.
-    fn meets_holder(&self, wait: &CallRecord) -> bool {
-        let mut earlier = self.state.calls.iter().filter(|call| {
-            let has_ended = call.result.as_ref().is_some_and(|r| r.0 <= wait.invoked);
-            call.key == wait.key && call.actor != wait.actor && has_ended
-        });
-        let is_grant = |call: &CallRecord| matches!(call.result, Some((_, Answer::Granted(_))));
-        let last = earlier.rfind(|call| is_grant(call) || call.f == F::Release);
-        last.is_some_and(is_grant)
     }
 
     /// Whether a call has failed because the server had no connection left. The other cases'

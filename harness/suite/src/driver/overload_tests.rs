@@ -9,7 +9,7 @@ use super::core::{Driver, Round, Stop};
 use super::process::now;
 use super::tests::{case, millis, only, with_driver};
 use crate::cases::Action::{self, *};
-use crate::cases::Actor::{A, B};
+use crate::cases::Actor::A;
 use crate::cases::{Operation, Target, Terms};
 
 const LOCK: Target = Target::LOCK;
@@ -23,33 +23,13 @@ fn until_held(driver: &Driver, id: &str) -> Vec<Action> {
 }
 
 #[test]
-fn only_a_slow_server_or_worker_is_recorded_as_a_delay() {
-    for (delay, is_recorded) in [(0, false), (300, true)] {
-        let quirks = only(A, |a| a.server_delay = millis(delay));
-        with_driver(quirks, async |mut driver| {
-            driver
-                .run(&[Sleep(millis(1)), Acquire(A, LOCK)])
-                .await
-                .unwrap();
-            driver.record_noise();
-            assert_eq!(driver.evidence.stall_ms.is_some(), is_recorded);
-        });
-    }
-}
-
-#[test]
-fn a_late_response_to_a_waiter_is_not_recorded_as_a_delay() {
+fn a_slow_response_to_a_client_is_no_overload() {
     let quirks = only(A, |a| a.server_delay = millis(300));
     with_driver(quirks, async |mut driver| {
-        let wait = Wait(vec![A], LOCK, millis(600));
-        driver
-            .run(&[Sleep(millis(1)), Acquire(B, LOCK), wait])
-            .await
-            .unwrap();
-        driver.run(&[Sleep(millis(400))]).await.unwrap();
-        assert!(driver.proxy().capture().exchanges[0].responded.is_some());
+        let actions = [Sleep(millis(1)), Acquire(A, LOCK)];
+        driver.run(&actions).await.unwrap();
         driver.record_noise();
-        assert_eq!(driver.evidence.stall_ms, None);
+        assert_eq!(driver.evidence.noise.delays, []);
     });
 }
 

@@ -151,6 +151,7 @@ impl Driver {
             Action::Release(actor, name) => self.release(*actor, &self.key(*name)).await,
             Action::ReleaseAgain(actor) => self.release_again(*actor).await,
             Action::Nest => self.nest().await,
+            Action::Unnest => self.unnest().await,
             Action::Throw => self.throw().await,
             Action::Free => self.release_all(Some(self.name.clone())).await,
             Action::ReleaseAll => self.release_all(None).await,
@@ -195,6 +196,9 @@ impl Driver {
             Action::Resume => self.resume().await,
             Action::Skew(seconds) => self.skew(*seconds).await,
             Action::Restart => self.restart().await,
+            Action::Intervene(intervention) => self.intervene(*intervention).await,
+            Action::AwaitRenewal => self.await_renewal().await,
+            Action::Maintain => self.maintain().await,
             Action::BeginWrite => self.begin_write().await,
             Action::Write(actor) => self.write(*actor).await,
             Action::FinishWrite => self.finish_write().await,
@@ -205,7 +209,7 @@ impl Driver {
         }
     }
 
-    fn rename(&mut self) -> Proved {
+    pub(super) fn rename(&mut self) -> Proved {
         self.name = format!("{}-again", self.name).into();
         already("nobody has used this name")
     }

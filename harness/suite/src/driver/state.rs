@@ -81,7 +81,7 @@ impl Grant {
 
 pub(crate) struct State {
     pub events: Vec<Event>,
-    origin: Instant,
+    pub(super) origin: Instant,
     /// By how much the service may end a lease early.
     pub(super) granularity: Duration,
     pub(super) calls: Vec<CallRecord>,

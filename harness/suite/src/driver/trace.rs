@@ -41,7 +41,7 @@ fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
             .filter_map(|line| Some(&mut line.hang.as_mut()?.source)),
     );
     lines.extend(stale_claims(events));
-    lines.extend(driver.nested_results.iter().cloned());
+    lines.extend(driver.extra_lines.iter().cloned());
     let current = [Actor::A, Actor::B, Actor::C, Actor::D].into_iter();
     let current = current.filter_map(|actor| Some((actor, driver.process(actor)?)));
     let predecessors = driver.predecessors.iter().map(|worker| (Actor::A, worker));
@@ -53,6 +53,7 @@ fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
         // A rival's process may serve other cases too. Then only requests that name the lock count.
         let concerns_case = |exchange: &&Exchange| match &exchange.request {
             _ if driver.state.time(exchange.seen) == 0 => false,
+            _ if is_of_other_case(exchange, &driver.prefix) => false,
             Some(request) if driver.trace_from > 0 && request.text.contains(Scope::WARM_UP) => {
                 false
             }
@@ -89,6 +90,14 @@ fn lines(driver: &Driver, events: &[Event]) -> Vec<TraceLine> {
     lines.sort_by_key(|line| line.time);
     name_second_clients(&mut lines, events);
     lines
+}
+
+/// Whether this is a notification about another case's lock. A reused process may still be
+/// subscribed to it.
+fn is_of_other_case(exchange: &Exchange, case: &str) -> bool {
+    let test = case.split('-').next().unwrap_or(case);
+    let text = exchange.response.as_deref().unwrap_or_default();
+    exchange.request.is_none() && text.contains(test) && !text.contains(case)
 }
 
 /// The trace line for one request and its response, and a second line if the proxy delayed it.
@@ -175,6 +184,7 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                 let (kind, text) = result(event, &body);
                 let mut line = line(Actor::of_process(*process), kind, text);
                 line.invoked = invoked.remove(process);
+                line.is_error = is_error(event);
                 lines.push(line);
             }
             (_, Body::Fault(fault)) => {
@@ -279,6 +289,14 @@ fn stale_claims(events: &[Event]) -> Vec<TraceLine> {
     lines
 }
 
+/// Whether a call has returned an error. A refusal, a hang and the end of a process are none.
+fn is_error(event: &Event) -> bool {
+    event.error.as_deref().is_some_and(|error| {
+        let has_returned = !names::worker_gone(Some(error)) && !error.starts_with(names::OVERDUE);
+        has_returned && !event.says(Refusal::Busy)
+    })
+}
+
 fn lock(event: &Event) -> &'static str {
     match &event.key {
         Some(name) if name.contains(OTHER) => "the other lock",
@@ -315,4 +333,32 @@ pub(super) fn result(event: &Event, body: &Body) -> (LineKind, String) {
         ),
     };
     (LineKind::Result, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_cases_notification_is_left_out() {
+        let notification = |text: &str| Exchange {
+            server: 0,
+            connection: 0,
+            is_refused: false,
+            request: None,
+            seen: Instant::now(),
+            forwarded: None,
+            response: Some(text.into()),
+            responded: None,
+            delivered: None,
+        };
+
+        let case = "fp0d3ec5bc-0002";
+        assert!(is_of_other_case(&notification("del fp0d3ec5bc-0001"), case));
+        assert!(!is_of_other_case(
+            &notification("del fp0d3ec5bc-0002"),
+            case
+        ));
+        assert!(!is_of_other_case(&notification("session expired"), case));
+    }
 }

@@ -15,7 +15,7 @@ use fencepost_reports::suite::{
 use super::past::Past;
 use super::precautions::Precautions;
 use super::{foreign_write, free_lock};
-use crate::cases::{Actor, Operation, plan};
+use crate::cases::{Actor, INTERVENTION, Operation, plan};
 
 /// A failure, and what had happened when it occurred.
 #[derive(Default)]
@@ -71,9 +71,20 @@ impl Diagnosis {
         if foreign_write::is_release_rejected(&trace, past) {
             self.role.take_if(|role| *role == Role::StaleRelease);
         }
+
+        // A refused attempt can end a hold only through a request that changes the lock.
+        let blames_refusal = failure.symptom == Some(Symptom::Lost)
+            && failure.method == Operation::Acquire.method()
+            && past.faults.is_empty();
+        if blames_refusal && foreign_write::rivals_changed_nothing(&trace, past) {
+            failure.method = Operation::Renew.method().into();
+        }
+
         let has_one_owner =
             run.mode == Mode::Exclusive && !run.modes.contains(&Mode::Shared) && !past.uses_quorum;
-        let may_be_renewal = run.system.self_renewing && has_one_owner && !past.faults.is_empty();
+        // After an operator has deleted a lock, a renewal may extend only the holder's own session.
+        let follows_fault = (past.faults.last()).is_some_and(|(name, _)| name != INTERVENTION);
+        let may_be_renewal = run.system.self_renewing && has_one_owner && follows_fault;
         let is_taken_away = failure.is_loss() || failure.check == checks::DOUBLE_HOLDER_CLIENT;
         if may_be_renewal
             && is_taken_away

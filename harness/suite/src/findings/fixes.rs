@@ -9,6 +9,7 @@ use fencepost_reports::suite::Key;
 
 use super::diagnosis::Diagnosis;
 use super::past::ERRORS;
+use crate::cases::INTERVENTION;
 use crate::cases::Operation::{self, Acquire, Release, Renew};
 use crate::cases::plan::is_cancel_race;
 
@@ -76,8 +77,16 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "refuse-or-count-nesting",
-        fits: |d| d.case == "nested-acquire" && d.shows("two-holders") && d.fault.is_none(),
+        fits: |d| {
+            let is_miscounted = d.shows("two-holders") || d.shows("stays-taken");
+            d.case.ends_with("nested-acquire") && is_miscounted && d.fault.is_none()
+        },
         text: "Refuse an acquire by the holder, and leave its hold as it is. Or count the holds, free the lock at the last release, and promise `reentrant`.",
+    },
+    Fix {
+        name: "check-lock-at-renewal",
+        fits: |d| d.follows(&[INTERVENTION]) && d.shows("two-holders") && d.is_in(Renew),
+        text: "At each renewal, check that the lock itself still belongs to this client. If the lock or its session is gone, tell the holder at once.",
     },
     Fix {
         name: "release-after-exception",

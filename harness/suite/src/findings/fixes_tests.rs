@@ -52,6 +52,7 @@ const ROWS: &str = "
 atomic-renewal | granted renew stale-renewal | renews-atomically
 promise-ends-with-connection | granted killed | counts-from-response
 refuse-or-count-nesting | granted case=nested-acquire | fault=kill
+check-lock-at-renewal | claimed renew fault=operator | fault=outage
 release-after-exception | taken release case=work-throws | releases
 owner-per-caller | granted within-process | varies-token
 promise-fifo | unfair | fault=drop-request

@@ -80,6 +80,32 @@ pub(super) fn is_release_rejected(trace: &[TraceLine], past: &Past) -> bool {
     requests.peek().is_some() && requests.all(|line| has_response(line, REJECTED))
 }
 
+/// Whether the acquires since the last grant have named its lock, but only to read it or to be
+/// rejected.
+pub(super) fn rivals_changed_nothing(trace: &[TraceLine], past: &Past) -> bool {
+    let is_grant = |call: &&Call| call.is(F::Acquire, EventType::Ok);
+    let Some(holder) = past.calls.iter().rfind(is_grant) else {
+        return false;
+    };
+    let key = holder.key.as_deref().unwrap_or_default();
+    let is_of_rival = |line: &&TraceLine| {
+        let is_holders = line
+            .actor
+            .starts_with(|c| holder.actor.to_string().starts_with(c));
+        line.kind == LineKind::Request && !is_holders && line.text.contains(key)
+    };
+
+    let since_grant = trace.iter().filter(|line| line.time >= holder.invoked);
+    let mut requests = since_grant.filter(is_of_rival).peekable();
+    requests.peek().is_some()
+        && requests.all(|line| {
+            let is_read = line.text.starts_with("GET ");
+            // A script can return nil after it has written.
+            let is_failed_set = line.text.starts_with("SET ") && has_response(line, "nil");
+            is_read || is_failed_set || has_response(line, REJECTED)
+        })
+}
+
 /// The requests that the process of `call` sent during it.
 pub(super) fn requests_in<'a>(trace: &'a [TraceLine], call: &Call) -> Vec<&'a TraceLine> {
     let actor = call.actor.to_string();

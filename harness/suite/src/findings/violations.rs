@@ -198,6 +198,7 @@ impl Search<'_> {
             }
             fix = fixes::choose(&diagnosis);
             let mut failure = diagnosis.failure;
+            failure.lock = lock.map(Into::into);
             let chance = excuses::chance(&failure, check, evidence, is_race(&self.outcome.id));
             failure.chance = chance.filter(|_| self.outcome.evidence.is_some());
             failure

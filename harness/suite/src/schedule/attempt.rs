@@ -30,7 +30,7 @@ impl Round {
 
     /// Whether the case gets its own set of servers. A retry runs alone on the shared servers, so a
     /// second set that fails to start costs only time.
-    fn has_spare_servers(self, case: &Case, cx: &Context) -> bool {
+    pub(super) fn has_spare_servers(self, case: &Case, cx: &Context) -> bool {
         self == Round::First && cx.spare.are_possible() && case.needs().contains(&Need::OwnServers)
     }
 
@@ -292,6 +292,7 @@ pub(super) fn planned(cx: &Context, case: &Case) -> CaseResult {
     let id = case.id();
     let mut result = CaseResult::new(&id, case.describe(), case.method());
     result.list_length = case.list_length();
+    result.mode = Some(case.mode).filter(|mode| *mode != Mode::Exclusive);
     result.repeat = cx.options.command(&[id]);
     result.request = case.injections.last().map(|i| i.request.command.clone());
     result

@@ -236,6 +236,11 @@ impl Setting<'_> {
         lock.cannot_wait = promised.cannot_wait;
         lock.is_command = launch::is_command_lock(&self.options.worker);
         lock.has_fixed_lease = self.has_fixed_lease();
+        lock.is_reusable = promised.reusable;
+        if let Some(service) = &self.cluster.service {
+            lock.operator = service.operator();
+            lock.has_maintenance = !service.maintenance().is_empty();
+        }
         lock.owns_servers = self.cluster.own_nodes > 0;
         lock.facts.fence = granted.fence.is_some() || lock.fence_declared;
         lock.facts.lease = granted.ttl_ms.is_some();

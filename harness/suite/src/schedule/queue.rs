@@ -85,6 +85,10 @@ impl Schedule {
             &schedule.cx.lock,
             schedule.cx.options.thorough,
         ));
+        // Only a user who asks for these cases is told that the worker cannot run them.
+        if schedule.cx.lock.is_reusable || schedule.cx.options.cases.has_name() {
+            cases.extend(plan::with_kept_objects());
+        }
         for own in own_lists.into_iter().map(Case::of_list) {
             if cases.iter().all(|case| case.id() != own.id()) {
                 cases.push(own);
@@ -255,8 +259,11 @@ impl Schedule {
             return None;
         }
         let is_held_up = (self.unfinished()).any(|(c, round)| c.is_basic() && round > Round::First);
+        let are_spares_taken =
+            (self.running.values()).any(|job| job.round.has_spare_servers(&job.case, &self.cx));
         let may_start = |Entry { case, round, .. }: &Entry| {
-            !round.is_alone(case, &self.cx) && (case.is_basic() || !is_held_up)
+            let lacks_servers = are_spares_taken && round.has_spare_servers(case, &self.cx);
+            !round.is_alone(case, &self.cx) && !lacks_servers && (case.is_basic() || !is_held_up)
         };
         let entries = self.waiting.entries();
         // An idle process only takes memory, so a case that uses one up goes first.
@@ -468,6 +475,7 @@ impl Schedule {
             let setting = self.ledger.reproduced_in(&result);
             if setting > Some(Setting::Alone) {
                 let earlier: Vec<_> = tried.observed.earlier_cases.iter().map(Case::id).collect();
+                result.needs_used_process = !earlier.is_empty();
                 result.repeat = self.cx.options.command(&self.cx.options.cases.0);
                 result.notes.push(match setting {
                     Some(Setting::Replay) => format!(

@@ -2,7 +2,7 @@
 //! and tells the case's driver which client of which process plays each role, such as A, the client
 //! under test.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::context::Context;
 use super::pool::Victim;
 use super::rivals::{Rivals, Seats};
 use crate::cases::Actor::{self, A, A2, B, D};
-use crate::cases::{Action, Case, Lease, Lock, Need, Race};
+use crate::cases::{Action, Case, Lease, Lock, Need, REALISTIC_LEASE, Race};
 use crate::driver::{Cluster, Driver, Worker, WorkerSpec};
 
 /// The time added to the usual lease to make it fractional. A client loses this part whether it
@@ -28,6 +28,9 @@ const LONGER_LEASE: u32 = 3;
 
 /// The minimum lease in `Round::LongerLease`, so that a leaked lock fails the check `usable`.
 const TELLING_LEASE: Duration = Duration::from_secs(3);
+
+/// The parameter that tells a `reusable` worker to keep its lock objects.
+const KEEP_OBJECTS: &str = "keep_objects";
 
 /// The worker processes of a running case, which a later case may reuse.
 pub(super) struct Cast {
@@ -103,24 +106,33 @@ pub(super) async fn open(
     let (of_a, of_b) = leases(case, &lock);
     // A worker that may take its lease from `init` needs a process for each length of lease.
     let in_init = |ttl| if lock.shows_lease { lock.ttl } else { ttl };
-    let has_usual_init = in_init(of_a) == cx.lock.ttl;
+    let log = cx.dir.join(format!("logs/worker-{number:04}.log"));
+    let mut spec_of_a = spec(&driver, A, in_init(of_a), &log);
+    if case.lease() == Lease::Realistic {
+        spec_of_a.ttl = of_a;
+        spec_of_a.timeout = spec_of_a.timeout.max(2 * REALISTIC_LEASE);
+    }
+    if case.keeps_object {
+        spec_of_a.params.insert(KEEP_OBJECTS.into(), true.into());
+    }
+
+    let has_usual_init = spec_of_a.ttl == cx.lock.ttl && !case.keeps_object;
     let may_reuse = has_usual_init && demand == Demand::Any;
     let victim = match may_reuse.then(|| cx.victims.take()).flatten() {
         Some(victim) => {
             driver.activity = victim.activity.clone();
+            spec_of_a.activity = victim.activity.clone();
+            spec_of_a.log.clone_from(&victim.log);
             driver.seat(clients(A, &lock), victim.worker.clone(), 0, lock.ttl);
             victim
         }
-        None => {
-            let log = cx.dir.join(format!("logs/worker-{number:04}.log"));
-            new_victim(&cluster, &mut driver, in_init(of_a), log).await?
-        }
+        None => new_victim(&cluster, &mut driver, spec_of_a.clone()).await?,
     };
     // The idle processes would carry what a restart does to them into later cases.
     if demand != Demand::SpareServers && case.needs().contains(&Need::OwnServers) {
         cx.victims.clear();
     }
-    driver.spec_of_a = Some(spec(&driver, A, in_init(of_a), &victim.log));
+    driver.spec_of_a = Some(spec_of_a);
     start_rivals(&cluster, &mut driver, case, in_init(of_b), dir).await?;
     rivals.assign(&mut driver);
     driver.request_lease(clients(A, &lock), of_a);
@@ -161,10 +173,11 @@ async fn start_rivals(
 async fn new_victim(
     cluster: &Cluster,
     driver: &mut Driver,
-    ttl: Option<Duration>,
-    log: PathBuf,
+    spec: WorkerSpec,
 ) -> Result<Victim, String> {
-    let (worker, _) = start(cluster, driver, A, ttl, &log).await?;
+    let (ttl, log) = (spec.ttl, spec.log.clone());
+    let (worker, _) = cluster.start_worker(spec).await?;
+    driver.seat(clients(A, &driver.lock), worker.clone(), 0, ttl);
     Ok(Victim {
         worker,
         activity: driver.activity.clone(),
@@ -184,6 +197,7 @@ fn leases(case: &Case, lock: &Lock) -> (Option<Duration>, Option<Duration>) {
         Lease::Usual => (usual, usual),
         Lease::Fractional => (usual + FRACTION, usual),
         Lease::LongForA => (long, usual),
+        Lease::Realistic => (usual.max(REALISTIC_LEASE), usual),
         Lease::LastingForB if lock.can_hold() => (usual, usual),
         Lease::LongForB | Lease::LastingForB => (usual, long),
     };

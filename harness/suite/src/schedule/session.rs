@@ -46,7 +46,9 @@ pub(crate) async fn test(
     let rivals = Rivals::new(dir.join("logs"));
     let preparing = async {
         bar.set_message("starting the servers");
-        let cluster = Arc::new(Cluster::start(&options, system, testbed, run_id, dir).await?);
+        let mut cluster = Cluster::start(&options, system, testbed, run_id, dir).await?;
+        cluster.meter_servers();
+        let cluster = Arc::new(cluster);
         let servers = Usage::of(testbed.nodes.iter().flat_map(|node| node.pids()));
         bar.set_message("starting the worker");
         let probe = discover::discover(&cluster, &options, &rivals, dir).await;

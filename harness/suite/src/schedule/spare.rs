@@ -1,6 +1,6 @@
-//! Starts a second set of lock servers for the `server-restart` case of `fencepost test`. The cases
-//! normally share one set of servers, but this case kills the servers that it uses. With a set of
-//! its own, it can run at the same time as the other cases.
+//! Starts a second set of lock servers for a case that would disturb the others, such as
+//! `server-restart`. The cases normally share one set of servers. With a set of its own, one such
+//! case can run at the same time as the other cases.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -57,6 +57,7 @@ impl SpareServers {
         let mut cluster = usual.clone();
         let started = cluster.start_servers(&system.into(), testbed).await;
         started.map_err(|e| e.to_string())?;
+        cluster.meter_servers();
         Ok(Arc::new(cluster))
     }
 
@@ -65,7 +66,7 @@ impl SpareServers {
         if let Some(testbed) = &*slot
             && let Err(e) = testbed.host.stop().await
         {
-            eprintln!("warning: cannot stop the extra servers of `server-restart`: {e}");
+            eprintln!("warning: cannot stop the extra servers of a case: {e}");
         }
         *slot = None;
     }

@@ -1,6 +1,7 @@
 //! Reads the promises that a worker can declare only for `fencepost test`: `synchronised_clocks`,
-//! `waits` and `library`. Adding them to the public type `Promises` would break its users, so this
-//! module removes them from the worker's response to `init` before the rest is parsed.
+//! `waits`, `reusable` and `library`. Adding them to the public type `Promises` would break its
+//! users, so this module removes them from the worker's response to `init` before the rest is
+//! parsed.
 
 #[derive(Clone, Debug, Default)]
 pub struct TestPromises {
@@ -8,6 +9,8 @@ pub struct TestPromises {
     pub synchronised_clocks: bool,
     /// Whether the worker declared `waits` as false, so that its acquire tries only once.
     pub cannot_wait: bool,
+    /// Whether the worker keeps its lock objects if the parameter `keep_objects` is true.
+    pub reusable: bool,
     /// The name and version of the library under test.
     pub library: Option<String>,
 }
@@ -28,12 +31,14 @@ impl TestPromises {
             Some(value)
         };
         let (clocks, waits) = (take("synchronised_clocks"), take("waits"));
-        if clocks.or(waits).is_none() && library.is_none() {
+        let reusable = take("reusable");
+        if clocks.or(waits).or(reusable).is_none() && library.is_none() {
             return None;
         }
         let promised = TestPromises {
             synchronised_clocks: clocks == Some(true),
             cannot_wait: waits == Some(false),
+            reusable: reusable == Some(true),
             library,
         };
         Some((serde_json::to_vec(&reply).ok()?, promised))

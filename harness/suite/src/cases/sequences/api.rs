@@ -7,7 +7,7 @@ pub(super) use crate::cases::action::Action::{self, *};
 pub(super) use crate::cases::action::{Name, Passage, Race, Reach, Target, Trap};
 pub(super) use crate::cases::actor::Actor::{A, A2, B, B2, C, C2};
 use crate::cases::list::List;
-pub(super) use crate::cases::lock::{Lock, Need};
+pub(super) use crate::cases::lock::{Lock, Need, REALISTIC_LEASE};
 pub(super) use crate::cases::operation::Operation;
 
 pub(super) const LOCK: Target = Target::LOCK;
@@ -29,6 +29,8 @@ pub(crate) struct Sequence {
     pub waiver: fn(&Lock) -> Option<Waiver>,
     /// Whether the sequence also runs in every other mode that the worker promises.
     pub in_every_mode: bool,
+    /// Whether the sequence also runs with one lock object for all acquires, if the worker can.
+    pub with_kept_object: bool,
     /// Whether `--thorough` also runs this before other such sequences, and before disturbances.
     pub is_step: bool,
     /// Whether the sequence runs only with `--thorough`.
@@ -59,6 +61,7 @@ pub(super) const PLAIN: Sequence = Sequence {
     lease: Lease::Usual,
     waiver: |_| None,
     in_every_mode: false,
+    with_kept_object: false,
     is_step: false,
     is_thorough: false,
     is_alone: false,
@@ -74,6 +77,8 @@ pub(crate) enum Lease {
     Fractional,
     /// Client A's lease is long enough to need no renewal.
     LongForA,
+    /// Client A's lease and timeout are as long as in an application.
+    Realistic,
     LongForB,
     /// Client B gets a long lease only if the lock cannot renew.
     LastingForB,

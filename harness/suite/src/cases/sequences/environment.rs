@@ -75,6 +75,7 @@ pub(super) const ALL: &[Sequence] = &[
         description: "Many calls of A fail during an outage, and A then uses the lock",
         needs: &[Need::Server],
         is_fruitful: true,
+        with_kept_object: true,
         actions: |_| vec![Disconnect(Reach::Nothing), FailCalls, Heal, Obtain(A)],
         ..PLAIN
     },

@@ -35,6 +35,7 @@ pub(super) const ALL: &[Sequence] = &[
         needs: &[Need::Lease],
         method: Operation::Release,
         is_fruitful: true,
+        with_kept_object: true,
         actions: |_| expire(&[Release(A, Name::Lock)]),
         ..PLAIN
     },
@@ -51,6 +52,7 @@ pub(super) const ALL: &[Sequence] = &[
         name: "release-twice",
         description: "A releases the lock a second time while B holds it",
         method: Operation::Release,
+        with_kept_object: true,
         actions: |_| {
             vec![
                 Acquire(A, LOCK),

@@ -4,6 +4,7 @@
 mod api;
 mod environment;
 mod expiry;
+mod operator;
 mod ordinary;
 mod quorum;
 mod races;
@@ -11,6 +12,7 @@ mod renewal;
 
 pub(super) use self::api::Sequence;
 pub(crate) use self::api::{Lease, Waiver};
+pub(super) use self::operator::waiver as waiver_of_operator;
 
 /// Every sequence, ordered from the easiest to understand to the hardest.
 pub(super) fn all() -> impl Iterator<Item = &'static Sequence> + Clone {
@@ -21,6 +23,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Sequence> + Clone {
         renewal::ALL,
         races::ALL,
         environment::ALL,
+        operator::ALL,
     ];
     groups.into_iter().flatten()
 }

@@ -18,6 +18,7 @@ const IDEMPOTENT: Waiver = Waiver {
         checks::DOUBLE_HOLDER_SERVICE,
         checks::DOUBLE_HOLDER_CLIENT,
         checks::LINEARIZABLE,
+        checks::OWNER_ONLY,
         checks::USABLE,
     ],
     note: "A nested acquire and its release ended the outer hold. That is usual for the lock of a session or an elector, so do not nest it.",
@@ -29,6 +30,15 @@ pub(super) const ALL: &[Sequence] = &[
         description: "A holds the lock across several renewals",
         method: Operation::Renew,
         actions: |lock| vec![Acquire(A, LOCK), Contest(lock.leases(2.5))],
+        ..PLAIN
+    },
+    Sequence {
+        name: "realistic-lease",
+        description: "A holds the lock for longer than a lease of 10 s",
+        needs: &[Need::Renewal, Need::ShortLease],
+        method: Operation::Renew,
+        lease: Lease::Realistic,
+        actions: |_| vec![Acquire(A, LOCK), Contest(REALISTIC_LEASE.mul_f64(1.1))],
         ..PLAIN
     },
     Sequence {
@@ -74,13 +84,14 @@ pub(super) const ALL: &[Sequence] = &[
         description: "A tries the lock that it holds, although the lock is not reentrant",
         needs: &[Need::NotReentrant, Need::Refusal],
         waiver: |lock| lock.facts.self_renewing.then_some(IDEMPOTENT),
-        // A worker keeps one grant of such a lock, so it may be unable to release the outer one.
-        actions: |_| vec![Acquire(A, LOCK), Nest, Probe, Kill(A), Rename],
+        with_kept_object: true,
+        actions: |_| vec![Acquire(A, LOCK), Nest, Probe, Unnest],
         ..PLAIN
     },
     Sequence {
         name: fencepost_reports::suite::MANY_CALLS,
         description: "A acquires the lock, releases it and is refused, many times over",
+        with_kept_object: true,
         actions: |_| vec![RepeatCalls],
         ..PLAIN
     },
@@ -131,6 +142,7 @@ pub(super) const ALL: &[Sequence] = &[
         description: "A's wait times out while B keeps the lock",
         needs: &[Need::Waiting],
         is_step: true,
+        with_kept_object: true,
         list: Some("B.acquire+A.timeout+B.release"),
         ..PLAIN
     },
@@ -164,6 +176,7 @@ pub(super) const ALL: &[Sequence] = &[
         name: "reuse",
         description: "A acquires the lock again, more than a lease after it has released it",
         needs: &[Need::Lease],
+        with_kept_object: true,
         actions: |_| vec![Regain, Free, Outlast, Obtain(A)],
         ..PLAIN
     },

@@ -32,6 +32,7 @@ pub(super) const ALL: &[Sequence] = &[
         description: "A loses its connections after a renewal",
         needs: &[Need::Server, Need::Renewal],
         method: Operation::Renew,
+        with_kept_object: true,
         actions: |_| {
             vec![
                 Acquire(A, LOCK),
@@ -75,6 +76,7 @@ pub(super) const ALL: &[Sequence] = &[
         needs: &[Need::Renewal, Need::Server],
         method: Operation::Release,
         is_step: true,
+        with_kept_object: true,
         actions: |lock| {
             let mut actions = hold_renewal(lock, Some("hold"));
             actions.extend([
