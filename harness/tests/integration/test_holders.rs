@@ -35,6 +35,13 @@ fn a_watchdog_must_notice_a_deleted_lock() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_lock_without_a_lease_need_not_notice_a_deletion() {
+    let out = test("", "operator-deletes-lock", "resends-after-timeout");
+    assert_prints(&out, 0, &["there is no renewal"]);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn a_hook_ends_the_hold_of_its_lock() {
     let hook = "[hooks]\nrevoke = ['redis-cli', '-h', '{ip}', 'del', '{lock}']";
     let out = test(hook, "A.acquire+A.revoke", "ignores-deletion");

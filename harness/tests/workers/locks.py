@@ -1,5 +1,7 @@
 """Locks for the tests of `fencepost test`. The argument names one: a correct lock, or its bug."""
 
+from __future__ import annotations
+
 import fcntl
 import os
 import secrets

@@ -1,6 +1,8 @@
 //! Collects the noise of a case: the delays of its workers and servers, and connections that were
 //! left broken or refused. Only such a record can excuse a failure that does not recur.
 
+use std::time::Duration;
+
 use fencepost_reports::suite::Delay;
 
 use super::core::Driver;
@@ -20,14 +22,8 @@ impl Driver {
 
     /// Adds to the evidence what could excuse a failure, such as delays of workers or servers.
     pub(crate) fn record_noise(&mut self) {
-        let meter = self.servers.as_ref().map(|cluster| &cluster.server_meter);
-        let readings = meter.map(|meter| meter.since(self.state.origin));
-        for (period, waited) in readings.unwrap_or_default() {
-            let share = waited as f64 / (period.end - period.start).as_nanos() as f64;
-            let period = self.state.time(period.start)..self.state.time(period.end);
-            // A reading may have begun before the case did.
-            let waited = share.min(1.0) * (period.end - period.start) as f64;
-            self.state.meter.add(Delay::new(period, waited as i64));
+        for delay in self.waits_of_servers() {
+            self.state.meter.add(delay);
         }
 
         let noise = self.state.meter.noise.clone();
@@ -40,6 +36,33 @@ impl Driver {
         self.evidence.noise = noise;
         self.evidence.noise.connection_limit = self.has_met_connection_limit();
         self.evidence.noise.stale_connections = self.has_stale_connections();
+    }
+
+    /// The periods of this case in which the servers waited for a processor or a disk.
+    fn waits_of_servers(&self) -> Vec<Delay> {
+        let Some(cluster) = &self.servers else {
+            return Vec::new();
+        };
+
+        let mut delays = Vec::new();
+        for (period, waited) in cluster.server_meter.since(self.state.origin) {
+            let share = waited as f64 / (period.end - period.start).as_nanos() as f64;
+            // A reading may have begun before the case did.
+            let period = self.state.time(period.start)..self.state.time(period.end);
+            let waited = share.min(1.0) * (period.end - period.start) as f64;
+            delays.push(Delay::new(period, waited as i64));
+        }
+        delays
+    }
+
+    /// For how long the workers or the servers were held up in the last `period`.
+    pub(super) fn recent_overload(&self, period: Duration) -> Duration {
+        let mut noise = self.state.meter.noise.clone();
+        noise.delays.extend(self.waits_of_servers());
+
+        let end = self.state.time(now());
+        let lost = noise.lost_in(end - period.as_nanos() as i64..end);
+        Duration::from_nanos(lost.unsigned_abs())
     }
 
     /// Whether a call has failed because the server had no connection left. The other cases'

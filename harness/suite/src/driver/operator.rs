@@ -6,13 +6,15 @@ use fencepost_nemesis::ProcId;
 use fencepost_reports::suite::{LineKind, ProofKind, TraceLine};
 use fencepost_systems::system::Intervention;
 
-use super::core::{Driver, Proved, Stop};
+use super::core::{Driver, Proved, Round, Stop};
 use super::process::now;
 use crate::cases::Actor::A;
 use crate::cases::INTERVENTION;
 
 impl Driver {
     pub(super) async fn intervene(&mut self, intervention: Intervention) -> Result<Proved, Stop> {
+        self.still_holds(A, &self.name.clone()).await?;
+
         // The fault names only the holder. A fault of the servers would excuse its later claims.
         let holder = ProcId::Worker(A.worker() as u32);
         let fault = self.begin_fault(INTERVENTION.into(), FaultKind::Cut, vec![holder]);
@@ -79,6 +81,14 @@ impl Driver {
             .observe(now() + time, |driver| !driver.holds(A))
             .await?;
         if has_noticed {
+            // A holder that is held up reaches its own deadline, whatever the operator has done.
+            let lease = self.lock.lease;
+            if self.recent_overload(lease) > lease / 4 {
+                self.doubt(
+                    Round::LongerLease,
+                    "an overload may have made A give up its lock",
+                )?;
+            }
             return Ok(Proved(ProofKind::Response, "A reported the loss".into()));
         }
         let text = format!("A reported no loss in {:.2} s", time.as_secs_f64());

@@ -106,3 +106,18 @@ fn a_release_that_is_held_for_a_lease_has_the_trigger_of_an_expiry() {
         });
     }
 }
+
+#[test]
+fn a_loss_during_an_overload_does_not_show_that_the_holder_noticed() {
+    for (stall, is_doubted) in [(0, false), (400, true)] {
+        with_driver(Default::default(), async |mut driver| {
+            let actions = [Acquire(A, LOCK), Sleep(millis(500))];
+            driver.run(&actions).await.unwrap();
+            driver.state.meter.add_silence(0..stall * 1_000_000);
+            driver.state.grants[0].is_lost = true;
+
+            let result = driver.run(&[AwaitRenewal]).await;
+            assert_eq!(matches!(result, Err(Stop::Doubt(..))), is_doubted);
+        });
+    }
+}

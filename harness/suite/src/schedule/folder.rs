@@ -14,7 +14,9 @@ use fencepost_reports::suite::{CaseResult, CaseStatus, TRACE_FILE, TraceLine};
 use fencepost_systems::scenario::Scenario;
 use fencepost_testbed::record;
 
-use crate::cases::{Action, Actor, Case, FREED_FACTOR, Lock, NO_SYSTEM, PERMITS, Waiver};
+use crate::cases::{
+    Action, Actor, Case, FREED_FACTOR, Lease, Lock, NO_SYSTEM, PERMITS, REALISTIC_LEASE, Waiver,
+};
 use crate::driver::{Cluster, Driver, Journal};
 use crate::findings::ledger::{Attempt, is_proof, is_safety};
 use crate::findings::{salvage, verdict};
@@ -131,6 +133,10 @@ impl<'a> Folder<'a> {
             .extend(waived.map(|check| ((*check).into(), Expected::Any)));
         if case.mode == Mode::Semaphore {
             s.permits = PERMITS;
+        }
+        // A lock that its holder has given up may stay taken for the rest of that holder's lease.
+        if case.lease() == Lease::Realistic {
+            s.allow.recovery = Span::Fixed((lock.expiry() + REALISTIC_LEASE) * 2);
         }
         if case.actions(lock).contains(&Action::BeginWrite) {
             s.load.workload = Scenario::default().load.workload;

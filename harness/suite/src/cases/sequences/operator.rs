@@ -28,15 +28,26 @@ const RENEWS_ONLY_SESSION: Waiver = Waiver {
     note: "A holder did not notice that an operator had deleted its lock. That is usual on this service, where a client renews only its session, so end the session instead.",
 };
 
+const NEVER_RENEWS: Waiver = Waiver {
+    note: "A holder did not notice that an operator had ended its hold. The lock has no lease, so there is no renewal at which it could.",
+    ..RENEWS_ONLY_SESSION
+};
+
 /// The checks that no client can satisfy if `actions` include an operator's intervention.
 pub(in crate::cases) fn waiver(lock: &Lock, actions: &[Action]) -> Option<Waiver> {
-    let must_notice = (lock.operator).expects_notice_of_deletion(lock.facts.self_renewing);
-    if actions.contains(&Intervene(Intervention::Delete)) && !must_notice {
-        return Some(RENEWS_ONLY_SESSION);
+    if !actions.iter().any(|action| matches!(action, Intervene(_))) {
+        return None;
     }
 
-    let intervenes = actions.iter().any(|action| matches!(action, Intervene(_)));
-    intervenes.then_some(PARTLY_REMOVED)
+    let deletes = actions.contains(&Intervene(Intervention::Delete));
+    let must_notice = (lock.operator).expects_notice_of_deletion(lock.facts.self_renewing);
+    Some(if !lock.facts.lease {
+        NEVER_RENEWS
+    } else if deletes && !must_notice {
+        RENEWS_ONLY_SESSION
+    } else {
+        PARTLY_REMOVED
+    })
 }
 
 pub(super) const ALL: &[Sequence] = &[
