@@ -1,17 +1,13 @@
 //! Collects the noise of a case: the delays of its workers and servers, and connections that were
 //! left broken or refused. Only such a record can excuse a failure that does not recur.
 
-use std::ops::Range;
-use std::time::Instant;
+use std::time::Duration;
 
-use fencepost_history::F;
-use fencepost_workloads::protocol::Answer;
+use fencepost_reports::suite::Delay;
 
 use super::core::Driver;
 use super::meter::Waits;
 use super::process::{names_connection_limit, now};
-use super::state::CallRecord;
-use crate::cases::Actor::{A, B, C};
 
 /// A delay is long enough to affect a case if it exceeds the lease divided by this.
 pub(super) const NOTABLE_DELAYS_PER_LEASE: u32 = 20;
@@ -26,9 +22,10 @@ impl Driver {
 
     /// Adds to the evidence what could excuse a failure, such as delays of workers or servers.
     pub(crate) fn record_noise(&mut self) {
-        for period in self.response_times() {
-            self.state.meter.add_silence(period);
+        for delay in self.waits_of_servers() {
+            self.state.meter.add(delay);
         }
+
         let noise = self.state.meter.noise.clone();
         let longest_ms = noise
             .stalls()
@@ -41,46 +38,31 @@ impl Driver {
         self.evidence.noise.stale_connections = self.has_stale_connections();
     }
 
-    /// The periods during which a request of this case was waiting for a server's response.
-    fn response_times(&self) -> Vec<Range<i64>> {
-        let mut periods = Vec::new();
-        for (actor, process) in [A, B, C].map(|actor| (actor, self.process(actor))) {
-            let Some(process) = process else { continue };
-            for exchange in &process.proxy().capture().exchanges {
-                let request = exchange.request.as_ref();
-                let names_lock = request.is_some_and(|r| r.text.contains(&*self.prefix));
-                let is_of_case = self.state.time(exchange.seen) > 0
-                    && (actor == A || names_lock || !self.lock.shows_name);
-                let times = exchange.forwarded.zip(exchange.responded);
-                if let Some((sent, responded)) = times.filter(|_| is_of_case)
-                    && !self.waits_for_holder(actor.worker(), sent)
-                {
-                    periods.push(self.state.time(sent)..self.state.time(responded));
-                }
-            }
+    /// The periods of this case in which the servers waited for a processor or a disk.
+    fn waits_of_servers(&self) -> Vec<Delay> {
+        let Some(cluster) = &self.servers else {
+            return Vec::new();
+        };
+
+        let mut delays = Vec::new();
+        for (period, waited) in cluster.server_meter.since(self.state.origin) {
+            let share = waited as f64 / (period.end - period.start).as_nanos() as f64;
+            // A reading may have begun before the case did.
+            let period = self.state.time(period.start)..self.state.time(period.end);
+            let waited = share.min(1.0) * (period.end - period.start) as f64;
+            delays.push(Delay::new(period, waited as i64));
         }
-        periods
+        delays
     }
 
-    /// Whether a client of `worker` was waiting for a held lock at `time`. Many servers respond to
-    /// such a client only when its wait ends.
-    fn waits_for_holder(&self, worker: usize, time: Instant) -> bool {
-        self.state.calls.iter().any(|call| {
-            let is_open = call.invoked <= time && call.result.as_ref().is_none_or(|r| time <= r.0);
-            let is_wait = call.actor.worker() == worker && !call.wait.is_zero();
-            is_wait && is_open && self.meets_holder(call)
-        })
-    }
+    /// For how long the workers or the servers were held up in the last `period`.
+    pub(super) fn recent_overload(&self, period: Duration) -> Duration {
+        let mut noise = self.state.meter.noise.clone();
+        noise.delays.extend(self.waits_of_servers());
 
-    /// Whether another client had acquired the lock, and had not released it when `wait` began.
-    fn meets_holder(&self, wait: &CallRecord) -> bool {
-        let mut earlier = self.state.calls.iter().filter(|call| {
-            let has_ended = call.result.as_ref().is_some_and(|r| r.0 <= wait.invoked);
-            call.key == wait.key && call.actor != wait.actor && has_ended
-        });
-        let is_grant = |call: &CallRecord| matches!(call.result, Some((_, Answer::Granted(_))));
-        let last = earlier.rfind(|call| is_grant(call) || call.f == F::Release);
-        last.is_some_and(is_grant)
+        let end = self.state.time(now());
+        let lost = noise.lost_in(end - period.as_nanos() as i64..end);
+        Duration::from_nanos(lost.unsigned_abs())
     }
 
     /// Whether a call has failed because the server had no connection left. The other cases'
