@@ -62,6 +62,7 @@ pub(crate) enum Need {
     Operator(Intervention),
     Maintenance,
     ShortLease,
+    UnequalLeases,
     Reusable,
 }
 
@@ -128,6 +129,8 @@ pub(crate) struct Lock {
     pub synchronised_clocks: bool,
     pub owns_servers: bool,
     pub uses_quorum: bool,
+    /// Whether the service ends leases. Otherwise a rival decides when one has expired.
+    pub service_ends_leases: bool,
     pub operator: Operator,
     /// Whether the service has maintenance tasks, such as a compaction.
     pub has_maintenance: bool,
@@ -298,6 +301,10 @@ impl Lock {
             Need::ShortLease => (
                 self.lease < REALISTIC_LEASE && !self.has_fixed_lease,
                 "the lease is fixed, or realistic already",
+            ),
+            Need::UnequalLeases => (
+                self.service_ends_leases || self.shows_lease,
+                "a rival may apply its own lease to the holder",
             ),
             Need::Reusable => (self.is_reusable, "the worker does not promise `reusable`"),
             Need::StopsBeforeWrite => (

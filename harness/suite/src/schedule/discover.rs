@@ -236,6 +236,7 @@ impl Setting<'_> {
         lock.cannot_wait = promised.cannot_wait;
         lock.is_command = launch::is_command_lock(&self.options.worker);
         lock.has_fixed_lease = self.has_fixed_lease();
+        lock.service_ends_leases = self.cluster.facts.lease && lock.endpoints > 0;
         lock.is_reusable = promised.reusable;
         if let Some(service) = &self.cluster.service {
             lock.operator = service.operator();

@@ -35,7 +35,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "realistic-lease",
         description: "A holds the lock for longer than a lease of 10 s",
-        needs: &[Need::Renewal, Need::ShortLease],
+        needs: &[Need::Renewal, Need::ShortLease, Need::UnequalLeases],
         method: Operation::Renew,
         lease: Lease::Realistic,
         actions: |_| vec![Acquire(A, LOCK), Contest(REALISTIC_LEASE.mul_f64(1.1))],
