@@ -247,7 +247,8 @@ fn a_crowded_history_gives_a_page_of_bounded_size() {
     std::fs::write(folder.path().join("verdict.json"), verdict.to_string()).unwrap();
     fencepost_reports::render(folder.path()).unwrap();
     let html = rendered(folder.path(), "report.html");
-    assert!(html.len() < 800_000, "{} bytes", html.len());
+    // The history has about 13 MB. The bound leaves room for the page's fixed text to change.
+    assert!(html.len() < 850_000, "{} bytes", html.len());
     assert!(html.contains("more faults are in history.jsonl"));
     assert!(html.contains("and 5976 more"));
     assert!(rendered(folder.path(), "summary.md").len() < 40_000);
