@@ -88,6 +88,7 @@ pub(crate) fn processor() -> Processor {
             ("__kernel_gettimeofday", TIMEOFDAY),
         ],
         syscall: &SVC,
+        breakpoint: None,
         alignment: 4,
         kept,
         jump,

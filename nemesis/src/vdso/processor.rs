@@ -19,6 +19,8 @@ pub(crate) struct Processor {
     pub functions: Vec<(&'static str, usize)>,
     /// The instruction that makes a system call.
     pub syscall: &'static [u8],
+    /// A one-byte instruction that raises SIGTRAP, if the architecture has one.
+    pub breakpoint: Option<u8>,
     /// Instructions begin at multiples of this.
     pub alignment: usize,
     /// Given a function's first bytes, returns how many must be kept before the jump.
@@ -46,5 +48,11 @@ impl Processor {
     pub(crate) fn syscall_in(&self, image: &[u8]) -> Option<usize> {
         let mut places = (0..image.len()).step_by(self.alignment);
         places.find(|at| image[*at..].starts_with(self.syscall))
+    }
+
+    /// The offset of a byte in an image that acts as a breakpoint if a function returns to it.
+    pub(crate) fn breakpoint_in(&self, image: &[u8]) -> Option<usize> {
+        let breakpoint = self.breakpoint?;
+        image.iter().position(|byte| *byte == breakpoint)
     }
 }

@@ -29,6 +29,14 @@ struct Answer {
     nanos: [i64; 2],
 }
 
+/// The instructions of a process's vDSO that a reading uses.
+#[derive(Clone, Copy)]
+struct Addresses {
+    gettime: u64,
+    syscall: u64,
+    breakpoint: Option<u64>,
+}
+
 const STEPS: [&str; 6] = ["", "attach", "stop", "map a page", "read a clock", "let go"];
 
 /// Returns the wall clock and the monotonic clock of a process, in nanoseconds.
@@ -49,7 +57,14 @@ pub(crate) fn clocks(pid: i32) -> Result<(i64, i64), Reason> {
             "the vDSO of process {pid} has no clock_gettime"
         )));
     };
-    let answer = in_child(|| trace::read(pid, gettime, syscall, processor.syscall))?;
+    let breakpoint = processor.breakpoint_in(&image.bytes).map(address);
+    let addresses = Addresses {
+        gettime,
+        syscall,
+        breakpoint,
+    };
+
+    let answer = in_child(|| trace::read(pid, addresses, processor.syscall))?;
     match answer.step {
         0 => Ok((answer.nanos[0], answer.nanos[1])),
         step => {
@@ -109,7 +124,7 @@ fn in_child(work: impl FnOnce() -> Answer) -> Result<Answer, Reason> {
 
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 mod trace {
-    pub fn read(_pid: i32, _gettime: u64, _syscall: u64, _instruction: &[u8]) -> super::Answer {
+    pub fn read(_pid: i32, _addresses: super::Addresses, _instruction: &[u8]) -> super::Answer {
         super::Answer {
             step: 1,
             errno: libc::ENOSYS,
@@ -123,7 +138,7 @@ mod trace {
 mod trace {
     use libc::{c_int, c_long, c_void};
 
-    use super::{Answer, MONOTONIC, REALTIME, sigchld};
+    use super::{Addresses, Answer, MONOTONIC, REALTIME, sigchld};
     use crate::vdso::aarch64::SVC;
     use crate::vdso::registers::{Registers, Vectors};
 
@@ -186,7 +201,8 @@ mod trace {
         Err(libc::ETIMEDOUT)
     }
 
-    pub(crate) fn read(pid: c_int, gettime: u64, syscall: u64, instruction: &[u8]) -> Answer {
+    pub(super) fn read(pid: c_int, addresses: Addresses, instruction: &[u8]) -> Answer {
+        let syscall = addresses.syscall;
         let mut answer = Answer::default();
         let fail = |step, errno| Answer {
             step,
@@ -218,7 +234,7 @@ mod trace {
         ) {
             Ok(page) if page < u64::MAX - 4096 => {
                 for (slot, clock) in [REALTIME, MONOTONIC].into_iter().enumerate() {
-                    match traced.clock(gettime, clock, page) {
+                    match traced.clock(addresses, clock, page) {
                         Ok(t) => answer.nanos[slot] = t,
                         Err(e) => answer = fail(4, e),
                     }
@@ -301,12 +317,17 @@ mod trace {
             }
         }
 
-        /// Single-steps from `regs` until `done` accepts the program counter, and returns the
-        /// result register.
-        fn run(&mut self, regs: Registers, done: impl Fn(u64) -> bool) -> Result<u64, c_int> {
+        /// Resumes from `regs` with the ptrace request `resume`, until the thread stops at a
+        /// program counter that `done` accepts. Returns the result register.
+        fn run(
+            &mut self,
+            regs: Registers,
+            resume: u32,
+            done: impl Fn(u64) -> bool,
+        ) -> Result<u64, c_int> {
             regs.put(self.pid)?;
             for _ in 0..MAX_STEPS {
-                ptrace(libc::PTRACE_SINGLESTEP, self.pid, 0, std::ptr::null_mut())?;
+                ptrace(resume, self.pid, 0, std::ptr::null_mut())?;
                 match stopped(self.pid)? {
                     libc::SIGTRAP | 0 => {}
                     other => self.keep(other),
@@ -321,18 +342,31 @@ mod trace {
 
         fn system(&mut self, number: u64, args: [u64; 6]) -> Result<u64, c_int> {
             let at = self.syscall;
-            self.run(self.saved.system_call(at, number, args), |pc| pc != at)
+            let regs = self.saved.system_call(at, number, args);
+            self.run(regs, libc::PTRACE_SINGLESTEP, |pc| pc != at)
         }
 
         /// Calls `clock_gettime(clock, page)` with the rest of the page as stack.
-        fn clock(&mut self, gettime: u64, clock: c_int, page: u64) -> Result<i64, c_int> {
-            let regs = self
-                .saved
-                .call(gettime, [clock as u64, page], page + 4096 - 64);
-            let result = self.run(regs, |pc| pc == 0)? as c_int;
+        ///
+        /// The call returns to a breakpoint, if there is one. Single-stepping can stop the thread
+        /// for many seconds on a busy machine, because each step waits for the scheduler, and the
+        /// function starts again whenever the kernel has updated the time meanwhile.
+        fn clock(&mut self, addresses: Addresses, clock: c_int, page: u64) -> Result<i64, c_int> {
+            let stack = page + 4096 - 64;
+            let args = [clock as u64, page];
+            let regs = self.saved.call(addresses.gettime, args, stack);
+
+            let result = if let Some(breakpoint) = addresses.breakpoint {
+                let return_address = breakpoint as *mut c_void;
+                ptrace(libc::PTRACE_POKEDATA, self.pid, stack - 8, return_address)?;
+                self.run(regs, libc::PTRACE_CONT, |pc| pc == breakpoint + 1)?
+            } else {
+                self.run(regs, libc::PTRACE_SINGLESTEP, |pc| pc == 0)?
+            } as c_int;
             if result != 0 {
                 return Err(-result);
             }
+
             let sec = ptrace(libc::PTRACE_PEEKDATA, self.pid, page, std::ptr::null_mut())?;
             let nsec = ptrace(
                 libc::PTRACE_PEEKDATA,
@@ -452,7 +486,12 @@ mod tests {
         let s = Started::shell("sleep 600; :");
         s.clocks().expect("this test needs ptrace");
         let (pid, instruction) = (s.pid(), code::native().unwrap().syscall);
-        let answer = in_child(|| trace::read(pid, 4096, 4096, instruction)).unwrap();
+        let addresses = Addresses {
+            gettime: 4096,
+            syscall: 4096,
+            breakpoint: None,
+        };
+        let answer = in_child(|| trace::read(pid, addresses, instruction)).unwrap();
         assert_eq!(answer.errno, libc::EAGAIN);
         s.clocks().unwrap();
     }
@@ -479,6 +518,27 @@ mod tests {
         let (errno, [switches, _]) = answer.map(|a| (a.errno, a.nanos)).unwrap();
         assert_eq!(errno, libc::ESRCH);
         assert!(switches < 100, "{switches} context switches");
+    }
+
+    #[cfg(target_arch = "x86_64")]
+    #[test]
+    #[ignore = "needs ptrace"]
+    fn a_reading_stops_the_process_only_a_few_times() {
+        let started = Started::shell("sleep 600; :");
+        started.clocks().expect("this test needs ptrace");
+        let stops = || {
+            let status = std::fs::read_to_string(format!("/proc/{}/status", started.pid()));
+            let status = status.unwrap();
+            let mut lines = status.lines();
+            let count = lines.find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+            count.unwrap().trim().parse::<u64>().unwrap()
+        };
+
+        let before = stops();
+        clocks(started.pid()).unwrap();
+        let added = stops() - before;
+
+        assert!(added < 30, "the process was stopped {added} times");
     }
 
     #[test]

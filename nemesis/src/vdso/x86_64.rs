@@ -136,6 +136,7 @@ pub(crate) fn processor() -> Processor {
             ("__vdso_time", offset(&raw const fencepost_clock_time)),
         ],
         syscall: &[0x0f, 0x05],
+        breakpoint: Some(0xcc),
         alignment: 1,
         kept: |_| 0,
         jump,

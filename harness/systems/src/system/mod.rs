@@ -55,7 +55,7 @@ pub use self::installation::{Requirement, provenance, requirements};
 pub use self::operator::{Intervention, Operator, Protocol};
 #[doc(hidden)]
 pub use self::registry::DEFAULT;
+pub use self::registry::{SYSTEMS, all, open};
 #[doc(hidden)]
 pub use self::registry::{canonical, usual_name};
-pub use self::registry::{SYSTEMS, all, open};
 pub use self::which::{FileError, Which};
