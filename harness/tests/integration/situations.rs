@@ -40,7 +40,7 @@ fn the_manuals_example_is_reached() {
 #[ignore = "needs redis-server"]
 fn a_paused_holder_shows_a_missing_owner_check() {
     require(&["redis-server"]);
-    let line = "--system redis --faults pause --param bug=unchecked-delete --fail-fast";
+    let line = "--system redis --faults pause --param bug=unchecked-delete";
     violation(line, "double-holder.service");
 }
 
@@ -48,7 +48,7 @@ fn a_paused_holder_shows_a_missing_owner_check() {
 #[ignore = "needs redis-server and root"]
 fn a_partition_does_not_excuse_a_holder_without_a_deadline() {
     require(&["redis-server"]);
-    let line = "--system redis --faults partition --param bug=told-losses --fail-fast";
+    let line = "--system redis --faults partition --param bug=told-losses";
     let reason = violation(line, "double-holder.client");
     assert!(reason.contains("worker 2"), "{reason}");
 }
@@ -66,10 +66,7 @@ fn a_watchdog_that_dies_is_found_without_faults() {
 #[ignore = "needs redis-server"]
 fn only_the_users_file_waives_a_restart_that_loses_locks() {
     require(&["redis-server"]);
-    violation(
-        "--system redis --faults kill --fail-fast",
-        "double-holder.service",
-    );
+    violation("--system redis --faults kill", "double-holder.service");
 
     let dir = tempfile::tempdir().unwrap();
     let system = "like = 'redis'\n[promises]\ndurable = false";

@@ -188,7 +188,8 @@ impl Router {
                 Heard::Event { event, after } => {
                     let empty = self.workers.output_empty(worker);
                     let cue = self.load.grant_event(worker, &event);
-                    if let WorkerEvent::Lost { key, .. } = &event {
+                    if let WorkerEvent::Lost { key, owner, .. } = &event {
+                        self.scripted.lost(worker, key, owner);
                         self.audit.vacated(key, self.recording.now());
                     }
                     self.record(events::grant_event(name, &event, after, empty), cue);

@@ -56,6 +56,8 @@ pub(crate) struct Actor {
     pub grant: Option<Hold>,
     /// Whether it has yet to send a release for that grant.
     pub must_release: bool,
+    /// Whether its worker has reported the loss of that grant.
+    pub has_lost: bool,
     /// The request id of its write that has stopped.
     pub stopped_write: Option<u64>,
     ttl_ms: Option<u64>,
@@ -106,6 +108,7 @@ impl Scripted {
                 response: None,
                 grant: None,
                 must_release: false,
+                has_lost: false,
                 stopped_write: None,
                 ttl_ms: None,
                 last_read: None,
@@ -149,6 +152,14 @@ impl Scripted {
             actor.exits += 1;
             (actor.grant, actor.stopped_write) = (None, None);
             (actor.is_idle, actor.must_release) = (false, false);
+        }
+    }
+
+    /// Handles a worker's report that it has lost a grant.
+    pub(crate) fn lost(&mut self, worker: usize, lock: &str, owner: &str) {
+        let is_lost = |grant: &Hold| &*grant.key == lock && &*grant.owner == owner;
+        for actor in self.of_worker(worker) {
+            actor.has_lost |= actor.grant.as_ref().is_some_and(is_lost);
         }
     }
 
@@ -221,7 +232,8 @@ impl Scripted {
                     owner: granted.owner.clone(),
                     fence: granted.fence,
                 });
-                (actor.must_release, actor.last_read) = (true, None);
+                (actor.must_release, actor.has_lost) = (true, false);
+                actor.last_read = None;
             }
             Answer::Value(value) => actor.last_read = value.clone(),
             _ if op == OpName::Write => actor.stopped_write = None,

@@ -257,7 +257,8 @@ impl Running {
 
     fn next(&mut self, shared: &mut Shared, scripted: &mut Scripted, now: i64) -> Option<Effect> {
         while self.end.is_none() {
-            if let Some(request) = self.contend(shared, scripted, now) {
+            let request = self.contend(shared, scripted, now);
+            if let Some(request) = request.or_else(|| self.release_after_loss(scripted)) {
                 return Some(Effect::Request(request));
             }
             let Some(step) = self.situation.steps.get(self.position).cloned() else {
@@ -318,6 +319,22 @@ impl Running {
                 contender.locks.rotate_left(1);
                 Some(Call::Acquire(contender.trying.clone()?, shared.cfg.ttl))
             })
+        })
+    }
+
+    /// The release by a holder that has reported a loss, and that no later step uses. A loss can be
+    /// a precaution, after which a live session keeps the lock until its holder releases it.
+    fn release_after_loss(&self, scripted: &Scripted) -> Option<Request> {
+        let later_steps = &self.situation.steps[self.position..];
+        let is_needed = |name| later_steps.iter().any(|step| step.client() == Some(name));
+
+        self.actors.iter().find_map(|&actor| {
+            let holder = &scripted[actor];
+            if !holder.has_lost || is_needed(holder.name) {
+                return None;
+            }
+            let call = holder.due_release()?;
+            Some(Request { actor, call })
         })
     }
 

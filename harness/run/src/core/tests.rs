@@ -536,3 +536,35 @@ fn a_stuck_lock_is_a_gap_and_is_tried_beyond_its_deadline() {
     let time = |line: &serde_json::Value| line["time"].as_i64().unwrap();
     assert!(time(last_try) - time(event("audit")) > 1_000_000_000);
 }
+
+#[test]
+fn a_scripted_holder_releases_a_lost_lock_without_waiting_for_the_end() {
+    let steps = "[
+        { do = 'acquire', client = '0/0', lock = 'doubted' },
+        { do = 'acquire', client = '0/1', lock = 'second' },
+        { do = 'wait', for = '100ms' },
+        { do = 'acquire', client = '0/1', lock = 'last' },
+    ]";
+    let situation = toml::from_str(&format!("name = 'lose'\nsteps = {steps}")).unwrap();
+    let cfg = Settings {
+        situations: vec![situation],
+        scripted: vec![2],
+        rate: 8.0,
+        ..settings(1)
+    };
+    let lose_first_lock = |_: usize, id: u64, op: &Op| {
+        let lost = r#"{"event":"lost","key":"doubted","owner":"me","reason":"deadline","after":1}"#;
+        let granted = format!(r#"{{"id":{id},"type":"ok","value":{{"owner":"me","fence":1}}}}"#);
+        let is_second = matches!(op, Op::Acquire(acquire) if &*acquire.key == "second");
+        is_second.then(|| format!("{lost}\n{granted}\n"))
+    };
+
+    let ran = run(cfg, vec![], lose_first_lock, |_, _| {});
+
+    let position = |f: &str, key: &str| {
+        let mut lines = ran.lines.iter();
+        let found = lines.position(|line| line["f"] == f && line["key"] == key);
+        found.unwrap()
+    };
+    assert!(position("release", "doubted") < position("acquire", "last"));
+}
