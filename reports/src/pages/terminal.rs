@@ -93,10 +93,18 @@ impl Digest {
 
     /// The headline, the violated checks and the result, with as much explanation as fits 80x24.
     pub fn screen(&self, verdict: &VerdictFile, context: &Context) -> String {
+        // Without a violation, the reason for a failure is already part of the result.
+        let is_repeated = verdict.outcome != Outcome::AsExpected && violated(verdict).is_empty();
+        let mut how = paragraph(if is_repeated { "" } else { &self.headline.how });
         let mut what = paragraph(&self.headline.what);
         if self.leads_with_questions {
             what = [self.questions(), vec![String::new()], what].concat();
+            // The answers can fill the screen, and a failure must still name its lock and time.
+            if verdict.outcome != Outcome::AsExpected {
+                what.append(&mut how);
+            }
         }
+
         let mut checks = checks(verdict);
         checks.extend(warnings(verdict, context));
         let result = result(verdict, context);
@@ -110,10 +118,7 @@ impl Digest {
             left -= rows(&lines) + gap;
             lines
         };
-        // Without a violation, the reason for a failure is already part of the result.
-        let is_repeated = verdict.outcome != Outcome::AsExpected && violated(verdict).is_empty();
-        let how = if is_repeated { "" } else { &self.headline.how };
-        let how = if_it_fits(0, paragraph(how));
+        let how = if_it_fits(0, how);
         let waivers = context.waivers.iter().flat_map(|why| wrap("Note: ", why));
         checks.extend(if_it_fits(0, waivers.collect()));
         let remedy = if_it_fits(1, self.remedy());
@@ -380,6 +385,24 @@ mod tests {
         let text = last_lines(&verdict("harness-failure", "worker:0 died", &[]));
         let expected = "FAIL  The harness failed (exit code 3): worker 0 died";
         assert!(text.ends_with(expected), "{text}");
+    }
+
+    #[test]
+    fn a_failed_run_under_faults_names_its_lock_on_a_full_screen() {
+        let digest = Digest {
+            headline: Lines {
+                what: "It broke. ".repeat(200),
+                how: "At 1 s: lock L was refused.".into(),
+                ..Lines::default()
+            },
+            leads_with_questions: true,
+            ..Digest::default()
+        };
+        let verdict = verdict("violated", "", &[(LOST_UPDATE, "violated", "holds")]);
+
+        let text = digest.screen(&verdict, &Context::default());
+
+        assert!(text.contains("lock L was refused"), "{text}");
     }
 
     #[test]
