@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fencepost_nemesis::schedule::Plan;
+use fencepost_nemesis::{ProcId, Target};
 
 use super::Mode;
 use super::situation::{Client, Step};
@@ -131,6 +132,10 @@ fn validate_step(step: &Step, earlier: &[Step], workers: u32) -> Result<(), Stri
         let mut earlier = earlier.iter();
         earlier.any(|other| matches!(other, Step::Contend { locks, .. } if locks.contains(lock)))
     };
+    let is_missing_worker = |target: &Target| match target {
+        Target::Proc(ProcId::Worker(number)) => *number >= workers,
+        _ => false,
+    };
     let no_rival =
         || Err("waits for a rival, so let a client `contend` for its locks first".into());
     match step {
@@ -138,6 +143,9 @@ fn validate_step(step: &Step, earlier: &[Step], workers: u32) -> Result<(), Stri
         Step::AwaitGrant { lock } if !is_contended(lock) => no_rival(),
         Step::AwaitTries { locks } if !locks.iter().all(is_contended) => no_rival(),
         Step::Inject { target, .. } if target.0.is_empty() => Err("needs a `target`".into()),
+        Step::Inject { target, .. } if target.0.iter().any(is_missing_worker) => Err(format!(
+            "targets a worker that does not exist; its number must be below {workers}"
+        )),
         Step::Inject { fault, params, .. } => {
             let built = fencepost_nemesis::registry::build_fault(fault, params);
             built.map(drop).map_err(|why| format!("is invalid: {why}"))
@@ -163,6 +171,10 @@ mod tests {
             ("{ do = 'try', client = '9/0', lock = 'x' }", "below 3"),
             ("{ do = 'wait', for = '2s..1s' }", "ends before it starts"),
             ("{ do = 'inject', fault = 'x', target = 'all' }", "invalid"),
+            (
+                "{ do = 'inject', fault = 'pause', target = 'worker:9' }",
+                "does not exist",
+            ),
             ("{ do = 'heal', for = '1s' }", "`for`"),
             ("{ do = 'await-grant', lock = 'x' }", "`contend`"),
             (acquire, "in the same round"),
