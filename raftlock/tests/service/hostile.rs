@@ -139,12 +139,16 @@ async fn who_never_reads_a_stream_is_dropped_with_a_reason() {
     let slow = texts.iter().map(|text| never_reads(server.addr, text));
     let slow = futures_util::future::join_all(slow).await;
     let mut most = 0;
-    let dropped = async || {
-        most = server.resident().max(most);
-        let dropped = metric(&server, "raftlock_slow_readers_total ").await;
-        (dropped == slow.len() as u64).then_some(())
-    };
-    eventually("all are dropped", dropped).await;
+    // A debug build needs much time to fill all the buffers, so each reader gets its own limit.
+    for wanted in 1..=slow.len() as u64 {
+        let dropped = async || {
+            most = server.resident().max(most);
+            let dropped = metric(&server, "raftlock_slow_readers_total ").await;
+            assert!(dropped <= slow.len() as u64);
+            (dropped >= wanted).then_some(())
+        };
+        eventually("another reader is dropped", dropped).await;
+    }
     let grown = most.saturating_sub(before);
     assert!(grown < 64 << 10, "{grown} KiB more than before");
     let ends = slow.into_iter().map(async |(mut unread, writing)| {

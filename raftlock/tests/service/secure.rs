@@ -166,13 +166,12 @@ async fn a_namespace_has_its_own_limits() {
         one.result().is_ok(),
         "granted once the dead holder's lock-delay is over"
     );
-    let mut refused = None;
-    for _ in 0..100 {
-        if let Outcome::DefiniteFail(error) = jobs.show("jobs/a").await {
-            refused = Some(error);
-            break;
-        }
-    }
+    // On a busy machine, requests that take turns could stay below the rate.
+    let burst = futures_util::future::join_all((0..100).map(|_| jobs.show("jobs/a"))).await;
+    let refused = burst.into_iter().find_map(|outcome| match outcome {
+        Outcome::DefiniteFail(error) => Some(error),
+        _ => None,
+    });
     let refused = refused.unwrap();
     assert_eq!(refused.code, "rate_limited");
     assert!(refused.retry_after_ms.unwrap() <= 50);
