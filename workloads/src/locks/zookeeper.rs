@@ -256,7 +256,7 @@ impl ZooKeeper {
                     Ok(event) => break event.map_err(|e| CallError::unknown(e.to_string()))?,
                     Err(_) if until <= keepalive => return Ok(false),
                     // This keeps the lease fresh for the grant. A lost session ends the watch.
-                    Err(_) => drop(session.sync().await),
+                    Err(_) => drop(session.touch().await),
                 }
             };
             if has_ended(event.session_state) {

@@ -8,8 +8,8 @@
 //! timeout from an older request.
 //!
 //! This module therefore counts the timeout from a request only after a second request has
-//! confirmed it. The second request must be sent more than a ping interval later, and must go
-//! through the leader, as a write or a `sync` does.
+//! confirmed it. The second request must be sent more than a ping interval later, and must be a
+//! write. A `sync` is not enough, because an isolated leader answers it without a quorum.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -22,6 +22,8 @@ use super::client::{CallError, Signals};
 
 /// The ping interval at ZooKeeper's default `tickTime` of 2 s.
 const DEFAULT_PING: Duration = Duration::from_secs(1);
+/// A version check with this number passes for every version of a node.
+const ANY_VERSION: i32 = -1;
 
 /// A session and the grants that end with it.
 pub(super) struct Session {
@@ -89,7 +91,7 @@ impl Session {
         self.contact.lock().confirmed
     }
 
-    /// Runs a request that goes through the leader: a write or a `sync`.
+    /// Runs a write, which only a leader with a quorum can confirm.
     pub(super) async fn via_leader<T, F>(&self, request: impl FnOnce() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -101,19 +103,25 @@ impl Session {
         Ok(value)
     }
 
-    pub(super) async fn sync(&self) -> Result<(), CallError> {
-        let synced = self.via_leader(|| self.client.sync("/")).await;
-        synced.map_err(|e| classify(&e))
+    /// Commits a transaction that changes nothing.
+    pub(super) async fn touch(&self) -> Result<(), CallError> {
+        let commit = || async {
+            let mut transaction = self.client.new_multi_writer();
+            transaction.add_check_version("/", ANY_VERSION)?;
+            transaction.commit().await.map_err(Error::from)
+        };
+        let committed = self.via_leader(commit).await;
+        committed.map(drop).map_err(|e| classify(&e))
     }
 
     /// Extends the session so that its timeout provably counts from this call or later.
     pub(super) async fn extend(&self) -> Result<(), CallError> {
         let sent = Instant::now();
-        self.sync().await?;
+        self.touch().await?;
         let delay = self.contact.lock().report_delay;
         if !delay.is_zero() {
             sleep_until((Instant::now() + delay).into()).await;
-            self.sync().await?;
+            self.touch().await?;
         }
         let mut contact = self.contact.lock();
         contact.confirmed = contact.confirmed.max(sent);
