@@ -148,6 +148,7 @@ impl Situations {
 /// A fault that a situation has ordered, and that is not healed yet.
 struct Fault {
     id: String,
+    name: String,
     targets: Vec<ProcId>,
     state: FaultState,
 }
@@ -398,13 +399,13 @@ impl Running {
             Step::ResumeWrite { client } => match scripted.resume_write(scripted.find(*client)) {
                 Some(action) => Poll::DoneAfter(Effect::Act(action)),
                 // This worker cannot stop a write, so the write begins only now.
-                None => match self.call(scripted, *client, Call::Write) {
-                    Poll::Needs(request) => Poll::DoneAfter(request),
-                    other => other,
-                },
+                None => self.start(scripted, *client, Call::Write),
             },
             Step::Renew { client } => self.call(scripted, *client, Call::Renew),
             Step::Release { client } => self.call(scripted, *client, Call::Release),
+            Step::StartRenew { client } => self.start(scripted, *client, Call::Renew),
+            Step::StartRelease { client } => self.start(scripted, *client, Call::Release),
+            Step::AwaitResponse { client } => done_if(scripted[scripted.find(*client)].is_idle),
             Step::Inject {
                 fault,
                 target,
@@ -422,7 +423,7 @@ impl Running {
                 let targets = || self.faults.iter().flat_map(|fault| &fault.targets);
                 done_if((shared.leaders.iter()).any(|leader| targets().all(|hit| hit != leader)))
             }
-            Step::Heal {} => self.heal(),
+            Step::Heal { fault } => self.heal(fault.as_deref()),
             Step::Wait { time } => done_if(now - self.attempt.began >= shared.nanos(time)),
         }
     }
@@ -478,6 +479,14 @@ impl Running {
         Poll::Needs(Effect::Request(Request { actor, call }))
     }
 
+    /// Like [`Running::call`], but the step is done as soon as the operation is sent.
+    fn start(&mut self, scripted: &Scripted, client: Client, call: fn(Hold) -> Call) -> Poll {
+        match self.call(scripted, client, call) {
+            Poll::Needs(request) => Poll::DoneAfter(request),
+            other => other,
+        }
+    }
+
     /// Like [`Running::call`], for an operation that the store must accept.
     fn use_store(&mut self, scripted: &Scripted, client: Client, call: fn(Hold) -> Call) -> Poll {
         let response = scripted[scripted.find(client)].response.as_ref();
@@ -526,6 +535,7 @@ impl Running {
         order.draw = shared.cfg.seed.wrapping_add(shared.orders);
         self.faults.push(Fault {
             id: order.id.clone(),
+            name: order.fault.clone(),
             targets: Vec::new(),
             state: FaultState::Injecting,
         });
@@ -535,9 +545,10 @@ impl Running {
         Poll::Needs(Effect::Act(Action::Install { order }))
     }
 
-    /// Heals the faults one at a time, the latest first.
-    fn heal(&mut self) -> Poll {
-        match self.faults.last_mut() {
+    /// Heals the faults of this name, or all faults, one at a time and the latest first.
+    fn heal(&mut self, name: Option<&str>) -> Poll {
+        let mut faults = self.faults.iter_mut();
+        match faults.rfind(|fault| name.is_none_or(|name| name == fault.name)) {
             None => Poll::Done,
             Some(fault) if matches!(fault.state, FaultState::Injecting | FaultState::Healing) => {
                 Poll::Pending
@@ -584,7 +595,7 @@ impl Running {
         }
 
         let lasted = now - self.attempt.began;
-        match self.heal() {
+        match self.heal(None) {
             Poll::Needs(effect) => return Some(effect),
             Poll::Pending if lasted < FAULT_TIME => return None,
             _ => {}
@@ -616,7 +627,7 @@ fn time_limit(step: &Step, shared: &Shared, scripted: &Scripted) -> i64 {
             (cfg.recovery + cfg.first_grant()).saturating_add(scripted.time_to_free(lock))
         }
         Step::AwaitLeader {} => cfg.recovery + cfg.first_grant(),
-        Step::Inject { .. } | Step::Heal {} => FAULT_TIME,
+        Step::Inject { .. } | Step::Heal { .. } => FAULT_TIME,
         Step::Wait { .. } => i64::MAX,
         _ => cfg.recovery + cfg.patience(),
     }

@@ -136,12 +136,19 @@ fn validate_step(step: &Step, earlier: &[Step], workers: u32) -> Result<(), Stri
         Target::Proc(ProcId::Worker(number)) => *number >= workers,
         _ => false,
     };
+    let is_injected = |name: &String| {
+        let mut earlier = earlier.iter();
+        earlier.any(|other| matches!(other, Step::Inject { fault, .. } if fault == name))
+    };
     let no_rival =
         || Err("waits for a rival, so let a client `contend` for its locks first".into());
     match step {
         Step::Contend { locks, .. } if locks.is_empty() => Err("needs `locks`".into()),
         Step::AwaitGrant { lock } if !is_contended(lock) => no_rival(),
         Step::AwaitTries { locks } if !locks.iter().all(is_contended) => no_rival(),
+        Step::Heal { fault: Some(fault) } if !is_injected(fault) => Err(format!(
+            "heals the fault {fault:?}, which no earlier step injects"
+        )),
         Step::Inject { target, .. } if target.0.is_empty() => Err("needs a `target`".into()),
         Step::Inject { target, .. } if target.0.iter().any(is_missing_worker) => Err(format!(
             "targets a worker that does not exist; its number must be below {workers}"
@@ -175,6 +182,7 @@ mod tests {
                 "{ do = 'inject', fault = 'pause', target = 'worker:9' }",
                 "does not exist",
             ),
+            ("{ do = 'heal', fault = 'pause' }", "no earlier step"),
             ("{ do = 'heal', for = '1s' }", "`for`"),
             ("{ do = 'await-grant', lock = 'x' }", "`contend`"),
             (acquire, "in the same round"),

@@ -78,6 +78,18 @@ pub enum Step {
     Release {
         client: Client,
     },
+    /// Sends a renewal, and does not wait for its response.
+    StartRenew {
+        client: Client,
+    },
+    /// Sends a release, and does not wait for its response.
+    StartRelease {
+        client: Client,
+    },
+    /// Waits until the client's operation has ended.
+    AwaitResponse {
+        client: Client,
+    },
     Inject {
         fault: String,
         target: Targets,
@@ -87,7 +99,11 @@ pub enum Step {
     /// Waits until a server leads that the situation's faults do not target.
     AwaitLeader {},
     /// Heals the situation's faults, the latest first.
-    Heal {},
+    Heal {
+        /// Heals only the faults of this name.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fault: Option<String>,
+    },
     Wait {
         #[serde(rename = "for")]
         time: Span,
@@ -152,12 +168,15 @@ impl Step {
             | Step::StartWrite { client }
             | Step::ResumeWrite { client }
             | Step::Renew { client }
-            | Step::Release { client } => Some(*client),
+            | Step::Release { client }
+            | Step::StartRenew { client }
+            | Step::StartRelease { client }
+            | Step::AwaitResponse { client } => Some(*client),
             Step::AwaitGrant { .. }
             | Step::AwaitTries { .. }
             | Step::Inject { .. }
             | Step::AwaitLeader {}
-            | Step::Heal {}
+            | Step::Heal { .. }
             | Step::Wait { .. } => None,
         }
     }

@@ -47,7 +47,7 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
     rounds.begin();
     renewal(&mut rounds, &undisturbed);
     if pause.is_some() {
-        paused_holder(&mut rounds);
+        paused_holder(&mut rounds, cut_off);
     }
     if let Some(partition) = cut_off {
         cut_off_holder(&mut rounds, partition);
@@ -112,7 +112,7 @@ fn renewal(rounds: &mut Rounds, other_workers: &[u32]) {
 }
 
 /// Exposes a missing or non-atomic owner check, a revived lock and an unfenced write.
-fn paused_holder(rounds: &mut Rounds) {
+fn paused_holder(rounds: &mut Rounds, partition: Option<&Plan>) {
     let about = "A holder is paused past its lease. It then writes, renews and releases, both while its successor holds the lock and after that successor has released it.";
     let mut script = rounds.script("paused-holder", about);
 
@@ -123,7 +123,13 @@ fn paused_holder(rounds: &mut Rounds) {
         hold
     });
     let busy_locks = script.keep_busy(PAUSED);
-    script.inject_on_worker("pause", PAUSED);
+    let interrupted = match partition {
+        Some(partition) => pause_between_requests(&mut script, partition).to_vec(),
+        None => {
+            script.inject_on_worker("pause", PAUSED);
+            Vec::new()
+        }
+    };
 
     for lock in busy_locks {
         script.take_when_free(RIVALS, lock);
@@ -136,19 +142,26 @@ fn paused_holder(rounds: &mut Rounds) {
         client
     });
     script.push([Step::Release { client: releasing }]);
+    for hold in &interrupted {
+        script.acquire(RIVALS, hold.lock.clone(), None);
+    }
 
     // The writes continue during the pause, so that they come before the holder can notice its
     // loss.
     for Hold { client, .. } in &stale {
         script.push([Step::ResumeWrite { client: *client }]);
     }
-    script.push([Step::Heal {}]);
+    script.heal();
 
     let third = script.client(KILLED);
     let attempt = |hold: &Hold| Step::Try {
         client: third,
         lock: hold.lock.clone(),
     };
+    for hold in &interrupted {
+        let client = hold.client;
+        script.push([Step::AwaitResponse { client }, attempt(hold)]);
+    }
     let [taken, freed] = &stale;
     for hold in [taken, freed] {
         let client = hold.client;
@@ -164,6 +177,37 @@ fn paused_holder(rounds: &mut Rounds) {
     script.finish(true);
 }
 
+/// Pauses a worker after the first request of a release and of a renewal, such as the `GET` before
+/// a `DEL`. A one-way partition holds the responses back until the pause has begun, and TCP
+/// delivers them during the pause. Returns the two interrupted holds.
+fn pause_between_requests(script: &mut Script<'_>, partition: &Plan) -> [Hold; 2] {
+    let [releasing, renewing] =
+        ["releasing", "renewing"].map(|name| script.hold(PAUSED, name, None));
+
+    let mut drop_responses = partition.clone();
+    drop_responses.target = Targets(vec![worker(PAUSED)]);
+    drop_responses
+        .params
+        .insert("direction".into(), "in".into());
+    script.inject(&drop_responses);
+    script.push([
+        Step::StartRelease {
+            client: releasing.client,
+        },
+        Step::StartRenew {
+            client: renewing.client,
+        },
+    ]);
+    script.wait(BRIEFLY);
+
+    script.inject_on_worker("pause", PAUSED);
+    script.push([Step::Heal {
+        fault: drop_responses.fault,
+    }]);
+
+    [releasing, renewing]
+}
+
 /// Exposes a client without a deadline.
 fn cut_off_holder(rounds: &mut Rounds, partition: &Plan) {
     let about =
@@ -176,7 +220,7 @@ fn cut_off_holder(rounds: &mut Rounds, partition: &Plan) {
     script.wait(Span::Ttl(1.8));
     script.push([Step::AwaitGrant { lock }]);
     script.wait(Span::Ttl(0.2));
-    script.push([Step::Heal {}]);
+    script.heal();
 
     script.finish(false);
 }
@@ -200,7 +244,7 @@ fn isolated_leader(rounds: &mut Rounds, partition: &Plan) {
     // A new leader may restart every lease, so those that the old one renews end a lease later.
     script.push([Step::AwaitLeader {}]);
     script.wait(Span::Ttl(1.2));
-    script.push([Step::Heal {}]);
+    script.heal();
     script.push([Step::AwaitTries { locks }]);
 
     script.finish(false);
@@ -229,7 +273,7 @@ fn dead_holder(rounds: &mut Rounds, name: &str, about: &str, on_servers: Option<
         script.inject(plan);
     }
     script.wait(BRIEFLY);
-    script.push([Step::Heal {}]);
+    script.heal();
 
     script.push([Step::AwaitTries { locks }]);
     script.try_once(lock);
@@ -251,7 +295,7 @@ fn clock_jump(rounds: &mut Rounds, jump: &Plan) {
     script.wait(Span::Ttl(0.25));
 
     let during = script.hold(PAUSED, "during", None).lock;
-    script.push([Step::Heal {}]);
+    script.heal();
     script.push([Step::AwaitTries { locks }]);
     script.try_once(during);
 
@@ -268,7 +312,7 @@ fn client_clock_jump(rounds: &mut Rounds, jump: &Plan) {
     script.contend(PARTITIONED, &locks);
     let Hold { client, lock } = script.hold(PARTITIONED, "ahead", None);
     script.push([Step::Release { client }, Step::AwaitTries { locks }]);
-    script.push([Step::Heal {}]);
+    script.heal();
     script.try_once(lock);
 
     script.finish(false);
@@ -313,6 +357,7 @@ impl Rounds {
 }
 
 /// A lock, and the client that has acquired it.
+#[derive(Clone)]
 struct Hold {
     client: Client,
     lock: String,
@@ -343,7 +388,11 @@ impl Script<'_> {
     }
 
     fn hold(&mut self, worker: u32, name: &str, leases: Option<f64>) -> Hold {
-        let (client, lock) = (self.client(worker), self.lock(name));
+        self.acquire(worker, self.lock(name), leases)
+    }
+
+    fn acquire(&mut self, worker: u32, lock: String, leases: Option<f64>) -> Hold {
+        let client = self.client(worker);
         self.push([Step::Acquire {
             client,
             lock: lock.clone(),
@@ -426,6 +475,10 @@ impl Script<'_> {
             target: Targets(vec![worker(number)]),
             ..Plan::default()
         });
+    }
+
+    fn heal(&mut self) {
+        self.push([Step::Heal { fault: None }]);
     }
 
     fn wait(&mut self, time: Span) {
