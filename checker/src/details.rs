@@ -41,6 +41,49 @@ pub struct Details {
     /// Whether every violation is excused. Otherwise the one that is shown has no excuse.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub all_excused: bool,
+    /// What the run should have tested, and did not. Only the check `coverage` sets this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub untested: Vec<Untested>,
+    /// The check's violations that have no excuse, on their way from the check to the judge.
+    #[serde(skip)]
+    pub(crate) occurrences: Vec<Example>,
+}
+
+/// One violation, which stands for `count` similar ones.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Example {
+    pub reason: String,
+    pub evidence: Vec<u64>,
+    pub story: Vec<Step>,
+    pub details: Details,
+    pub count: u64,
+}
+
+/// One step in the trace of a violation, with the event that it describes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Step {
+    pub index: u64,
+    /// Nanoseconds since the run began.
+    pub time: i64,
+    pub text: String,
+}
+
+/// A part of a run that did not take place.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Untested {
+    /// `fault/NAME`, `faults`, `situation/NAME`, `audit` or `grants`.
+    pub name: String,
+    pub reason: String,
+}
+
+impl Untested {
+    pub(crate) fn new(name: impl Into<String>, reason: impl Into<String>) -> Untested {
+        Untested {
+            name: name.into(),
+            reason: reason.into(),
+        }
+    }
 }
 
 /// The violations of one check that one fault excuses.

@@ -6,7 +6,9 @@ pub use fencepost_history::Expected;
 use fencepost_history::{salvage, words};
 use serde::{Deserialize, Serialize};
 
-pub use crate::details::{Culprit, Details, Excused, FaultRecord, GrantRecord, Role, Symptom};
+pub use crate::details::{
+    Culprit, Details, Excused, FaultRecord, GrantRecord, Role, Step, Symptom, Untested,
+};
 use crate::exit;
 pub use crate::fold::Excuse;
 pub use crate::leadership::{Interval, Leadership, Periods, Term, TimeBounds};
@@ -22,15 +24,6 @@ words! {
         Violated = "violated",
         Unknown = "unknown",
     }
-}
-
-/// One step in the trace of a violation, with the event that it describes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Step {
-    pub index: u64,
-    /// Nanoseconds since the run began.
-    pub time: i64,
-    pub text: String,
 }
 
 /// The result of one check, as stored in `verdict.json`.

@@ -9,7 +9,6 @@
 #![warn(unreachable_pub)]
 
 mod draw;
-mod error;
 mod explain;
 mod pages;
 mod read;
@@ -17,7 +16,8 @@ pub mod words;
 
 use std::path::Path;
 
-pub use self::error::ReportError;
+pub use fencepost_findings::ReportError;
+
 pub use self::explain::headline::Lines;
 #[doc(hidden)]
 pub use self::explain::suite::server_logs::is_frame;

@@ -1,9 +1,13 @@
 //! Formats durations, counts, lists and outcomes for the text of reports, such as `2.35 s`,
 //! `12,345` and `a, b and c`.
 
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
 use fencepost_checker::checks::plural;
 pub use fencepost_checker::checks::seconds;
 use fencepost_checker::verdict::Outcome;
+use regex_lite::Regex;
 
 /// Formats a duration in a suitable unit: `40 ms`, `2.35 s`.
 pub fn span(ns: i64) -> String {
@@ -65,17 +69,35 @@ pub fn clip(text: &str, most: usize) -> String {
 
 /// A lock name in quotes, shortened if it is long.
 pub(crate) fn quoted(name: &str) -> String {
-    format!("\"{}\"", clip(name, 40))
+    format!("\"{}\"", clip(&without_padding(name), 40))
 }
 
-/// Formats a fault's targets for a sentence: `worker 0, node 2`.
+/// Removes the zeros with which a run pads the names of some of its locks, so that `L000000007`
+/// reads `L7`.
+pub(crate) fn without_padding(text: &str) -> Cow<'_, str> {
+    static PADDED: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"\bL0{8,}([1-9][0-9]*)\b").expect("invariant: the pattern is valid")
+    });
+    PADDED.replace_all(text, "L$1")
+}
+
+/// `once` or `3 times`.
+pub(crate) fn times(n: u64) -> String {
+    match n {
+        0 | 1 => "once".into(),
+        _ => format!("{} times", count(n)),
+    }
+}
+
+/// Formats a fault's targets for a sentence: `worker 0, server 2`.
 pub fn targets(names: &[String]) -> String {
     plainly(&names.join(", "))
 }
 
-/// Replaces `worker:0` with `worker 0`, and likewise for nodes.
+/// Replaces `worker:0` with `worker 0`, and `node:0` with `server 0`.
 pub(crate) fn plainly(text: &str) -> String {
-    text.replace("worker:", "worker ").replace("node:", "node ")
+    text.replace("worker:", "worker ")
+        .replace("node:", "server ")
 }
 
 /// A count with its noun: `1 check`, `2 checks`.

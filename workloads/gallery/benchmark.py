@@ -101,14 +101,20 @@ class Bench:
         return 1e6 / float(report["figures"]["requests_per_second"])
 
     def faults(self) -> float:
-        """Seconds to check a run in which raftlock must hold 2,000 cycles per second between the faults."""
+        """Seconds for the verdict and the page of a run in which raftlock must hold 2,000 cycles per second."""
         folder = self.new_folder("faults")
         load = ["--faults", "partition,pause,clock,failover", "--rate", "2000", "--seed", "1"]
         timed = self.run(["run", "--system", "raftlock", *load, "--out", str(folder / "run")], folder, (PASSED,))
         self.peak_bytes = max(self.peak_bytes, timed.peak_bytes)
         if "Held:" not in (folder / "output").read_text():
             raise WrongVerdict(f"{self.build.name} did not hold the rate, see {folder / 'output'}")
-        return self.run(["check", str(folder / "run")], self.new_folder("check"), (PASSED,)).seconds
+        checked = self.run(["check", str(folder / "run")], self.new_folder("check"), (PASSED,))
+        return checked.seconds + self.run(["report", str(folder / "run")], self.new_folder("page"), (PASSED,)).seconds
+
+    def run_under_faults(self, duration: str) -> float:
+        folder = self.new_folder("run")
+        load = ["--faults", "partition,pause,clock,failover", "--duration", duration, "--seed", "1"]
+        return self.run(["run", "--system", "raftlock", *load, "--out", str(folder / "run")], folder, (PASSED,)).seconds
 
     def check(self) -> float:
         history = self.work / "history.jsonl.gz"
@@ -137,6 +143,8 @@ WORKLOADS: dict[str, Callable[[Bench], float]] = {
     "crash-points": Bench.search,
     "overhead": Bench.overhead,
     "faults": Bench.faults,
+    "run-60s": lambda bench: bench.run_under_faults("60s"),
+    "run-20s": lambda bench: bench.run_under_faults("20s"),
     "check": Bench.check,
 }
 

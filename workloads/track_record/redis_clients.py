@@ -80,6 +80,11 @@ class UncheckedDelete(Correct):
         self.redis.delete(held.key)
 
 
+class GetThenDelete(Correct):
+    def release(self, held: Held) -> bool:
+        return self.redis.get(held.key) == held.owner and bool(self.redis.delete(held.key))
+
+
 class WatchWithoutMulti(Correct):
     def release(self, held: Held) -> bool:
         with self.redis.pipeline() as pipeline:
@@ -282,6 +287,7 @@ CLIENTS: dict[str, type[Lock]] = {
     "error-as-grant": ErrorAsGrant,
     "lease-from-response": LeaseFromResponse,
     "unchecked-delete": UncheckedDelete,
+    "get-then-delete": GetThenDelete,
     "watch-without-multi": WatchWithoutMulti,
     "unchecked-renew": UncheckedRenew,
     "reviving-renew": RevivingRenew,

@@ -12,7 +12,7 @@ use super::finding::{plural, result};
 use super::safety::double_holder::turnover;
 use super::{Answers, Check, Cx, Entry};
 use crate::fold::{Faults, Fold, KeyId, What};
-use crate::verdict::Verdict;
+use crate::verdict::{Untested, Verdict};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "coverage",
@@ -30,7 +30,7 @@ struct Coverage {
     since: u64,
     /// The situations that have their evidence, and a description of each that has not.
     reached: u64,
-    gaps: Vec<String>,
+    gaps: Vec<Untested>,
     /// The locks that the audit has yet to see granted.
     unaudited: BTreeSet<KeyId>,
 }
@@ -41,8 +41,9 @@ impl Coverage {
             Milestone::SituationEnded { name, end } => match end {
                 SituationEnd::Reached => self.reached += 1,
                 SituationEnd::Gap(why) => {
+                    let reason = format!("situation {name} was not reached: {why}");
                     self.gaps
-                        .push(format!("situation {name} was not reached: {why}"));
+                        .push(Untested::new(format!("situation/{name}"), reason));
                 }
                 _ => {}
             },
@@ -52,17 +53,30 @@ impl Coverage {
     }
 
     /// What the situations and the audit have left without evidence.
-    fn gap(&self, fold: &Fold) -> Option<String> {
+    fn gaps(&self, fold: &Fold) -> Vec<Untested> {
         let mut gaps = self.gaps.clone();
         if let Some(key) = self.unaudited.first() {
-            gaps.push(format!(
+            let reason = format!(
                 "the audit did not get {} after the last heal, such as {:?}",
                 plural(self.unaudited.len() as u64, "lock"),
                 fold.key_name(*key)
-            ));
+            );
+            gaps.push(Untested::new("audit", reason));
         }
-        (!gaps.is_empty()).then(|| gaps.join("; "))
+        gaps
     }
+}
+
+/// One entry for each name of a fault that did not take effect. `reason` describes the first.
+fn unapplied(faults: &Faults, reason: &str) -> Vec<Untested> {
+    let unsure = faults.all.iter().filter(|fault| fault.sure.is_none());
+    let names: BTreeSet<&str> = unsure.map(|fault| &*fault.fault).collect();
+    if names.is_empty() {
+        return vec![Untested::new("faults", reason)];
+    }
+
+    let untested = |name| Untested::new(format!("fault/{name}"), reason);
+    names.into_iter().map(untested).collect()
 }
 
 /// The number of faults that took effect, and a description of the first that did not.
@@ -91,17 +105,19 @@ pub fn applied(faults: &Faults, planned: u64) -> (u64, Option<String>) {
     (sure, missed)
 }
 
-/// Describes the first of the `required` faults that never took effect.
-pub(crate) fn never_applied(faults: &Faults, required: &[String]) -> Option<String> {
-    required.iter().find_map(|name| {
+/// The `required` faults that never took effect.
+pub(crate) fn never_applied(faults: &Faults, required: &[String]) -> Vec<Untested> {
+    let untested = required.iter().filter_map(|name| {
         let tries = || faults.all.iter().filter(|fault| *fault.fault == **name);
         if tries().any(|fault| fault.sure.is_some()) {
             return None;
         }
         let why = tries().find_map(|fault| fault.reason.as_deref());
         let why = why.unwrap_or("the load ended before its turn; use a longer duration");
-        Some(format!("no {name} fault took effect: {why}"))
-    })
+        let reason = format!("no {name} fault took effect: {why}");
+        Some(Untested::new(format!("fault/{name}"), reason))
+    });
+    untested.collect()
 }
 
 impl Check for Coverage {
@@ -130,22 +146,26 @@ impl Check for Coverage {
             counts += &format!(", {} reached", plural(self.reached, "situation"));
         }
 
-        let few = self.grants < run.allow.min_grants;
-        let (verdict, reason) = match missed.or_else(|| self.gap(fold)) {
-            Some(missed) => (Verdict::Unknown, format!("{missed}; {counts}")),
-            None if self.faulted && self.since == 0 => (
-                Verdict::Unknown,
-                format!("no grant since the first fault: {counts}"),
-            ),
-            None if few => {
-                let wanted = run.allow.min_grants;
-                (
-                    Verdict::Unknown,
-                    format!("too few grants, {wanted} required: {counts}"),
-                )
-            }
-            None => (Verdict::Holds, counts),
+        let gaps = self.gaps(fold);
+        let too_few = if self.faulted && self.since == 0 {
+            Some(format!("no grant since the first fault: {counts}"))
+        } else {
+            let wanted = run.allow.min_grants;
+            (self.grants < wanted).then(|| format!("too few grants, {wanted} required: {counts}"))
         };
-        result(verdict, reason, self.grants).into()
+        let reasons = Vec::from_iter(gaps.iter().map(|gap| &*gap.reason)).join("; ");
+        let (verdict, reason) = match (&missed, &too_few) {
+            (Some(missed), _) => (Verdict::Unknown, format!("{missed}; {counts}")),
+            _ if !gaps.is_empty() => (Verdict::Unknown, format!("{reasons}; {counts}")),
+            (_, Some(too_few)) => (Verdict::Unknown, too_few.clone()),
+            _ => (Verdict::Holds, counts),
+        };
+
+        let mut result = result(verdict, reason, self.grants);
+        let untested = &mut result.details.untested;
+        untested.extend(missed.iter().flat_map(|why| unapplied(&fold.faults, why)));
+        untested.extend(gaps);
+        untested.extend(too_few.map(|why| Untested::new("grants", why)));
+        result.into()
     }
 }

@@ -2,6 +2,8 @@
 //! prove it, and a step-by-step trace for the reader. This module also collects the findings of a
 //! check and turns them into its result in `verdict.json`.
 
+use super::occurrences::Occurrences;
+use crate::details::Example;
 use crate::fold::{Candidate, Faults, Fold, Grant, Scope, Stamp};
 use crate::verdict::{
     CheckResult, Culprit, Details, Excused, Expected, FaultRecord, Step, Verdict,
@@ -207,6 +209,7 @@ pub fn plural(n: u64, thing: &str) -> String {
 pub struct Findings {
     pub count: u64,
     best: Option<Finding>,
+    occurrences: Occurrences,
     /// Findings that a fault may excuse. They are not in `count` until they are settled.
     excusable: Vec<(Vec<Candidate>, Findings)>,
     excused: Vec<Excused>,
@@ -221,7 +224,16 @@ fn keep_smaller(best: &mut Option<Finding>, other: Option<Finding>) {
 impl Findings {
     pub fn add(&mut self, f: Finding) {
         self.count += 1;
-        keep_smaller(&mut self.best, Some(f.sorted()));
+
+        let f = f.sorted();
+        self.occurrences.add(Example {
+            reason: f.reason.clone(),
+            evidence: f.evidence.clone(),
+            story: f.story.clone(),
+            details: f.details.clone(),
+            count: 1,
+        });
+        keep_smaller(&mut self.best, Some(f));
     }
 
     /// Adds a finding that one of `candidates` may excuse. Call [`Findings::settle`] at the end.
@@ -240,10 +252,12 @@ impl Findings {
     /// Separates the excused findings from the others, after the last event.
     #[must_use]
     pub(crate) fn settle(mut self, fold: &Fold) -> Findings {
-        for (candidates, Findings { count, best, .. }) in std::mem::take(&mut self.excusable) {
+        for (candidates, group) in std::mem::take(&mut self.excusable) {
+            let (count, best) = (group.count, group.best);
             self.count += count;
             let Some(Candidate { excuse, fault }) = fold.confirmed(&candidates) else {
                 keep_smaller(&mut self.best, best);
+                self.occurrences.append(group.occurrences);
                 continue;
             };
             keep_smaller(&mut self.best_excused, best);
@@ -297,6 +311,7 @@ impl Findings {
             details: Details {
                 excused: self.excused,
                 all_excused,
+                occurrences: self.occurrences.into_examples(),
                 ..best.details
             },
             count: self.count,

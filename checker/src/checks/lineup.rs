@@ -115,7 +115,11 @@ impl Lineup {
 
     /// The results of all checks.
     pub fn finish(self) -> Results {
-        self.into_parts().0
+        let (mut results, _) = self.into_parts();
+        for result in results.values_mut() {
+            result.details.occurrences.clear();
+        }
+        results
     }
 
     /// The results, and the state after the last event.

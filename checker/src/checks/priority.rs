@@ -36,6 +36,12 @@ const TOLD_FIRST: &[&str] = &[
     LOST_EARLY,
 ];
 
+/// The position of a check in the order of causes and their damage, whatever is expected of it.
+pub fn rank(name: &str) -> usize {
+    let position = TOLD_FIRST.iter().position(|listed| *listed == name);
+    position.unwrap_or(TOLD_FIRST.len())
+}
+
 /// The violated checks, in the order in which the terminal, the summary, the report and the outcome
 /// all present them. Unexpected violations come first, then expected ones, then tolerated ones.
 /// Within each group, those with a trace come first. A safety violation precedes `available` even
@@ -47,10 +53,6 @@ pub fn told<'a>(
         Expected::Holds | Expected::NotViolated => 0,
         Expected::Violated => 1,
         Expected::Any => 2,
-    };
-    let rank = |name: &str| {
-        let at = TOLD_FIRST.iter().position(|n| *n == name);
-        at.unwrap_or(TOLD_FIRST.len())
     };
     let violated = checks
         .into_iter()

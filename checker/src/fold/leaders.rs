@@ -23,6 +23,12 @@ impl Leaders {
         earlier.map(|(_, claimants)| claimants.as_slice())
     }
 
+    /// The servers that were last seen to lead before this moment.
+    pub(super) fn last_before(&self, at: Stamp) -> &[Arc<str>] {
+        let last = self.before(at).find(|all| !all.is_empty());
+        last.unwrap_or_default()
+    }
+
     /// Whether several servers claimed to lead at this moment.
     pub(super) fn were_several(&self, at: Stamp) -> bool {
         self.before(at).next().is_some_and(|all| all.len() > 1)

@@ -333,6 +333,11 @@ impl Fold {
         self.names.len() as KeyId
     }
 
+    /// The servers that were last seen to lead before `at`, such as `node:1`.
+    pub fn leaders_before(&self, at: Stamp) -> &[Arc<str>] {
+        self.leaders.last_before(at)
+    }
+
     /// The lock's name. It is empty if the history has a single unnamed lock.
     pub fn key_name(&self, key: KeyId) -> &Arc<str> {
         &self.names[key as usize]

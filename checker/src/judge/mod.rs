@@ -7,6 +7,7 @@ mod outcome;
 mod tokenless;
 
 use std::borrow::Borrow;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -25,7 +26,7 @@ use crate::fold::{Fold, Seen};
 use crate::leadership::Elections;
 use crate::store::{LogEnd, StoreOp, read_store};
 use crate::tried;
-use crate::verdict::{Excuse, LEADERSHIP_CHECK, Step, Verdict, VerdictFile};
+use crate::verdict::{CheckResult, Excuse, LEADERSHIP_CHECK, Outcome, Step, Verdict, VerdictFile};
 
 /// An error that prevents a run folder from being checked. An invalid history is not such an error:
 /// it gives the outcome `malformed`, with the results of what could be checked.
@@ -55,6 +56,21 @@ pub struct Observed {
     pub log: LogEnd,
 }
 
+/// Everything that checking a run folder has found.
+#[non_exhaustive]
+pub struct Judged {
+    pub run: RunFile,
+    pub verdict: VerdictFile,
+    /// The outcome that the run would have without its violations, and the reason for it.
+    pub otherwise: (Outcome, String),
+    /// If a check was violated in several circumstances, one result for each of them. They differ
+    /// in their lock, their time, their faults or their cause. Excused violations are left out.
+    pub occurrences: BTreeMap<String, Vec<CheckResult>>,
+    pub observed: Observed,
+    /// Whether the history had no problem, so that the observer has seen all of it.
+    pub is_plain: bool,
+}
+
 /// Checks a run folder, and writes nothing. [`VerdictFile::to_json`] gives the text of
 /// `verdict.json`.
 ///
@@ -73,6 +89,15 @@ pub fn judge_observed(
     folder: &Path,
     observer: &mut dyn Observer,
 ) -> Result<(VerdictFile, Option<Observed>), JudgeError> {
+    let judged = judge_in_full(folder, observer)?;
+    Ok((judged.verdict, judged.is_plain.then_some(judged.observed)))
+}
+
+/// Like [`judge_observed`], and also returns what the verdict leaves out.
+///
+/// # Errors
+/// As [`judge`].
+pub fn judge_in_full(folder: &Path, observer: &mut dyn Observer) -> Result<Judged, JudgeError> {
     let (run, scenario) = run_file(folder)?;
     let mut judging = Judging::new(&run, &scenario).with_store(folder, observer)?;
     let history = history_of(folder);
@@ -103,11 +128,13 @@ pub fn judge_observed(
     if !judging.cut && lineup.asks_store() {
         read_store(folder, |op| lineup.store_again(op)).map_err(of_store)?;
     }
-    let (mut verdict, observed) = judging.finish(&run);
+    let mut judged = judging.finish(&run);
     let readers = std::iter::once_with(|| Reader::open(&history)).flatten();
     let records = readers.flat_map(|reader| reader.map_while(Result::ok));
-    stamp_stories(&mut verdict, records.map(|r| (r.event.index, r.event.time)));
-    Ok((verdict, plain.then_some(observed)))
+    let times = records.map(|r| (r.event.index, r.event.time));
+    stamp_stories(&mut judged.verdict, times);
+    judged.is_plain = plain;
+    Ok(judged)
 }
 
 /// Applies the checks of a run to events in memory, which have the format of `history.jsonl` and
@@ -135,7 +162,7 @@ where
         }
         times.push((event.index, event.time));
     }
-    let (mut verdict, _) = judging.finish(run);
+    let mut verdict = judging.finish(run).verdict;
     stamp_stories(&mut verdict, times.into_iter());
     verdict
 }
@@ -400,11 +427,12 @@ impl Judging {
         })
     }
 
-    fn finish(mut self, run: &RunFile) -> (VerdictFile, Observed) {
+    fn finish(mut self, run: &RunFile) -> Judged {
         let lacks = self.log_lacks();
         let faults = &self.lineup.fold().faults;
         let (_, too_few) = applied(faults, run.faults_planned);
-        let not_applied = checks::never_applied(faults, &self.required_faults).or(too_few);
+        let never_applied = checks::never_applied(faults, &self.required_faults);
+        let not_applied = (never_applied.first().map(|first| first.reason.clone())).or(too_few);
         let around = Circumstances {
             malformed: self.malformed.or(self.log.malformed.clone()),
             not_applied,
@@ -432,10 +460,17 @@ impl Judging {
         if let Some(check) = checks.get_mut(LEADERSHIP_CHECK) {
             check.details.leadership = self.elections.finish(&fold);
         }
+        if let Some(coverage) = checks.get_mut(checks::COVERAGE) {
+            let untested = &mut coverage.details.untested;
+            untested.retain(|own| never_applied.iter().all(|other| other.name != own.name));
+            untested.extend(never_applied);
+        }
         outcome::expect(run, &mut checks);
+        let occurrences = take_occurrences(&mut checks);
         self.warnings.extend(self.tokens.note(run));
         self.warnings.extend(fold.leaders.warnings(&fold.faults));
         let (outcome, reason) = outcome::decide(run, &checks, &around);
+        let otherwise = outcome::apart_from_violations(run, &checks, &around);
         let verdict = VerdictFile {
             format: 1,
             outcome,
@@ -447,8 +482,39 @@ impl Judging {
             tried: self.tried.finish(),
         };
         let log = self.log;
-        (verdict, Observed { fold, log })
+        Judged {
+            run: run.clone(),
+            verdict,
+            otherwise,
+            occurrences,
+            observed: Observed { fold, log },
+            is_plain: true,
+        }
     }
+}
+
+/// Removes the further examples from each result, and turns them into results of their own.
+fn take_occurrences(
+    checks: &mut BTreeMap<String, CheckResult>,
+) -> BTreeMap<String, Vec<CheckResult>> {
+    let mut occurrences = BTreeMap::new();
+    for (name, whole) in checks {
+        let examples = std::mem::take(&mut whole.details.occurrences);
+        if examples.len() < 2 {
+            continue;
+        }
+
+        let results = examples.into_iter().map(|example| CheckResult {
+            reason: example.reason,
+            evidence: example.evidence,
+            story: example.story,
+            count: example.count,
+            details: example.details,
+            ..*whole
+        });
+        occurrences.insert(name.clone(), results.collect());
+    }
+    occurrences
 }
 
 /// Rejects a fault of unknown kind. The kind decides whom a finding blames, so it is never guessed.

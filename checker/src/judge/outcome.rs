@@ -92,6 +92,19 @@ pub(crate) fn decide(
     checks: &BTreeMap<String, CheckResult>,
     around: &Circumstances,
 ) -> (Outcome, String) {
+    let named = checks.iter().map(|(name, c)| (name.as_str(), c));
+    if let Some((name, c)) = told(named).iter().find(|(_, c)| !c.as_expected()) {
+        return (Outcome::Violated, format!("{name}: {}", c.reason));
+    }
+    apart_from_violations(run, checks, around)
+}
+
+/// Like [`decide`], if every violation were allowed.
+pub(crate) fn apart_from_violations(
+    run: &RunFile,
+    checks: &BTreeMap<String, CheckResult>,
+    around: &Circumstances,
+) -> (Outcome, String) {
     let find = |verdict: Verdict, expected: &[Expected]| {
         checks
             .iter()
@@ -100,10 +113,6 @@ pub(crate) fn decide(
             })
             .map(|(name, c)| format!("{name}: {}", c.reason))
     };
-    let named = checks.iter().map(|(name, c)| (name.as_str(), c));
-    if let Some((name, c)) = told(named).iter().find(|(_, c)| !c.as_expected()) {
-        return (Outcome::Violated, format!("{name}: {}", c.reason));
-    }
     if let Some(what) = &around.malformed {
         return (Outcome::Malformed, what.clone());
     }
@@ -163,9 +172,10 @@ pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
             continue;
         };
         let whole = result.reason.clone();
-        result
-            .reason
-            .push_str("; the bug is in the library or the service");
+        let examples = result.details.occurrences.iter_mut();
+        for reason in examples.map(|e| &mut e.reason).chain([&mut result.reason]) {
+            reason.push_str("; the bug is in the library or the service");
+        }
         let said = result.reason.clone();
         // The whole check repeats the reason of its class.
         if let Some((whole_name, _)) = name.split_once('.')

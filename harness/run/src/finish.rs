@@ -5,6 +5,8 @@ use std::fs;
 use std::io::Write;
 use std::time::Duration;
 
+use fencepost_checker::exit;
+use fencepost_findings::FINDINGS_FILE;
 use fencepost_history::body::{self, Body, Call};
 use fencepost_history::{EventType, F, Refusal, Status, Value};
 use fencepost_reports::Pass;
@@ -67,8 +69,21 @@ pub(crate) async fn finish(
         fs::write(setup.folder.file("latency.json"), latency),
     );
     fencepost_testbed::record::mask_secrets(&setup.folder.dir);
-    let (verdict, pass) = judge(&setup.folder)?;
-    if verdict.exit_code != 0
+    let (verdict, mut pass) = judge(&setup.folder)?;
+    let mut exit_code = verdict.exit_code;
+    if let Some(findings) = pass.findings() {
+        options.known.apply(findings);
+        exit_code = findings.exit_code();
+        note(
+            &mut warnings,
+            FINDINGS_FILE,
+            findings.write_run(&setup.folder.dir),
+        );
+    }
+    // Injected faults cause errors, which say nothing about a violation.
+    let is_explained = exit_code == exit::VIOLATED && !verdict.tried.is_empty();
+    if exit_code != exit::OK
+        && !is_explained
         && let Some((error, n)) = figures.most_frequent_error()
         && !verdict.reason.contains(error)
         && !Refusal::ALL.iter().any(|refusal| refusal.is(error))
@@ -86,6 +101,7 @@ pub(crate) async fn finish(
         dir: setup.folder.dir.clone(),
         digest: said.unwrap_or_default(),
         verdict,
+        exit_code,
         figures,
         target_rate: options.scenario.load.rate,
         warnings,

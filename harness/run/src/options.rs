@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use fencepost_checker::verdict::VerdictFile;
+use fencepost_findings::known::KnownFindings;
 use fencepost_reports::terminal::Digest;
 use fencepost_systems::scenario::Scenario;
 use fencepost_systems::system::{System, SystemError, Usage};
@@ -28,6 +29,8 @@ pub struct Options {
     pub command: Vec<String>,
     /// Notes on the checks that are waived for this service, and why.
     pub undemanded: Vec<String>,
+    /// The findings and gaps that do not fail the run.
+    pub known: KnownFindings,
 }
 
 pub struct Report {
@@ -35,6 +38,8 @@ pub struct Report {
     /// The summary at the top of the run's reports. It is empty if they could not be written.
     pub digest: Digest,
     pub verdict: VerdictFile,
+    /// That of the verdict, unless a file of known findings changes it.
+    pub exit_code: u8,
     pub figures: Figures,
     pub target_rate: f64,
     /// Problems that do not affect the verdict, such as a report that could not be written.

@@ -8,6 +8,7 @@ use std::path::Path;
 use fencepost_checker::checks::{self};
 use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::{Outcome, VerdictFile};
+use fencepost_findings::FINDINGS_FILE;
 use fencepost_history::run::Facts;
 use fencepost_nemesis::schedule::{Line, Plan, read_lines};
 use fencepost_reports::Rate;
@@ -19,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{gaps, plan};
+use super::{findings, gaps, plan};
 
 /// The fields of `run.json` that a batch needs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -91,6 +92,9 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     if verdict.outcome == Outcome::FaultNotApplied && !ran.scenario.take_turns {
         let schedule = fs::read_to_string(dir.join("schedule.jsonl")).unwrap_or_default();
         row.reason.extend(never_started(&schedule));
+    }
+    if dir.join(FINDINGS_FILE).exists() {
+        findings::set_known_aside(&mut row, &read(&dir.join(FINDINGS_FILE))?);
     }
     row.figures = figures(&read(&dir.join("latency.json"))?, dir);
     let tokenless = verdict.warnings.iter().filter(|w| w.starts_with(NO_TOKEN));

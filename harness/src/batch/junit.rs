@@ -55,6 +55,10 @@ fn suite(dir: &Path, row: &Row) -> TestSuite {
         suite.add_test_case(case("run", run, without_verdict(row)));
         suite
     });
+    // Only the batch as a whole can tell that a known finding no longer occurs.
+    if row.outcome == Came::Judged(Outcome::NotSeen) && suite.failures + suite.errors == 0 {
+        suite.add_test_case(case("run", run, without_verdict(row)));
+    }
     suite.name = run.as_str().into();
     // CI systems identify a case by class and name, which the seeds of a scenario would share.
     for case in &mut suite.test_cases {

@@ -3,6 +3,7 @@
 //! the results as they arrive, and summarises them.
 
 mod execute;
+pub(crate) mod findings;
 pub mod folder;
 mod gaps;
 mod junit;

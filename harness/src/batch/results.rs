@@ -7,13 +7,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fencepost_checker::verdict::Outcome;
+use fencepost_findings::known::KnownFindings;
 use fencepost_reports::review::{PAGES, REVIEW_FILE};
 use fencepost_reports::row::{Came, Not, Planned, Row, exit_code, first};
 use fencepost_systems::outputs::{self, Claim};
 use serde::{Deserialize, Serialize};
 
 use super::noise::{self, Compared};
-use super::{execute, folder, junit, summary};
+use super::{execute, findings, folder, junit, summary};
 
 /// The contents of `ci.json` or `matrix.json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -37,8 +38,8 @@ pub struct Results {
     name: &'static str,
     title: String,
     file: File,
-    /// Extra command-line options for each run that is a `fencepost test`, such as `--known`.
-    pub(crate) test_options: Vec<String>,
+    /// The findings that do not fail a test or a run.
+    pub(crate) known: KnownFindings,
     /// A lock on the folder, so that a second batch cannot mistake this one's runs for leftovers.
     _lock: Claim,
 }
@@ -104,8 +105,14 @@ impl Results {
     /// The arguments of `fencepost` that execute or repeat one of the runs.
     pub(crate) fn command(&self, planned: &Planned) -> Vec<String> {
         let mut words = planned.command();
-        let options = self.test_options.iter().filter(|_| planned.test.is_some());
-        words.splice(1..1, options.cloned());
+        if let Some(file) = &self.known.file {
+            let is_strict = self.known.is_strict && planned.test.is_some();
+            let options = ["--known".into(), file.clone()].into_iter();
+            words.splice(
+                1..1,
+                options.chain(is_strict.then(|| "--strict-known".into())),
+            );
+        }
         words
     }
 
@@ -178,7 +185,7 @@ impl Results {
             name,
             title: title.into(),
             file,
-            test_options: Vec::new(),
+            known: KnownFindings::default(),
             _lock,
         })
     }
@@ -270,6 +277,13 @@ impl Results {
             self.file.rows.push(Row::new(&planned, came, why));
         }
         self.sort();
+    }
+
+    /// In strict mode, fails the batch if a known finding occurred in none of its runs.
+    pub(crate) fn require_known(&mut self) {
+        if self.known.is_strict {
+            findings::require_known(&mut self.file.rows, &self.dir, &self.known);
+        }
     }
 
     /// Compares the results with those of earlier batches.

@@ -1,12 +1,13 @@
-//! `fencepost accept`: adds the bugs that `fencepost test` found to a file of known findings. A
-//! later test that is given this file with `--known` fails only on new findings.
+//! `fencepost accept`: adds the bugs that a run or a test found to a file of known findings. A
+//! later one that is given this file with `--known` fails only on new findings.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
-use fencepost_reports::suite::{Failure, GapCause, RESULTS_FILE, Results};
-use fencepost_suite::known::KnownFindings;
+use fencepost_findings::known::KnownFindings;
+use fencepost_reports::suite::{GapCause, Results};
+use fencepost_suite::known_file;
 use fencepost_systems::refusal;
 
 use super::process::fail;
@@ -14,18 +15,18 @@ use super::show;
 use crate::batch;
 
 const HEADER: &str = "\
-# Known findings of `fencepost test`. Pass this file with --known, and they do not fail the test.
+# Known findings. Pass this file with --known, and they do not fail a run or a test.
 # See `fencepost explain known-findings`.
 ";
 
-/// Record a test's findings as known, so that only new ones fail
+/// Record findings as known, so that only new ones fail
 ///
-/// The entries are appended to the file. They also record the gaps that fail the test. Give each a
-/// reason and a link, commit the file, and pass it to `fencepost test` or `fencepost ci` with
-/// --known.
+/// The entries are appended to the file. They also record the gaps that fail it. Give each a
+/// reason and a link, commit the file, and pass it to `fencepost run`, `fencepost test` or
+/// `fencepost ci` with --known.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Folders of `fencepost test` or `fencepost ci`
+    /// Folders of `fencepost run`, `fencepost test` or `fencepost ci`
     #[arg(default_value = "runs/latest", value_name = "DIR")]
     results: Vec<PathBuf>,
     /// The file of known findings
@@ -47,14 +48,14 @@ fn accept(args: &Args) -> Result<(), String> {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => HEADER.into(),
         loaded => loaded.map_err(|e| format!("cannot read {name}: {e}"))?,
     };
-    let mut known = KnownFindings::parse(&name, &text)?;
+    let mut known = known_file::parse(&name, &text)?;
     let (old_text, old) = (text.clone(), known.clone());
-    let tests: Result<Vec<_>, _> = args.results.iter().map(|dir| tests_in(dir)).collect();
+    let tests: Result<Vec<_>, _> = args.results.iter().map(|dir| results_in(dir)).collect();
     let tests = tests?.concat();
     if args.narrow {
         let wide = known.wide_entries_for(&tests);
         text = commented_out(&text, &wide);
-        known = KnownFindings::parse(&name, &text)
+        known = known_file::parse(&name, &text)
             .ok()
             .filter(|left| left.entries.len() + wide.len() == old.entries.len())
             .ok_or_else(|| {
@@ -71,15 +72,14 @@ fn accept(args: &Args) -> Result<(), String> {
             if cases.is_empty() {
                 continue;
             }
-            let failure = cases[0].failure.as_ref();
-            let headline = failure.map_or("These cases are not tested.", Failure::headline);
+            let headline = cases[0].headline();
             let added = KnownFindings {
                 entries: old.entries_for(&results.lock.name, &cases),
                 ..KnownFindings::default()
             };
             let table = toml::to_string_pretty(&added).map_err(|e| e.to_string())?;
             text += &format!("\n# {headline}\n{table}");
-            show::wrapped("Added ", &format!("{}: {headline}", cases[0].id));
+            show::wrapped("Added ", &cases[0].title());
             known.entries.extend(added.entries);
         }
     }
@@ -90,7 +90,7 @@ fn accept(args: &Args) -> Result<(), String> {
         return Ok(());
     }
     // Appending can break a file that lists its findings inline.
-    KnownFindings::parse(&name, &text)
+    known_file::parse(&name, &text)
         .map_err(|_| format!("cannot append to {name}; write its entries as [[finding]] tables"))?;
     let target = args.known.canonicalize().unwrap_or(args.known.clone());
     let staged = target.with_extension(format!("{}.new", std::process::id()));
@@ -121,22 +121,20 @@ fn commented_out(text: &str, positions: &[usize]) -> String {
     result
 }
 
-/// Reads the results of the test in `dir`, or of every test if `fencepost ci` wrote `dir`.
-fn tests_in(dir: &Path) -> Result<Vec<Results>, String> {
+/// Reads the findings in `dir`, or those of every test and run if `fencepost ci` wrote `dir`.
+fn results_in(dir: &Path) -> Result<Vec<Results>, String> {
     let rows = batch::Results::rows_of(&dir.join("ci.json")).unwrap_or_default();
-    let folders = rows
-        .iter()
-        .map(|row| dir.join(&row.planned.run))
-        .chain([dir.into()]);
-    let tests = folders.filter(|folder| folder.join(RESULTS_FILE).exists());
-    let tests: Result<Vec<_>, _> = tests.map(|folder| Results::read(&folder)).collect();
-    let none = || {
-        format!(
-            "{} has no results of `fencepost test`; name the folder of a test or a gate",
+    let folders = rows.iter().map(|row| dir.join(&row.planned.run));
+    let all = folders
+        .chain([dir.into()])
+        .filter_map(|folder| batch::findings::read(&folder));
+
+    let all: Vec<Results> = all.collect::<Result<_, _>>()?;
+    if all.is_empty() {
+        return Err(format!(
+            "{} has no results; name the folder of a run, a test or a gate",
             dir.display()
-        )
-    };
-    Some(tests.map_err(|e| e.to_string())?)
-        .filter(|tests| !tests.is_empty())
-        .ok_or_else(none)
+        ));
+    }
+    Ok(all)
 }

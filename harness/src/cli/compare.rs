@@ -8,6 +8,7 @@ use std::process::ExitCode;
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
+use fencepost_reports::row::Came;
 use fencepost_reports::suite::RESULTS_FILE;
 
 use super::process::{Exit, OrFail, fail};
@@ -15,8 +16,8 @@ use crate::batch::{Results, Row, folder, noise, table};
 
 /// Show the differences between tests, runs, gates or matrices
 ///
-/// For two folders of `fencepost test`, this lists the findings that are new, fixed and unchanged,
-/// and the exit code is 1 if the second has a new one.
+/// For two tests, or two runs of one scenario on one service, this lists the findings that are new,
+/// fixed and unchanged, and the exit code is 1 if the second has a new one.
 ///
 /// Runs are paired by scenario, service and settings. If one of these differs between all runs, it
 /// is the subject of the comparison. A result is called better or worse only if it differs by more
@@ -57,22 +58,43 @@ pub(crate) fn main(args: &Args) -> Exit {
         println!("{}: {}", n + 1, path.display());
     }
     println!("{}", table::fitted(&table::beside(&all)));
+
+    let mut code = exit::OK;
     for (n, rows) in all.iter().enumerate().skip(1) {
         println!("{} compared with 1:", n + 1);
         beside(&all[0], rows);
-        for row in rows {
-            let tests = [0, n].map(|side| args.runs[side].join(&row.planned.run));
-            if tests.iter().all(is_test) {
-                println!("\n{}:", row.planned.run);
-                findings::compare(&tests[0], &tests[1]).or_fail(exit::MALFORMED)?;
+        let (before, after) = (&args.runs[0], &args.runs[n]);
+        if is_run(before) && is_run(after) {
+            let found = findings::compare(before, after).or_fail(exit::MALFORMED)?;
+            if all.len() == 2 && all[0][0].planned.kind() == rows[0].planned.kind() {
+                code = found;
+            }
+            continue;
+        }
+
+        // Two gates or matrices give the same name to the same test or run.
+        let has_failed = |rows: &[Row], name: &str| {
+            let mut own = rows.iter().filter(|row| row.planned.run == name);
+            own.any(|row| row.outcome != Came::WELL || !row.reason.is_empty())
+        };
+        for name in rows.iter().map(|row| &row.planned.run) {
+            let pair = [before.join(name), after.join(name)];
+            let has_findings = has_failed(&all[0], name) || has_failed(rows, name);
+            if pair.iter().all(is_test) || (has_findings && pair.iter().all(|dir| is_run(dir))) {
+                println!("\n{name}:");
+                findings::compare(&pair[0], &pair[1]).or_fail(exit::MALFORMED)?;
             }
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(ExitCode::from(code))
+}
+
+fn is_run(path: &Path) -> bool {
+    path.join("run.json").exists()
 }
 
 fn read(path: &Path) -> Result<Vec<Row>, String> {
-    if path.join("run.json").exists() {
+    if is_run(path) {
         return folder::alone(path).map(|row| vec![row]);
     }
     let inside = ["ci.json", "matrix.json"].map(|name| path.join(name));

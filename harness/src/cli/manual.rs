@@ -40,6 +40,7 @@ pages! {
     "reference" / "test",
     "reference" / "cases",
     "reference" / "server-cases",
+    "reference" / "findings",
     "reference" / "known-findings",
     "reference" / "promises",
     "reference" / "protocols",

@@ -10,6 +10,7 @@ use fencepost_checker::exit;
 use fencepost_run::Options;
 use fencepost_run::core::Progress;
 use fencepost_secrets::out::raw;
+use fencepost_suite::known_file;
 use fencepost_systems::host::Running;
 use fencepost_systems::scenario::generate::FaultList;
 use fencepost_systems::scenario::{self, HostKind, Scenario};
@@ -68,10 +69,16 @@ pub(crate) struct Args {
     /// Stop at the first proven violation that the scenario does not allow
     #[arg(long)]
     fail_fast: bool,
+    /// A file from `fencepost accept`, whose findings and gaps do not fail the run
+    #[arg(long, value_name = "FILE")]
+    known: Option<PathBuf>,
+    /// Fail if a known finding no longer occurs
+    #[arg(long, requires = "known")]
+    strict_known: bool,
     /// Print JSON instead of text
     #[arg(long)]
     json: bool,
-    /// Also print the trace, the result of every check and the latencies
+    /// Also print the result of every check and the latencies
     #[arg(long, conflicts_with = "json")]
     verbose: bool,
 }
@@ -122,7 +129,7 @@ pub(crate) fn main(args: Args) -> ExitCode {
             } else {
                 show::run(&report, verbose)
             }
-            ExitCode::from(report.verdict.exit_code)
+            ExitCode::from(report.exit_code)
         }
     }
 }
@@ -161,9 +168,14 @@ impl Args {
             "--replay",
             self.replay.as_ref().map(|path| path.display().to_string()),
         );
+        repeat(
+            "--known",
+            self.known.as_ref().map(|path| path.display().to_string()),
+        );
         repeat("--seed", Some(seed.to_string()));
         command.extend(self.unfenced.then(|| "--unfenced".into()));
         command.extend(self.fail_fast.then(|| "--fail-fast".into()));
+        command.extend(self.strict_known.then(|| "--strict-known".into()));
         fencepost_secrets::passwords::refer_in_words(&command)
     }
 
@@ -220,6 +232,13 @@ fn options(args: Args) -> Result<Options, RunError> {
     }
     let mut undemanded = suit(&mut s, &own, own_delay_ms);
     undemanded.extend(unchecked);
+    let known = known_file::of_options(args.known.as_deref(), args.strict_known)
+        .map_err(RunError::Wrong)?;
+    // A run that stopped at a known finding would pass without having tested the rest.
+    if s.fail_fast && !known.entries.is_empty() {
+        s.fail_fast = false;
+        eprintln!("note: the run does not stop at its first violation, which may be a known one");
+    }
     let mut generated = None;
     if let Some(list) = &args.faults {
         s = faults::scenario(s, list, args.worker.is_given(), seed)?;
@@ -235,6 +254,7 @@ fn options(args: Args) -> Result<Options, RunError> {
         image: args.service.image,
         replay: args.replay,
         undemanded,
+        known,
     })
 }
 

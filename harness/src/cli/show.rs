@@ -22,6 +22,7 @@ use crate::batch::{Results, lost, summary, table};
 pub(crate) fn json(report: &Report) {
     let object = json!({
         "dir": report.dir, "headline": report.digest.headline, "verdict": report.verdict, "failure": report.failure, "warnings": report.warnings,
+        "findings": report.digest.findings(), "exit_code": report.exit_code,
         "undemanded": report.undemanded, "machines": report.machines,
         "figures": report.figures.to_json(report.target_rate),
     });
@@ -35,7 +36,9 @@ pub(crate) fn run(report: &Report, verbose: bool) {
         warnings: report.warnings.clone(),
         waivers: report.undemanded.clone(),
         load: load(&report.figures, report.target_rate),
-        footer: report_line(&report.dir).into_iter().collect(),
+        footer: (accept_line(report).into_iter())
+            .chain(report_line(&report.dir))
+            .collect(),
     };
     if !verbose {
         return println!("{}", report.digest.screen(&report.verdict, &context));
@@ -79,7 +82,7 @@ fn in_full(digest: &Digest, verdict: &VerdictFile, context: &Context, details: &
     for warning in context.warnings.iter().chain(&verdict.warnings) {
         wrapped("Warning: ", warning);
     }
-    println!("\n{}", terminal::result(verdict, context).join("\n"));
+    println!("\n{}", digest.result(verdict, context).join("\n"));
 }
 
 /// Prints prose after a label, wrapped at word boundaries.
@@ -103,6 +106,23 @@ fn row_text(label: &str, row: &Row) -> String {
     let line = table::line(row);
     let (first, rest) = line.split_once(' ').unwrap_or((&line, ""));
     terminal::wrap(&format!("{label}{first} "), rest).join("\n")
+}
+
+/// The command that accepts what fails a run, if it can be accepted.
+fn accept_line(report: &Report) -> Option<String> {
+    let findings = report.digest.findings()?;
+    let has_gaps = findings.is_whole() && findings.missed().next().is_some();
+    if findings.new_failures().next().is_none() && !has_gaps {
+        return None;
+    }
+
+    let mut command = vec!["fencepost".to_owned(), "accept".into(), near(&report.dir)];
+    let known = findings
+        .command
+        .iter()
+        .skip_while(|word| *word != "--known");
+    command.extend(known.take(2).cloned());
+    Some(format!("Accept: {}", summary::shell(&command)))
 }
 
 /// The path of the report in `dir`, if there is one.

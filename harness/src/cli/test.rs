@@ -14,8 +14,7 @@ use fencepost_reports::row::Planned;
 use fencepost_reports::suite::{self as pages, CaseStatus, Results};
 use fencepost_secrets::out::raw;
 use fencepost_secrets::passwords;
-use fencepost_suite::known::KnownFindings;
-use fencepost_suite::{NO_SYSTEM, Options, Selection};
+use fencepost_suite::{NO_SYSTEM, Options, Selection, known_file};
 use fencepost_systems::host::HostKind;
 use fencepost_systems::outputs;
 use fencepost_systems::system::{Params, System, SystemError, Which};
@@ -385,10 +384,7 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         },
         repeat: args.repeat,
         only_lists: args.list_cases,
-        known: KnownFindings {
-            is_strict: args.strict_known,
-            ..(args.known.as_deref()).map_or(Ok(KnownFindings::default()), KnownFindings::read)?
-        },
+        known: known_file::of_options(args.known.as_deref(), args.strict_known)?,
         thorough: args.thorough,
         out: args.out.clone(),
         flags: flags(args),

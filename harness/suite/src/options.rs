@@ -5,11 +5,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fencepost_findings::known::KnownFindings;
 use fencepost_systems::host::HostKind;
 use fencepost_systems::system::{Params, Which};
 
 use super::cases::selection::Selection;
-use super::findings::known::KnownFindings;
 
 pub struct Options {
     /// The lock service, or `None` for a lock that needs no server.

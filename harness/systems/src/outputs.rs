@@ -89,6 +89,7 @@ pub fn check_files(dir: &Path, names: &[&str]) -> Result<(), Occupied> {
             "review.md" => check(&path, |text| text.starts_with("# Lock design review\n")),
             "junit.xml" => check(&path, is_junit),
             "verdict.json" => check(&path, is_verdict),
+            "findings.json" => check(&path, is_findings),
             _ if name.ends_with(".html") => check_file(&path),
             _ if name.ends_with(".1") => check(&path, is_man_page),
             _ => check_absent(&path),
@@ -182,6 +183,11 @@ fn is_junit(text: &str) -> bool {
 
 fn is_verdict(text: &str) -> bool {
     let fields = ["\"format\"", "\"outcome\"", "\"exit_code\""];
+    text.starts_with('{') && fields.iter().all(|field| text.contains(field))
+}
+
+fn is_findings(text: &str) -> bool {
+    let fields = ["\"format\"", "\"lock\"", "\"cases\""];
     text.starts_with('{') && fields.iter().all(|field| text.contains(field))
 }
 

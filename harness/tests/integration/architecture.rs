@@ -50,16 +50,20 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
 /// Cargo forbids only cycles. This table also keeps siblings apart, such as the two drivers.
 #[test]
 fn crates_depend_only_in_the_allowed_direction() {
-    let below_drivers = "history checker reports nemesis workloads secrets systems testbed";
+    let below_drivers =
+        "history checker findings reports nemesis workloads secrets systems testbed";
     let all = dependencies();
     for (package, deps) in &all {
         let allowed = match package.trim_start_matches("fencepost-") {
             "history" | "raftlock-client" | "worker" => "",
             "checker" | "nemesis" | "secrets" => "history",
-            "testkit" | "reports" => "history checker",
+            "testkit" | "findings" => "history checker",
+            "reports" => "history checker findings",
             "workloads" => "history raftlock-client",
             "raftlock" => "raftlock-client",
-            "systems" => "history checker reports nemesis workloads raftlock-client secrets",
+            "systems" => {
+                "history checker findings reports nemesis workloads raftlock-client secrets"
+            }
             "proxy" => "secrets systems",
             "testbed" => &format!("{below_drivers} worker"),
             "run" => below_drivers,
@@ -91,6 +95,7 @@ fn judging_knows_no_runtime_process_or_network() {
     for package in [
         "fencepost-history",
         "fencepost-checker",
+        "fencepost-findings",
         "fencepost-reports",
     ] {
         for dep in &all[package] {
@@ -116,8 +121,9 @@ fn rust_files(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-pub(crate) const CRATES: [&str; 15] = [
+pub(crate) const CRATES: [&str; 16] = [
     "workloads/kits/rust",
+    "checker/findings",
     "checker/history",
     "checker",
     "nemesis",

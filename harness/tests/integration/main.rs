@@ -18,6 +18,7 @@ mod formats;
 mod heal;
 mod intake;
 mod kits;
+mod known_runs;
 mod local;
 mod local_host;
 mod mangled;

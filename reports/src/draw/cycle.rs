@@ -60,7 +60,9 @@ enum Thing<'a> {
 
 /// The shortest cycle among the writes and grants of the trace, or nothing if they can be ordered.
 pub(crate) fn circle(run: &Run) -> Vec<Link> {
-    let close = &run.scan.close;
+    let Some(close) = run.lead().map(|lead| &lead.close) else {
+        return Vec::new();
+    };
     let told = |a: &&Act| {
         let known = a.answered.is_some_and(|at| close.told(at.index));
         (known || close.told(a.op.invoke.index)) && a.writes() && a.answer == Answer::Ok
@@ -189,7 +191,7 @@ pub(crate) fn draw(circle: &[Link], linked: &dyn Fn(u64) -> bool) -> String {
 
 /// The name that the trace uses for each process.
 pub(crate) fn names(run: &Run) -> BTreeMap<u64, String> {
-    let acts = run.scan.close.acts.iter();
+    let acts = run.exhibits.iter().flat_map(|exhibit| &exhibit.close.acts);
     acts.map(|a| (a.op.process, run.naming().name(a.op.who)))
         .collect()
 }

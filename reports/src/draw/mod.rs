@@ -7,4 +7,5 @@ pub(crate) mod leaders;
 pub(crate) mod plot;
 pub(crate) mod plot_grid;
 pub(crate) mod sequence;
+pub(crate) mod server_lanes;
 pub(crate) mod svg;

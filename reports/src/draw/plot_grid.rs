@@ -4,14 +4,8 @@ use askama::Template;
 
 use crate::ReportError;
 use crate::draw::plot::{AXIS, Curves, Frame, Scale, plot};
-use crate::draw::svg::esc;
 use crate::read::Run;
-use crate::words::{clip, list, seconds};
-
-/// The height of a row, and of the margins for fault names above and for times below.
-const ROW: u32 = 26;
-const ABOVE: u32 = 20;
-const BELOW: u32 = 26;
+use crate::words::{clip, list};
 
 #[derive(Template)]
 #[template(
@@ -44,15 +38,6 @@ pub(crate) struct Figures {
 /// Nanoseconds as seconds, for an axis.
 pub(crate) fn s(ns: i64) -> f64 {
     ns as f64 / 1e9
-}
-
-/// A labelled interval in a row of [`Figures::rows`].
-pub(crate) struct Bar {
-    pub from: i64,
-    pub to: i64,
-    /// `leads`, `follows` or `faulted`.
-    pub class: &'static str,
-    pub title: String,
 }
 
 impl Figures {
@@ -91,16 +76,6 @@ impl Figures {
         Ok(())
     }
 
-    /// Adds a figure that has rows of bars on the same time axis.
-    pub(crate) fn rows(&mut self, title: &str, note: String, rows: &[(String, Vec<Bar>)]) {
-        let svg = drawn(&self.frame, rows);
-        self.all.push(Figure {
-            title: title.into(),
-            note,
-            svg,
-        });
-    }
-
     /// Renders all figures as HTML, or returns `None` if there are none.
     ///
     /// # Errors
@@ -128,57 +103,4 @@ impl Figures {
         };
         Ok(Some(body.render()?))
     }
-}
-
-fn drawn(frame: &Frame, rows: &[(String, Vec<Bar>)]) -> String {
-    let (left, right) = (f64::from(AXIS.0), f64::from(AXIS.1));
-    let length = (frame.to - frame.from).max(1e-9);
-    let x = |t: f64| left + (t.clamp(frame.from, frame.to) - frame.from) / length * (right - left);
-    let bottom = ABOVE + ROW * rows.len() as u32;
-    let mut out = format!(
-        "<svg class=\"plot roles\" aria-hidden=\"true\" data-points=\"\" viewBox=\"0 0 {} {}\">",
-        AXIS.1 + 14,
-        bottom + BELOW
-    );
-    for (from, to, name) in frame.bands.iter().take(200) {
-        out += &format!(
-            "<rect class=\"band\" x=\"{:.1}\" y=\"{ABOVE}\" width=\"{:.1}\" height=\"{}\"><title>{}</title></rect>",
-            x(*from),
-            (x(*to) - x(*from)).max(0.5),
-            bottom - ABOVE,
-            esc(name)
-        );
-    }
-    for (n, (name, bars)) in rows.iter().enumerate() {
-        let y = f64::from(ABOVE + ROW * n as u32);
-        out += &format!(
-            "<text x=\"{:.0}\" y=\"{:.1}\" text-anchor=\"end\">{}</text>",
-            left - 6.0,
-            y + 17.0,
-            esc(&clip(name, 9))
-        );
-        for bar in bars {
-            let (from, to) = (x(s(bar.from)), x(s(bar.to)));
-            out += &format!(
-                "<rect class=\"{}\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"{}\"><title>{}, {} to {}</title></rect>",
-                bar.class,
-                y + if bar.class == "follows" { 12.0 } else { 6.0 },
-                (to - from).max(1.0),
-                if bar.class == "follows" { 2 } else { 14 },
-                esc(&bar.title),
-                seconds(bar.from),
-                seconds(bar.to)
-            );
-        }
-    }
-    for n in 0..=4 {
-        let t = frame.from + length * f64::from(n) / 4.0;
-        let anchor = ["start", "middle", "middle", "middle", "end"][n as usize];
-        out += &format!(
-            "<text x=\"{:.1}\" y=\"{}\" text-anchor=\"{anchor}\">{t:.1} s</text>",
-            x(t),
-            bottom + 17
-        );
-    }
-    out + "</svg>"
 }

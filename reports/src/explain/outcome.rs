@@ -2,14 +2,17 @@
 
 use fencepost_checker::verdict::{Expected, Outcome, Verdict};
 
-use crate::explain::headline;
+use crate::explain::{headline, run_findings};
 use crate::read::Run;
 use crate::read::verdict::{Answers, Check, excused};
 use crate::words::{Tone, clip, list, of, outcome_of, plainly};
 
 /// The outcome in a few words, and the tone in which to show it.
 pub(crate) fn outcome(run: &Run) -> (String, Tone) {
-    let (words, tone) = outcome_of(run.verdicts.as_ref().map(|v| v.outcome));
+    let (words, tone) = outcome_of(run.outcome());
+    if let Some(tally) = run.findings.as_ref().and_then(run_findings::tally) {
+        return (tally, tone);
+    }
     let checks = || run.verdicts.iter().flat_map(|v| &v.checks);
     let broken = |c: &Check, expected| {
         c.result.verdict == Verdict::Violated && c.result.expected == expected
@@ -26,7 +29,15 @@ pub(crate) fn outcome(run: &Run) -> (String, Tone) {
     }
 }
 
-/// Summarises the results of the checks in one or two sentences.
+/// `PASS` or `FAIL`, if the run has been checked.
+pub(crate) fn verdict(run: &Run) -> Option<&'static str> {
+    Some(match run.outcome()? {
+        Outcome::AsExpected => "PASS",
+        _ => "FAIL",
+    })
+}
+
+/// What the outcome needs besides the headline, such as a failure of the harness.
 pub(crate) fn finding(run: &Run) -> String {
     let Some(verdicts) = &run.verdicts else {
         return "No verdict.json was found: check this folder with `fencepost check`.".into();
@@ -39,19 +50,23 @@ pub(crate) fn finding(run: &Run) -> String {
         let failure = clip(&plainly(failure), 600);
         sentences.push(format!("The run failed: {failure}."));
     }
-    if verdicts.outcome != Outcome::AsExpected && !verdicts.reason.is_empty() && !above {
-        // The rest of the reason is already in the headline.
-        let (check, _) = verdicts
-            .reason
-            .split_once(':')
-            .unwrap_or((&verdicts.reason, ""));
-        sentences.push(format!("The outcome was determined by {check}."));
+    if let Some(summary) = run.findings.as_ref().and_then(|own| own.run.as_ref())
+        && !above
+        && failure.is_empty()
+        && ![Outcome::AsExpected, Outcome::Violated]
+            .contains(&run.outcome().unwrap_or(Outcome::Unknown))
+        && summary.otherwise != Outcome::AsExpected
+    {
+        sentences.push(headline::sentence(&clip(&plainly(&summary.reason), 600)));
     }
-    sentences.push(tally(verdicts));
+    let results = verdicts.checks.iter().map(|c| (c.name.as_str(), &c.result));
+    sentences.extend(excused(results).iter().map(|line| headline::sentence(line)));
+    sentences.extend(run.findings.iter().flat_map(run_findings::remarks));
     sentences.join(" ")
 }
 
-fn tally(verdicts: &Answers) -> String {
+/// Summarises the results of the checks.
+pub(crate) fn tally(verdicts: &Answers) -> String {
     let names = |wanted: &dyn Fn(&Check) -> bool| -> Vec<&str> {
         let found = verdicts.checks.iter().filter(|c| wanted(c));
         found.map(|c| c.name.as_str()).collect()
@@ -88,8 +103,6 @@ fn tally(verdicts: &Answers) -> String {
             parts.push(format!("{} {verb} violated, {why}.", list(&checks)));
         }
     }
-    let results = verdicts.checks.iter().map(|c| (c.name.as_str(), &c.result));
-    parts.extend(excused(results).iter().map(|line| headline::sentence(line)));
     if !held.is_empty() {
         parts.push(format!("{} passed.", of(held.len(), "check")));
     }

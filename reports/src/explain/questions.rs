@@ -9,7 +9,7 @@ use fencepost_history::{FaultKind, SituationEnd};
 
 use crate::read::Run;
 use crate::read::rate::Rate;
-use crate::words::{clip, count, of, rate};
+use crate::words::{clip, count, of, rate, times};
 
 pub(crate) const FENCING_UNTESTED: &str = "Fencing was not tested";
 
@@ -44,13 +44,6 @@ fn result<'a>(run: &'a Run, name: &str) -> Option<&'a CheckResult> {
 
 fn violation<'a>(run: &'a Run, name: &str) -> Option<&'a CheckResult> {
     result(run, name).filter(|result| result.verdict == Verdict::Violated)
-}
-
-fn times(n: u64) -> String {
-    match n {
-        0 | 1 => "once".into(),
-        _ => format!("{} times", count(n)),
-    }
 }
 
 fn holders(run: &Run) -> String {
@@ -164,12 +157,10 @@ fn faults(run: &Run) -> String {
         } else {
             on_clients
         };
-        let name = if told.is_power_cut() {
-            "power-cut"
-        } else if told.is_failover_by_restart() {
+        let name = if told.is_failover_by_restart() {
             "failover by restarting the leader"
         } else {
-            told.name()
+            told.label()
         };
         *group.entry(name).or_default() += 1;
     }

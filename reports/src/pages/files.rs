@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::{junit, report, summary};
-use crate::error::ReportError;
+use crate::ReportError;
 use crate::read::Run;
 
 /// Writes the three reports of a run into its folder.

@@ -1,15 +1,19 @@
 //! Writes `junit.xml` for CI systems, with one test case for each check.
 
-use fencepost_checker::verdict::Verdict;
+use fencepost_checker::verdict::{Outcome, Verdict};
+use fencepost_findings::Results;
 use quick_junit::{Report, TestCase, TestCaseStatus};
 
+use super::finding_text;
 use super::junit_builder::{case, error, failure, skipped, suite, text};
 use crate::ReportError;
+use crate::explain::{headline, run_findings};
 use crate::read::Run;
 use crate::read::verdict::{Check, excused, expected_word};
 use crate::words::seconds;
 
-/// Renders the report as XML. A check fails if the scenario does not allow its verdict. An allowed
+/// Renders the report as XML. A check fails if the scenario does not allow its verdict, and no
+/// file of known findings accepts it. An allowed
 /// `unknown` is skipped, with its reason. A failed or unchecked run adds a case with an error.
 pub fn junit(run: &Run) -> Result<String, ReportError> {
     let mut report = Report::new("fencepost");
@@ -19,13 +23,19 @@ pub fn junit(run: &Run) -> Result<String, ReportError> {
     properties.extend(run.command().map(|command| ("command", command)));
     let mut suite = suite(name, length, &properties);
     if let Some(verdicts) = &run.verdicts {
-        suite.add_test_cases(verdicts.checks.iter().map(|check| of_check(check, name)));
+        suite.add_test_cases(verdicts.checks.iter().map(|check| of_check(check, run)));
     } else {
         let why = "no verdict.json: check the folder with `fencepost check`";
         suite.add_test_case(case("verdict", name, error(why)));
     }
     if let Some(why) = &run.facts.failure {
         suite.add_test_case(case("run", name, error(why)));
+    }
+    // A run that did not pass must not look green to a CI system that reads only this file.
+    if run.outcome() != Some(Outcome::AsExpected) && suite.failures + suite.errors == 0 {
+        let headline = headline::of(run);
+        let why = format!("{} {}", headline.what, headline.how);
+        suite.add_test_case(case("run", name, error(&why)));
     }
     report.add_test_suite(suite);
     xml(&report)
@@ -44,20 +54,46 @@ pub fn xml(report: &Report) -> Result<String, ReportError> {
     Ok(text.replacen(&format!(" skipped=\"{}\"", report.skipped), "", 1))
 }
 
-fn of_check(check: &Check, run: &str) -> TestCase {
+/// Whether a file of known findings accepts all that is unexpected in a check's result.
+fn is_accepted(check: &Check, findings: &Results) -> bool {
+    if check.result.verdict != Verdict::Violated {
+        return findings.outcome() == Some(Outcome::AsExpected);
+    }
+
+    let cases = findings.cases.iter().flat_map(|case| case.with_further());
+    let new = cases.filter(|case| case.known.is_none());
+    let failures = new.flat_map(|case| &case.failure);
+    let mut checks =
+        failures.flat_map(|failure| failure.consequences.iter().chain([&failure.check]));
+    !checks.any(|name| name.starts_with(&check.name))
+}
+
+/// The findings that lead with this check, or else its own trace.
+fn description(check: &Check, run: &Run) -> String {
+    let exhibits = (1..).zip(&run.exhibits);
+    let own = exhibits.filter(|(_, exhibit)| exhibit.check.name == check.name);
+    let accounts =
+        own.filter_map(|(number, exhibit)| Some((number, run_findings::account(run, exhibit)?)));
+    let lines = accounts.flat_map(|(number, account)| finding_text::lines(number, &account));
+    Vec::from_iter(lines.map(|line| text(&[line])).chain([told(check)])).join("\n")
+}
+
+fn of_check(check: &Check, run: &Run) -> TestCase {
     let r = &check.result;
-    let status = if !check.as_expected() {
+    let status = if !check.as_expected() && run.findings.iter().any(|own| is_accepted(check, own)) {
+        skipped(&format!("Known finding: {}", r.reason))
+    } else if !check.as_expected() {
         let found = r.verdict.name();
         let wanted = expected_word(r.expected);
         let mut status = failure(found, &format!("{found}, expected {wanted}: {}", r.reason));
-        status.set_description(told(check));
+        status.set_description(description(check, run));
         status
     } else if r.verdict == Verdict::Unknown {
         skipped(&format!("unknown: {}", r.reason))
     } else {
         TestCaseStatus::success()
     };
-    let mut case = case(&check.name, run, status);
+    let mut case = case(&check.name, run.name(), status);
     if check.as_expected() && r.verdict == Verdict::Violated {
         case.set_system_out(format!("violated, as the scenario allows\n{}", told(check)));
     }

@@ -3,6 +3,7 @@
 
 mod comparison;
 pub(crate) mod files;
+mod finding_text;
 pub mod junit;
 pub mod junit_builder;
 mod link;

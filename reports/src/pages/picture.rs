@@ -97,6 +97,8 @@ pub fn page(s: &Subject<'_>) -> Result<String, ReportError> {
     let notes = r.notes.iter().chain(s.warnings);
     let notes: Vec<String> = notes.map(|n| printable(n).into_owned()).collect();
     let page = Page {
+        verdict: None,
+        findings: Vec::new(),
         questions: Vec::new(),
         js: "",
         name: s.name,

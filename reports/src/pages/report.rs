@@ -3,10 +3,10 @@
 use askama::Template;
 
 use crate::ReportError;
-use crate::explain::headline;
 use crate::explain::headline::remedy::Remedy;
-use crate::explain::outcome::{finding, outcome};
+use crate::explain::outcome::{finding, outcome, verdict};
 use crate::explain::questions::{self, Question};
+use crate::explain::{headline, run_findings};
 use crate::pages::panels;
 use crate::read::Run;
 use crate::words::{Tone, clip, count, span};
@@ -29,7 +29,11 @@ pub(crate) struct Page<'a> {
     pub headline: String,
     pub how: String,
     pub remedy: Option<Advice>,
+    /// `PASS` or `FAIL`, unless the outcome is the whole verdict.
+    pub verdict: Option<&'static str>,
     pub outcome: String,
+    /// The headline of each finding, if there are several, and whether it is known.
+    pub findings: Vec<(String, bool)>,
     pub class: &'static str,
     pub mark: &'static str,
     pub finding: String,
@@ -90,7 +94,11 @@ pub(crate) fn page(run: &Run) -> Result<String, ReportError> {
         .take(MAX_NOTES)
         .map(|n| clip(n, 600))
         .collect();
+    let accounts = run_findings::accounts(run);
+    let listed = accounts.iter().filter(|_| accounts.len() > 1);
     let page = Page {
+        verdict: verdict(run),
+        findings: (listed.map(|own| (own.headline.what.clone(), own.known.is_some()))).collect(),
         js: JS,
         name: &clip(run.name(), 120),
         subject: clip(&subject(run), 300),
@@ -128,6 +136,7 @@ pub(crate) fn shown(html: String) -> String {
 fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
     Advice {
         title: match tone {
+            _ if run.lead().is_some_and(|lead| lead.is_finding()) => "What to do",
             Tone::Good => "What prevented it",
             Tone::Unsure => "What to do next",
             _ => "What would have prevented it",
@@ -178,7 +187,7 @@ fn facts(run: &Run) -> Vec<(&'static str, String)> {
     } else {
         facts.extend(run.seed().map(|seed| ("seed", seed)));
     }
-    if let Some(code) = run.verdicts.as_ref().map(|v| v.outcome.exit_code()) {
+    if let Some(code) = run.outcome().map(|outcome| outcome.exit_code()) {
         facts.push(("exit code", code.to_string()));
     }
     facts

@@ -310,9 +310,10 @@ fn story((test, case): (&Test, &CaseResult)) -> Option<(String, Vec<String>)> {
             (Some(diagram), server_story::table(&rows, 120))
         }
         None => {
-            let steps = run.story.iter().flat_map(|story| &story.steps);
+            let steps = run.lead().into_iter().flat_map(|lead| &lead.story.steps);
             let lines = steps.map(|s| format!("{}  {}", seconds(s.time), with_lock_alias(&s.text)));
-            (sequence::rows(&run), lines.collect())
+            let diagram = run.lead().and_then(|lead| sequence::rows(&run, lead));
+            (diagram, lines.collect())
         }
     };
     let diagram = diagram.filter(|it| !it.rows.is_empty() && !it.clients.is_empty());

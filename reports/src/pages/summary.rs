@@ -1,12 +1,14 @@
 //! `summary.md`: the run on one screen, for the job summaries of CI systems.
 
 use askama::Template;
+use fencepost_checker::verdict::Step;
 use fencepost_history::printable;
 
 use crate::ReportError;
 use crate::explain::headline;
 use crate::explain::leadership::{MAX_LOCKS, sentences};
-use crate::explain::outcome::{finding, outcome};
+use crate::explain::outcome::{finding, outcome, tally};
+use crate::explain::run_findings::{self, Account};
 use crate::pages::report::subject;
 use crate::read::Run;
 use crate::read::verdict::{Check, expected_word};
@@ -14,6 +16,8 @@ use crate::words::{clip, count, ms, rate, seconds};
 
 const MAX_NOTES: usize = 12;
 const MAX_INDEXES: usize = 8;
+/// How many lines of each server's log a finding quotes.
+const LOG_LINES: usize = 2;
 
 #[derive(Template)]
 #[template(
@@ -26,15 +30,23 @@ const MAX_INDEXES: usize = 8;
 {% endif %}{% if !remedy.is_empty() %}{{ remedy }}
 
 {% endif %}{{ mark }} **{{ outcome }}** · {{ name }} {{ subject }}
-
+{% if !finding.is_empty() %}
 {{ finding }}
-{% if !steps.is_empty() %}
+{% endif %}{% for finding in findings %}
+### {{ finding.title }}
+
+{% for line in finding.lines %}- {{ line }}
+{% endfor %}
+{% for (when, text) in finding.steps %}{{ loop.index }}. {{ when }}: {{ text }}
+{% endfor %}{% endfor %}{% if !steps.is_empty() %}
 ### What happened ({{ told }})
 
 {% for (when, text) in steps %}{{ loop.index }}. {{ when }}: {{ text }}
 {% endfor %}{% endif %}
 {%- if !checks.is_empty() %}
 ### Verdicts
+
+{{ tally }}
 
 | Check | Result | Expected | Reason | Evidence (event indexes) |
 |---|---|---|---|---|
@@ -70,6 +82,8 @@ struct Summary {
     outcome: String,
     subject: String,
     finding: String,
+    findings: Vec<Finding>,
+    tally: String,
     told: String,
     steps: Vec<(String, String)>,
     checks: Vec<String>,
@@ -79,11 +93,52 @@ struct Summary {
     command: String,
 }
 
+/// One finding, with all its text escaped.
+struct Finding {
+    title: String,
+    lines: Vec<String>,
+    steps: Vec<(String, String)>,
+}
+
+impl Finding {
+    /// The top of the summary has the details and the remedy of the first finding.
+    fn new(number: usize, account: &Account) -> Finding {
+        let headline = &account.headline;
+        let mut lines = Vec::from_iter(
+            account
+                .known
+                .iter()
+                .map(|why| format!("Known finding: {why}")),
+        );
+        if number > 1 {
+            lines.push(headline.how.clone());
+            lines.extend(
+                (headline.remedy.iter()).map(|remedy| format!("What to do: {}", remedy.text)),
+            );
+        }
+        lines.extend((account.facts.iter()).map(|(label, text)| format!("{label}: {text}")));
+        for log in account.logs.iter().filter(|log| log.is_of_server()) {
+            lines.extend((log.rarest(LOG_LINES)).map(|line| format!("{}: {line}", log.name)));
+        }
+
+        Finding {
+            title: md(&format!("Finding {number}: {}", headline.what)),
+            lines: lines.iter().map(|line| md(line)).collect(),
+            steps: account.steps.iter().map(step).collect(),
+        }
+    }
+}
+
+fn step(step: &Step) -> (String, String) {
+    (seconds(step.time), md(&clip(&step.text, 300)))
+}
+
 /// Renders the summary as Markdown, with all text from the run escaped.
 pub fn summary(run: &Run) -> Result<String, ReportError> {
     let (outcome, tone) = outcome(run);
-    let steps = run.story.iter().flat_map(|story| &story.steps);
-    let steps = steps.map(|s| (seconds(s.time), md(&clip(&s.text, 300))));
+    let allowed = run.lead().filter(|lead| !lead.is_finding());
+    let steps = allowed.iter().flat_map(|lead| &lead.story.steps).map(step);
+    let accounts = (1..).zip(run_findings::accounts(run));
     let checks = run.verdicts.iter().flat_map(|v| &v.checks).map(row);
     let said = headline::of(run);
     let remedy = said.remedy.as_ref();
@@ -101,10 +156,11 @@ pub fn summary(run: &Run) -> Result<String, ReportError> {
         outcome: md(&outcome),
         subject: md(&clip(&subject(run), 300)),
         finding: md(&finding(run)),
-        told: run
-            .story
-            .as_ref()
-            .map_or(String::new(), |story| md(&story.checks.join(", "))),
+        findings: accounts
+            .map(|(number, account)| Finding::new(number, &account))
+            .collect(),
+        tally: md(&run.verdicts.as_ref().map(tally).unwrap_or_default()),
+        told: allowed.map_or(String::new(), |lead| md(&lead.story.checks.join(", "))),
         steps: steps.collect(),
         checks: checks.collect(),
         figures: figures(run),
@@ -201,7 +257,7 @@ fn faults(run: &Run) -> Vec<String> {
             let healed = f.healed.as_ref().map_or("not healed", |s| s.status.name());
             let reason = f.installed.as_ref().and_then(|s| s.reason.as_deref());
             let reason = reason.map_or(String::new(), |r| format!(" ({r})"));
-            let line = format!("{} of {}", clip(f.name(), 60), clip(&f.aim(), 200));
+            let line = format!("{} of {}", clip(f.label(), 60), clip(&f.aim(), 200));
             md(&format!("{line}: {status}{reason}, {healed}"))
         })
         .collect();

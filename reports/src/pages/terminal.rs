@@ -1,4 +1,4 @@
-//! The result of a run on one terminal screen.
+//! The result of a run in a terminal.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,24 +7,28 @@ use fencepost_checker::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED, told};
 use fencepost_checker::verdict::{
     CheckResult, Excuse, Expected, Outcome, Step, Verdict, VerdictFile,
 };
+use fencepost_findings::Results;
 use fencepost_history::printable;
 
 use super::files::write_run;
+use super::finding_text;
 use super::wrap::WIDTH;
 pub use super::wrap::{wrap, wrap_column};
 use crate::ReportError;
 use crate::explain::headline::{self, Lines};
 use crate::explain::leadership::{MAX_LOCKS, sentences};
 use crate::explain::questions::{self, FENCING_UNTESTED, Question};
+use crate::explain::run_findings::{self, Account};
 use crate::read::verdict::excused;
 use crate::read::{Pass, Run};
-use crate::words::{clip, count, of, outcome_of, plainly, seconds};
+use crate::words::{clip, count, of, outcome_of, plainly};
 
 /// The rows of a 24-row terminal that remain after the command and the next prompt.
 const ROWS: usize = 22;
 /// The number of warnings that are shown, and the characters of each warning or reason.
 const WARNINGS: usize = 3;
 const REASON: usize = 400;
+const REPEAT: &str = "Repeat: ";
 
 /// The opening of a run's report. The default value is for a run that cannot be read.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +43,10 @@ pub struct Digest {
     questions: Vec<Question>,
     /// Whether the run tried many faults, so that the questions matter more than any one trace.
     leads_with_questions: bool,
+    findings: Option<Results>,
+    accounts: Vec<Account>,
+    /// The command that repeats the run.
+    repeat: Option<String>,
 }
 
 /// What the caller knows about a run, in addition to its verdict.
@@ -80,19 +88,38 @@ impl Digest {
         Digest {
             headline: Lines::of(run),
             questions: questions::answer(run),
-            leads_with_questions: run.option("--faults").is_some()
-                || run.scenario["take_turns"] == true,
+            leads_with_questions: run.is_generated(),
+            findings: run.findings.clone(),
+            accounts: run_findings::accounts(run),
+            repeat: run.command(),
             reasons: checks
                 .map(|c| (c.name.clone(), c.result.reason.clone()))
                 .collect(),
             remedy: remedy.as_ref().map_or("", |remedy| remedy.text),
             command: remedy.and_then(|remedy| remedy.command(run)),
-            trace: (run.story.iter().flat_map(|story| story.steps.clone())).collect(),
+            trace: run
+                .lead()
+                .map_or(Vec::new(), |lead| lead.story.steps.clone()),
         }
     }
 
-    /// The headline, the violated checks and the result, with as much explanation as fits 80x24.
+    /// The findings of the run, unless it is a case of a test or cannot be read.
+    pub fn findings(&self) -> Option<&Results> {
+        self.findings.as_ref()
+    }
+
+    /// The result of a run. Findings are given in full. Without any, this is the headline and as
+    /// much explanation as fits 80x24.
     pub fn screen(&self, verdict: &VerdictFile, context: &Context) -> String {
+        let mut checks = self.checks(verdict);
+        checks.extend(warnings(verdict, context));
+        let result = self.result(verdict, context);
+        if !self.accounts.is_empty() {
+            let waivers = context.waivers.iter().flat_map(|why| wrap("Note: ", why));
+            checks.extend(waivers);
+            return join([vec![self.explanation()], checks, result]);
+        }
+
         // Without a violation, the reason for a failure is already part of the result.
         let is_repeated = verdict.outcome != Outcome::AsExpected && violated(verdict).is_empty();
         let mut how = paragraph(if is_repeated { "" } else { &self.headline.how });
@@ -105,9 +132,6 @@ impl Digest {
             }
         }
 
-        let mut checks = checks(verdict);
-        checks.extend(warnings(verdict, context));
-        let result = result(verdict, context);
         let mut left = ROWS.saturating_sub(rows(&what) + rows(&checks) + rows(&result) + 2);
         // The optional parts claim the remaining rows in this order. `gap` is the blank line
         // before.
@@ -129,8 +153,15 @@ impl Digest {
         join([[what, how].concat(), trace, remedy, checks, result])
     }
 
-    /// The headline, the trace, the remedy and the four answers, however long they are.
+    /// The four answers and the findings. Without findings, the headline, the trace and the remedy
+    /// come first, however long they are.
     pub fn explanation(&self) -> String {
+        if !self.accounts.is_empty() {
+            let accounts = (1..).zip(&self.accounts);
+            let findings = accounts.map(|(number, account)| finding_text::lines(number, account));
+            return join([self.questions()].into_iter().chain(findings));
+        }
+
         let (what, how) = (&self.headline.what, &self.headline.how);
         join([
             paragraph(what),
@@ -139,6 +170,64 @@ impl Digest {
             self.remedy(),
             self.questions(),
         ])
+    }
+
+    /// Like [`result`], with the findings that are known, and the command that repeats a failure.
+    pub fn result(&self, verdict: &VerdictFile, context: &Context) -> Vec<String> {
+        let Some(findings) = &self.findings else {
+            return result(verdict, context);
+        };
+
+        let mut lines = before_outcome(verdict);
+        let remarks = run_findings::remarks(findings);
+        lines.extend(remarks.iter().flat_map(|remark| wrap("", remark)));
+        lines.extend(self.outcome(verdict, findings));
+
+        let mut context = context.clone();
+        let is_repeated = context.footer.iter().any(|line| line.starts_with(REPEAT));
+        let has_failed = findings.outcome() != Some(Outcome::AsExpected);
+        if let Some(command) = self.repeat.as_ref().filter(|_| has_failed && !is_repeated)
+            && (self.leads_with_questions || !self.accounts.is_empty())
+        {
+            context.footer.insert(0, format!("{REPEAT}{command}"));
+        }
+        lines.extend(after_outcome(verdict, &context));
+        lines
+    }
+
+    /// PASS or FAIL, and why.
+    fn outcome(&self, verdict: &VerdictFile, findings: &Results) -> Vec<String> {
+        let (Some(outcome), Some(summary)) = (findings.outcome(), &findings.run) else {
+            return outcome_lines(verdict);
+        };
+
+        match (outcome, run_findings::tally(findings)) {
+            (Outcome::AsExpected, Some(tally)) => {
+                wrap("PASS  ", &format!("{tally}.{}", waivers(verdict)))
+            }
+            (Outcome::AsExpected, None) if self.leads_with_questions => {
+                wrap("PASS  ", &format!("No bug was found.{}", waivers(verdict)))
+            }
+            (Outcome::AsExpected, None) => outcome_lines(verdict),
+            (_, Some(tally)) => wrap("FAIL  ", &format!("{tally}.")),
+            (other, None) => without_verdict(other, &summary.reason),
+        }
+    }
+
+    /// A scenario states what it expects of each check, so its result names them. A generated one
+    /// does that only with `--verbose`.
+    fn checks(&self, verdict: &VerdictFile) -> Vec<String> {
+        if self.leads_with_questions {
+            return Vec::new();
+        }
+
+        let mut lines = checks(verdict);
+        let violated = violated(verdict);
+        let unexpected = names(&violated, |check| !check.as_expected());
+        if !self.accounts.is_empty() && !unexpected.is_empty() {
+            lines.extend(wrap("Violated unexpectedly: ", &unexpected.join(", ")));
+        }
+        lines
     }
 
     fn questions(&self) -> Vec<String> {
@@ -157,14 +246,22 @@ impl Digest {
     }
 
     fn trace(&self) -> Vec<String> {
-        let step = |step: &Step| wrap_column(&format!("{:>10}  ", seconds(step.time)), &step.text);
-        self.trace.iter().flat_map(step).collect()
+        finding_text::trace(&self.trace)
     }
 }
 
 /// The last lines of a run: its leaders, what happened to the data, PASS or FAIL and why, and the
 /// footer.
 pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
+    [
+        before_outcome(verdict),
+        outcome_lines(verdict),
+        after_outcome(verdict, context),
+    ]
+    .concat()
+}
+
+fn before_outcome(verdict: &VerdictFile) -> Vec<String> {
     let locks = verdict.leadership().iter().take(MAX_LOCKS);
     let mut lines: Vec<String> = locks
         .flat_map(|lock| wrap("Leaders: ", &sentences(lock)))
@@ -173,11 +270,17 @@ pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
         lines.extend(wrap("", &headline::sentence(&line)));
     }
     lines.extend(wrap("Data: ", &data(verdict)));
+    lines
+}
+
+fn outcome_lines(verdict: &VerdictFile) -> Vec<String> {
     let violated = violated(verdict);
-    let reason = |text: &str| clip(&plainly(text), REASON);
-    lines.extend(match verdict.outcome {
+    match verdict.outcome {
         Outcome::AsExpected if violated.is_empty() => wrap("PASS  ", "No check was violated."),
-        Outcome::AsExpected => wrap("PASS  ", &allowed(verdict)),
+        Outcome::AsExpected => {
+            let allowed = "Every violation is one that this scenario expects or allows.";
+            wrap("PASS  ", &format!("{allowed}{}", waivers(verdict)))
+        }
         Outcome::Violated => {
             let names = names(&violated, |check| !check.as_expected());
             let s = if names.len() == 1 { "" } else { "s" };
@@ -186,12 +289,22 @@ pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
                 &format!("Unexpected violation{s}: {}", names.join(", ")),
             )
         }
-        other => {
-            let (words, _) = outcome_of(Some(other));
-            let (code, why) = (verdict.exit_code, reason(&verdict.reason));
-            wrap("FAIL  ", &format!("{words} (exit code {code}): {why}"))
-        }
-    });
+        other => without_verdict(other, &verdict.reason),
+    }
+}
+
+fn without_verdict(outcome: Outcome, why: &str) -> Vec<String> {
+    let (words, _) = outcome_of(Some(outcome));
+    let (code, why) = (outcome.exit_code(), reason(why));
+    wrap("FAIL  ", &format!("{words} (exit code {code}): {why}"))
+}
+
+fn reason(text: &str) -> String {
+    clip(&plainly(text), REASON)
+}
+
+fn after_outcome(verdict: &VerdictFile, context: &Context) -> Vec<String> {
+    let mut lines = Vec::new();
     if let Some(failure) = (context.failure.as_ref()).filter(|why| **why != verdict.reason) {
         lines.extend(wrap("  The run also failed: ", &reason(failure)));
     }
@@ -200,8 +313,8 @@ pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
     lines
 }
 
-/// Why a run with violations passes. It names each waiver that the pass depends on.
-fn allowed(verdict: &VerdictFile) -> String {
+/// A sentence that names each waiver on which a pass depends, if there is one.
+fn waivers(verdict: &VerdictFile) -> String {
     let is_used = |excuse: Excuse| {
         let mut excused = verdict.checks.values().flat_map(|c| &c.details.excused);
         excused.any(|excused| excused.excuse == excuse)
@@ -215,11 +328,10 @@ fn allowed(verdict: &VerdictFile) -> String {
     let used = waivers.into_iter().filter(|(excuse, _)| is_used(*excuse));
     let used: Vec<&str> = used.map(|(_, waiver)| waiver).collect();
 
-    let mut sentence = "Every violation is one that this scenario expects or allows.".to_owned();
-    if !used.is_empty() {
-        sentence += &format!(" Waived by {}.", used.join(" and "));
+    if used.is_empty() {
+        return String::new();
     }
-    sentence
+    format!(" Waived by {}.", used.join(" and "))
 }
 
 fn data(verdict: &VerdictFile) -> String {

@@ -8,6 +8,7 @@ use fencepost_checker::verdict::Step;
 use fencepost_history::FaultKind;
 
 use super::Run;
+use super::exhibit::Exhibit;
 use crate::read::scan::excerpt::{Act, Answer};
 use crate::words::{quoted, seconds};
 
@@ -19,11 +20,12 @@ pub(crate) struct Cause<'a> {
     leased: bool,
 }
 
-impl Cause<'_> {
-    pub(crate) fn of(run: &Run) -> Option<Cause<'_>> {
-        let close = &run.scan.close;
-        let told = run.verdicts.as_ref()?.told();
-        let result = &told.filter(|c| c.name.starts_with(FREED_IN_TIME))?.result;
+impl<'a> Cause<'a> {
+    pub(crate) fn of(run: &'a Run, exhibit: &'a Exhibit) -> Option<Cause<'a>> {
+        if !exhibit.check.name.starts_with(FREED_IN_TIME) {
+            return None;
+        }
+        let (close, result) = (&exhibit.close, &exhibit.check.result);
         let end = result.story.iter().map(|s| s.time).max()?;
         let crash = |act: &Act| {
             let (scope, sent) = (Scope::Worker(act.op.worker?), act.op.invoke);
@@ -85,6 +87,9 @@ impl Cause<'_> {
             (F::Release, true, _) => format!(
                 "had released lock {lock} by {done}. The history does not show whether that release or a later unsuccessful acquire left the lock taken"
             ),
+            (F::Release, false, _) if self.act.answer != Answer::Unknown => {
+                format!("sent a release of lock {lock} at {at}, which failed")
+            }
             (F::Release, false, _) => {
                 format!("sent a release of lock {lock} at {at} and received no response")
             }
@@ -102,8 +107,8 @@ impl Cause<'_> {
 }
 
 /// The first steps in the trace of a stuck lock: the operation that caused it, and any crash.
-pub(crate) fn steps(run: &Run) -> Vec<Step> {
-    let Some(Cause { act, killed, .. }) = Cause::of(run) else {
+pub(crate) fn steps(run: &Run, exhibit: &Exhibit) -> Vec<Step> {
+    let Some(Cause { act, killed, .. }) = Cause::of(run, exhibit) else {
         return Vec::new();
     };
     let (who, name) = (run.naming().name(act.op.who), quoted(&act.op.name));
@@ -113,7 +118,7 @@ pub(crate) fn steps(run: &Run) -> Vec<Step> {
         (_, Answer::Ok, Some(at)) => (at, format!("{who} acquires lock {name}")),
         _ => (act.op.invoke, format!("{who} requests lock {name}")),
     };
-    let mut known = run.story.iter().flat_map(|s| &s.steps).map(|s| s.index);
+    let mut known = exhibit.story.steps.iter().map(|s| s.index);
     let told = known.any(|i| i == act.op.invoke.index || Some(i) == act.answered.map(|a| a.index));
     let killed = killed.map(|(fault, at)| (at, format!("{} of {worker}", fault.fault)));
     let steps = [Some((at, text)).filter(|_| !told), killed];

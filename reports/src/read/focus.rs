@@ -16,8 +16,8 @@ pub(crate) fn choose(run: &Run) -> Option<Focus> {
 }
 
 fn around(run: &Run) -> Option<Focus> {
-    let story = run.story.as_ref()?;
-    let key = run.scan.close.key()?;
+    let lead = run.lead()?;
+    let (story, key) = (&lead.story, lead.close.key()?);
     let times = || story.steps.iter().map(|s| s.time);
     let from = times().min()?;
     let to = times().max()?.min(from + MAX_SPAN);

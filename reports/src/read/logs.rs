@@ -1,7 +1,11 @@
 //! Selects the lines of server and worker logs from the time of a violation, by their timestamps.
+//! It knows no service's wording, and prefers the lines that are rare at other times.
 
+use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use fencepost_checker::json_log;
@@ -11,16 +15,50 @@ use crate::words::clip;
 const MAX_FILES: usize = 40;
 /// The most lines that are kept from one log. The rest are only counted.
 const MAX_LINES: usize = 8;
+/// The most shapes of line that are told apart in one log.
+const MAX_SHAPES: usize = 10_000;
 const MAX_LINE: u64 = 64 << 10;
 const MAX_TEXT: usize = 400;
 const DAY: i64 = 86_400_000;
 
 /// The lines of one log within a time range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Log {
+pub(crate) struct Log {
     pub name: String,
     pub lines: Vec<String>,
     pub more: u64,
+    /// The positions in `lines`, beginning with that of the line that is rarest in its log.
+    by_rarity: Vec<usize>,
+}
+
+impl Log {
+    pub(crate) fn is_of_server(&self) -> bool {
+        self.name.starts_with("node-")
+    }
+
+    /// The `count` rarest lines, in their order in the log.
+    pub(crate) fn rarest(&self, count: usize) -> impl Iterator<Item = &String> {
+        let mut positions = Vec::from_iter(self.by_rarity.iter().take(count));
+        positions.sort_unstable();
+        positions.into_iter().map(|position| &self.lines[*position])
+    }
+}
+
+/// What the lines of one logging statement have in common: their first words without a digit.
+pub(crate) fn shape(line: &str) -> String {
+    const WORDS: usize = 14;
+    let words = line.split(|c: char| !c.is_alphanumeric());
+    let words = words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric));
+    Vec::from_iter(words.take(WORDS)).join(" ")
+}
+
+/// What one log has of one shape.
+#[derive(Default)]
+struct Statement {
+    /// How many of its lines lie outside the time range.
+    elsewhere: u64,
+    /// The number and the text of its last line within the range.
+    last: Option<(u64, String)>,
 }
 
 /// Reads the log lines between `from` and `to`, in nanoseconds since `started`. That RFC 3339 time
@@ -33,34 +71,55 @@ pub(crate) fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<L
     let entries = std::fs::read_dir(folder.join("logs")).into_iter().flatten();
     let mut files: Vec<_> = entries.flatten().map(|e| e.path()).collect();
     files.sort();
-    let mut logs = Vec::new();
-    for path in files.into_iter().take(MAX_FILES) {
-        let Ok(file) = File::open(&path) else {
-            continue;
-        };
-        let name = path.file_stem().unwrap_or_default();
-        let mut log = Log {
-            name: clip(&name.to_string_lossy(), 60),
-            ..Log::default()
-        };
-        let mut input = BufReader::new(file);
-        let mut line = Vec::new();
-        while let Ok(1..) = (&mut input).take(MAX_LINE).read_until(b'\n', &mut line) {
-            let text = String::from_utf8_lossy(&line);
-            let at = time_of_day(&text).map(|t| (t - began).rem_euclid(DAY));
-            if let Some(at) = at.filter(|at| (from..=to).contains(at)) {
-                match log.lines.len() < MAX_LINES {
-                    true => log.lines.push(quoted(&text, (began + at) % DAY)),
-                    false => log.more += 1,
-                }
+
+    let logs = files.iter().take(MAX_FILES);
+    logs.filter_map(|path| select(path, began, from..=to))
+        .collect()
+}
+
+/// The rarest lines of one log within `range`, which counts milliseconds from the time of day
+/// `began`.
+fn select(path: &Path, began: i64, range: RangeInclusive<i64>) -> Option<Log> {
+    let mut input = BufReader::new(File::open(path).ok()?);
+    let mut statements: HashMap<String, Statement> = HashMap::new();
+    let (mut line, mut in_range) = (Vec::new(), 0);
+    while let Ok(1..) = (&mut input).take(MAX_LINE).read_until(b'\n', &mut line) {
+        let text = String::from_utf8_lossy(&line);
+        if let Some(at) = time_of_day(&text).map(|time| (time - began).rem_euclid(DAY)) {
+            let has_room = statements.len() < MAX_SHAPES;
+            let shape = if has_room {
+                shape(&text)
+            } else {
+                String::new()
+            };
+            let statement = statements.entry(shape).or_default();
+            if range.contains(&at) {
+                in_range += 1;
+                statement.last = Some((in_range, quoted(&text, (began + at) % DAY)));
+            } else {
+                statement.elsewhere += 1;
             }
-            line.clear();
         }
-        if !log.lines.is_empty() {
-            logs.push(log);
-        }
+        line.clear();
     }
-    logs
+
+    let statements = statements.into_values();
+    let mut chosen: Vec<_> = statements
+        .filter_map(|s| Some((s.elsewhere, s.last?)))
+        .collect();
+    chosen.sort_by_key(|(elsewhere, (number, _))| (*elsewhere, Reverse(*number)));
+    chosen.truncate(MAX_LINES);
+
+    let mut ranked = Vec::from_iter(chosen.into_iter().map(|(_, line)| line).enumerate());
+    ranked.sort_by_key(|(_, (number, _))| *number);
+    let mut by_rarity = Vec::from_iter(0..ranked.len());
+    by_rarity.sort_by_key(|position| ranked[*position].0);
+    (in_range > 0).then(|| Log {
+        name: clip(&path.file_stem().unwrap_or_default().to_string_lossy(), 60),
+        more: in_range - ranked.len() as u64,
+        lines: ranked.into_iter().map(|(_, (_, text))| text).collect(),
+        by_rarity,
+    })
 }
 
 /// A line as the report shows it. `at` is its time in milliseconds since midnight.
@@ -130,10 +189,10 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_another_time_stay_away_and_too_many_are_counted() {
+    fn rare_lines_of_the_time_range_are_quoted() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("logs")).unwrap();
-        let mut text = String::from("23:59:50.000 before\nno time\n");
+        let mut text = String::from("23:59:50.000 line 1\nno time\n00:00:00.500 revoked\n");
         text.extend((0..12).map(|n| format!("00:00:0{}.000 line {n}\n", n % 3)));
         std::fs::write(folder.path().join("logs/node-0.log"), text).unwrap();
         // Ten seconds before midnight.
@@ -143,7 +202,11 @@ mod tests {
             10_000_000_000,
             12_000_000_000,
         );
-        assert_eq!((logs[0].lines.len(), logs[0].more), (MAX_LINES, 4));
-        assert!(logs[0].lines[0].ends_with("line 0"));
+        assert_eq!(
+            logs[0].lines,
+            ["00:00:00.500 revoked", "00:00:02.000 line 11"]
+        );
+        assert_eq!(logs[0].more, 11);
+        assert!(logs[0].rarest(1).eq(&logs[0].lines[..1]));
     }
 }

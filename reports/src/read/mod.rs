@@ -5,6 +5,7 @@
 pub(crate) mod batch;
 pub(crate) mod cause;
 pub(crate) mod events;
+pub(crate) mod exhibit;
 mod focus;
 pub(crate) mod logs;
 pub(crate) mod metadata;
@@ -27,10 +28,11 @@ use fencepost_checker::Report;
 use fencepost_checker::checks::{self, is_modelled, pictured};
 use fencepost_checker::fold::Naming;
 use fencepost_checker::judge::{NO_TOKEN, history_of};
-use fencepost_checker::verdict::VerdictFile;
+use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
+use fencepost_findings::{Results, incident};
 use fencepost_history::{Event, Process, RunFile, Status, names};
 
-use self::logs::Log;
+use self::exhibit::Exhibit;
 use self::metrics::Figures;
 pub use self::pass::Pass;
 pub(crate) use self::run::{Focus, Run, Token};
@@ -48,7 +50,7 @@ pub(crate) const MAX_CONTEXT: usize = 200;
 impl Run {
     /// Reads what `pass` has not collected from the folder, and rereads the history as far as the
     /// trace requires. The history and the logs are streamed.
-    pub fn load(folder: &Path, pass: Pass) -> Result<Run, ReportError> {
+    pub fn load(folder: &Path, mut pass: Pass) -> Result<Run, ReportError> {
         if !folder.is_dir() {
             return Err(ReportError::NotAFolder(folder.to_path_buf()));
         }
@@ -64,6 +66,8 @@ impl Run {
             run.describe(json);
         }
         run.read_verdicts(folder);
+        run.findings = run.read_findings(folder, pass.findings.take());
+        run.exhibits = Exhibit::all(run.findings.as_ref(), run.verdicts.as_ref());
         let asked = run.asked();
         let odd = pass.complete(&mut run, folder, asked)?;
         run.note_store(folder);
@@ -72,21 +76,7 @@ impl Run {
         let latency = run.json(folder, "latency.json").map(|(file, _)| file);
         let target = Some(run.facts.target_rate).filter(|rate| *rate > 0.0);
         run.figures = Figures::new(&run.scan, target, latency.as_ref());
-        run.story = run
-            .verdicts
-            .as_ref()
-            .and_then(|v| Story::tell(v, &run.scan, run.naming()));
-        let cause = cause::steps(&run);
-        if let Some(story) = &mut run.story {
-            story.steps.extend(cause);
-            story.steps.sort_by_key(|s| (s.time, s.index));
-        }
-        let fault_starts: Vec<_> = (run.details().iter())
-            .flat_map(|details| details.faults.iter().map(|fault| fault.start))
-            .collect();
-        if let Some(story) = &mut run.story {
-            trace::add_faults(story, &run.scan, &fault_starts);
-        }
+        run.complete_exhibits(folder);
         if !run.is_case {
             run.shorten_names();
         }
@@ -94,7 +84,6 @@ impl Run {
         run.context = run.read_context(&history);
         run.contradiction = run.contradicted(&history);
         run.sibling_reports = sibling_reports(folder);
-        run.logs = run.read_logs(folder);
         run.note_status();
         Ok(run)
     }
@@ -128,15 +117,100 @@ impl Run {
         }
     }
 
-    /// Gives each client one name.
+    /// The findings, if they fit the verdict. A folder of an earlier release has saved none, so
+    /// it is checked again.
+    fn read_findings(&self, folder: &Path, fresh: Option<Results>) -> Option<Results> {
+        let verdicts = self.verdicts.as_ref()?;
+        if self.is_case || self.facts.is_test_case() {
+            return None;
+        }
+        let derived = || {
+            let has_failed = verdicts.outcome != Outcome::AsExpected;
+            has_failed.then(|| fencepost_findings::run::of_folder(folder).ok())?
+        };
+        let findings = fresh
+            .or_else(|| Results::read_run(folder).ok())
+            .or_else(derived)?;
+
+        let is_violated = |name: &String| {
+            let mut checks = verdicts.checks.iter();
+            checks.any(|check| check.name == *name && check.result.verdict == Verdict::Violated)
+        };
+        let cases = findings.findings().concat();
+        let fits = if cases.is_empty() {
+            findings.run.as_ref()?.otherwise == verdicts.outcome
+        } else {
+            let mut failures = cases.iter().flat_map(|case| &case.failure);
+            verdicts.outcome == Outcome::Violated && failures.all(|own| is_violated(&own.check))
+        };
+        fits.then_some(findings)
+    }
+
+    /// Gives each exhibit its excerpt of the history, its suspects, its trace and its log lines.
+    fn complete_exhibits(&mut self, folder: &Path) {
+        let mut exhibits = std::mem::take(&mut self.exhibits);
+        let excerpts = std::mem::take(&mut self.scan.excerpts);
+        let others = Vec::from_iter(self.verdicts.iter().flat_map(Answers::violated));
+
+        for (exhibit, excerpt) in exhibits.iter_mut().zip(excerpts) {
+            exhibit.close = excerpt;
+            if !exhibit.is_finding() {
+                exhibit.suspects = incident::suspects(
+                    &exhibit.check.name,
+                    &exhibit.check.result,
+                    &self.scan.fold,
+                    &self.facts,
+                );
+            }
+
+            // A finding lists the other checks' violations as its effects.
+            let merged = if exhibit.is_finding() {
+                &[]
+            } else {
+                &others[..]
+            };
+            exhibit.story = Story::tell(
+                &exhibit.check,
+                merged,
+                &exhibit.close,
+                &self.scan,
+                self.naming(),
+            );
+            let cause = cause::steps(self, exhibit);
+            exhibit.story.steps.extend(cause);
+            if exhibit.is_finding() {
+                exhibit.story.rename_faults(&self.scan);
+            }
+            let prime = exhibit.prime_suspect().filter(|_| exhibit.is_finding());
+            let prime = prime.map(|suspect| suspect.start);
+            exhibit.story.add_faults(&exhibit.check, prime, &self.scan);
+
+            if let Some((from, to)) = exhibit.span() {
+                // A trace can end with an expiry that lies after the violation.
+                let to = exhibit.check.time().unwrap_or(to);
+                let from = prime.map_or(from, |start| start.time);
+                exhibit.logs = logs::between(folder, &self.facts.started, from, to);
+            }
+        }
+        self.exhibits = exhibits;
+    }
+
+    /// Gives each client, server and lock one readable name.
     fn shorten_names(&mut self) {
-        for check in self.verdicts.iter_mut().flat_map(|v| &mut v.checks) {
-            let story = (self.story.iter_mut()).filter(|s| s.checks.first() == Some(&check.name));
-            let steps = story
-                .flat_map(|s| &mut s.steps)
-                .chain(&mut check.result.story);
+        let checks = self.verdicts.iter_mut().flat_map(|v| &mut v.checks);
+        let of_checks = checks.map(|check| (check, None));
+        let exhibits = self.exhibits.iter_mut();
+        let of_exhibits = exhibits.map(|exhibit| (&mut exhibit.check, Some(&mut exhibit.story)));
+
+        for (check, story) in of_checks.chain(of_exhibits) {
+            let steps = story.into_iter().flat_map(|story| &mut story.steps);
+            let steps = steps.chain(&mut check.result.story);
             let texts = (steps.map(|step| &mut step.text)).chain([&mut check.result.reason]);
-            short_names::shorten(texts.collect());
+            let mut texts: Vec<&mut String> = texts.collect();
+            for text in &mut texts {
+                **text = short_names::with_plain_names(text);
+            }
+            short_names::shorten(texts);
         }
     }
 
@@ -165,7 +239,8 @@ impl Run {
     /// Reads the events of the focused lock and of the nemesis, from the trace's start to its end.
     fn read_context(&self, history: &Path) -> BTreeMap<u64, Event> {
         let mut context = BTreeMap::new();
-        let steps = self.story.iter().flat_map(|t| &t.steps).map(|s| s.index);
+        let steps = self.lead().into_iter().flat_map(|lead| &lead.story.steps);
+        let steps = steps.map(|s| s.index);
         let (Some(first), Some(last)) = (steps.clone().min(), steps.max()) else {
             return context;
         };
@@ -211,16 +286,15 @@ impl Run {
         pictured(&self.facts, mine.into_iter()).map(Box::new)
     }
 
-    fn read_logs(&self, folder: &Path) -> Vec<Log> {
-        match self.trace_span() {
-            Some((from, to)) => logs::between(folder, &self.facts.started, from, to),
-            None => Vec::new(),
-        }
-    }
-
     /// The events that the checks cite, limited for each check and in total.
     fn asked(&self) -> Asked {
         let mut asked = Asked::default();
+        for exhibit in &self.exhibits {
+            asked.shown.extend(exhibit.cited());
+            asked.excerpts.push(exhibit.excerpt());
+            let story = exhibit.check.result.story.iter().take(MAX_EVIDENCE);
+            asked.moments.extend(story.map(|s| s.time));
+        }
         let checks = self.verdicts.iter().flat_map(|v| &v.checks);
         for check in checks {
             let steps = check.result.story.iter().map(|s| s.index);
@@ -234,15 +308,6 @@ impl Run {
         for check in self.verdicts.iter().flat_map(Answers::violated) {
             let story = check.result.story.iter().take(MAX_EVIDENCE);
             asked.moments.extend(story.map(|s| s.time));
-        }
-        if let Some(told) = self.verdicts.as_ref().and_then(Answers::told) {
-            let steps = told.result.story.iter().map(|s| s.index);
-            asked.story = steps.chain(told.result.evidence.iter().copied()).collect();
-            let culprit = told.result.details.operation;
-            let culprit = culprit.map(|op| op.completion.unwrap_or(op.invoke).index);
-            asked.shown.extend(culprit);
-            asked.story.extend(culprit);
-            asked.cause = told.name.starts_with(checks::FREED_IN_TIME);
         }
         asked
     }

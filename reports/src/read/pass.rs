@@ -5,9 +5,10 @@
 use std::path::Path;
 
 use fencepost_checker::fold::{Fold, Seen};
-use fencepost_checker::judge::{JudgeError, Observer, history_of, judge_observed};
+use fencepost_checker::judge::{JudgeError, Observer, history_of};
 use fencepost_checker::store::StoreOp;
 use fencepost_checker::verdict::VerdictFile;
+use fencepost_findings::Results;
 use fencepost_history::Event;
 
 use super::events::events;
@@ -34,7 +35,10 @@ impl Observer for Gathered {
 
 /// The data that was collected while a folder was checked. The default is empty.
 #[derive(Default)]
-pub struct Pass(Option<(Gathered, Fold)>);
+pub struct Pass {
+    gathered: Option<(Gathered, Fold)>,
+    pub(super) findings: Option<Results>,
+}
 
 impl Pass {
     /// Checks a run folder, and collects the data for its reports in the same pass. Writes nothing.
@@ -43,12 +47,23 @@ impl Pass {
     /// As [`fencepost_checker::judge::judge`].
     pub fn judge(folder: &Path) -> Result<(VerdictFile, Pass), JudgeError> {
         let mut gathered = Gathered::default();
-        let (verdict, observed) = judge_observed(folder, &mut gathered)?;
-        let pass = observed.map(|end| {
-            gathered.store.log = end.log;
-            (gathered, end.fold)
-        });
-        Ok((verdict, Pass(pass)))
+        let (judged, mut findings) = fencepost_findings::run::examine(folder, &mut gathered)?;
+        if let Ok(saved) = Results::read_run(folder) {
+            findings.keep_known_of(&saved);
+        }
+
+        gathered.store.log = judged.observed.log;
+        let pass = Pass {
+            gathered: judged.is_plain.then_some((gathered, judged.observed.fold)),
+            findings: Some(findings).filter(|_| !judged.run.is_test_case()),
+        };
+        Ok((judged.verdict, pass))
+    }
+
+    /// The findings of the run. Those that the folder's `findings.json` has as known are still
+    /// known. A case of a test has none, because its test derives them.
+    pub fn findings(&mut self) -> Option<&mut Results> {
+        self.findings.as_mut()
     }
 
     /// Fills in the `store` and `scan` of `run`, reading whatever was not collected. Returns the
@@ -62,7 +77,7 @@ impl Pass {
         // A long run was thinned before the times of its violations were known, so read it again.
         let fits =
             |(g, _): &(Gathered, Fold)| g.scan.whole.dropped == 0 || asked.moments.is_empty();
-        let (gathered, judged) = self.0.filter(fits).unzip();
+        let (gathered, judged) = self.gathered.filter(fits).unzip();
         match gathered {
             Some(Gathered { store, scan }) => (run.store, run.scan) = (store, scan),
             None => {
@@ -84,7 +99,9 @@ impl Pass {
                 run.scan.attend(event, &seen, &fold) || first
             });
         }
-        run.scan.close.finish(&fold);
+        for excerpt in &mut run.scan.excerpts {
+            excerpt.finish(&fold);
+        }
         run.scan.finish(judged.unwrap_or(fold));
         Ok(odd)
     }

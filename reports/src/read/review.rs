@@ -10,13 +10,14 @@ use std::path::{Component, Path, PathBuf};
 use fencepost_checker::fold::Grant;
 use fencepost_checker::store::read_store;
 use fencepost_checker::verdict::VerdictFile;
+use fencepost_findings::json;
 use fencepost_history::RunFile;
 use serde::Deserialize;
 
-use crate::error::ReportError;
+use crate::ReportError;
 use crate::read::batch::row::{Planned, Row};
 use crate::read::suite::grants::read_grants;
-use crate::read::suite::{CaseResult, Evidence, Results, Step, json};
+use crate::read::suite::{CaseResult, Evidence, Results, Step};
 
 pub const REVIEW_FILE: &str = "review.json";
 /// The folder of a run has this file if other programs overloaded the machine around that run.

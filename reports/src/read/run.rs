@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use fencepost_checker::Report;
-use fencepost_checker::verdict::{Details, FaultRecord, Leadership};
+use fencepost_checker::verdict::{Details, FaultRecord, Leadership, Outcome};
+use fencepost_findings::Results;
 use fencepost_history::{Event, RunFile};
 
-use super::logs::Log;
+use super::exhibit::Exhibit;
 use super::store::Store;
-use super::trace::Story;
 use super::verdict::Answers;
 use crate::read::metrics::Figures;
 use crate::read::scan::Scan;
@@ -28,16 +28,15 @@ pub struct Run {
     pub verdicts: Option<Answers>,
     pub scan: Scan,
     pub store: Store,
-    /// The trace of the violation, if there is one.
-    pub story: Option<Story>,
+    /// It is `None` for a case of a test, and if the verdict does not fit the history.
+    pub(crate) findings: Option<Results>,
+    pub(crate) exhibits: Vec<Exhibit>,
     pub focus: Option<Focus>,
     pub figures: Figures,
     /// The events of the focused lock that surround the trace, but are not evidence.
     pub context: BTreeMap<u64, Event>,
     /// The report of the linearizability checker, if the check `linearizable` is violated.
     pub contradiction: Option<Box<Report>>,
-    /// What the servers and workers logged during the trace.
-    pub logs: Vec<Log>,
     /// Links to the reports in sibling folders, by scenario.
     pub sibling_reports: BTreeMap<String, String>,
     /// One sentence for each thing that is missing, truncated or omitted.
@@ -68,15 +67,20 @@ pub struct Focus {
 }
 
 impl Run {
-    /// The grants, operation and faults of the violation that is reported first.
-    pub(crate) fn details(&self) -> Option<&Details> {
-        Some(&self.verdicts.as_ref()?.told()?.result.details)
+    /// The violation that is reported first.
+    pub(crate) fn lead(&self) -> Option<&Exhibit> {
+        self.exhibits.first()
     }
 
-    /// The earliest and latest times in the violation's trace.
-    pub(crate) fn trace_span(&self) -> Option<(i64, i64)> {
-        let times = self.story.as_ref()?.steps.iter().map(|step| step.time);
-        times.clone().min().zip(times.max())
+    /// The outcome, once the known findings are set aside.
+    pub(crate) fn outcome(&self) -> Option<Outcome> {
+        let of_findings = self.findings.as_ref().and_then(Results::outcome);
+        of_findings.or(self.verdicts.as_ref().map(|verdicts| verdicts.outcome))
+    }
+
+    /// Whether the run tried many faults, so that the four answers matter more than any one check.
+    pub(crate) fn is_generated(&self) -> bool {
+        self.option("--faults").is_some() || self.scenario["take_turns"] == true
     }
 
     /// For how long each lock of an election had two leaders, or none.

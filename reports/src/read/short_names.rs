@@ -6,6 +6,17 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::words::without_padding;
+
+/// Writes `server 0` for a leading `node:0`, and removes the padding of generated lock names.
+pub(super) fn with_plain_names(text: &str) -> String {
+    let text = without_padding(text);
+    match text.strip_prefix("node:") {
+        Some(rest) => format!("server {rest}"),
+        None => text.into_owned(),
+    }
+}
+
 /// Removes the client numbers from `texts`, unless a worker appears with two different clients.
 pub(super) fn shorten(mut texts: Vec<&mut String>) {
     let mut clients = BTreeMap::new();

@@ -7,8 +7,9 @@ use fencepost_checker::verdict::{Culprit, Role, Step, Verdict};
 use fencepost_history::Stamp;
 
 use super::events::line_of;
-use super::verdict::{Answers, Check};
+use super::verdict::Check;
 use crate::read::scan::Scan;
+use crate::read::scan::excerpt::Close;
 use crate::words::clip;
 
 /// The most steps that are shown. A single check's trace has about six.
@@ -17,7 +18,7 @@ const MAX_TEXT: usize = 400;
 
 /// The trace of a violation, in order of time.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Story {
+pub(crate) struct Story {
     /// The checks whose traces were merged, with the most important first.
     pub checks: Vec<String>,
     pub steps: Vec<Step>,
@@ -26,13 +27,22 @@ pub struct Story {
 }
 
 impl Story {
-    /// Builds the trace of the most important violation, and adds the steps of other checks that
+    /// Builds the trace of a violation, and adds the steps of the other checks that
     /// saw the same incident. If the check has evidence but no trace, its events become the steps.
-    pub fn tell(verdicts: &Answers, scan: &Scan, naming: Naming) -> Option<Story> {
-        let told = verdicts.told()?;
+    pub(crate) fn tell(
+        told: &Check,
+        others: &[&Check],
+        close: &Close,
+        scan: &Scan,
+        naming: Naming,
+    ) -> Story {
         let mut checks = vec![told.name.clone()];
         // Several steps may cite one event, such as a response and the lease that it began.
-        let mut steps: Vec<Step> = told.result.story.iter().take(MAX_STEPS).cloned().collect();
+        let mut steps: Vec<Step> = told.result.story.clone();
+        if steps.len() > MAX_STEPS {
+            // The first steps name the holder, and the last ones show the violation.
+            steps.drain(MAX_STEPS / 2..steps.len() - MAX_STEPS / 2);
+        }
         let times = steps.iter().map(|s| s.time);
         let span = times.clone().min().zip(times.max());
         if let Some(step) = told
@@ -48,13 +58,13 @@ impl Story {
             steps.push(step);
         }
         if let Some((from, to)) = span {
-            for other in verdicts
-                .violated()
-                .filter(|c| shares(c, &told.result.story))
+            for other in others
+                .iter()
+                .filter(|c| c.name != told.name && shares(c, &told.result.story))
             {
                 let before = steps.len();
                 for step in &other.result.story {
-                    let answer = scan.close.answer_of(step.index);
+                    let answer = close.answer_of(step.index);
                     let said = |s: &Step| s.index == step.index || Some(s.index) == answer;
                     let new = !steps.iter().any(said);
                     if new && (from..=to).contains(&step.time) && steps.len() < MAX_STEPS {
@@ -84,38 +94,77 @@ impl Story {
         for step in &mut steps {
             step.text = clip(&step.text, MAX_TEXT);
         }
-        Some(Story {
+        Story {
             checks,
             steps,
             evidence: told.result.evidence.clone(),
-        })
+        }
     }
-}
 
-/// Adds the faults of the finding that took effect during its trace, unless a step mentions them.
-pub(super) fn add_faults(story: &mut Story, scan: &Scan, starts: &[Stamp]) {
-    let (Some(first), Some(last)) = (story.steps.first(), story.steps.last()) else {
-        return;
-    };
-    let during = first.time..=last.time;
-    for told in scan
-        .faults
-        .iter()
-        .filter(|told| starts.contains(&told.fault.start))
-    {
-        let Some(at) = told.fault.sure.filter(|at| during.contains(&at.time)) else {
-            continue;
+    /// Gives the steps about faults the words that the rest of the report uses, and keeps one for
+    /// each injection and each heal.
+    pub(super) fn rename_faults(&mut self, scan: &Scan) {
+        for told in &scan.faults {
+            let fault = &told.fault;
+            let stages = [[Some(fault.start), fault.sure], [fault.heal, fault.end]];
+            for (events, text) in stages.into_iter().zip(told.steps()) {
+                let before = self.steps.len();
+                let is_about =
+                    |step: &Step, at: &Stamp| (step.index, step.time) == (at.index, at.time);
+                self.steps
+                    .retain(|step| !events.iter().flatten().any(|at| is_about(step, at)));
+                if self.steps.len() < before {
+                    self.add_once(events, text);
+                }
+            }
+        }
+    }
+
+    /// Adds the faults of the violation that began during its trace, unless a step mentions them.
+    /// The fault that began at `prime` is added in any case, and with its end.
+    pub(super) fn add_faults(&mut self, check: &Check, prime: Option<Stamp>, scan: &Scan) {
+        let times = self.steps.iter().map(|step| step.time);
+        let Some((first, last)) = times.clone().min().zip(times.max()) else {
+            return;
         };
-        let mentioned = |step: &Step| [told.fault.start.index, at.index].contains(&step.index);
-        if !story.steps.iter().any(mentioned) && story.steps.len() < MAX_STEPS {
-            story.steps.push(Step {
+        let last = check.time().unwrap_or(last);
+        let others = check.result.details.faults.iter().map(|fault| fault.start);
+        let others = others.filter(|start| (first..=last).contains(&start.time));
+
+        for told in prime
+            .into_iter()
+            .chain(others)
+            .filter_map(|start| scan.fault_at(start))
+        {
+            let (fault, [begins, ends]) = (&told.fault, told.steps());
+            let is_prime = prime == Some(fault.start);
+            if !is_prime && (self.steps.len() >= MAX_STEPS || !told.applied()) {
+                continue;
+            }
+
+            self.add_once([Some(fault.start), fault.sure], begins);
+            if is_prime && fault.heal.is_some_and(|heal| heal.time <= last) {
+                self.add_once([fault.heal, fault.end], ends);
+            }
+        }
+        self.steps.sort_by_key(|step| (step.time, step.index));
+    }
+
+    /// Adds a step for the first of these events, unless one of them has a step already.
+    fn add_once(&mut self, events: [Option<Stamp>; 2], text: String) {
+        let is_told = |at: &Stamp| {
+            self.steps
+                .iter()
+                .any(|step| (step.index, step.time) == (at.index, at.time))
+        };
+        if let Some(at) = events[0].filter(|_| !events.iter().flatten().any(is_told)) {
+            self.steps.push(Step {
                 index: at.index,
                 time: at.time,
-                text: format!("{} takes effect", told.title()),
+                text,
             });
         }
     }
-    story.steps.sort_by_key(|step| (step.time, step.index));
 }
 
 /// The step for a stale release or renewal, which may come from a client outside the trace.
@@ -149,6 +198,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::read::verdict::Answers;
 
     fn check(story: &[(u64, i64, &str)], evidence: &[u64]) -> Value {
         let story: Vec<Value> = story
@@ -166,7 +216,10 @@ mod tests {
     }
 
     fn tell(checks: Value) -> Story {
-        Story::tell(&answers(checks), &Scan::default(), Naming::Numbers).unwrap()
+        let answers = answers(checks);
+        let all: Vec<&Check> = answers.violated().collect();
+        let (close, scan) = (Close::default(), Scan::default());
+        Story::tell(all[0], &all, &close, &scan, Naming::Numbers)
     }
 
     #[test]

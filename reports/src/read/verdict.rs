@@ -1,6 +1,6 @@
 //! Reads `verdict.json`, and orders the results of the checks for display.
 
-use fencepost_checker::checks::{DOUBLE_HOLDER, told};
+use fencepost_checker::checks::{DOUBLE_HOLDER, DOUBLE_HOLDER_LIMIT, LEASE_OVERRUN, told};
 use fencepost_checker::verdict::{CheckResult, Excuse, Expected, Outcome, Verdict, VerdictFile};
 
 use crate::words::{clip, count, seconds};
@@ -28,11 +28,25 @@ impl Check {
         self.result.as_expected()
     }
 
-    /// When the violation was complete. The last step of a trace can be a later expiry, so it is
-    /// only the fallback for a finding without details.
+    /// Whether its violations are only the limitation of all leases, and the scenario allows them.
+    pub(crate) fn is_unavoidable(&self) -> bool {
+        let is_limit = match self.name.as_str() {
+            DOUBLE_HOLDER_LIMIT | LEASE_OVERRUN => true,
+            // The whole check shows the violation of its most serious class.
+            DOUBLE_HOLDER => self
+                .result
+                .details
+                .faults
+                .iter()
+                .any(|fault| fault.hid_expiry),
+            _ => false,
+        };
+        is_limit && self.as_expected()
+    }
+
+    /// When the violation was complete.
     pub(crate) fn time(&self) -> Option<i64> {
-        let at = self.result.details.at.map(|at| at.time);
-        at.or(self.result.story.last().map(|step| step.time))
+        fencepost_findings::incident::time_of(&self.result)
     }
 
     fn rank(&self) -> u8 {

@@ -96,7 +96,7 @@ fn a_fault_is_not_named_unless_it_preceded_the_violation_and_touched_its_process
             what, "Two clients held one lock at once: redis granted it twice.",
             "{case}"
         );
-        assert_eq!(remedy, "", "{case}");
+        assert!(!remedy.contains("crashed"), "{case}: {remedy}");
     }
 }
 
@@ -108,7 +108,7 @@ fn a_restart_between_the_grants_is_named_and_has_a_remedy() {
         .acquire(1)
         .report()
         .lines;
-    assert_has(&lines.what, "after a crash of node 0");
+    assert_has(&lines.what, "after server 0 was killed");
     assert_has(&lines.how, "worker 1 acquired lock \"L\"");
     assert_has(&lines.remedy, "Sync each grant to disk");
 }
@@ -117,9 +117,9 @@ fn a_restart_between_the_grants_is_named_and_has_a_remedy() {
 fn a_monotonic_clock_is_advised_only_if_the_wall_clock_alone_jumped_ahead() {
     const HOUR: f64 = 3_600_000.0;
     for (wall, monotonic, direction, advised) in [
-        (HOUR, 1.5, "ahead", true),
+        (HOUR, 1.5, "forward", true),
         (-HOUR, 1.5, "back", false),
-        (HOUR, HOUR, "ahead", false),
+        (HOUR, HOUR, "forward", false),
     ] {
         let receipt = json!({"node:0": {"4711": {"wall_ms": wall, "monotonic_ms": monotonic}}});
         let history = start()
@@ -129,7 +129,7 @@ fn a_monotonic_clock_is_advised_only_if_the_wall_clock_alone_jumped_ahead() {
         let lines = history.report().lines;
         assert_has(
             &lines.what,
-            &format!("a clock set {direction} by 60 min at node 0"),
+            &format!("the clock of server 0 was set {direction} by 60 min"),
         );
         assert_eq!(
             lines.remedy.contains("monotonic clock"),
@@ -147,9 +147,39 @@ fn a_monotonic_clock_is_not_advised_if_another_fault_struck_the_servers_too() {
         .inject("pause", &["node:0"], json!({}))
         .inject("clock", &["node:0"], receipt)
         .acquire(1);
-    let lines = history.report().lines;
-    assert_has(&lines.what, "a clock set ahead by 60 min at node 0");
+    let Report { lines, html } = history.report();
+    assert_has(&lines.what, "after server 0 was paused");
+    assert_has(
+        &html,
+        "Also active or recent: the clock of server 0 was set",
+    );
     assert!(!lines.remedy.contains("monotonic clock"), "{lines:?}");
+}
+
+#[test]
+fn a_clock_that_was_set_back_is_blamed_for_its_heal() {
+    let receipt = json!({"node:0": {"4711": {"wall_ms": -3_600_000.0, "monotonic_ms": 1.5}}});
+    let held = start().inject("clock", &["node:0"], receipt).acquire(0);
+    let mut heal = held.events[0].clone();
+    heal["value"]["action"] = json!("heal");
+    heal["value"]["status"] = json!("healed");
+
+    let lines = held.push(heal).acquire(1).report().lines;
+
+    assert_has(&lines.what, "was set forward again by 60 min");
+    assert_has(&lines.remedy, "monotonic clock");
+}
+
+#[test]
+fn a_generated_lock_has_a_readable_label() {
+    let mut history = start().acquire(0).acquire(1);
+    for event in &mut history.events {
+        event["key"] = format!("L{:047}", 7).into();
+    }
+    let Report { lines, html } = history.report();
+
+    assert_has(&lines.how, "lock \"L7\"");
+    assert_has(&html, "data-lock=\"L7\"");
 }
 
 #[test]
@@ -171,7 +201,10 @@ fn a_stray_release_is_named_and_marked() {
         &report.html,
         "worker 0 releases the lock, which it no longer holds",
     );
-    assert_eq!(report.marked(), ["release: ok (not the holder)"]);
+    assert_eq!(
+        report.marked(),
+        ["release: ok (not the holder)", "granted for 10 s, token 3"]
+    );
 }
 
 #[test]
@@ -203,7 +236,13 @@ fn a_renewal_that_did_not_keep_the_lock_is_named_and_marked() {
         .report();
     assert_has(&report.lines.what, "despite a successful renewal");
     assert_has(&report.lines.remedy, "by the full TTL");
-    assert_eq!(report.marked(), ["renew: ok (the lock was not kept)"]);
+    assert_eq!(
+        report.marked(),
+        [
+            "renew: ok (the lock was not kept)",
+            "granted for 10 s, token 2"
+        ]
+    );
 }
 
 #[test]
@@ -217,7 +256,7 @@ fn setting_a_lease_is_not_advised_to_a_client_that_was_granted_one() {
         &granted.how,
         "Worker 0 acquired lock \"L\" at 0.020 s and was killed",
     );
-    assert_eq!(granted.remedy, "");
+    assert_has(&granted.remedy, "Find what should have freed the lock");
     let unanswered = crash(start().request(0)).event(0, "info", "acquire", Value::Null);
     assert_has(
         &unanswered.refusals().report().lines.remedy,
@@ -316,7 +355,7 @@ fn a_double_grant_to_a_users_worker_names_the_library_too_and_its_trace_has_the_
         .acquire(1)
         .report_with(json!({"foreign_worker": true}));
     assert_has(&report.lines.what, "the lock (library or service) granted");
-    assert_has(&report.html, "pause of worker 0 takes effect");
+    assert_has(&report.html, "the pause of worker 0 begins");
 }
 
 #[test]
@@ -401,7 +440,7 @@ fn two_servers_that_claim_to_lead_are_named() {
     let report = history.push(leader(both)).release(0).report();
     assert_has(
         &report.html,
-        "node:0 and node:1 claimed to lead at the same",
+        "server 0 and server 1 claimed to lead at the same",
     );
     assert_has(&report.html, "node:0 and node:1 both claim to lead");
 }

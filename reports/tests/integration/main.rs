@@ -5,6 +5,7 @@ mod browser;
 mod chromium;
 mod custom_model;
 mod diagrams;
+mod evidence;
 mod example;
 mod explanations;
 mod figures;

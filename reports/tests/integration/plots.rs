@@ -78,8 +78,11 @@ fn read() -> Read {
 fn the_figure_tells_who_took_the_lead() {
     let html = read().html;
     // Once in the wide diagram, and once in the narrow one.
-    assert_eq!(html.matches("node 1 leads from now on").count(), 2);
-    assert!(!html.contains("node 0 leads from now on"), "it did before");
+    assert_eq!(html.matches("server 1 leads from now on").count(), 2);
+    assert!(
+        !html.contains("server 0 leads from now on"),
+        "it did before"
+    );
 }
 
 impl Read {
@@ -249,14 +252,10 @@ fn a_recovery_runs_from_the_healing_to_the_next_grant() {
 #[test]
 fn who_leads_is_as_the_controller_saw_it() {
     let read = read();
-    let note = read.note("Leader");
-    assert_eq!(
-        note,
-        "the leader is blue and changed 1 time; no single leader was observed for 150 ms"
-    );
     for bar in [
-        "node 0 leads, 0.401 s to 7.000 s",
-        "node 1 leads, 7.150 s to 12.400 s",
+        "The leader is green, and changed 1 time; no single leader was observed for 150 ms.",
+        "server 0 leads, 0.401 s to 7.000 s",
+        "server 1 leads, 7.150 s to 12.400 s",
     ] {
         assert!(read.html.contains(bar), "{bar}");
     }

@@ -295,7 +295,7 @@ fn above_the_story(folder: &Path) -> String {
     fencepost_reports::render(folder).unwrap();
     let html = rendered(folder, "report.html");
     let (from, to) = (
-        html.find("<h1").unwrap(),
+        html.find("<header").unwrap(),
         html.find("What happened").unwrap(),
     );
     html[from..to].to_owned()
@@ -355,7 +355,7 @@ fn a_late_write_that_the_store_refused_is_no_breakage() {
         "{said}"
     );
     assert!(
-        said.contains("✓ As expected") && !said.contains("Broken"),
+        said.contains("✓ PASS: As expected") && !said.contains("Broken"),
         "{said}"
     );
 }

@@ -195,8 +195,8 @@ impl Audit {
             return true;
         }
 
-        self.pending.iter().any(|(lock, pending)| {
-            let allowed = scripted.time_to_free(lock).saturating_add(BEYOND_DEADLINE);
+        let allowed = scripted.time_to_free().saturating_add(BEYOND_DEADLINE);
+        self.pending.values().any(|pending| {
             let since = pending.vacated.max(self.deadlines_restarted);
             // Failures and elections restart the deadline, but must not prolong the run for ever.
             let limit =

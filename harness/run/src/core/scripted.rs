@@ -77,8 +77,8 @@ pub(crate) struct Scripted {
     cfg: Arc<Settings>,
     actors: Vec<Actor>,
     by_slot: HashMap<usize, ActorId>,
-    /// The longest lease that any client was granted for each lock, in milliseconds.
-    longest_lease: HashMap<Arc<str>, u64>,
+    /// The longest lease that any client was granted for any lock, in milliseconds.
+    longest_lease: u64,
 }
 
 impl std::ops::Index<ActorId> for Scripted {
@@ -119,7 +119,7 @@ impl Scripted {
             cfg,
             by_slot: actors.iter().map(|actor| actor.slot).zip(0..).collect(),
             actors,
-            longest_lease: HashMap::default(),
+            longest_lease: 0,
         }
     }
 
@@ -213,12 +213,8 @@ impl Scripted {
 
     /// Handles the response to any client's operation on `lock`.
     pub(crate) fn answered(&mut self, slot: usize, lock: &Arc<str>, op: OpName, answer: &Answer) {
-        if self.actors.is_empty() {
-            return;
-        }
         if let Answer::Granted(granted) = answer {
-            let longest = self.longest_lease.entry(lock.clone()).or_default();
-            *longest = granted.ttl_ms.unwrap_or(0).max(*longest);
+            self.longest_lease = self.longest_lease.max(granted.ttl_ms.unwrap_or(0));
         }
 
         let Some(actor) = self.by_slot.get(&slot).map(|id| &mut self.actors[*id]) else {
@@ -261,15 +257,16 @@ impl Scripted {
         })
     }
 
-    /// How long `freed-in-time` lets this lock stay taken without a holder, in nanoseconds.
-    pub(crate) fn time_to_free(&self, lock: &str) -> i64 {
+    /// The longest time for which `freed-in-time` lets a lock stay taken without a holder, in
+    /// nanoseconds. That check also allows for a lease that was only requested for the lock, so the
+    /// lock's own grants would give too short a time.
+    pub(crate) fn time_to_free(&self) -> i64 {
         let facts = self.cfg.promised.facts();
         if !facts.lease {
             return self.cfg.recovery;
         }
 
-        let granted = self.longest_lease.get(lock).copied().unwrap_or(0);
-        let lease = self.cfg.ttl.max(Duration::from_millis(granted));
+        let lease = self.cfg.ttl.max(Duration::from_millis(self.longest_lease));
         let delayed = lease.saturating_add(Duration::from_millis(facts.lock_delay_ms));
         (delayed.as_nanos() as f64 * self.cfg.freed_factor) as i64
     }

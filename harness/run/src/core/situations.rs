@@ -623,8 +623,8 @@ fn time_limit(step: &Step, shared: &Shared, scripted: &Scripted) -> i64 {
     let cfg = &shared.cfg;
     match step {
         // The attempts must go on beyond the deadline of `freed-in-time`, to prove a stuck lock.
-        Step::Acquire { lock, .. } | Step::AwaitGrant { lock } => {
-            (cfg.recovery + cfg.first_grant()).saturating_add(scripted.time_to_free(lock))
+        Step::Acquire { .. } | Step::AwaitGrant { .. } => {
+            (cfg.recovery + cfg.first_grant()).saturating_add(scripted.time_to_free())
         }
         Step::AwaitLeader {} => cfg.recovery + cfg.first_grant(),
         Step::Inject { .. } | Step::Heal { .. } => FAULT_TIME,

@@ -11,8 +11,8 @@ use fencepost_systems::scenario::{Scenario, Workload};
 use fencepost_systems::system::Facts;
 use fencepost_testbed::worker::Link;
 use fencepost_workloads::protocol::{
-    Answer, BEFORE_STORE_WRITE, Fence, Granted, Hello, Init, Mode, Op, Promises, Reply, StoreConf,
-    SystemConf, ToWorker, VERSION, WorkerEvent,
+    Answer, BEFORE_STORE_WRITE, Fence, Granted, Hello, Init, Mode, Op, OpName, Promises, Reply,
+    StoreConf, SystemConf, ToWorker, VERSION, WorkerEvent,
 };
 
 use super::*;
@@ -535,6 +535,22 @@ fn a_stuck_lock_is_a_gap_and_is_tried_beyond_its_deadline() {
         .unwrap();
     let time = |line: &serde_json::Value| line["time"].as_i64().unwrap();
     assert!(time(last_try) - time(event("audit")) > 1_000_000_000);
+}
+
+#[test]
+fn the_audit_allows_for_the_longest_lease_of_any_lock() {
+    let clients = super::clients::Clients::new(Arc::new(settings(1)));
+    let mut scripted = super::scripted::Scripted::new(Arc::new(settings(1)), &clients);
+    let granted = Answer::Granted(Granted {
+        owner: "me".into(),
+        fence: None,
+        ttl_ms: Some(5000),
+        after: None,
+    });
+
+    scripted.answered(0, &"other".into(), OpName::Acquire, &granted);
+
+    assert_eq!(scripted.time_to_free(), 10_000_000_000);
 }
 
 #[test]

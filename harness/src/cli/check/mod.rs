@@ -14,11 +14,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use fencepost_checker::judge::{JudgeError, judge};
+use fencepost_checker::judge::JudgeError;
 use fencepost_checker::{
     CheckError, Engine, Intake, Leases, MODELS, ModelEntry, ModelKind, Options, Outcome, OwnerBy,
     exit,
 };
+use fencepost_findings::FINDINGS_FILE;
 use fencepost_history::import::{Settings, Unit};
 use fencepost_history::{F, ReadError, Value, Writer, units};
 use fencepost_reports::Pass;
@@ -35,7 +36,7 @@ use super::show;
 
 /// Check a saved run again, or check a history file
 ///
-/// For a run folder, this repeats all checks and writes verdict.json.
+/// For a run folder, this repeats all checks and writes verdict.json and findings.json.
 ///
 /// A history file or Jepsen store folder is checked for linearizability against --model. The file
 /// may be JSON lines, a JSON array, CSV, an application log, Jepsen's EDN or text format, or
@@ -151,14 +152,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
 }
 
 fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
-    if let Err(e) = outputs::check_files(dir, &["verdict.json"]) {
+    if let Err(e) = outputs::check_files(dir, &["verdict.json", FINDINGS_FILE]) {
         return fail(exit::USAGE, e);
     }
-    let judged = match json {
-        true => judge(dir).map(|verdict| (verdict, Pass::default())),
-        false => Pass::judge(dir),
-    };
-    let (verdict, pass) = match judged {
+    let (verdict, mut pass) = match Pass::judge(dir) {
         Ok(v) => v,
         Err(e @ JudgeError::Read { .. }) => return fail(exit::USAGE, e),
         Err(e) => return fail(exit::MALFORMED, e),
@@ -168,6 +165,14 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
     if let Err(e) = &written {
         eprintln!("warning: verdict.json: {e}");
     }
+    let mut code = verdict.exit_code;
+    if let Some(findings) = pass.findings() {
+        code = findings.exit_code();
+        if let (Ok(()), Err(e)) = (&written, findings.write_run(dir)) {
+            eprintln!("warning: {e}");
+        }
+    }
+
     if json {
         raw(verdict.to_json().trim_end())
     } else {
@@ -175,7 +180,7 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
         let digest = written.ok().and_then(|()| Digest::read(dir, pass).ok());
         show::saved_run(dir, &digest.unwrap_or_default(), &verdict, &[], verbose);
     }
-    ExitCode::from(verdict.exit_code)
+    ExitCode::from(code)
 }
 
 /// Checks history files. `ours` is true for the history of a run folder.

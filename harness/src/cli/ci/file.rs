@@ -31,7 +31,7 @@ pub(crate) struct Gate {
     /// How many times a run is retried after a harness failure.
     #[serde(default = "one_more")]
     pub retries: u32,
-    /// The file of known findings for the gate's tests.
+    /// The file of known findings for the gate's tests and runs.
     pub known: Option<PathBuf>,
     #[serde(default)]
     pub strict_known: bool,

@@ -10,8 +10,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use fencepost_checker::exit;
+use fencepost_findings::known::KnownFindings;
+use fencepost_reports::Pass;
+use fencepost_reports::terminal::Digest;
 use fencepost_secrets::out::raw;
-use fencepost_suite::known::KnownFindings;
+use fencepost_suite::known_file;
 
 use self::file::Gate;
 pub(super) use self::file::param;
@@ -70,8 +73,8 @@ pub(crate) struct Args {
     /// and by more than 10%; if repeated, it must be worse than in every file
     #[arg(long = "baseline", value_name = "FILE")]
     baselines: Vec<PathBuf>,
-    /// A file from `fencepost accept`, whose findings do not fail a test, instead of the gate
-    /// file's `known`
+    /// A file from `fencepost accept`, whose findings do not fail a test or a run, instead of the
+    /// gate file's `known`
     #[arg(long, value_name = "FILE")]
     known: Option<PathBuf>,
     /// Fail if a known finding no longer occurs
@@ -114,7 +117,7 @@ pub(crate) fn main(args: &Args) -> Exit {
         return Ok(ExitCode::SUCCESS);
     }
     let before = baselines(&args.baselines, &planned).or_fail(exit::USAGE)?;
-    let test_options = known_options(args, &gate).or_fail(exit::USAGE)?;
+    let known = known_findings(args, &gate).or_fail(exit::USAGE)?;
     if args.plan {
         return Ok(arguments::print_runs(&planned, false));
     }
@@ -123,7 +126,7 @@ pub(crate) fn main(args: &Args) -> Exit {
         .map_or(Ok(()), build)
         .or_fail(exit::HARNESS)?;
     let mut results = open(args, planned).or_fail(exit::USAGE)?;
-    results.test_options = test_options;
+    results.known = known;
     let pool = Pool {
         jobs: args.jobs.unwrap_or(gate.jobs).get(),
         until: args
@@ -147,6 +150,7 @@ pub(crate) fn main(args: &Args) -> Exit {
     };
     let interrupted = block_on(carry_out(&mut results, pool, tell))?.or_fail(exit::HARNESS)?;
     results.leave_out(interrupted);
+    results.require_known();
     results.compare(&before);
     results.write().or_fail(exit::HARNESS)?;
     match args.format {
@@ -180,21 +184,19 @@ fn build(command: &str) -> Result<(), String> {
     }
 }
 
-/// The `--known` and `--strict-known` options that the gate passes to each of its tests.
-fn known_options(args: &Args, gate: &Gate) -> Result<Vec<String>, String> {
+/// The file of known findings that the gate passes to each of its tests and runs.
+fn known_findings(args: &Args, gate: &Gate) -> Result<KnownFindings, String> {
     let is_strict = args.strict_known || gate.strict_known;
-    let Some(path) = args.known.as_ref().or(gate.known.as_ref()) else {
-        let needs_file = "--strict-known needs a file of known findings; name one with --known";
-        return (!is_strict).then(Vec::new).ok_or(needs_file.into());
-    };
-    KnownFindings::read(path)?;
-    let not_text = || format!("{}: the path is not UTF-8; rename the file", path.display());
-    let path = path.to_str().ok_or_else(not_text)?;
-    let strict = is_strict.then(|| "--strict-known".into());
-    Ok(["--known".into(), path.into()]
-        .into_iter()
-        .chain(strict)
-        .collect())
+    match args.known.as_ref().or(gate.known.as_ref()) {
+        None if is_strict => {
+            Err("--strict-known needs a file of known findings; name one with --known".into())
+        }
+        Some(path) if path.to_str().is_none() => Err(format!(
+            "{}: the path is not UTF-8; rename the file",
+            path.display()
+        )),
+        path => known_file::of_options(path.map(PathBuf::as_path), is_strict),
+    }
 }
 
 fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {
@@ -218,7 +220,8 @@ fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints what each test covered and found, then the table of all runs.
+/// Prints what each test covered and found and the findings of the runs, then the table of all
+/// runs.
 fn print(results: &Results) {
     let mut explained = Vec::new();
     for row in results.rows() {
@@ -227,9 +230,19 @@ fn print(results: &Results) {
             explained.extend((row.code() == Some(exit::VIOLATED)).then_some(&*row.planned.run));
         }
     }
+
+    // The seeds of one scenario mostly fail alike, so only the first is printed in full.
+    let mut kinds = BTreeSet::new();
+    let failed = (results.rows().iter()).filter(|row| row.code() == Some(exit::VIOLATED));
+    for row in failed.filter(|row| row.planned.test.is_none() && kinds.insert(row.planned.kind())) {
+        if let Ok(digest) = Digest::read(&results.dir().join(&row.planned.run), Pass::default()) {
+            println!("{}:\n{}\n", row.planned.run, digest.explanation());
+        }
+    }
+
     show::results(results, "summary.md", &explained);
-    if !explained.is_empty() {
-        eprintln!("note: if you cannot fix a test's finding yet, see `fencepost accept --help`");
+    if results.exit_code() == exit::VIOLATED {
+        eprintln!("note: if you cannot fix a finding yet, see `fencepost accept --help`");
     }
 }
 

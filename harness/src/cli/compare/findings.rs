@@ -1,12 +1,14 @@
-//! Compares two saved results of `fencepost test`, and prints which findings are new, fixed and
+//! Compares two saved tests or runs, and prints which findings are new, fixed and
 //! unchanged.
 
 use std::path::Path;
 
 use fencepost_checker::exit;
+use fencepost_findings::RunSummary;
+use fencepost_findings::known::{Cover, KnownFindings};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Recorded, Results};
-use fencepost_suite::known::{Cover, KnownFindings};
 
+use crate::batch;
 use crate::cli::show::wrapped;
 
 /// Whether most cases of `other` failed with the symptom of `case`, and `case` did not pass there.
@@ -20,6 +22,7 @@ fn is_pervasive_in(other: &Results, case: &CaseResult) -> bool {
         cases.len() > passed.len() && cases[0].failure.as_ref().is_some_and(is_alike)
     };
     other.is_whole()
+        && other.run.is_none()
         && passed.iter().all(|old| old.stable_id() != case.stable_id())
         && other.findings().iter().any(is_pervasive)
 }
@@ -44,6 +47,14 @@ fn split<'a>(
         .collect()
 }
 
+/// Whether `other` is a whole run that has injected the fault which this violation needs.
+fn is_tested_by_run(case: &CaseResult, other: &Results) -> bool {
+    let needed = case.failure.iter().flat_map(Failure::faults);
+    let needed: Vec<&str> = needed.collect();
+    let has_faults = |run: &RunSummary| needed.iter().all(|kind| run.faults.contains(*kind));
+    other.is_whole() && other.run.as_ref().is_some_and(has_faults)
+}
+
 /// Describes each operation whose number of requests has changed greatly. The threshold is high,
 /// because the number of a waiter's attempts depends on timing.
 fn request_changes(before: &Results, after: &Results) -> Vec<String> {
@@ -63,14 +74,13 @@ fn request_changes(before: &Results, after: &Results) -> Vec<String> {
 
 /// Prints the findings that are new, fixed and unchanged. Returns the exit code.
 pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
-    let read = |dir| Results::read(dir).map_err(|e| e.to_string());
+    let read = |dir: &Path| {
+        let missing = || Err(format!("{} has no results", dir.display()));
+        batch::findings::read(dir).unwrap_or_else(missing)
+    };
     let (first, second) = (read(before)?, read(after)?);
     let print = |label: &str, cases: &[&CaseResult]| {
-        let headline = cases[0].failure.as_ref().map(|failure| failure.headline());
-        wrapped(
-            &format!("{label:<11}"),
-            &format!("{}: {}", cases[0].id, headline.unwrap_or_default()),
-        );
+        wrapped(&format!("{label:<11}"), &cases[0].title());
     };
     let (mut new, mut fixed, mut unchanged, mut untested) = (0, 0, 0, 0);
     for (same, added) in split(&second, &first) {
@@ -89,10 +99,14 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
         .filter(|(_, gone)| !gone.is_empty())
     {
         // The fix may have removed the request, and with it the cases of the finding.
-        let is_fixed = second.with_status(CaseStatus::Passed).any(|case| {
-            gone.iter().any(|old| old.stable_id() == case.stable_id())
-                || (second.is_whole() && case.id == gone[0].method)
-        });
+        let is_fixed = is_tested_by_run(gone[0], &second)
+            || second
+                .with_status(CaseStatus::Passed)
+                .filter(|_| second.run.is_none())
+                .any(|case| {
+                    gone.iter().any(|old| old.stable_id() == case.stable_id())
+                        || (second.is_whole() && case.id == gone[0].method)
+                });
         *(if is_fixed { &mut fixed } else { &mut untested }) += 1;
         print(if is_fixed { "fixed" } else { "not tested" }, gone);
     }
@@ -111,7 +125,7 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
             wrapped(
                 "Warning: ",
                 &format!(
-                    "{} is not a complete test, so it may lack findings.",
+                    "{} is not complete, so it may lack findings.",
                     dir.display()
                 ),
             );

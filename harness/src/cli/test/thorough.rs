@@ -18,7 +18,8 @@ use fencepost_checker::verdict::{Expected, Outcome, VerdictFile};
 use fencepost_history::FaultKind;
 use fencepost_reports::row::{Came, Not};
 use fencepost_reports::suite::{
-    ALL_FAULTS, CaseResult, CaseStatus, Failure, GapCause, LineKind, Results, TRACE_FILE, TraceLine,
+    ALL_FAULTS, CaseResult, CaseStatus, Failure, GapCause, LineKind, Results, SERVICE, TRACE_FILE,
+    TraceLine,
 };
 use fencepost_secrets::out::raw;
 use fencepost_suite::Options;
@@ -268,7 +269,7 @@ fn case(test: &Path, mut row: Row) -> Result<CaseResult, String> {
             let verdict = judge(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
             case.failure = explain(&dir, &verdict, &case.method);
             if case.id == ALL_FAULTS {
-                failures = fencepost_suite::failures_of_run(&dir, verdict.clone());
+                failures = failures_of_run(&dir)?;
                 case.failure = failures.first().cloned();
             }
             // The batch knows why it interrupted a run, and the folder does not.
@@ -293,6 +294,35 @@ fn case(test: &Path, mut row: Row) -> Result<CaseResult, String> {
         case.further.push_mut(template.clone()).failure = Some(failure);
     }
     Ok(case)
+}
+
+/// The distinct violations of the run under all faults. That run has every kind of fault, so
+/// an entry of any server case may accept it.
+fn failures_of_run(dir: &Path) -> Result<Vec<Failure>, String> {
+    let run = fencepost_findings::run::of_folder(dir);
+    let run = run.map_err(|e| format!("{}: {e}", dir.display()))?;
+
+    let mut failures: Vec<Failure> = Vec::new();
+    for mut failure in run
+        .findings()
+        .concat()
+        .iter()
+        .filter_map(|case| case.failure.clone())
+    {
+        (failure.fault, failure.incident) = (None, None);
+        failure.method = SERVICE.into();
+        if !failure.is_crash() {
+            failure.fingerprint = None;
+        }
+
+        let is_same = |other: &Failure| {
+            other.key() == failure.key() && other.fingerprint == failure.fingerprint
+        };
+        if !failures.iter().any(is_same) {
+            failures.push(failure);
+        }
+    }
+    Ok(failures)
 }
 
 /// The run under all faults has only those that the machine can inject, unlike a fixed scenario.

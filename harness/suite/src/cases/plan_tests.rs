@@ -193,3 +193,11 @@ fn lasting_error_replies_begin_at_the_first_request_that_can_be_refused() {
     );
     assert!(cases.omitted.iter().all(|case| case.omission.is_some()));
 }
+
+#[test]
+fn known_findings_know_every_race() {
+    let sequences = sequences::all();
+    let races = sequences.filter(|sequence| sequence.is_race);
+    let names = std::collections::BTreeSet::from_iter(races.map(|race| race.name));
+    assert_eq!(names, fencepost_findings::known::RACES.into());
+}

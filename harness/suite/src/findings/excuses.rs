@@ -5,12 +5,13 @@ use std::ops::Range;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Symptom};
+use fencepost_findings::causes::is_safety;
 use fencepost_history::{FaultKind, RunFile};
 use fencepost_reports::suite::{
     CaseResult, CaseStatus, ClockStep, Evidence, Failure, GapKind, Trigger,
 };
 
-use super::ledger::{is_proof, is_safety};
+use super::ledger::is_proof;
 
 const MILLISECOND: i64 = 1_000_000;
 const CONNECTION_LIMIT: &str = "a server had reached its limit of connections";

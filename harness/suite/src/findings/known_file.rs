@@ -1,94 +1,106 @@
-//! Reads the file of known findings, which lists the test failures that a team has accepted. An
-//! entry that could never match a failure, such as one with a misspelt symptom, is an error.
+//! Reads the file of known findings, which lists the violations and gaps that a team has accepted.
+//! An entry that could never match a failure, such as one with a misspelt symptom, is an error.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use fencepost_checker::checks::result_names;
-use fencepost_reports::suite::Failure;
-use fencepost_systems::refusal;
+use fencepost_findings::incident::RUN_KINDS;
+use fencepost_findings::known::{Entry, KnownFindings, NOT_REACHED};
+use fencepost_findings::{Failure, NO_FAULT, RUN};
+use fencepost_systems::{refusal, system};
 
 use super::gaps::{REMAINING, SEARCH};
-use super::known::{Entry, KnownFindings, NOT_REACHED};
-use super::server_failure::NO_FAULT;
 use crate::cases::selection::is_pattern;
-use crate::cases::{FAILOVER, List, Operation, ServerFault, ServerStep, plan};
+use crate::cases::{FAILOVER, List, NO_SYSTEM, Operation, ServerFault, ServerStep, plan};
 
-impl KnownFindings {
-    /// # Errors
-    /// A message with the place in the file.
-    pub fn read(path: &Path) -> Result<KnownFindings, String> {
-        let name = path.display().to_string();
-        let text = refusal::load(path).map_err(|e| {
-            format!("cannot read {name}: {e}; `fencepost accept` writes a file of known findings")
-        })?;
-        let mut known = KnownFindings::parse(&name, &text)?;
-        known.file = Some(name);
-        Ok(known)
-    }
-
-    pub fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
-        let known: KnownFindings = refusal::read(name, text).map_err(|e| e.to_string())?;
-        for (number, entry) in (1..).zip(&known.entries) {
-            if let Some(mistake) = entry.mistake() {
-                return Err(format!("{name}: finding {number} {mistake}"));
-            }
-        }
-        Ok(known)
-    }
+/// # Errors
+/// A message with the place in the file.
+pub fn read(path: &Path) -> Result<KnownFindings, String> {
+    let name = path.display().to_string();
+    let text = refusal::load(path).map_err(|e| {
+        format!("cannot read {name}: {e}; `fencepost accept` writes a file of known findings")
+    })?;
+    let mut known = parse(&name, &text)?;
+    known.file = Some(name);
+    Ok(known)
 }
 
-impl Entry {
-    /// Describes what is wrong with the entry, if it could never match a failure.
-    fn mistake(&self) -> Option<String> {
-        let mut symptoms = Failure::SYMPTOMS.iter().copied().chain(result_names());
-        if self.symptom != NOT_REACHED && !symptoms.any(|name| name == self.symptom) {
-            let names = Failure::SYMPTOMS.join(", ");
-            return Some(format!(
-                "has the unknown symptom {:?}; use {names}, {NOT_REACHED} or the name of a check",
-                self.symptom
-            ));
+/// Reads the file that `--known` names, if it was given.
+///
+/// # Errors
+/// As [`read`].
+pub fn of_options(path: Option<&Path>, is_strict: bool) -> Result<KnownFindings, String> {
+    let known = path.map_or(Ok(KnownFindings::default()), read)?;
+    Ok(KnownFindings { is_strict, ..known })
+}
+
+pub fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
+    let mut known: KnownFindings = refusal::read(name, text).map_err(|e| e.to_string())?;
+    for (number, entry) in (1..).zip(&known.entries) {
+        if let Some(mistake) = mistake(entry) {
+            return Err(format!("{name}: finding {number} {mistake}"));
         }
-        if self.cause.is_some() && self.symptom != NOT_REACHED {
-            return Some(format!(
-                "has a `cause`, which only the symptom {NOT_REACHED} takes"
-            ));
-        }
-        let is_method = |name: &str| Operation::of(name).is_some_and(|op| op.method() == name);
-        if let Some(name) = self.operation.as_deref().filter(|name| !is_method(name)) {
-            return Some(format!(
-                "has the unknown operation {name:?}; use acquire, renew or release"
-            ));
-        }
-        let kinds = ServerFault::ALL.iter().map(|fault| fault.kind());
-        let kinds: BTreeSet<&str> = kinds.chain([FAILOVER, NO_FAULT]).collect();
-        let mut named = self.fault.iter().flat_map(|fault| fault.split('+'));
-        if let Some(name) = named.find(|name| !kinds.contains(name)) {
-            let kinds = Vec::from_iter(kinds).join(", ");
-            return Some(format!("has the unknown fault {name:?}; use {kinds}"));
-        }
-        let is_word = |word: &str| {
-            ["N", SEARCH, REMAINING, "shared", "semaphore"]
-                .into_iter()
-                .chain(plan::words())
-                .any(|own| own == word)
-                || word.parse::<u32>().is_ok()
-                || is_pattern(word)
-                || word.parse::<List>().is_ok()
-                || word.parse::<ServerStep>().is_ok()
-        };
-        // The cases under server/ are named after scenarios.
-        let is_wrong = |id: &&String| {
-            glob::Pattern::new(id).is_err()
-                || !(id.starts_with("server/") || id.split(['/', '+']).all(is_word))
-        };
-        match self.cases.iter().find(is_wrong) {
-            Some(id) => Some(format!(
-                "lists {id:?}, which matches no case; `fencepost test --list-cases` prints their names"
-            )),
-            None => (self.cases.is_empty() && self.triggers.is_empty() && self.fault.is_none())
-                .then(|| "lists no trigger and no case; use cases = [\"*\"] for all".into()),
-        }
+    }
+
+    let is_built_in =
+        |name: &String| name == NO_SYSTEM || system::all().iter().any(|(own, _)| own == name);
+    let named = known.entries.iter().filter_map(|e| e.system.clone());
+    known.other_systems = named.filter(|name| !is_built_in(name)).collect();
+    Ok(known)
+}
+
+/// Describes what is wrong with the entry, if it could never match a failure.
+fn mistake(entry: &Entry) -> Option<String> {
+    let mut symptoms = Failure::SYMPTOMS.iter().copied().chain(result_names());
+    if entry.symptom != NOT_REACHED && !symptoms.any(|name| name == entry.symptom) {
+        let names = Failure::SYMPTOMS.join(", ");
+        return Some(format!(
+            "has the unknown symptom {:?}; use {names}, {NOT_REACHED} or the name of a check",
+            entry.symptom
+        ));
+    }
+    if entry.cause.is_some() && entry.symptom != NOT_REACHED {
+        return Some(format!(
+            "has a `cause`, which only the symptom {NOT_REACHED} takes"
+        ));
+    }
+    let is_method = |name: &str| Operation::of(name).is_some_and(|op| op.method() == name);
+    if let Some(name) = entry.operation.as_deref().filter(|name| !is_method(name)) {
+        return Some(format!(
+            "has the unknown operation {name:?}; use acquire, renew or release"
+        ));
+    }
+    let kinds = ServerFault::ALL.iter().map(|fault| fault.kind());
+    let kinds: BTreeSet<&str> = kinds.chain(RUN_KINDS).chain([FAILOVER, NO_FAULT]).collect();
+    let mut named = entry.fault.iter().flat_map(|fault| fault.split('+'));
+    if let Some(name) = named.find(|name| !kinds.contains(name)) {
+        let kinds = Vec::from_iter(kinds).join(", ");
+        return Some(format!("has the unknown fault {name:?}; use {kinds}"));
+    }
+    let is_word = |word: &str| {
+        ["N", RUN, SEARCH, REMAINING, "shared", "semaphore"]
+            .into_iter()
+            .chain(plan::words())
+            .any(|own| own == word)
+            || word.parse::<u32>().is_ok()
+            || is_pattern(word)
+            || word.parse::<List>().is_ok()
+            || word.parse::<ServerStep>().is_ok()
+    };
+    // The cases under server/ are named after scenarios, and the gaps of a run after its parts.
+    let is_wrong = |id: &&String| {
+        glob::Pattern::new(id).is_err()
+            || !(id.starts_with("server/")
+                || id.starts_with("run/")
+                || id.split(['/', '+']).all(is_word))
+    };
+    match entry.cases.iter().find(is_wrong) {
+        Some(id) => Some(format!(
+            "lists {id:?}, which matches no case; `fencepost test --list-cases` prints their names"
+        )),
+        None => (entry.cases.is_empty() && entry.triggers.is_empty() && entry.fault.is_none())
+            .then(|| "lists no trigger and no case; use cases = [\"*\"] for all".into()),
     }
 }
 
@@ -102,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_wrong_file_is_refused_with_its_place() {
-        let refused = |text: String| KnownFindings::parse("k.toml", &text).err().unwrap();
+        let refused = |text: String| parse("k.toml", &text).err().unwrap();
         assert!(refused(FILE.replace("system", "sytem")).starts_with("k.toml:3:"));
         for (right, wrong) in [
             ("release/N/outage", "["),
@@ -124,6 +136,6 @@ mod tests {
         let cases = plan::first_cases(&[Mode::Exclusive, Mode::Shared, Mode::Semaphore], true);
         let ids: Vec<String> = cases.iter().map(|case| case.id()).collect();
         let file = FILE.replace("['release/N/outage']", &format!("{ids:?}"));
-        assert_eq!(KnownFindings::parse("k.toml", &file).err(), None);
+        assert_eq!(parse("k.toml", &file).err(), None);
     }
 }

@@ -1,11 +1,13 @@
 #![allow(clippy::unwrap_used)]
 use fencepost_checker::exit;
+use fencepost_findings::known::*;
+use fencepost_findings::*;
 use fencepost_history::run::Facts;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::*;
+use super::known_file;
 
 const FILE: &str =
     "[[finding]]\nsymptom = 'two-holders'\nsystem = 'redis'\ncases = ['release/N/outage']";
@@ -18,7 +20,7 @@ fn exit_code(system: &str, id: &str, check: Option<&str>, is_strict: bool) -> u8
     results.cases.push(case);
     let known = KnownFindings {
         is_strict,
-        ..KnownFindings::parse("k.toml", FILE).unwrap()
+        ..known_file::parse("k.toml", FILE).unwrap()
     };
     known.apply(&mut results);
     results.exit_code()
@@ -57,7 +59,7 @@ fn a_new_finding_that_resembles_a_known_one_says_how_to_accept_it() {
             case.status = CaseStatus::Failed;
             results.cases.push(case);
         }
-        let known = KnownFindings::parse("k.toml", FILE).unwrap();
+        let known = known_file::parse("k.toml", FILE).unwrap();
         known.apply(&mut results);
         fencepost_reports::suite::text("my out".as_ref(), &results)
     };
@@ -69,7 +71,7 @@ fn a_new_finding_that_resembles_a_known_one_says_how_to_accept_it() {
 
 #[test]
 fn a_case_that_is_known_by_chance_says_so_and_vouches_for_no_other() {
-    let known = KnownFindings::parse("k.toml", FILE).unwrap();
+    let known = known_file::parse("k.toml", FILE).unwrap();
     let mut results = Results::new(Vec::new(), Facts::leased("redis"));
     for (id, by_chance) in [("stale-release", true), ("release-twice", false)] {
         let mut case = CaseResult::new(id, String::new(), "release");
@@ -90,7 +92,7 @@ fn one_pass_is_not_taken_for_proof_of_a_fix() {
     let mut case = CaseResult::new("release/1/outage", String::new(), "release");
     case.status = CaseStatus::Passed;
     results.cases.push(case);
-    let known = KnownFindings::parse("k.toml", FILE).unwrap();
+    let known = known_file::parse("k.toml", FILE).unwrap();
     known.apply(&mut results);
     let text = fencepost_reports::suite::text("".as_ref(), &results);
     let text = text.replace('\n', " ");
@@ -101,7 +103,7 @@ fn one_pass_is_not_taken_for_proof_of_a_fix() {
 fn a_misspelt_system_is_reported() {
     let text = |named: &str, tested: &str| {
         let mut results = Results::new(Vec::new(), Facts::leased(tested));
-        let known = KnownFindings::parse("k.toml", &FILE.replace("redis", named));
+        let known = known_file::parse("k.toml", &FILE.replace("redis", named));
         known.unwrap().apply(&mut results);
         fencepost_reports::suite::text("".as_ref(), &results)
     };
@@ -126,7 +128,7 @@ fn one_accept_covers_its_key_and_its_triggers_and_nothing_else() {
         .cases
         .push(failed("stale-release", twice, "release", expired));
     let file = toml::to_string(&KnownFindings::of_test(&results)).unwrap();
-    let known = KnownFindings::parse("k.toml", &file).unwrap();
+    let known = known_file::parse("k.toml", &file).unwrap();
     let is_known = |case: CaseResult| known.cover("redis", &case) != Cover::New;
     assert!(is_known(failed(
         "release/2/delay-past-lease",
@@ -159,7 +161,7 @@ fn one_accept_covers_its_key_and_its_triggers_and_nothing_else() {
 fn a_race_within_the_lease_is_not_taken_for_a_bug_that_needs_an_expiry() {
     for (accepted, is_known) in [("expired-lease", false), ("fault", true)] {
         let file = format!("[[finding]]\nsymptom = 'two-holders'\ntriggers = ['{accepted}']");
-        let known = KnownFindings::parse("k.toml", &file).unwrap();
+        let known = known_file::parse("k.toml", &file).unwrap();
         let mut case = CaseResult::new("contention", String::new(), "acquire");
         let mut failure = Failure::new("double-holder.service", "acquire", String::new(), 0);
         failure.trigger = Some(Trigger::OrdinaryUse);
@@ -182,7 +184,7 @@ fn accepting_a_power_cut_accepts_neither_a_partition_nor_a_bug_of_the_client() {
         entries: Entry::accepting("redis", &[&failed(twice, Some("power-cut"))]),
         ..KnownFindings::default()
     };
-    let known = KnownFindings::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
+    let known = known_file::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
     let is_known = |check, fault| known.of("redis", &failed(check, fault)).is_some();
     assert!(
         is_known(twice, Some("power-cut")) && is_known("revoked-early", Some("pause+power-cut"))
@@ -194,7 +196,7 @@ fn accepting_a_power_cut_accepts_neither_a_partition_nor_a_bug_of_the_client() {
 #[test]
 fn a_known_stale_claim_hides_no_faulty_release() {
     let file = "[[finding]]\nsymptom = 'double-holder.client'\ntriggers = ['expired-lease']";
-    let known = KnownFindings::parse("k.toml", file).unwrap();
+    let known = known_file::parse("k.toml", file).unwrap();
     for (check, is_known) in [
         ("double-holder.client", true),
         ("double-holder.service", false),
@@ -215,7 +217,7 @@ fn a_case_that_is_never_reached_can_be_accepted_but_its_failure_is_not() {
         entries,
         ..KnownFindings::default()
     };
-    let known = KnownFindings::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
+    let known = known_file::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
     assert!(known.of("redis", &case).is_some());
     case.status = CaseStatus::Failed;
     case.failure = Some(Failure::new("fair", "acquire", String::new(), 0));
@@ -278,7 +280,7 @@ fn accepting_one_fact_changes_the_standing_of_no_fact_with_another_fingerprint()
         for (accepted, identity) in &facts[..3] {
             let before = known.clone();
             known.entries.extend(Entry::accepting("redis", &[accepted]));
-            known = KnownFindings::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
+            known = known_file::parse("k.toml", &toml::to_string(&known).unwrap()).unwrap();
             assert!(known.of("redis", accepted).is_some(), "seed {seed}");
             for (other, _) in facts.iter().filter(|(_, other)| other != identity) {
                 assert_eq!(
@@ -302,7 +304,7 @@ fn server_failure(id: &str, check: &str, fault: Option<&str>) -> CaseResult {
 #[test]
 fn a_known_server_bug_covers_the_run_under_all_faults_but_hides_nothing_in_it() {
     let known =
-        KnownFindings::parse("k.toml", "[[finding]]\nsymptom = 'lost'\nfault = 'pause'").unwrap();
+        known_file::parse("k.toml", "[[finding]]\nsymptom = 'lost'\nfault = 'pause'").unwrap();
     for (further, expected) in [
         ("owner-only", exit::OK),
         ("fence-monotonic", exit::VIOLATED),

@@ -13,29 +13,12 @@
 
 use std::collections::BTreeSet;
 
-use fencepost_checker::{checks, exit};
+use fencepost_checker::exit;
+use fencepost_findings::causes::is_safety;
+use fencepost_findings::known::{Cover, KnownFindings};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Known, Repeats, Results};
 
-use super::known::{Cover, KnownFindings};
-
-/// The checks whose violations no delay can cause.
-const SAFETY: [&str; 9] = [
-    checks::REVOKED_EARLY,
-    checks::DOUBLE_HOLDER,
-    checks::LINEARIZABLE,
-    checks::FENCE_MONOTONIC,
-    checks::OWNER_ONLY,
-    checks::UNHELD_WRITE,
-    checks::REENTRANT,
-    checks::LOST_UPDATE,
-    checks::STALE_FENCE_ACCEPTED,
-];
-
 const UNLISTED: &str = "a known bug may have struck by chance";
-
-pub(crate) fn is_safety(check: &str) -> bool {
-    SAFETY.iter().any(|name| check.starts_with(name))
-}
 
 /// Whether a case has failed with a safety violation or a crash.
 pub(crate) fn is_proof(result: &CaseResult) -> bool {

@@ -2,15 +2,15 @@
 
 use fencepost_checker::verdict::{CheckResult, Expected, Step, Verdict};
 use fencepost_checker::{checks, exit};
+use fencepost_findings::known::KnownFindings;
 use fencepost_history::run::Facts;
 use fencepost_reports::suite::{
     CLIENT_CRASH, CaseResult, CaseStatus, ClockStep, Delay, Evidence, Failure, Gap, GapKind,
     Results, Tally, Trigger,
 };
 
-use super::excuses;
-use super::known::KnownFindings;
 use super::ledger::{Attempt, Ledger, Next, Setting, Violation, is_proof};
+use super::{excuses, known_file};
 
 const ID: &str = "stale-release";
 const KNOWN: &str = "[[finding]]\nsymptom = 'two-holders'\ntriggers = ['expired-lease']";
@@ -132,7 +132,7 @@ fn extend<'a>(
 
 #[test]
 fn no_attempt_removes_a_violation_and_a_pass_needs_each_to_be_accepted() {
-    let (known, kinds) = (KnownFindings::parse("k.toml", KNOWN).unwrap(), kinds());
+    let (known, kinds) = (known_file::parse("k.toml", KNOWN).unwrap(), kinds());
     let all: usize = (1..=4).map(|length| kinds.len().pow(length)).sum();
     assert_eq!(extend(&known, &kinds, &[], &[]), all);
 }
@@ -231,8 +231,7 @@ fn an_overload_explains_a_lock_that_is_freed_late_but_not_one_that_never_is() {
 
 #[test]
 fn a_known_failure_in_another_case_is_new_only_if_it_recurs_alone() {
-    let known =
-        KnownFindings::parse("k.toml", &format!("{KNOWN}\nseen_in = ['takeover']")).unwrap();
+    let known = known_file::parse("k.toml", &format!("{KNOWN}\nseen_in = ['takeover']")).unwrap();
     let failing = showing(&[violation(TWICE, Trigger::ExpiredLease, None)]);
     for (second, code) in [
         (failing.clone(), exit::VIOLATED),

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use fencepost_findings::known::KnownFindings;
 use fencepost_reports::suite::{CaseResult, EVIDENCE_FILE, Evidence, Results};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::known::KnownFindings;
 use super::ledger::{Attempt, Ledger};
 use super::verdict;
 

@@ -3,13 +3,11 @@
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::CheckResult;
+use fencepost_findings::NO_FAULT;
 use fencepost_history::RunFile;
 use fencepost_reports::suite::{Evidence, Failure, SERVICE};
 
 use crate::cases::{FAILOVER, ServerFault};
-
-/// The value of a failure's `fault` field if the failure occurred before any fault.
-pub(super) const NO_FAULT: &str = "none";
 
 /// Builds the `Failure` for a check that a server case violated on `lock`.
 pub(super) fn describe(

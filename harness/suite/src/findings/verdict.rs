@@ -6,6 +6,7 @@ use std::path::Path;
 use fencepost_checker::checks;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
+use fencepost_findings::fingerprint;
 use fencepost_history::Status;
 use fencepost_reports::suite::{
     CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapCause, GapKind, SERVICE, read_trace,
@@ -13,7 +14,7 @@ use fencepost_reports::suite::{
 
 use super::diagnosis::run_file;
 use super::ledger::{Attempt, Violation};
-use super::{excuses, fingerprint, stale_response, violations, waste};
+use super::{excuses, stale_response, violations, waste};
 use crate::cases::Waiver;
 
 /// Checks the folder of an attempt at the case `planned`. If a check that `waiver` names is

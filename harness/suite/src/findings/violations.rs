@@ -10,12 +10,14 @@ use std::path::Path;
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::judge::{history_of, judge_events};
 use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile};
+use fencepost_findings::causes::{can_cause, is_safety, is_summary};
+use fencepost_findings::fingerprint;
 use fencepost_history::{Event, Reader, RunFile};
-use fencepost_reports::suite::{ALL_FAULTS, CaseResult, CaseStatus, Evidence, Failure, SERVICE};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, Failure, SERVICE};
 
 use super::diagnosis::{diagnose, run_file};
-use super::ledger::{Violation, is_safety};
-use super::{excuses, fingerprint, fixes, server_failure};
+use super::ledger::Violation;
+use super::{excuses, fixes, server_failure};
 use crate::cases::plan::is_race;
 
 /// The maximum number of times that a history is checked again without the locks that failed.
@@ -86,32 +88,9 @@ pub(super) fn find(
     search.found
 }
 
-/// The distinct violations of the run under all faults that follows the server cases.
-#[doc(hidden)]
-pub fn failures_of_run(dir: &Path, verdict: VerdictFile) -> Vec<Failure> {
-    let outcome = CaseResult::new(ALL_FAULTS, String::new(), SERVICE);
-    let found = find(dir, verdict, &Evidence::default(), &outcome).into_iter();
-    let mut failures = Vec::from_iter(found.filter_map(|found| found.result.failure));
-    failures.iter_mut().for_each(|failure| failure.fault = None);
-    failures
-}
-
 fn most_telling(verdict: &VerdictFile) -> Option<(&str, &CheckResult)> {
     let named = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
     told(named).into_iter().find(|(_, c)| !c.as_expected())
-}
-
-/// Whether one violation can explain another on the same lock.
-fn can_cause(cause: &Failure, effect: &Failure) -> bool {
-    let is_of_tokens = |failure: &Failure| failure.key().symptom == "token-order";
-    if is_of_tokens(cause) {
-        // Wrong tokens defeat the store, and misorder the grants. They do not change who holds a
-        // lock.
-        return is_of_tokens(effect)
-            || [checks::LOST_UPDATE, checks::FAIR].contains(&&*effect.check);
-    }
-    // Once the clients disagree about who holds a lock, any of its responses can look wrong.
-    is_safety(&cause.check) || cause.is_loss() || !is_safety(&effect.check)
 }
 
 impl Search<'_> {
@@ -134,9 +113,7 @@ impl Search<'_> {
             let lock = self
                 .lock_of(check)
                 .filter(|_| name != checks::SERVERS_RUN_ON);
-            // These two checks only repeat what a more specific one has found.
-            let is_summary = [checks::LINEARIZABLE, checks::DOUBLE_HOLDER].contains(&name);
-            if self.found.is_empty() || !is_summary {
+            if self.found.is_empty() || !is_summary(name) {
                 let violation = self.describe(&verdict, name, check, lock.as_deref());
                 self.record(violation, lock);
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fencepost_checker::checks;
 use fencepost_checker::judge::judge_events;
+use fencepost_findings::causes::is_safety;
 use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::suite::{CaseResult, CaseStatus, TRACE_FILE, TraceLine};
@@ -18,7 +19,7 @@ use crate::cases::{
     Action, Actor, Case, FREED_FACTOR, Lease, Lock, NO_SYSTEM, PERMITS, REALISTIC_LEASE, Waiver,
 };
 use crate::driver::{Cluster, Driver, Journal};
-use crate::findings::ledger::{Attempt, is_proof, is_safety};
+use crate::findings::ledger::{Attempt, is_proof};
 use crate::findings::{salvage, verdict};
 use crate::options::Options;
 

@@ -1,12 +1,12 @@
 //! Orders the client cases that have run, so that each finding begins with the case that explains
 //! it best.
 
+use fencepost_findings::causes::is_safety;
 use fencepost_reports::suite::CaseResult;
 
 use super::attempt::Observed;
 use crate::cases::{Case, plan};
 use crate::driver::Round;
-use crate::findings::ledger::is_safety;
 
 /// A case that has been attempted or skipped, with its current result.
 pub(super) struct Tried {

@@ -4,6 +4,8 @@
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
+#[doc(hidden)]
+pub use fencepost_findings::fingerprint::is_error;
 use fencepost_history::without_colours;
 use fencepost_reports::is_frame;
 
@@ -75,17 +77,6 @@ pub fn start_of_dump(output: &str) -> Option<Vec<String>> {
         quoted.splice(omitted, summary);
     }
     Some(quoted.into_iter().map(plain).collect())
-}
-
-/// Whether a runtime begins the report of an uncaught error with this line.
-#[doc(hidden)]
-pub fn is_error(line: &str) -> bool {
-    let first_word = line.split([' ', ':']).next().unwrap_or_default();
-    let is_type = ["Error", "Exception", "Rejection"]
-        .iter()
-        .any(|end| first_word.ends_with(end));
-    let starts = ["panic: ", "fatal error: ", "Caused by: "];
-    is_type || starts.iter().any(|start| line.starts_with(start)) || line.contains(" panicked at ")
 }
 
 fn first_line(path: &Path) -> Option<String> {

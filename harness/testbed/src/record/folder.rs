@@ -11,11 +11,12 @@ use thiserror::Error;
 use super::logs::logs_in;
 
 /// The files of a run besides `run.json`, its history, its logs and its reports.
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
     "store.jsonl",
     "schedule.jsonl",
     "latency.json",
     "verdict.json",
+    "findings.json",
     ".reserve",
 ];
 

@@ -2,6 +2,7 @@
 //! Each event has one row. Rows are not spaced by time, so the decisive milliseconds get as much
 //! room as the seconds before them.
 
+mod evidence;
 mod finding;
 mod marks;
 mod model;

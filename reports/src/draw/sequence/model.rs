@@ -10,7 +10,7 @@ pub(crate) enum Place {
     /// One of the clients, by number.
     Client(usize),
     Service,
-    /// One of the service's servers, if each has a lane.
+    /// One of the servers that have a lane, by its number.
     Server(usize),
     Store,
 }
@@ -94,6 +94,8 @@ pub(crate) struct Row {
     pub text: String,
     pub tone: Tone,
     pub weight: Weight,
+    /// The indexes of the history's events that the row shows.
+    pub events: Vec<u64>,
 }
 
 impl Row {
@@ -146,8 +148,11 @@ pub(crate) struct Span {
 pub(crate) struct Sequence {
     pub clients: Vec<Client>,
     pub service: String,
-    /// The number of servers that get a lane. If it is zero, the service has one lane.
-    pub servers: usize,
+    /// The servers that get a lane.
+    pub servers: Vec<usize>,
+    /// Whether it is known which server answered each request, so that the service as a whole
+    /// needs no lane.
+    pub has_only_servers: bool,
     pub store: Option<String>,
     pub rows: Vec<Row>,
     pub holds: Vec<Hold>,

@@ -13,6 +13,10 @@ const ROW: f64 = 40.0;
 /// The width of a character in a wide, bold font.
 const BOLD_CHAR: f64 = 1.25 * CHAR;
 
+/// Below these widths of a lane, its heading is abbreviated, and then reduced to an initial.
+const TIGHT: f64 = 74.0;
+const INITIALS: f64 = 34.0;
+
 const STYLE: &str = include_str!("../../../assets/sequence.css");
 
 struct Pen<'a> {
@@ -39,17 +43,17 @@ pub(crate) fn draw(
 ) -> String {
     let (width, gutter) = if narrow { (372.0, 22.0) } else { (900.0, 96.0) };
     let has_requests =
-        it.servers > 0 || (it.rows.iter()).any(|row| matches!(row.what, What::Request { .. }));
-    let (lane, most) = if narrow { (36.0, 180.0) } else { (84.0, 460.0) };
+        it.has_only_servers || (it.rows.iter()).any(|row| matches!(row.what, What::Request { .. }));
+    let has_side_labels = has_requests || !it.servers.is_empty();
+    let (lane, most) = if narrow { (36.0, 180.0) } else { (84.0, 504.0) };
     let gutter = if narrow && has_requests { 0.0 } else { gutter };
-    let lanes = (it.clients.len() + it.servers.max(1)) as f64;
-    let beside = gutter + f64::min(lane * lanes, most);
+    let beside = gutter + f64::min(lane * columns(it) as f64, most);
     let mut pen = Pen {
         it,
         width,
         gutter,
         narrow,
-        lanes_end: if has_requests { beside } else { width },
+        lanes_end: if has_side_labels { beside } else { width },
         heights: Vec::new(),
         out: String::new(),
     };
@@ -59,8 +63,8 @@ pub(crate) fn draw(
         pen.heights.push(height + ROW / 2.0 + 6.0);
         height += ROW.max(LINE * pen.side_label(row).len() as f64 + 10.0);
     }
-    height += 14.0 + if has_requests { LINE } else { 0.0 };
-    if has_requests {
+    height += 14.0 + if has_side_labels { LINE } else { 0.0 };
+    if has_side_labels {
         pen.overlaps(height);
     }
     pen.lanes(height);
@@ -85,6 +89,12 @@ pub(crate) fn draw(
     )
 }
 
+/// The number of lanes.
+fn columns(it: &Sequence) -> usize {
+    let others = usize::from(!it.has_only_servers) + usize::from(it.store.is_some());
+    (it.clients.len() + it.servers.len() + others).max(1)
+}
+
 /// Breaks each line of `text` so that it has at most `room` characters.
 fn wrap(text: &str, room: f64) -> Vec<String> {
     let lines = text.lines().filter(|line| !line.is_empty());
@@ -100,20 +110,26 @@ impl Pen<'_> {
             .expect("invariant: writing to a string cannot fail");
     }
 
-    /// The x coordinate of a lane. The order is client A, the service, other clients, the store.
+    /// The x coordinate of a lane. The order is client A, the service, its servers, the other
+    /// clients and the store.
     fn x(&self, place: Place) -> f64 {
         let clients = self.it.clients.len();
-        let servers = self.it.servers.max(1);
-        let columns = clients + servers + usize::from(self.it.store.is_some());
+        let service = usize::from(!self.it.has_only_servers);
+        let servers = service + self.it.servers.len();
         let at = match place {
             Place::Client(0) => 0,
             Place::Client(n) => n + servers,
             Place::Service => 1.min(clients),
-            Place::Server(n) => 1.min(clients) + n,
+            Place::Server(n) => {
+                1.min(clients) + service + self.it.servers.partition_point(|other| *other < n)
+            }
             Place::Store => clients + servers,
         };
-        let room = (self.lanes_end - self.gutter) / columns as f64;
-        self.gutter + room * (at as f64 + 0.5)
+        self.gutter + self.lane_width() * (at as f64 + 0.5)
+    }
+
+    fn lane_width(&self) -> f64 {
+        (self.lanes_end - self.gutter) / columns(self.it) as f64
     }
 
     fn y(&self, row: usize) -> f64 {
@@ -182,8 +198,8 @@ impl Pen<'_> {
     }
 
     fn lanes(&mut self, height: f64) {
-        let is_crowded = self.it.clients.len() + self.it.servers > 6;
-        let is_tight = (self.narrow || is_crowded) && self.has_side_labels();
+        let is_tight = self.lane_width() < TIGHT && self.has_side_labels();
+        let has_initials = self.lane_width() < INITIALS;
         let mut heads: Vec<(Place, String, String)> = Vec::new();
         for (n, client) in self.it.clients.iter().enumerate() {
             // A name such as `worker 0, client 1` takes both lines.
@@ -192,25 +208,29 @@ impl Pen<'_> {
                 .split_once(", ")
                 .unwrap_or((&client.name, &client.caption));
             let title = match name.split_once(' ') {
+                Some(("worker", number)) if is_tight => format!("W{number}"),
                 Some((_, letter)) if is_tight => letter.into(),
                 _ => name[..1].to_uppercase() + &name[1..],
             };
             heads.push((Place::Client(n), title, caption.into()));
         }
-        let service = if self.narrow || self.has_side_labels() {
+        let service = if has_initials {
+            "L"
+        } else if self.narrow || self.has_side_labels() {
             "Lock"
         } else {
             "Lock service"
         };
-        if self.it.servers == 0 {
+        if !self.it.has_only_servers {
             heads.push((Place::Service, service.into(), self.it.service.clone()));
         }
-        for n in 0..self.it.servers {
+        for &n in &self.it.servers {
             let title = format!("{}{n}", if is_tight { "S" } else { "Server " });
             heads.push((Place::Server(n), title, String::new()));
         }
         if let Some(store) = &self.it.store {
-            heads.push((Place::Store, "Store".into(), store.clone()));
+            let title = if is_tight { "St" } else { "Store" };
+            heads.push((Place::Store, title.into(), store.clone()));
         }
         for (place, title, sub) in heads {
             let x = self.x(place);
@@ -316,9 +336,19 @@ impl Pen<'_> {
         let y = self.y(n);
         let tone = row.tone.class();
         let index = row.at.index;
-        match linked {
-            true => self.add(format_args!("<a href=\"#e{index}\" class=\"{tone}\">")),
-            false => self.add(format_args!("<g class=\"{tone}\">")),
+        let events = match &row.events[..] {
+            [] => String::new(),
+            events => {
+                let indexes = Vec::from_iter(events.iter().map(u64::to_string));
+                format!(" data-events=\"{}\"", indexes.join(" "))
+            }
+        };
+        if linked {
+            self.add(format_args!(
+                "<a href=\"#e{index}\"{events} class=\"{tone}\">"
+            ));
+        } else {
+            self.add(format_args!("<g{events} class=\"{tone}\">"));
         }
         // A label can be cut, so the tooltip of a request has its whole text.
         let tip = match &row.what {
@@ -353,6 +383,7 @@ impl Pen<'_> {
                 self.add(format_args!(
                     "<path class=\"guide\" d=\"M{x:.1} {y:.1}H{end:.1}\"/>"
                 ));
+                self.out += &marks::of_tone(row.tone, x, y);
                 x
             }
             What::Note(place) => {

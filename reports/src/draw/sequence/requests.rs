@@ -105,5 +105,6 @@ pub(super) fn at(time: i64, what: What, text: String, tone: Tone) -> Row {
         text,
         tone,
         weight: Weight::Story,
+        events: Vec::new(),
     }
 }

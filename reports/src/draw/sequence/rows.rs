@@ -1,36 +1,47 @@
 //! Builds the sequence diagram of a run's violation. It turns the operations, grants and faults
 //! around the violation into rows, and drops the least important rows if there are too many.
 
-use fencepost_checker::fold::{F, Fault, Grant, Stamp, Who};
+use fencepost_checker::fold::{F, Grant, Stamp, Who};
 use fencepost_checker::verdict::{Culprit, Role};
-use fencepost_history::{FaultKind, Refusal};
+use fencepost_history::body::worker_named;
+use fencepost_history::{Event, FaultKind, Process, Refusal};
 
-use super::model::{Client, Hold, Place, Row, Sequence, Tone, Weight, What};
-use super::requests;
+use super::model::{Client, Hold, Place, Row, Sequence, Span, Tone, Weight, What};
+use super::{evidence, requests, servers};
+use crate::explain::fault_effects::suffered;
 use crate::read::Run;
+use crate::read::exhibit::Exhibit;
 use crate::read::scan::excerpt::{Act, Answer};
-use crate::words::{about, clip, targets};
+use crate::read::scan::receipts::Told;
+use crate::words::{about, clip};
 
 /// The most rows and clients that fit on a slide.
 const MAX_ROWS: usize = 16;
 const MAX_CLIENTS: usize = 3;
 
-/// The diagram of the reported trace, or `None` if there is no trace or it involves no client.
-pub(crate) fn rows(run: &Run) -> Option<Sequence> {
-    let story = run.story.as_ref()?;
-    let steps = story.steps.iter().map(|s| s.index);
+/// The most servers that get a lane beside that of the service.
+const MAX_SERVERS: usize = 3;
+
+/// The diagram of an exhibit, or `None` if it has no trace. Only a finding is drawn without a
+/// client.
+pub(crate) fn rows(run: &Run, exhibit: &Exhibit) -> Option<Sequence> {
+    let steps = exhibit.story.steps.iter().map(|s| s.index);
     let (first, last) = (steps.clone().min()?, steps.max()?);
-    let close = &run.scan.close;
-    let clients = clients(run);
-    if clients.is_empty() {
+    let close = &exhibit.close;
+    let clients = clients(run, exhibit);
+    if clients.is_empty() && !exhibit.is_finding() {
         return None;
     }
+    let spans = server_spans(run, exhibit);
     let it = Excerpt {
         run,
+        exhibit,
         clients,
+        servers: servers_with_lanes(run, &spans),
         first,
         last,
     };
+
     let mut rows: Vec<Row> = Vec::new();
     let mut left_out = close.left_out;
     for act in &close.acts {
@@ -45,18 +56,28 @@ pub(crate) fn rows(run: &Run) -> Option<Sequence> {
     for grant in &held {
         it.renewal(grant, &mut rows);
     }
-    for fault in &run.scan.fold.faults.all {
-        it.fault(fault, &mut rows);
+    for told in &run.scan.faults {
+        it.fault(told, &mut rows);
     }
     it.leaders(&mut rows);
     // At equal times, a paused client's resumption comes before its operations.
     let order = |r: &Row| !matches!(r.what, What::GoesOn(_));
     rows.sort_by_key(|r| (r.at.time, r.at.index, order(r)));
     join(&mut rows);
-    if let Some(culprit) = culprit(run) {
+    if let Some(culprit) = &exhibit.details().operation {
         it.mark(culprit, &mut rows);
     }
     left_out += thin(&mut rows);
+    if !it.servers.is_empty() {
+        it.name_clients(&mut rows);
+    }
+
+    evidence::add_missing(run, exhibit, &|event| it.lane(event), &mut rows);
+    if exhibit.is_finding() {
+        evidence::mark_violation(exhibit, &mut rows);
+    }
+
+    let failure = exhibit.finding.iter().flat_map(|case| &case.failure).next();
     let holds = held.iter().filter_map(|g| it.hold(g));
     let store = rows.iter().any(|r| touches(r, Place::Store));
     Some(Sequence {
@@ -76,14 +97,47 @@ pub(crate) fn rows(run: &Run) -> Option<Sequence> {
             .into()
         }),
         rows,
+        spans: (spans.into_iter())
+            .filter(|span| it.servers.contains(&span.server))
+            .collect(),
+        servers: it.servers.clone(),
+        violation: failure.map(|failure| failure.headline().into()),
         left_out,
         ..Sequence::default()
     })
 }
 
-/// The operation that caused the violation.
-fn culprit(run: &Run) -> Option<&Culprit> {
-    run.details()?.operation.as_ref()
+/// The faults and leaderships of the servers during the trace, if a fault struck one of several
+/// servers then.
+fn server_spans(run: &Run, exhibit: &Exhibit) -> Vec<Span> {
+    let (begin, end) = exhibit.span().unwrap_or_default();
+    let count = run.facts.nodes.unwrap_or(0).min(u8::MAX.into()) as usize;
+    let mut spans = servers::spans(&run.scan, count);
+    spans.retain(|span| span.from <= end && span.until >= begin);
+
+    if count < 2 || spans.iter().all(|span| span.fault.is_none()) {
+        return Vec::new();
+    }
+    spans
+}
+
+/// All servers if they are few. Otherwise those that led come before those that had a fault.
+fn servers_with_lanes(run: &Run, spans: &[Span]) -> Vec<usize> {
+    let count = run.facts.nodes.unwrap_or(0) as usize;
+    if count <= MAX_SERVERS && !spans.is_empty() {
+        return (0..count).collect();
+    }
+
+    let (faults, leaderships): (Vec<_>, Vec<_>) =
+        spans.iter().partition(|span| span.fault.is_some());
+    let mut servers = Vec::new();
+    for span in leaderships.into_iter().chain(faults) {
+        if !servers.contains(&span.server) && servers.len() < MAX_SERVERS {
+            servers.push(span.server);
+        }
+    }
+    servers.sort_unstable();
+    servers
 }
 
 fn touches(row: &Row, place: Place) -> bool {
@@ -95,8 +149,8 @@ fn touches(row: &Row, place: Place) -> bool {
 }
 
 /// The processes that the evidence cites, with their lane headings, in order of appearance.
-fn clients(run: &Run) -> Vec<(u64, Client)> {
-    let close = &run.scan.close;
+fn clients(run: &Run, exhibit: &Exhibit) -> Vec<(u64, Client)> {
+    let close = &exhibit.close;
     let mut clients: Vec<(u64, Who)> = Vec::new();
     for act in close.acts.iter().filter(|a| close.tells(a)) {
         let known = clients.iter().any(|(p, _)| *p == act.op.process);
@@ -104,7 +158,7 @@ fn clients(run: &Run) -> Vec<(u64, Client)> {
             clients.push((act.op.process, act.op.who));
         }
     }
-    if let Some(op) = culprit(run)
+    if let Some(op) = exhibit.details().operation
         && clients.iter().all(|(p, _)| *p != op.who.process)
     {
         clients.push((op.who.process, op.who));
@@ -127,7 +181,10 @@ fn clients(run: &Run) -> Vec<(u64, Client)> {
 
 struct Excerpt<'a> {
     run: &'a Run,
+    exhibit: &'a Exhibit,
     clients: Vec<(u64, Client)>,
+    /// The servers that have a lane.
+    servers: Vec<usize>,
     first: u64,
     last: u64,
 }
@@ -135,7 +192,7 @@ struct Excerpt<'a> {
 impl Excerpt<'_> {
     fn client(&self, process: u64, grant: Option<u64>) -> Option<usize> {
         // After an unknown outcome, a client continues under a new process id.
-        let held = self.run.scan.close.grant(grant).map(|g| g.process);
+        let held = self.exhibit.close.grant(grant).map(|g| g.process);
         let mut all = self.clients.iter();
         all.position(|(p, _)| *p == process || Some(*p) == held)
     }
@@ -147,10 +204,10 @@ impl Excerpt<'_> {
     /// Whether the operation is within the trace's period, and not under an earlier grant.
     fn tells(&self, act: &Act) -> bool {
         // A grant from before the trace is not kept.
-        let grant = self.run.scan.close.grant(act.op.grant);
+        let grant = self.exhibit.close.grant(act.op.grant);
         let now = act.op.grant.is_none() || grant.is_some_and(|g| self.shown(g));
         // An operation that the trace cites is always shown, such as a release of another's lock.
-        let ours = act.op.f == F::Acquire || now || self.run.scan.close.tells(act);
+        let ours = act.op.f == F::Acquire || now || self.exhibit.close.tells(act);
         ours && act.op.invoke.index <= self.last && act.end() >= self.first
     }
 
@@ -159,14 +216,11 @@ impl Excerpt<'_> {
     }
 
     fn act(&self, act: &Act, client: usize, rows: &mut Vec<Row>) {
-        let close = &self.run.scan.close;
+        let close = &self.exhibit.close;
         let told = close.tells(act);
         let (place, call, answer, tone, weight) = self.words(act);
-        let weight = if told && weight == Weight::Main {
-            Weight::Story
-        } else {
-            weight
-        };
+        let whole = matches!(weight, Weight::Side | Weight::Rest);
+        let weight = if told { Weight::Story } else { weight };
         let from = Place::Client(client);
         // A paused client sends its pending request only after it resumes.
         let sent = act.op.act;
@@ -177,11 +231,13 @@ impl Excerpt<'_> {
                 text: format!("is about to {}", act.op.f.name()),
                 tone: Tone::Plain,
                 weight: Weight::Story,
+                events: vec![act.op.invoke.index],
             });
         }
-        let whole = matches!(weight, Weight::Side | Weight::Rest);
         // If call and response share a row, use the response's stamp if the trace cites it.
         let heard = act.answered.filter(|at| whole && close.told(at.index));
+        let mut events = vec![act.op.invoke.index];
+        events.extend(act.answered.filter(|_| whole).map(|at| at.index));
         rows.push(Row {
             at: heard.unwrap_or(sent),
             what: What::Call {
@@ -195,6 +251,7 @@ impl Excerpt<'_> {
             },
             tone: if whole { tone } else { Tone::Plain },
             weight,
+            events,
         });
         if let Some(at) = act.answered.filter(|_| !whole) {
             rows.push(Row {
@@ -207,6 +264,7 @@ impl Excerpt<'_> {
                 text: answer,
                 tone,
                 weight,
+                events: vec![at.index],
             });
         }
     }
@@ -243,7 +301,7 @@ impl Excerpt<'_> {
 
     fn granted(&self, act: &Act) -> String {
         let made = |g: &&Grant| Some(g.ok) == act.answered && g.process == act.op.process;
-        let grant = self.run.scan.close.grants.iter().find(made);
+        let grant = self.exhibit.close.grants.iter().find(made);
         let lease = grant.and_then(|g| g.ttl);
         let lease = lease.map_or(String::new(), |t| format!(" for {}", about(t)));
         format!("granted{lease}{}", with(grant.and_then(|g| g.fence)))
@@ -252,7 +310,7 @@ impl Excerpt<'_> {
     /// The label and style of a write that the store accepted.
     fn taken(&self, act: &Act) -> (String, Tone, Weight) {
         let late = self.run.store.late(&act.op).filter(|l| l.accepted);
-        let close = &self.run.scan.close;
+        let close = &self.exhibit.close;
         let held = close.grant(act.op.grant);
         match (
             late,
@@ -276,6 +334,12 @@ impl Excerpt<'_> {
             Role::IgnoredRenewal => (Place::Service, "renew", "the lock was not kept"),
             Role::LateWrite => (Place::Store, "write", "too late"),
             Role::UnheldWrite => (Place::Store, "write", "without the lock"),
+            Role::RefusedRenewal => (Place::Service, "renew", "refused before the lease's end"),
+            Role::RefusedRelease => (
+                Place::Service,
+                "release",
+                "not held, before the lease's end",
+            ),
             _ => return,
         };
         let Some(client) = self.client(culprit.who.process, None) else {
@@ -303,7 +367,7 @@ impl Excerpt<'_> {
     /// The last renewal of a grant, if the trace cites it and the worker made it without a request
     /// from the controller.
     fn renewal(&self, g: &Grant, rows: &mut Vec<Row>) {
-        let close = &self.run.scan.close;
+        let close = &self.exhibit.close;
         if let (Some((_, at)), Some(client)) = (g.renewed, self.client(g.process, None))
             && close.told(at.index)
             && close.acts.iter().all(|a| a.answered != Some(at))
@@ -323,7 +387,7 @@ impl Excerpt<'_> {
         let expiry = g
             .earliest_expiry()
             .filter(|time| g.release.is_none_or(|r| *time < r.time))?;
-        let (_, after) = self.run.trace_span()?;
+        let (_, after) = self.exhibit.span()?;
         (expiry <= after).then(|| Row {
             at: Stamp {
                 index: g.ok.index,
@@ -333,6 +397,7 @@ impl Excerpt<'_> {
             text: format!("earliest possible expiry for {name}"),
             tone: Tone::Unsure,
             weight: Weight::Story,
+            events: Vec::new(),
         })
     }
 
@@ -342,63 +407,116 @@ impl Excerpt<'_> {
         let told = taken.filter(|(at, _)| (self.first..=self.last).contains(&at.index));
         rows.extend(told.map(|(at, node)| Row {
             at,
-            what: What::Note(Place::Service),
-            text: format!("node {node} leads from now on"),
+            what: What::Note(self.lane_of_server(node as usize)),
+            text: format!("server {node} leads from now on"),
             tone: Tone::Unsure,
             weight: Weight::Story,
+            events: vec![at.index],
         }));
     }
 
-    fn fault(&self, fault: &Fault, rows: &mut Vec<Row>) {
-        let Some((from, to)) = fault.span() else {
+    fn lane_of_server(&self, server: usize) -> Place {
+        if self.servers.contains(&server) {
+            Place::Server(server)
+        } else {
+            Place::Service
+        }
+    }
+
+    /// The lane of the client that an event comes from, or else that of the service.
+    fn lane(&self, event: &Event) -> Place {
+        let client = match &event.process {
+            Process::Client(process) => self.client(*process, None),
+            Process::Named(name) => worker_named(name).and_then(|worker| {
+                (0..self.clients.len()).find(|client| self.worker_of(*client) == Some(worker))
+            }),
+        };
+        client.map_or(Place::Service, Place::Client)
+    }
+
+    fn worker_of(&self, client: usize) -> Option<u32> {
+        let mut acts = self.exhibit.close.acts.iter();
+        acts.find(|act| act.op.process == self.clients[client].0)?
+            .op
+            .worker
+    }
+
+    /// Begins each label with the name of its client, for labels that stand beside the lanes.
+    fn name_clients(&self, rows: &mut [Row]) {
+        for row in rows {
+            let is_own = |client: &usize| {
+                touches(row, Place::Client(*client))
+                    || [What::Stops(*client), What::GoesOn(*client)].contains(&row.what)
+            };
+            if let Some(client) = (0..self.clients.len()).find(is_own) {
+                row.text = format!("{}: {}", self.clients[client].1.name, row.text);
+            }
+        }
+    }
+
+    /// Adds the rows of a fault that was active during the trace.
+    fn fault(&self, told: &Told, rows: &mut Vec<Row>) {
+        let fault = &told.fault;
+        let Some(((from, to), (begin, end))) = fault.span().zip(self.exhibit.span()) else {
             return;
         };
-        let Some((begin, end)) = self.run.trace_span() else {
-            return;
-        };
-        if from.time > end || to.is_some_and(|t| t.time < begin) {
+        if fault.start.time > end || fault.end.is_some_and(|at| at.time < begin) {
             return;
         }
-        let length = to.map_or(String::new(), |t| {
-            format!(" for {}", about(t.time - from.time))
-        });
-        let of = |process: u64| {
-            let mut acts = self.run.scan.close.acts.iter();
-            acts.find(|a| a.op.process == process)
-                .and_then(|a| a.op.worker)
-        };
-        let mut tell = |at, what, text| {
-            let (tone, weight) = (Tone::Unsure, Weight::Story);
+        let mut tell = |at, what, text, events: [Option<Stamp>; 2]| {
             rows.push(Row {
                 at,
                 what,
                 text,
-                tone,
-                weight,
+                tone: Tone::Unsure,
+                weight: Weight::Story,
+                events: events.iter().flatten().map(|at| at.index).collect(),
             });
         };
-        let hit = |(p, _): &(u64, Client)| of(*p).is_some_and(|w| fault.workers.contains(&w));
-        if !fault.workers.is_empty() && !self.clients.iter().any(hit) {
-            return;
-        }
-        if fault.nodes {
-            let names: Vec<String> = fault.targets.iter().map(ToString::to_string).collect();
-            let text = format!("{} of {}{length}", fault.fault, targets(&names));
-            tell(from, What::Note(Place::Service), clip(&text, 120));
-            return;
-        }
-        // A client that is partitioned or has a skewed clock keeps running.
-        let still = fault.is(FaultKind::stops) || fault.is(FaultKind::ends);
-        for (client, _) in self.clients.iter().enumerate().filter(|(_, c)| hit(c)) {
-            let did = crate::explain::headline::suffered(fault, to.map_or(end, |t| t.time));
-            let did = did.trim_start_matches("was ").to_owned();
-            let (stops, goes_on) = match still {
-                true => (What::Stops(client), Some((What::GoesOn(client), "resumes"))),
-                false => (What::Note(Place::Client(client)), None),
+        let (injection, healing) = ([Some(fault.start), fault.sure], [fault.heal, fault.end]);
+
+        // A fault can take effect before it is verified, so it is drawn where its injection began.
+        if fault.is_on_servers() {
+            let place = match &fault.targets[..] {
+                [target] => target.strip_prefix("node:").and_then(|n| n.parse().ok()),
+                _ => None,
             };
-            tell(from, stops, did);
-            if let (Some(at), Some((what, text))) = (to, goes_on) {
-                tell(at, what, text.to_owned());
+            let note =
+                What::Note(place.map_or(Place::Service, |server| self.lane_of_server(server)));
+            let [begins, ends] = told.steps();
+            tell(fault.start, note.clone(), begins, injection);
+            if let Some(heal) = fault.heal.filter(|heal| heal.time <= end) {
+                tell(heal, note, ends, healing);
+            }
+            return;
+        }
+
+        let is_hit = |client: &usize| {
+            self.worker_of(*client)
+                .is_some_and(|w| fault.workers.contains(&w))
+        };
+        for client in (0..self.clients.len()).filter(is_hit) {
+            let effect = suffered(fault, to.map_or(end, |t| t.time));
+            let effect = effect.trim_start_matches("was ").to_owned();
+            // A client that is partitioned or has a skewed clock keeps running.
+            if !fault.is(FaultKind::stops) && !fault.is(FaultKind::ends) {
+                tell(
+                    fault.start,
+                    What::Note(Place::Client(client)),
+                    effect,
+                    injection,
+                );
+                continue;
+            }
+
+            tell(from, What::Stops(client), effect, injection);
+            if let Some(at) = to {
+                let text = if fault.is(FaultKind::ends) {
+                    "is restarted"
+                } else {
+                    "resumes"
+                };
+                tell(at, What::GoesOn(client), text.to_owned(), healing);
             }
         }
     }
@@ -415,6 +533,7 @@ fn call_row(at: Stamp, from: Place, to: Place, text: &str) -> Row {
         text: text.into(),
         tone: Tone::Plain,
         weight: Weight::Story,
+        events: vec![at.index],
     }
 }
 
@@ -457,6 +576,7 @@ fn join(rows: &mut Vec<Row>) {
             };
             call.at = row.at;
             call.tone = row.tone;
+            call.events.extend(row.events);
             continue;
         }
         joined.push(row);

@@ -59,7 +59,8 @@ pub(crate) fn servers(rows: &[Row], grants: &[Grant], servers: usize, scan: &Sca
     };
     Sequence {
         clients: lanes.iter().map(client).collect(),
-        servers,
+        servers: (0..servers).collect(),
+        has_only_servers: true,
         spans: spans(scan, servers),
         rows: drawn,
         holds: holds.collect(),
@@ -69,7 +70,7 @@ pub(crate) fn servers(rows: &[Row], grants: &[Grant], servers: usize, scan: &Sca
 
 /// The faults and leaderships of each server. A leadership lasts until another server is seen to
 /// lead, or until the leader is killed.
-fn spans(scan: &Scan, servers: usize) -> Vec<Span> {
+pub(super) fn spans(scan: &Scan, servers: usize) -> Vec<Span> {
     // A power cut is drawn as its kill, and a failover as the change of leader.
     let applied = scan
         .faults

@@ -2,13 +2,14 @@
 
 use fencepost_checker::fold::{Fault, Grant, Naming, Stamp};
 use fencepost_checker::verdict::Role;
-use fencepost_history::{FaultKind, names};
 
 use super::phrases::{name_pair, token};
+use crate::explain::fault_effects::suffered;
 use crate::read::Run;
+use crate::read::exhibit::Exhibit;
 use crate::read::scan::excerpt::{Act, Answer};
 use crate::read::store::Late as Store;
-use crate::words::{about, clip, quoted, seconds};
+use crate::words::{quoted, seconds};
 
 /// The late write of the reported violation.
 pub struct Late<'a> {
@@ -28,8 +29,11 @@ impl<'a> Late<'a> {
     /// The write that the finding names. If the finding names none, as in an older `verdict.json`,
     /// the checker's rule is applied to the writes in the trace.
     pub fn of(run: &'a Run) -> Option<Late<'a>> {
-        let close = &run.scan.close;
-        let details = run.details()?;
+        Late::of_exhibit(run, run.lead()?)
+    }
+
+    pub(crate) fn of_exhibit(run: &'a Run, exhibit: &'a Exhibit) -> Option<Late<'a>> {
+        let (close, details) = (&exhibit.close, exhibit.details());
         let named = details
             .operation
             .as_ref()
@@ -113,24 +117,5 @@ impl<'a> Late<'a> {
             token(self.rival.fence),
             quoted(&held.name),
         )
-    }
-}
-
-/// What a fault did to a client, and for how long: `was paused for 2.5 s`.
-pub(crate) fn suffered(fault: &Fault, last: i64) -> String {
-    let span = fault.span();
-    let length = span.map(|(from, to)| about(to.map_or(last, |t| t.time) - from.time));
-    let length = length.map_or(String::new(), |l| format!(" for {l}"));
-    if let Some(name) = fault.fault.strip_prefix(names::PROXY) {
-        return format!("was disturbed{length} ({})", clip(name, 30));
-    }
-    match fault.kind {
-        Some(FaultKind::Pause) => format!("was paused{length}"),
-        Some(FaultKind::Cut) => format!("was partitioned{length}"),
-        Some(FaultKind::Packets) => format!("had a degraded network{length}"),
-        Some(FaultKind::Clock) => "had a skewed clock".into(),
-        Some(FaultKind::Kill) => "was killed".into(),
-        Some(FaultKind::Disk) => "had a faulty disk".into(),
-        Some(FaultKind::Failover) | None => format!("was affected by a fault{length}"),
     }
 }

@@ -10,14 +10,16 @@ mod phrases;
 pub mod remedy;
 
 use fencepost_checker::checks::{self};
-use fencepost_checker::verdict::{Outcome, Role, Verdict};
+use fencepost_checker::verdict::{Expected, Outcome, Role, Verdict};
+use fencepost_findings::incident::is_on_client;
 use fencepost_history::FaultKind;
 
 pub use self::late_write::Late;
-pub(crate) use self::late_write::suffered;
 use self::phrases::fault_list;
 use self::remedy::Remedy;
+use super::fault_effects;
 use crate::read::cause::Cause;
+use crate::read::exhibit::Exhibit;
 use crate::read::scan::receipts::Told;
 use crate::read::verdict::Check;
 use crate::read::{Run, Token};
@@ -47,63 +49,121 @@ impl Headline {
 
 /// Writes the headline of a run.
 pub fn of(run: &Run) -> Headline {
-    let mut line = told(run);
-    add_missing_token(&mut line, run);
+    if run.verdicts.is_none() {
+        let what = "This run has not been checked yet.";
+        let how = "Check the folder with `fencepost check`.";
+        return Headline::new(Tone::Unsure, what, how);
+    }
+
+    // Every run under faults meets the limit of all leases, so that is not its news.
+    let is_routine = |lead: &&Exhibit| {
+        let is_limit = lead.check.name == checks::DOUBLE_HOLDER_LIMIT;
+        run.is_generated() && is_limit && lead.check.result.expected == Expected::Any
+    };
+    // A gap or a failure of the harness matters more than what a generated scenario allows.
+    let is_moot = |lead: &&Exhibit| {
+        run.is_generated()
+            && !lead.is_finding()
+            && lead.check.as_expected()
+            && run.outcome() != Some(Outcome::AsExpected)
+    };
+    match run
+        .lead()
+        .filter(|lead| !is_routine(lead) && !is_moot(lead))
+    {
+        Some(lead) => of_exhibit(run, lead),
+        None => complete(held(run), run, None),
+    }
+}
+
+/// Writes the headline of one violation.
+pub(crate) fn of_exhibit(run: &Run, exhibit: &Exhibit) -> Headline {
+    complete(violated(run, exhibit), run, Some(exhibit))
+}
+
+fn complete(mut line: Headline, run: &Run, exhibit: Option<&Exhibit>) -> Headline {
+    // The missing token says nothing about a finding such as a stuck lock.
+    if exhibit
+        .is_none_or(|exhibit| !exhibit.is_finding() || (has_overrun(&exhibit.check) && damage(run)))
+    {
+        add_missing_token(&mut line, run);
+    }
     line.what = fencepost_history::printable(&line.what).into_owned();
     line.how = fencepost_history::printable(&line.how).into_owned();
     line
 }
 
-fn told(run: &Run) -> Headline {
-    let Some(verdicts) = &run.verdicts else {
-        let what = "This run has not been checked yet.";
-        return Headline::new(
-            Tone::Unsure,
-            what,
-            "Check the folder with `fencepost check`.",
-        );
-    };
-    let late = Late::of(run);
-    match verdicts.told() {
-        Some(check) => violated(run, check, late.as_ref()),
-        None => held(run),
-    }
-}
-
-fn violated(run: &Run, check: &Check, late: Option<&Late<'_>>) -> Headline {
-    let overran = matches!(
+/// Whether the check finds a client that went on after its lease.
+fn has_overrun(check: &Check) -> bool {
+    matches!(
         check.name.as_str(),
         checks::STALE_FENCE_ACCEPTED
             | checks::LOST_UPDATE
             | checks::LEASE_OVERRUN
             | checks::DOUBLE_HOLDER_LIMIT
             | checks::DOUBLE_HOLDER_CLIENT
-    );
-    if let Some(line) = stale_leader(run).filter(|_| overran) {
+    )
+}
+
+fn violated(run: &Run, exhibit: &Exhibit) -> Headline {
+    let check = &exhibit.check;
+    if let Some(line) = stale_leader(run).filter(|_| has_overrun(check)) {
         return line;
     }
-    if let Some(late) = late.filter(|_| overran) {
-        return match late.refused() && !damage(run) {
-            true => saved(run, late),
-            false => overwritten(run, check, late),
-        };
+    if let Some(late) = Late::of_exhibit(run, exhibit).filter(|_| has_overrun(check)) {
+        if !late.refused() || damage(run) {
+            return overwritten(run, exhibit, &late);
+        }
+        if !exhibit.is_finding() {
+            return saved(run, &late);
+        }
     }
-    let details = &check.result.details;
+
     let account = match check.name.as_str() {
-        checks::DOUBLE_HOLDER_SERVICE => double_grant::account(run.naming(), details),
+        checks::DOUBLE_HOLDER_SERVICE => double_grant::account(run.naming(), exhibit.details()),
         _ => None,
     };
     let mut how = account.unwrap_or_else(|| dated_reason(check));
     if check.name.starts_with(checks::DOUBLE_HOLDER) {
-        how.push_str(&often(run, check));
+        // A finding has a count of its own.
+        if !exhibit.is_finding() {
+            how.push_str(&often(run, check));
+        }
         how.push_str(&spared(run));
     }
-    if let Some(cause) = Cause::of(run) {
+    if let Some(cause) = Cause::of(run, exhibit) {
         how = format!("{how} {}", sentence(&cause.said(run.naming())));
     }
+
     Headline {
-        remedy: remedy::of(&check.name, run),
-        ..Headline::new(Tone::Bad, broken(run, check), how)
+        remedy: remedy::of_exhibit(run, exhibit),
+        ..Headline::new(Tone::Bad, with_cause(run, exhibit), how)
+    }
+}
+
+/// What broke, after the fault that explains it best.
+fn with_cause(run: &Run, exhibit: &Exhibit) -> String {
+    let what = broken(run, &exhibit.check);
+    let role = exhibit.details().operation.map(|op| op.role);
+    let is_stale = matches!(role, Some(Role::StaleRelease | Role::StaleRenewal));
+    let is_lost_grant =
+        [checks::DOUBLE_HOLDER_SERVICE, checks::REVOKED_EARLY].contains(&&*exhibit.check.name);
+    let is_on_servers = exhibit
+        .prime_suspect()
+        .is_some_and(|suspect| !is_on_client(&suspect.kind));
+
+    let is_near = exhibit
+        .prime_suspect()
+        .is_some_and(|suspect| suspect.is_near);
+    match fault_effects::of_cause(run, exhibit).filter(|_| is_near) {
+        Some(effect) if is_lost_grant && is_on_servers && !is_stale => {
+            format!("{}, after {effect}.", what.trim_end_matches('.'))
+        }
+        Some(effect) if exhibit.is_finding() && !is_lost_grant => {
+            let (first, rest) = what.split_at(1);
+            format!("After {effect}, {}{rest}", first.to_lowercase())
+        }
+        _ => what,
     }
 }
 
@@ -123,7 +183,7 @@ fn stale_leader(run: &Run) -> Option<Headline> {
 /// The reason of a violated check as a sentence, after the time of the violation.
 fn dated_reason(check: &Check) -> String {
     let when = (check.time()).map_or(String::new(), |time| format!("At {}: ", seconds(time)));
-    sentence(&format!("{when}{}", clip(&check.result.reason, 400)))
+    sentence(&format!("{when}{}", clip(&check.result.reason, 800)))
 }
 
 fn is_semaphore(run: &Run) -> bool {
@@ -173,7 +233,7 @@ fn damage(run: &Run) -> bool {
     })
 }
 
-fn overwritten(run: &Run, check: &Check, late: &Late<'_>) -> Headline {
+fn overwritten(run: &Run, exhibit: &Exhibit, late: &Late<'_>) -> Headline {
     let client = late.client(run.scan.last);
     let what = match late.newer {
         Some(_) => "overwrote newer data: the lock alone did not protect this store",
@@ -182,7 +242,7 @@ fn overwritten(run: &Run, check: &Check, late: &Late<'_>) -> Headline {
         }
     };
     Headline {
-        remedy: remedy::of(&check.name, run),
+        remedy: remedy::of_exhibit(run, exhibit),
         ..Headline::new(
             Tone::Bad,
             format!("{client} {what}."),
@@ -214,20 +274,16 @@ fn broken(run: &Run, check: &Check) -> String {
     match check.name.as_str() {
         checks::DOUBLE_HOLDER_SERVICE if is_semaphore(run) => "A semaphore had more holders than permits.".into(),
         checks::DOUBLE_HOLDER_SERVICE => {
-            // A server that crashed before the first grant had nothing to lose.
-            let faults = run.server_faults(details).filter(|(f, _)| f.after_grant || f.kind != Some(FaultKind::Kill));
-            let faults = fault_list(faults.map(|(_, told)| told));
-            let why = match (role, faults) {
-                (Some(Role::StaleRelease), _) => ", after a release by a client that no longer held it".into(),
-                (Some(Role::StaleRenewal), _) => ", after a renewal by a client that no longer held it".into(),
-                (_, Some(faults)) => format!(": {service} granted it twice, after {faults}"),
-                (Some(Role::IgnoredRenewal), _) => ": it was granted again despite a successful renewal".into(),
+            let why = match role {
+                Some(Role::StaleRelease) => ", after a release by a client that no longer held it".into(),
+                Some(Role::StaleRenewal) => ", after a renewal by a client that no longer held it".into(),
+                Some(Role::IgnoredRenewal) => ": it was granted again despite a successful renewal".into(),
                 _ => format!(": {service} granted it twice"),
             };
             format!("Two clients held one lock at once{why}.")
         }
         checks::DOUBLE_HOLDER_CLIENT if details.faults.iter().any(|fault| !fault.servers) => "A client kept using a lock that it no longer held, for longer than its fault can explain.".into(),
-        checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client kept using a lock that it no longer held, although no fault had delayed it.".into(),
+        checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client kept using a lock that it no longer held, although no fault of its own had delayed it.".into(),
         checks::DOUBLE_HOLDER_LIMIT => "A client still believed that it held a lock that another client had acquired: no lease can prevent that.".into(),
         checks::FENCE_MONOTONIC if details.grants.iter().any(|g| g.fence.is_none()) => "A grant had no fencing token, although the lock declares that it returns one.".into(),
         checks::FENCE_MONOTONIC => format!("The fencing tokens of {service} did not increase: a store that checks them cannot identify the current holder."),
@@ -239,11 +295,7 @@ fn broken(run: &Run, check: &Check) -> String {
             };
             format!("A {call} reported success although the client did not hold the lock.")
         }
-        checks::REVOKED_EARLY => {
-            let faults = fault_list(run.server_faults(details).map(|(_, told)| told));
-            let after = faults.map_or(String::new(), |faults| format!(", after {faults}"));
-            format!("A client lost its lock although its lease had not expired: {service} revoked it{after}.")
-        }
+        checks::REVOKED_EARLY => format!("A client lost its lock although its lease had not expired: {service} revoked it."),
         checks::UNHELD_WRITE => "A client wrote without holding the lock.".into(),
         checks::STALE_FENCE_ACCEPTED => "The store accepted a write with an old fencing token after it had seen a newer one.".into(),
         checks::LOST_UPDATE => "Acknowledged updates were lost.".into(),
@@ -253,7 +305,7 @@ fn broken(run: &Run, check: &Check) -> String {
         checks::RETURNS_IN_TIME => "A call to the lock did not return in time, although its worker was responsive.".into(),
         checks::FREED_IN_TIME_WAKEUP => "A waiting client was granted a released lock too late.".into(),
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN | checks::FREED_IN_TIME_LEAK => "A lock stayed unavailable although no client held it.".into(),
-        _ if let Some(symptom) = details.symptom => super::suite::symptoms::symptom(symptom).into(),
+        _ if let Some(symptom) = details.symptom => fencepost_findings::symptoms::symptom(symptom).into(),
         checks::FAIR => "A client was overtaken in the queue of a service that promises first come, first served.".into(),
         checks::REENTRANT => "A client was refused a lock that it held itself.".into(),
         checks::DEADLOCK => "Clients deadlocked: each held a lock that another was waiting for.".into(),
@@ -304,7 +356,17 @@ fn inconclusive(run: &Run, outcome: Outcome, reason: String) -> Headline {
 /// The headline of a run in which no check has evidence of a violation.
 fn held(run: &Run) -> Headline {
     let verdicts = run.verdicts.as_ref();
-    let outcome = verdicts.map_or(Outcome::Unknown, |v| v.outcome);
+    let outcome = run.outcome().unwrap_or(Outcome::Unknown);
+    if run
+        .findings
+        .as_ref()
+        .is_some_and(|own| own.strict_known && !own.stale_known.is_empty())
+        && outcome == Outcome::NotSeen
+    {
+        let how =
+            "Strict mode fails the run until its entry is removed from the file of known findings.";
+        return Headline::new(Tone::Unsure, "A known finding did not occur.", how);
+    }
     let reason = verdicts.map_or(String::new(), |v| sentence(&clip(&plainly(&v.reason), 400)));
     if outcome != Outcome::AsExpected {
         return inconclusive(run, outcome, reason);

@@ -3,12 +3,14 @@
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::fold::F;
-use fencepost_checker::verdict::{Details, Role};
+use fencepost_checker::verdict::{Details, Role, Symptom};
+use fencepost_findings::incident::is_on_client;
 use fencepost_history::{FaultKind, HostKind};
 
 use super::late_write::Late;
 use crate::read::Run;
 use crate::read::cause::Cause;
+use crate::read::exhibit::Exhibit;
 use crate::read::metadata::quote;
 use crate::read::scan::excerpt::Answer;
 
@@ -117,6 +119,44 @@ const UNKNOWN: Remedy = advised(
     "Treat only a successful acquire as a grant. After a timeout or an error, the client has to acquire the lock again.",
 );
 
+const WATCH: Remedy = advised(
+    "The lock ends with its connection or session. Check that regularly and with a timeout, and give the lock up as soon \
+     as a check fails.",
+);
+const SERVICE_LOST_GRANT: Remedy = advised(
+    "The service ended or forgot a grant that it had confirmed, which no client can prevent. Protect your data with a \
+     store that checks fencing tokens, and look for the bug in the servers' logs and the service's release notes.",
+);
+const LOCK_LOST_GRANT: Remedy = advised(
+    "The history does not show whether the service or the library is wrong. Check that a server stops granting when it \
+     is cut off or replaced, and that the client never takes an error or a timeout for a grant.",
+);
+const CLIENT_MISREAD: Remedy = advised(
+    "Only a client had a fault. Check that it never takes an error or a timeout for a grant, and that a request which \
+     arrives late cannot change another client's lock.",
+);
+const ATOMIC: Remedy = advised(
+    "No fault is needed, so check that the lock is tested and taken in one atomic step on the server, and that only its \
+     owner can release it.",
+);
+const UNDER_LOCK: Remedy = advised(
+    "Check that a client reads the value only after it has acquired the lock, and writes it before it releases the lock.",
+);
+const STORE: Remedy =
+    advised("Make the store compare the token and write the value in one atomic step.");
+const FREE: Remedy = advised(
+    "Find what should have freed the lock after its last holder in the trace: a release, the expiry of its lease or the \
+     end of its session. Every grant needs a lease that is set in the same step, and that survives a change of leader.",
+);
+const CRASH: Remedy = advised(
+    "Start from the first quoted line of the crash. The server's whole log is in the run's folder, under logs/.",
+);
+const TIMEOUT: Remedy = advised("Give every request of the client a timeout.");
+const READ_LOGS: Remedy = advised(
+    "Look up the error of the trace in the logs of the servers and workers, which are in the run's folder under logs/. \
+     Both must recover from a fault by themselves.",
+);
+
 pub const WORKER: Remedy =
     advised("Run `fencepost worker-check` on this lock client to find protocol errors.");
 
@@ -151,10 +191,44 @@ impl Remedy {
 /// What would have prevented the violation of `check`. `None` unless its finding has evidence for a
 /// remedy.
 pub fn of(check: &str, run: &Run) -> Option<Remedy> {
-    let mut violated = run.verdicts.as_ref()?.violated();
-    let details = &violated.find(|c| c.name == check)?.result.details;
+    let mut exhibits = run.exhibits.iter();
+    of_exhibit(run, exhibits.find(|exhibit| exhibit.check.name == check)?)
+}
+
+/// The remedy for a violation. If the evidence of a finding points to none, this is the next step
+/// in looking for its cause.
+pub(super) fn of_exhibit(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
+    proven(run, exhibit).or_else(|| exhibit.is_finding().then(|| next_step(run, exhibit)))
+}
+
+fn next_step(run: &Run, exhibit: &Exhibit) -> Remedy {
+    let mut failures = exhibit.finding.iter().flat_map(|case| &case.failure);
+    let failure = failures.next();
+    let symptom = failure.map_or("", |failure| failure.key().symptom);
+    let fault = failure.and_then(|failure| failure.faults().pop());
+    let is_after_servers = fault.is_some_and(|kind| !is_on_client(kind));
+
+    match symptom {
+        _ if exhibit.check.name == checks::LOST_UPDATE => UNDER_LOCK,
+        _ if exhibit.check.name == checks::STALE_FENCE_ACCEPTED => STORE,
+        "two-holders" if is_after_servers && !run.facts.foreign_worker => SERVICE_LOST_GRANT,
+        "two-holders" if is_after_servers => LOCK_LOST_GRANT,
+        "two-holders" if fault.is_some() => CLIENT_MISREAD,
+        "two-holders" if exhibit.details().symptom == Some(Symptom::Lost) => RENEW_IN_FULL,
+        "two-holders" => ATOMIC,
+        "token-order" if is_after_servers => COUNTER,
+        "token-order" => COUNT,
+        "stays-taken" => FREE,
+        "crash" => CRASH,
+        "hang" => TIMEOUT,
+        _ => READ_LOGS,
+    }
+}
+
+fn proven(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
+    let (check, details) = (exhibit.check.name.as_str(), exhibit.details());
     let role = details.operation.as_ref().map(|op| op.role);
-    let close = &run.scan.close;
+    let close = &exhibit.close;
     let in_trace = |f: F, answer: fn(&Answer) -> bool| {
         close
             .acts
@@ -172,12 +246,22 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
         | checks::DOUBLE_HOLDER
         | checks::LINEARIZABLE
         | checks::REVOKED_EARLY => for_lost_grant(run, details),
-        checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN => Cause::of(run)
+        checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN => Cause::of(run, exhibit)
             .filter(Cause::crashed_without_lease)
             .map(|_| LEASE),
         checks::FENCE_MONOTONIC if details.grants.iter().any(|g| g.fence.is_none()) => None,
         checks::FENCE_MONOTONIC if server_faults().any(|f| f.after_grant) => Some(COUNTER),
         checks::FENCE_MONOTONIC if details.at.is_some() && details.faults.is_empty() => Some(COUNT),
+        checks::DOUBLE_HOLDER_CLIENT
+            if run.facts.system.self_renewing && details.faults.is_empty() =>
+        {
+            Some(RENEW_IN_FULL)
+        }
+        checks::DOUBLE_HOLDER_CLIENT
+            if details.grants.first().is_some_and(|g| g.lease.is_none()) =>
+        {
+            Some(WATCH)
+        }
         checks::DOUBLE_HOLDER_CLIENT => Some(DEADLINE),
         checks::UNHELD_WRITE if in_trace(F::Acquire, |a| *a != Answer::Ok) => Some(UNKNOWN),
         checks::DEADLOCK => Some(ORDER),
@@ -189,7 +273,7 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
             .map(|_| MORE_SERVERS),
         checks::STALE_FENCE_ACCEPTED if !run.facts.store.fenced => Some(FENCE),
         checks::LOST_UPDATE | checks::LEASE_OVERRUN | checks::DOUBLE_HOLDER_LIMIT => {
-            let late = Late::of(run)?;
+            let late = Late::of_exhibit(run, exhibit)?;
             // A store can reject a token only if it has already seen a higher one.
             let rejectable = late.store.is_some() || late.newer.is_some();
             match late.held.fence {
@@ -209,10 +293,19 @@ fn for_lost_grant(run: &Run, details: &Details) -> Option<Remedy> {
         .server_faults(details)
         .all(|(record, _)| record.kind == Some(FaultKind::Clock));
     run.server_faults(details).find_map(|(record, told)| {
-        let wall_clock_only = told.jumped(&["wall_ms"]).is_some_and(|ns| ns > 0)
-            && told.jumped(&["monotonic_ms"]).is_none();
+        let wall_clock_only =
+            told.jumped(&["wall_ms"]).is_some() && told.jumped(&["monotonic_ms"]).is_none();
+        // Healing a clock that was set back moves it forward.
+        let is_set_back = told.jumped(&["wall_ms"]).is_some_and(|ns| ns < 0);
+        let has_healed =
+            (told.fault.heal.zip(details.at)).is_some_and(|(heal, at)| heal.index < at.index);
+        let has_moved_forward = if is_set_back {
+            has_healed
+        } else {
+            record.after_grant
+        };
         match (record.kind?, system) {
-            (FaultKind::Clock, _) if record.after_grant && wall_clock_only && only_clock_faults => {
+            (FaultKind::Clock, _) if has_moved_forward && wall_clock_only && only_clock_faults => {
                 Some(CLOCK)
             }
             (FaultKind::Failover, "redis-failover") => Some(WAIT),

@@ -346,11 +346,10 @@ mod tests {
             .collect();
         let verdict = json!({"format": 1, "outcome": "as-expected", "exit_code": 0,
                              "reason": "", "checks": checks, "events": 1});
+        let mut evidence = Evidence::default();
+        evidence.steps.push(step);
         let record = Record {
-            evidence: Evidence {
-                steps: vec![step],
-                ..Evidence::default()
-            },
+            evidence,
             verdict: fencepost_checker::verdict::VerdictFile::salvage(verdict).0,
             grants: Vec::new(),
             late,

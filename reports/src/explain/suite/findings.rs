@@ -6,6 +6,7 @@ use std::path::Path;
 
 use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
+pub(crate) use fencepost_findings::gaps::{group, some_of};
 
 use super::aliases::with_lock_alias;
 use super::excerpt::{self, Row, excerpt};
@@ -16,9 +17,6 @@ use crate::read::suite::{
     TraceLine, Trigger, read_trace,
 };
 use crate::words::{Tone, fold, of};
-
-/// The number of case names that are listed. The rest are only counted.
-const NAMED: usize = 3;
 
 const BY_CHANCE: &str = "The file does not list this case, which depends on timing. \
     Check in the report that it shows the known bug: ";
@@ -221,6 +219,7 @@ fn phrase(trigger: Trigger) -> &'static str {
         Trigger::ClockOrRestart => "a skewed clock or a restart",
         Trigger::Misuse => "misuse",
         Trigger::Operator => "an operator's action",
+        other => other.name(),
     }
 }
 
@@ -264,15 +263,6 @@ fn all_findings(results: &Results) -> Vec<Finding<'_>> {
         .collect()
 }
 
-impl Results {
-    /// One line for each reason why cases left something untested, with those cases.
-    pub fn describe_gaps(&self) -> Vec<String> {
-        let groups = group(self.gaps().map(|case| (&*case.reason, &*case.id)));
-        let line = |(reason, ids): (&str, Vec<&str>)| format!("{} ({reason})", some_of(&ids));
-        groups.into_iter().map(line).collect()
-    }
-}
-
 /// The cases that neither passed nor failed, grouped by their status and reason.
 pub(crate) fn without_verdict(results: &Results) -> Vec<(CaseStatus, &str, Vec<&str>)> {
     let by_reason = |status| {
@@ -298,16 +288,8 @@ pub(crate) fn label(status: CaseStatus) -> &'static str {
         CaseStatus::Failed => "Failed",
         CaseStatus::NotReached => "Not reached",
         CaseStatus::NotApplicable => "Not applicable",
-        CaseStatus::Unknown => "Unknown",
         CaseStatus::Error => "Error",
-    }
-}
-
-/// Abbreviates a list of case names, as in `a, b, c and 5 more`.
-pub(crate) fn some_of(ids: &[&str]) -> String {
-    match ids.split_at_checked(NAMED) {
-        Some((named, rest @ [_, _, ..])) => format!("{} and {} more", named.join(", "), rest.len()),
-        _ => ids.join(", "),
+        _ => "Unknown",
     }
 }
 
@@ -331,19 +313,6 @@ pub(crate) fn requests(operation: &Recorded) -> String {
 pub(crate) fn notes(results: &Results) -> Vec<(&str, Vec<&str>)> {
     let cases = results.cases.iter();
     group(cases.flat_map(|case| case.notes.iter().map(|note| (&**note, &*case.id))))
-}
-
-pub(super) fn group<'a>(
-    pairs: impl Iterator<Item = (&'a str, &'a str)>,
-) -> Vec<(&'a str, Vec<&'a str>)> {
-    let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
-    for (key, id) in pairs {
-        match groups.iter_mut().find(|(known, _)| *known == key) {
-            Some((_, ids)) => ids.push(id),
-            None => groups.push((key, vec![id])),
-        }
-    }
-    groups
 }
 
 /// Describes the lock's lease and fencing token, as the test observed them.

@@ -13,7 +13,6 @@ pub(super) fn remedies(results: &Results) -> String {
             .count();
         let remedy = match cause {
             _ if count == 0 => continue,
-            GapCause::Setup | GapCause::Client => continue,
             GapCause::Machine => {
                 "cannot run on this machine. `fencepost doctor` says how to get what it lacks."
             }
@@ -26,6 +25,7 @@ pub(super) fn remedies(results: &Results) -> String {
             GapCause::NotReached => {
                 "did not take place, even alone and with a longer lease. Try a quieter machine or a longer --ttl."
             }
+            _ => continue,
         };
         sentences.push(format!("{} {remedy}", of(count, "case")));
     }

@@ -57,15 +57,6 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
             of(repeats.runs as usize, "run")
         ))
     });
-    let stale = (results.stale_known.iter()).map(|entry| {
-        format!("A known finding did not occur: {entry}. Remove its entry, unless the bug depends on timing.")
-    });
-    let ignored = results.unknown_systems.iter().map(|system| {
-        format!(
-            "The known findings of the system {system:?} were ignored, because it is not built in and this test is of {:?}.",
-            results.lock.name
-        )
-    });
     let suspect = results
         .gaps()
         .filter(|case| case.gap() == Some(GapCause::Client));
@@ -85,8 +76,21 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
         .chain(servers::reached(results))
         .chain(suspect)
         .chain(repeated)
-        .chain(stale)
-        .chain(ignored)
+        .chain(of_known_file(results))
         .chain(servers::untested(results))
         .collect()
+}
+
+/// The entries of the file of known findings that no longer occur, or cannot apply.
+pub(crate) fn of_known_file(results: &Results) -> Vec<String> {
+    let stale = (results.stale_known.iter()).map(|entry| {
+        format!("A known finding did not occur: {entry}. Remove its entry, unless the bug depends on timing.")
+    });
+    let ignored = results.unknown_systems.iter().map(|system| {
+        format!(
+            "The known findings of the system {system:?} were ignored, because it is not built in and these results are of {:?}.",
+            results.lock.name
+        )
+    });
+    stale.chain(ignored).collect()
 }

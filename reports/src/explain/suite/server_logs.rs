@@ -13,6 +13,7 @@ use regex_lite::Regex;
 
 use super::aliases::with_lock_alias;
 use super::server_story::time;
+use crate::read::logs::shape;
 use crate::read::suite::{Failure, LineKind, TraceLine, name_servers};
 use crate::words::{clip, fold};
 
@@ -26,14 +27,6 @@ const OF_LOCK: usize = 4;
 /// How many logs of a test are read to learn what is routine, and how many bytes of each.
 const SAMPLED_LOGS: usize = 45;
 const SAMPLED_BYTES: u64 = 256 << 10;
-
-/// What the lines of one logging statement have in common: their first words without a digit.
-fn shape(line: &str) -> String {
-    const WORDS: usize = 14;
-    let words = line.split(|c: char| !c.is_alphanumeric());
-    let words = words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric));
-    Vec::from_iter(words.take(WORDS)).join(" ")
-}
 
 /// How many of the servers' logs in the folder of a test have a line of each shape.
 fn spread(test: &Path) -> HashMap<String, usize> {

@@ -1,15 +1,15 @@
 //! The "Over time" panel of `report.html`. It plots the fencing tokens granted, the number of
 //! waiting clients, overlapping holders, the time from the end of each fault to the next grant,
-//! clock offsets, and which server was the leader.
+//! and clock offsets.
 
 use fencepost_history::{FaultKind, Mode, Value};
 
 use super::Panel;
 use crate::ReportError;
 use crate::draw::plot::{Curves, Points, Scale};
-use crate::draw::plot_grid::{Bar, Figures, s};
+use crate::draw::plot_grid::{Figures, s};
 use crate::read::Run;
-use crate::words::{clip, count, span};
+use crate::words::{clip, count, span, without_padding};
 
 pub(crate) const PANEL: Panel = Panel {
     id: "course",
@@ -19,8 +19,6 @@ pub(crate) const PANEL: Panel = Panel {
 };
 
 const MAX_POINTS: i64 = 160;
-/// The most servers that get a row.
-const MAX_NODES: u32 = 12;
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
     if run.is_case {
@@ -44,9 +42,6 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     all.add("Time to the next grant", note, &back, Scale::Latency)?;
     let (clocks, note) = clocks(run);
     all.add("Clocks", note, &clocks, Scale::Near)?;
-    if let Some((rows, note)) = leaders(run) {
-        all.rows("Leader", note, &rows);
-    }
     all.html()
 }
 
@@ -69,7 +64,10 @@ fn fences(run: &Run) -> (Curves, String) {
         highest = highest.max(fence);
         curves.line.push((s(time), fence as f64));
     }
-    let lock = clip(run.focus.as_ref().map_or("", |f| &f.lock), 40);
+    let lock = clip(
+        &without_padding(run.focus.as_ref().map_or("", |f| &f.lock)),
+        40,
+    );
     let note = match curves.marks.len() {
         0 => format!("of lock {lock}, always increasing"),
         n => format!("of lock {lock}; {n} did not increase (red)"),
@@ -221,72 +219,4 @@ fn offset(receipt: &Value) -> Option<f64> {
         _ => offset(v),
     });
     each.max_by(|a, b| a.abs().total_cmp(&b.abs()))
-}
-
-type Row = (String, Vec<Bar>);
-
-/// A row for each server, which shows when it was the leader and which faults affected it.
-fn leaders(run: &Run) -> Option<(Vec<Row>, String)> {
-    let last = run.scan.last;
-    let seen = &run.scan.leaders;
-    let turns = seen
-        .iter()
-        .zip(seen.iter().skip(1).map(|(at, _)| at.time).chain([last]));
-    let mut led: Vec<(u32, i64, i64)> = Vec::new();
-    for ((from, node), to) in turns {
-        led.extend(node.map(|n| (n, from.time, to)));
-    }
-    let most = led.iter().map(|(n, ..)| n + 1).max()?;
-    let nodes = most.max(run.facts.nodes.unwrap_or(0) as u32).min(MAX_NODES);
-    let row = |n: u32| {
-        let name = format!("node:{n}");
-        let mut bars = vec![Bar {
-            from: seen[0].0.time,
-            to: last,
-            class: "follows",
-            title: format!("node {n}"),
-        }];
-        let mine = led.iter().filter(|(of, ..)| *of == n);
-        bars.extend(mine.map(|(_, from, to)| Bar {
-            from: *from,
-            to: *to,
-            class: "leads",
-            title: format!("node {n} leads"),
-        }));
-        let hit = run.scan.faults.iter().filter(|f| f.affects.contains(&name));
-        bars.extend(hit.filter_map(|f| {
-            let (from, to) = f.span(last)?;
-            Some(Bar {
-                from,
-                to,
-                class: "faulted",
-                title: f.title(),
-            })
-        }));
-        (format!("node {n}"), bars)
-    };
-    let changes = led.windows(2).filter(|w| w[0].0 != w[1].0).count();
-    let without: i64 = last - seen[0].0.time - led.iter().map(|(_, a, b)| b - a).sum::<i64>();
-    let note = match changes {
-        0 => "the leader never changed".to_owned(),
-        n => format!(
-            "the leader is blue and changed {}",
-            crate::words::of(n, "time")
-        ),
-    };
-    let note = match without > 0 {
-        true => format!(
-            "{note}; no single leader was observed for {}",
-            span(without)
-        ),
-        false => note,
-    };
-    let note = match &run.scan.several_leaders {
-        Some((at, claimants)) => {
-            let (names, at) = (claimants.join(" and "), crate::words::seconds(at.time));
-            format!("{note}; {names} claimed to lead at the same time, at {at}")
-        }
-        None => note,
-    };
-    Some(((0..nodes).map(row).collect(), note))
 }

@@ -1,12 +1,14 @@
-//! The "What happened" panel of `report.html`. It lists the steps that led to the violation, next
-//! to a sequence diagram of them.
+//! The "What happened" panel of `report.html`. For each finding, it has a sequence diagram, the
+//! steps that led to the violation, and what to do about it.
 
 use askama::Template;
 
 use super::Panel;
 use crate::ReportError;
 use crate::draw::sequence::{self, Row};
+use crate::explain::run_findings::{self, Account};
 use crate::read::Run;
+use crate::read::exhibit::Exhibit;
 use crate::words::{clip, count, seconds};
 
 pub(crate) const PANEL: Panel = Panel {
@@ -17,80 +19,77 @@ pub(crate) const PANEL: Panel = Panel {
 };
 
 #[derive(Template)]
-#[template(
-    ext = "html",
-    source = r##"
-{% if !wide.is_empty() %}<figure class="sequence">{{ wide|safe }}{{ narrow|safe }}
-<figcaption><button type="button" data-save="{{ name }}" hidden>Save as SVG</button> Each row is one event, and the spacing is not to scale.
-Blue: the client provably holds the lock. Amber: the client still uses the lock, but may have lost it. Striped: the client is stopped. Red with “!”: the operation that caused the violation. An arrow with a bar: a rejected write.{% if left_out > 0 %} Not drawn: {{ said }}.{% endif %}</figcaption></figure>{% endif %}
-<ol class="steps">
-{% for step in steps %}<li id="step-{{ step.n }}" data-at="{{ step.time }}"><span class="when">{{ step.when }}</span><span class="what">{{ step.text }}</span>
-{%- if step.linked %} <a class="ev" href="#e{{ step.index }}">event {{ step.index }}</a>{% endif %}</li>
-{% endfor %}</ol>
-<p class="small">Lock <code>{{ lock }}</code>. Based on the evidence of {{ checks }}.</p>
-"##
-)]
-struct Body {
+#[template(path = "story.html")]
+struct Body<'a> {
+    /// The position of the exhibit, counted from 1. The top of the page introduces the first.
+    number: usize,
+    is_alone: bool,
+    account: Option<Account>,
     name: String,
-    wide: String,
-    narrow: String,
-    left_out: u64,
-    said: String,
-    steps: Vec<Step>,
-    lock: String,
-    checks: String,
+    diagrams: String,
+    has_server_lanes: bool,
+    left_out: Option<String>,
+    steps: Vec<Step<'a>>,
+    command: Option<String>,
 }
 
-struct Step {
-    n: usize,
+struct Step<'a> {
+    id: String,
     index: u64,
     time: i64,
     when: String,
-    text: String,
+    text: &'a str,
     linked: bool,
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    let Some(story) = &run.story else {
-        return Ok(None);
-    };
-    let linked = |index| run.shows(index);
-    let number = |row: &Row| {
+    let mut html = String::new();
+    for (number, exhibit) in (1..).zip(&run.exhibits) {
+        html += &of_exhibit(run, exhibit, number).render()?;
+    }
+    Ok(Some(html).filter(|html| !html.is_empty()))
+}
+
+fn of_exhibit<'a>(run: &Run, exhibit: &'a Exhibit, number: usize) -> Body<'a> {
+    let story = &exhibit.story;
+    let step_of = |row: &Row| {
         // A lease's expiry has a time but no event of its own, so it matches by time alone.
         let same = |s: &fencepost_checker::verdict::Step| {
             s.time == row.at.time && (s.index == row.at.index || row.is_note())
         };
         story.steps.iter().position(same).map(|n| n + 1)
     };
-    let drawn = sequence::rows(run);
-    let draw = |narrow| {
-        drawn.as_ref().map_or(String::new(), |it| {
-            sequence::draw(it, narrow, &number, &linked)
-        })
+    let diagram = sequence::rows(run, exhibit).unwrap_or_default();
+    let draw = |narrow| sequence::draw(&diagram, narrow, &step_of, &|index| run.shows(index));
+    let diagrams = (!diagram.rows.is_empty()).then(|| draw(false) + &draw(true));
+
+    let suffix = if number == 1 {
+        String::new()
+    } else {
+        format!("-{number}")
     };
-    let left_out = drawn.as_ref().map_or(0, |it| it.left_out);
-    let checks: Vec<&str> = story.checks.iter().map(String::as_str).collect();
-    let steps = story.steps.iter().enumerate().map(|(n, step)| Step {
-        n: n + 1,
+    let steps = (1..).zip(&story.steps).map(|(position, step)| Step {
+        id: format!("step-{position}{suffix}"),
         index: step.index,
         time: step.time,
         when: seconds(step.time),
-        text: step.text.clone(),
+        text: &step.text,
         linked: run.shows(step.index),
     });
-    let body = Body {
-        name: clip(run.name(), 60),
-        wide: draw(false),
-        narrow: draw(true),
-        left_out,
-        said: if left_out == 1 {
-            "1 call".into()
-        } else {
-            format!("{} calls", count(left_out))
+
+    Body {
+        number,
+        is_alone: run.exhibits.len() == 1,
+        account: run_findings::account(run, exhibit),
+        name: clip(run.name(), 60) + &suffix,
+        diagrams: diagrams.unwrap_or_default(),
+        has_server_lanes: !diagram.servers.is_empty(),
+        left_out: match diagram.left_out {
+            0 => None,
+            1 => Some("1 call".into()),
+            calls => Some(format!("{} calls", count(calls))),
         },
         steps: steps.collect(),
-        lock: clip(run.focus.as_ref().map_or("", |f| &f.lock), 120),
-        checks: crate::words::list(&checks),
-    };
-    Ok(Some(body.render()?))
+        command: run.command(),
+    }
 }

@@ -6,6 +6,7 @@ use fencepost_checker::verdict::Verdict;
 
 use super::Panel;
 use crate::ReportError;
+use crate::explain::outcome;
 use crate::read::verdict::{Check, expected_word};
 use crate::read::{MAX_EVIDENCE, Run};
 use crate::words::{Tone, clip, count, seconds};
@@ -13,7 +14,7 @@ use crate::words::{Tone, clip, count, seconds};
 pub(crate) const PANEL: Panel = Panel {
     id: "verdicts",
     title: "Verdicts",
-    open: true,
+    open: false,
     body,
 };
 
@@ -21,6 +22,7 @@ pub(crate) const PANEL: Panel = Panel {
 #[template(
     ext = "html",
     source = r##"
+<p>{{ tally }}</p>
 <div class="wide"><table class="verdicts">
 <thead><tr><th scope="col">Check</th><th scope="col">Result</th><th scope="col">Expected</th><th scope="col">Reason and evidence</th><th scope="col" class="num">Findings</th><th scope="col" class="num">Exercised</th></tr></thead>
 <tbody>
@@ -42,6 +44,7 @@ pub(crate) const PANEL: Panel = Panel {
 "##
 )]
 struct Body {
+    tally: String,
     checks: Vec<Row>,
 }
 
@@ -78,9 +81,11 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let Some(verdicts) = run.verdicts.as_ref().filter(|v| !v.checks.is_empty()) else {
         return Ok(None);
     };
-    let told = verdicts.told().map(|c| c.name.as_str());
+    let lead = run.lead().filter(|lead| !lead.is_finding());
+    let told = lead.map(|lead| lead.check.name.as_str());
     let checks = verdicts.checks.iter().map(|c| row(c, run, told)).collect();
-    Ok(Some(Body { checks }.render()?))
+    let tally = outcome::tally(verdicts);
+    Ok(Some(Body { tally, checks }.render()?))
 }
 
 /// The manual's section on a check, as paragraphs, because a report is read without the manual.
@@ -106,6 +111,7 @@ fn row(check: &Check, run: &Run, told: Option<&str>) -> Row {
     let r = &check.result;
     let tone = match r.verdict {
         Verdict::Holds => Tone::Good,
+        Verdict::Violated if check.is_unavoidable() => Tone::Plain,
         Verdict::Violated => Tone::Bad,
         Verdict::Unknown => Tone::Unsure,
     };

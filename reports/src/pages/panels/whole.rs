@@ -8,10 +8,11 @@ use fencepost_history::F;
 
 use super::Panel;
 use crate::ReportError;
+use crate::draw::server_lanes;
 use crate::draw::svg::esc;
 use crate::read::Run;
 use crate::read::scan::receipts::Told;
-use crate::words::{clip, count, rate, seconds};
+use crate::words::{clip, count, rate, seconds, without_padding};
 
 pub(crate) const PANEL: Panel = Panel {
     id: "run",
@@ -25,8 +26,8 @@ pub(crate) const PANEL: Panel = Panel {
     ext = "html",
     source = r##"
 <figure class="run" id="whole" data-from="{{ from }}" data-to="{{ to }}" data-lock="{{ lock }}">
-{{ strip|safe }}
-<figcaption>The bars show grants per second, with a peak of {{ most }}. Faults are shaded, and red marks are violations. The run has {{ total }} events.{% if !dropped.is_empty() %} {{ dropped }}{% endif %}</figcaption>
+{{ lanes|safe }}{{ strip|safe }}
+<figcaption>{% if !lanes.is_empty() %}Each server has a lane, in which its faults are purple. {{ leadership }} {% endif %}The bars show grants per second, with a peak of {{ most }}. Faults are shaded, and red marks are violations. The run has {{ total }} events.{% if !dropped.is_empty() %} {{ dropped }}{% endif %}</figcaption>
 <div class="window" hidden>
 <form class="tools"><label>Lock <input name="lock" list="locks" size="14" autocomplete="off" spellcheck="false"></label><datalist id="locks"></datalist>
 <label>Find <input name="find" size="16" placeholder="event, lock or worker" autocomplete="off" spellcheck="false"></label>
@@ -45,6 +46,8 @@ struct Body {
     from: i64,
     to: i64,
     lock: String,
+    lanes: String,
+    leadership: String,
     strip: String,
     most: String,
     total: String,
@@ -73,12 +76,14 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let body = Body {
         from: focus.from,
         to: focus.to,
-        lock: clip(&focus.lock, 120),
+        lock: clip(&without_padding(&focus.lock), 120),
+        lanes: server_lanes::lanes(run),
+        leadership: server_lanes::leadership(run).unwrap_or_default(),
         strip,
         most: rate(most),
         total: count(scan.events),
         dropped: kept.unwrap_or_default(),
-        told: run.story.is_some(),
+        told: run.lead().is_some(),
         data: scan.whole.pack(&scan.fold, scan.last),
     };
     Ok(Some(body.render()?))
@@ -89,7 +94,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
 fn strip(run: &Run) -> (String, f64) {
     let scan = &run.scan;
     let last = scan.last.max(1);
-    let x = |t: i64| t.clamp(0, last) as f64 / last as f64 * 100.0;
+    let x = |t: i64| server_lanes::percent(t, last);
     let (mut shapes, mut texts) = (String::new(), String::new());
     let mut faults: Vec<(&Told, i64, i64)> = Vec::new();
     faults.extend(
@@ -112,12 +117,9 @@ fn strip(run: &Run) -> (String, f64) {
             .map(|f| x(f.1))
             .find(|next| *next > x(*from));
         let room = next.unwrap_or(100.0) - x(*from);
-        if room > 4.0 {
-            texts += &format!(
-                "<span class=\"name\" style=\"left:{:.2}%;width:{room:.2}%\">{title}</span>",
-                x(*from)
-            );
-        }
+        let labels =
+            [&fault.title(), fault.label()].map(|text| server_lanes::label(text, x(*from), room));
+        texts.extend(labels.into_iter().find(|label| !label.is_empty()));
     }
     let all = &scan.latencies;
     let acquires = all.series.get(F::Acquire.name());
@@ -132,14 +134,13 @@ fn strip(run: &Run) -> (String, f64) {
             (b - a) * 0.9
         );
     }
-    for check in run.verdicts.iter().flat_map(|v| v.violated()) {
-        if let Some(time) = check.time() {
-            let (name, at) = (esc(&check.name), seconds(time));
-            texts += &format!(
-                "<span class=\"harm\" style=\"left:{:.2}%\" title=\"{name} violated at {at}\">▼</span>",
-                x(time)
-            );
-        }
+    for (time, what) in violations(run) {
+        texts += &format!(
+            "<span class=\"harm\" style=\"left:{:.2}%\" title=\"At {}: {}\">▼</span>",
+            x(time),
+            seconds(time),
+            esc(&what)
+        );
     }
     let step = tick(last);
     for at in (0..=last / step).map(|n| n * step) {
@@ -155,6 +156,24 @@ fn strip(run: &Run) -> (String, f64) {
          <svg viewBox=\"0 0 100 60\" preserveAspectRatio=\"none\">{shapes}</svg>{texts}</div>"
     );
     (strip, most as f64 * 1e9 / all.width as f64)
+}
+
+/// The time and a description of each violation to mark. What no lock can prevent gets no mark.
+fn violations(run: &Run) -> Vec<(i64, String)> {
+    let cases = run.exhibits.iter().flat_map(|exhibit| &exhibit.finding);
+    let failures = cases.flat_map(|case| &case.failure);
+    let of_findings: Vec<_> = failures
+        .map(|f| (f.time, f.headline().to_owned()))
+        .collect();
+    if !of_findings.is_empty() {
+        return of_findings;
+    }
+
+    let violated = run.verdicts.iter().flat_map(|verdicts| verdicts.violated());
+    violated
+        .filter(|check| !check.is_unavoidable())
+        .filter_map(|check| Some((check.time()?, format!("{} is violated.", check.name))))
+        .collect()
 }
 
 /// The interval between ticks: 1, 2 or 5 times a power of ten, giving at most ten intervals.

@@ -33,7 +33,7 @@ struct Body<'a> {
 }
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
-    let Some((from, to)) = run.trace_span() else {
+    let Some((lead, (from, to))) = run.lead().and_then(|lead| Some((lead, lead.span()?))) else {
         return Ok(None);
     };
     let last = run.scan.last;
@@ -52,7 +52,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     Ok(Some(
         Body {
             faults: faults.collect(),
-            logs: &run.logs,
+            logs: &lead.logs,
         }
         .render()?,
     ))

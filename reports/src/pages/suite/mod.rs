@@ -8,8 +8,7 @@ mod text;
 use std::path::Path;
 
 pub use self::text::text;
-use crate::error::ReportError;
-pub use crate::explain::suite::symptoms::Key;
+use crate::ReportError;
 pub use crate::read::suite::*;
 
 /// Writes `test.json` and the reports into the folder of a test.
@@ -17,10 +16,7 @@ pub use crate::read::suite::*;
 /// # Errors
 /// If a file cannot be written.
 pub fn write(dir: &Path, results: &Results) -> Result<(), ReportError> {
-    let path = dir.join(RESULTS_FILE);
-    let json = serde_json::to_vec_pretty(results).map_err(std::io::Error::from);
-    json.and_then(|json| std::fs::write(&path, json))
-        .map_err(|source| ReportError::Write { path, source })?;
+    fencepost_findings::json::write(&dir.join(RESULTS_FILE), results)?;
     write_reports(dir, results)
 }
 

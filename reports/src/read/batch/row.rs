@@ -322,6 +322,8 @@ impl Row {
         let broke: Vec<&str> = broke.map(|(n, _)| n.as_str()).filter(named).collect();
         let label = if self.outcome == Came::WELL && self.planned.test.is_some() {
             "violated only in findings"
+        } else if self.outcome == Came::WELL && !self.reason.is_empty() {
+            "known or allowed violations"
         } else if self.outcome == Came::WELL {
             "allowed violations"
         } else {

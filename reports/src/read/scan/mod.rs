@@ -32,14 +32,12 @@ const MAX_PHASES: usize = 60;
 const MAX_LEADERS: usize = 2_000;
 
 /// The events that the verdicts cite.
-#[derive(Clone, Debug, Default)]
+#[derive(Default)]
 pub struct Asked {
     /// The events that the report shows.
     pub shown: BTreeSet<u64>,
-    /// The events of the main trace.
-    pub story: BTreeSet<u64>,
-    /// Whether the cause precedes the trace, because a lock was acquired earlier and never freed.
-    pub cause: bool,
+    /// An empty excerpt for each exhibit.
+    pub excerpts: Vec<Close>,
     /// The times of the violations, in nanoseconds.
     pub moments: Vec<i64>,
 }
@@ -74,7 +72,8 @@ pub struct Scan {
     pub locks: Vec<u64>,
     /// A lock that a worker used when the first fault hit that worker.
     pub hit: Option<KeyId>,
-    pub close: Close,
+    /// The excerpt of each exhibit, until the exhibit takes it.
+    pub excerpts: Vec<Close>,
     pub whole: Whole,
     /// The events that were requested by index.
     pub shown: BTreeMap<u64, Event>,
@@ -105,7 +104,7 @@ impl Default for Scan {
             exits: Vec::new(),
             locks: Vec::new(),
             hit: None,
-            close: Close::default(),
+            excerpts: Vec::new(),
             whole: Whole::default(),
             shown: BTreeMap::new(),
             wanted: BTreeSet::new(),
@@ -118,19 +117,25 @@ impl Default for Scan {
 impl Scan {
     /// Sets which events [`Scan::attend`] keeps.
     pub fn ask(&mut self, asked: Asked) {
-        self.close = Close::new(asked.story, asked.cause);
+        self.excerpts = asked.excerpts;
         self.whole.keep_around(asked.moments);
         self.wanted = asked.shown;
     }
 
     /// Keeps an event if it was requested. Returns false once no later event is needed.
     pub(crate) fn attend(&mut self, event: Event, seen: &Seen, fold: &Fold) -> bool {
-        self.close.push(&event, seen, fold);
+        for excerpt in &mut self.excerpts {
+            excerpt.push(&event, seen, fold);
+        }
         let index = event.index;
         if self.wanted.contains(&index) {
             self.shown.insert(index, event);
         }
-        self.wanted.last().is_some_and(|last| index < *last) || self.close.goes_on(index, fold)
+        self.wanted.last().is_some_and(|last| index < *last)
+            || self
+                .excerpts
+                .iter()
+                .any(|excerpt| excerpt.goes_on(index, fold))
     }
 
     /// Gathers what does not depend on the verdicts. `fold` is the state after the event.
@@ -263,6 +268,11 @@ impl Scan {
             let mut used = fault.workers.iter().filter_map(|w| self.using.get(w));
             self.hit = used.next().copied();
         }
+    }
+
+    /// The fault whose injection began at `start`.
+    pub(crate) fn fault_at(&self, start: Stamp) -> Option<&Told> {
+        self.faults.iter().find(|told| told.fault.start == start)
     }
 
     /// When a server took over from another leader, and which server it was.

@@ -9,7 +9,7 @@ use fencepost_checker::fold::{Fault, Stamp};
 use fencepost_history::body::{self, Action, FaultStatus};
 use fencepost_history::{FaultKind, Value};
 
-use crate::words::{clip, targets};
+use crate::words::{about, clip, list, plainly, targets};
 
 /// The most faults whose receipts are kept.
 const MAX: usize = 2_000;
@@ -48,6 +48,15 @@ impl Told {
         }
     }
 
+    /// The name that a report uses for the fault.
+    pub(crate) fn label(&self) -> &str {
+        if self.is_power_cut() {
+            "power-cut"
+        } else {
+            self.name()
+        }
+    }
+
     /// Whether this is a disk fault that makes a kill lose only the unsynced writes.
     pub(crate) fn is_power_cut(&self) -> bool {
         self.name() == "disk-lost-fsync" && !self.may_end
@@ -72,13 +81,49 @@ impl Told {
         }
     }
 
+    /// The processes that the fault is aimed at. A partition also affects those on its other side.
+    fn victims(&self) -> String {
+        if self.fault.targets.is_empty() {
+            self.whom()
+        } else {
+            let names = Vec::from_iter(self.fault.targets.iter().map(|name| &**name));
+            plainly(&list(&names))
+        }
+    }
+
+    /// What happens when the fault is injected, and when it is healed.
+    pub(crate) fn steps(&self) -> [String; 2] {
+        let title = self.title();
+        match self.clock_jump() {
+            Some((distance, [there, back])) => [
+                format!("the {title} is set {there} by {distance}"),
+                format!("the {title} is set {back} again"),
+            ],
+            None => [format!("the {title} begins"), format!("the {title} ends")],
+        }
+    }
+
+    /// How far a clock was set, with the direction of the injection and that of the heal.
+    pub(crate) fn clock_jump(&self) -> Option<(String, [&'static str; 2])> {
+        let offset = self.jumped(&["wall_ms", "monotonic_ms"])?;
+        let directions = if offset < 0 {
+            ["back", "forward"]
+        } else {
+            ["forward", "back"]
+        };
+        Some((about(offset.saturating_abs()), directions))
+    }
+
     /// A label such as `pause of worker 0`.
     pub fn title(&self) -> String {
         let unsure = match self.applied() {
             true => "",
             false => " (not proved)",
         };
-        clip(&format!("{} of {}{unsure}", self.name(), self.whom()), 80)
+        clip(
+            &format!("{} of {}{unsure}", self.label(), self.victims()),
+            80,
+        )
     }
 
     /// The largest offset of these clocks in the receipt, in nanoseconds. It is negative for a

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::excerpt::Answer;
 use crate::read::store::Late;
-use crate::words::clip;
+use crate::words::{clip, without_padding};
 
 /// The most operations in a page, which is about 1.5 million events.
 const MAX_OPS: usize = 700_000;
@@ -266,7 +266,7 @@ impl Whole {
     pub fn pack(&self, fold: &Fold, last: i64) -> String {
         let unit = (last / i64::from(u32::MAX - 1) + 1).max(1_000);
         let names: Vec<String> = (0..fold.keys())
-            .map(|k| printable(&clip(fold.key_name(k), MAX_NAME)).into_owned())
+            .map(|k| printable(&clip(&without_padding(fold.key_name(k)), MAX_NAME)).into_owned())
             .collect();
         let mut lanes = vec![""; self.lanes.len()];
         for (name, at) in &self.lanes {

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use fencepost_findings::Hang;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
-use super::source::Hang;
-use crate::error::ReportError;
+use crate::ReportError;
 
 pub const TRACE_FILE: &str = "trace.jsonl";
 

@@ -15,7 +15,7 @@ use super::step::{Role, ServerStep};
 const LONGEST: usize = 16;
 
 /// The name of the empty list.
-const NO_FAULT: &str = "no-fault";
+const NO_FAULT: &str = fencepost_findings::known::NO_FAULT_CASE;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerList(pub Vec<ServerStep>);

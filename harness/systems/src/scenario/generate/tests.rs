@@ -47,6 +47,29 @@ fn any_list_rate_and_duration_give_a_valid_scenario_that_begins_with_each_fault(
 }
 
 #[test]
+fn a_release_is_sent_before_the_pause_and_answered_during_it() {
+    let scenario = made("pause,partition", 1, |_| ());
+    let mut situations = scenario.situations.iter();
+    let paused = situations.find(|own| own.name == "paused-holder").unwrap();
+
+    let order = paused.steps.iter().filter_map(|step| match step {
+        Step::Inject { fault, .. } => Some(fault.clone()),
+        Step::StartRelease { .. } => Some("release".into()),
+        Step::Heal { fault } => Some(format!("heal {}", fault.as_deref().unwrap_or("all"))),
+        _ => None,
+    });
+
+    let wanted = [
+        "partition",
+        "release",
+        "pause",
+        "heal partition",
+        "heal all",
+    ];
+    assert_eq!(Vec::from_iter(order), wanted);
+}
+
+#[test]
 fn no_seed_or_duration_changes_the_situations() {
     let situations = |list, seed| {
         let duration = Span::Fixed(Duration::from_secs(seed));

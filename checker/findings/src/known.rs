@@ -1,6 +1,6 @@
-//! Matches failed cases against known findings: failures that a team has accepted in a file, so
-//! that they do not fail `fencepost test`. It also builds the entries that `fencepost accept`
-//! writes to that file.
+//! Matches violations and gaps against known findings: those that a team has accepted in a file, so
+//! that they do not fail a test or a run. It also builds the entries that `fencepost accept` writes
+//! to that file.
 //!
 //! `accept` records a baseline: a failure's fingerprint, and the cases in which it was seen. An
 //! entry without those, as earlier releases wrote it, accepts a whole class of failures.
@@ -8,21 +8,32 @@
 use std::collections::BTreeSet;
 
 use fencepost_checker::checks;
-use fencepost_reports::suite::{
-    ALL_FAULTS, CaseResult, CaseStatus, Failure, GapCause, Key, Known, Results, Trigger,
-};
-use fencepost_systems::system;
+use glob::Pattern;
 use serde::{Deserialize, Serialize};
 
-use super::server_failure::NO_FAULT;
-use crate::cases::plan::is_race;
-use crate::cases::selection::matches;
-use crate::cases::{NO_SYSTEM, ServerList};
+use crate::evidence::{GapCause, Trigger};
+use crate::failure::{ALL_FAULTS, Failure, NO_FAULT};
+use crate::incident::{Incident, is_on_client};
+use crate::results::{CaseResult, CaseStatus, Known, RUN, Results, SERVICE};
+use crate::symptoms::Key;
 
 /// The symptom with which an entry accepts cases that the lock never reaches.
-pub(super) const NOT_REACHED: &str = CaseStatus::NotReached.name();
+pub const NOT_REACHED: &str = CaseStatus::NotReached.name();
 
-#[derive(Clone, Default, Deserialize, Serialize)]
+/// The name of the server case without steps.
+pub const NO_FAULT_CASE: &str = "no-fault";
+
+/// The cases in which clients race, so that the order of events varies.
+pub const RACES: [&str; 6] = [
+    "cancel-at-handoff",
+    "contention",
+    "dead-holder-race",
+    "dead-holder-waiters",
+    "expired-waiter",
+    "timeout-at-handoff",
+];
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct KnownFindings {
     #[serde(default, rename = "finding")]
@@ -33,34 +44,38 @@ pub struct KnownFindings {
     /// The path of the file, as it was given.
     #[serde(skip)]
     pub file: Option<String>,
+    /// The systems in the entries that are not built in. They are not an error, because one file
+    /// may serve the tests of several system files.
+    #[serde(skip)]
+    pub other_systems: BTreeSet<String>,
 }
 
-#[derive(Clone, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    pub(super) symptom: String,
+    pub symptom: String,
     /// The lock method that causes the failure. Files of release c98882d9 list cases instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) operation: Option<String>,
+    pub operation: Option<String>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) triggers: BTreeSet<Trigger>,
-    /// The kinds of fault that a finding of a server case needs, joined by `+`.
+    pub triggers: BTreeSet<Trigger>,
+    /// The kinds of fault that a finding of a server case or a run needs, joined by `+`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) fault: Option<String>,
+    pub fault: Option<String>,
     /// The system to which the entry applies. If `None`, it applies to every system.
-    system: Option<String>,
+    pub system: Option<String>,
     /// The names or patterns of the accepted cases, in which `N` stands for any request number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) cases: Vec<String>,
+    pub cases: Vec<String>,
     /// The fingerprint that a failure must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprint: Option<String>,
     /// The cases that failed when the entry was written.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) seen_in: BTreeSet<String>,
+    pub seen_in: BTreeSet<String>,
     /// The cause of an accepted gap, unless its cases ran and were not reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) cause: Option<GapCause>,
+    pub cause: Option<GapCause>,
     #[serde(default)]
     reason: String,
     #[serde(default)]
@@ -116,6 +131,14 @@ impl Entry {
             reason: String::new(),
             link: String::new(),
         };
+        // After a fault on the servers, any request can look stale, so that tells no bugs apart.
+        let is_after_servers = |kind: &str| kind != NO_FAULT && !is_on_client(kind);
+        if failure.is_some_and(|failure| failure.incident.is_some() && !failure.is_crash())
+            && entry.fault.as_deref().is_some_and(is_after_servers)
+        {
+            entry.fingerprint = None;
+        }
+
         match failure.and_then(|failure| failure.trigger) {
             // Every case contains the undisturbed operations, so their bug shows in any of them.
             Some(_) if case.id == case.method => entry.triggers.extend(Trigger::ALL),
@@ -135,7 +158,7 @@ impl Entry {
     /// Whether the failure was seen in this case, or in a server case whose steps this one has too.
     fn was_seen_in(&self, case: &CaseResult) -> bool {
         let mut names = self.seen_in.iter();
-        names.any(|name| *name == baseline_name(case) || has_steps_of(&case.id, name))
+        names.any(|name| *name == baseline_name(case) || has_steps_of(case, name))
     }
 
     fn cover(&self, case: &CaseResult) -> Cover {
@@ -156,7 +179,7 @@ impl Entry {
         known.by_chance = !is_wide || case.list_length.is_none();
         if !is_listed && !self.covers_unlisted(case) {
             Cover::New
-        } else if is_wide || is_race(&case.id) {
+        } else if is_wide || RACES.contains(&&*case.id) {
             Cover::Accepted(known)
         } else {
             Cover::UnlessItRecurs(known)
@@ -171,7 +194,9 @@ impl Entry {
     /// symptom and the operation with `has_key_of`.
     fn lists(&self, case: &CaseResult) -> bool {
         let stable = case.stable_id();
-        let is_named = |word: &String| matches(word, &stable) || matches(word, &case.id);
+        let is_named = |word: &String| {
+            Pattern::new(word).is_ok_and(|word| word.matches(&stable) || word.matches(&case.id))
+        };
         let trigger = case.failure.as_ref().and_then(|failure| failure.trigger);
         let has_trigger = trigger.is_none_or(|trigger| self.triggers.contains(&trigger));
         (self.cases.is_empty() || self.cases.iter().any(is_named))
@@ -183,6 +208,9 @@ impl Entry {
             let cause = self.cause.unwrap_or(GapCause::NotReached);
             return self.symptom == NOT_REACHED && case.gap() == Some(cause);
         };
+        if let Some(incident) = &failure.incident {
+            return self.has_key_in_run(failure, incident);
+        }
         // A failure has no fingerprint if it is from an earlier release, or a worker gave no stack.
         let fingerprints = self.fingerprint.as_ref().zip(failure.fingerprint.as_ref());
         if fingerprints.is_some_and(|(accepted, seen)| accepted != seen) {
@@ -217,6 +245,48 @@ impl Entry {
         Key::of(&self.symptom, operation) == failure.key()
     }
 
+    /// An entry covers its symptom in a run only where its fault could have caused it.
+    fn has_key_in_run(&self, failure: &Failure, incident: &Incident) -> bool {
+        let has_fingerprint = self.fingerprint.is_none() || self.fingerprint == failure.fingerprint;
+        if !has_fingerprint || !self.triggers.is_empty() || self.operation.is_some() {
+            return false;
+        }
+
+        let has_symptom = Key::of(&self.symptom, RUN).symptom == failure.key().symptom
+            || self.symptom == failure.check;
+        match self.fault.as_deref() {
+            None => has_symptom || self.symptom == failure.symptom_name(),
+            Some(NO_FAULT) => {
+                has_symptom && (incident.suspects.is_empty() || !self.seen_in.is_empty())
+            }
+            Some(kinds) => has_symptom && kinds.split('+').all(|kind| incident.suspects_kind(kind)),
+        }
+    }
+
+    /// Whether `results` would have shown the entry's bug.
+    fn is_tested_by(&self, results: &Results) -> bool {
+        let is_of_run = self.seen_in.contains(RUN);
+        let is_of_this_kind = match (&results.run, self.fault.as_deref()) {
+            _ if self.symptom == NOT_REACHED => true,
+            (Some(_), None) => self.triggers.is_empty() && self.operation.is_none(),
+            (Some(_), Some(NO_FAULT)) => is_of_run,
+            (Some(run), Some(kinds)) => {
+                is_of_run && kinds.split('+').all(|kind| run.faults.contains(kind))
+            }
+            (None, fault) => !is_of_run && fault.is_some() == results.servers.is_some(),
+        };
+
+        // Only a case that passed, or that failed differently, is evidence against an entry.
+        let has_run =
+            |case: &CaseResult| matches!(case.status, CaseStatus::Passed | CaseStatus::Failed);
+        is_of_this_kind && results.is_whole() && self.listed_cases(results).any(has_run)
+    }
+
+    fn listed_cases<'a>(&self, results: &'a Results) -> impl Iterator<Item = &'a CaseResult> {
+        let cases = results.cases.iter().flat_map(CaseResult::with_further);
+        cases.filter(|case| self.is_for(&results.lock.name) && self.lists(case))
+    }
+
     /// Whether the entry covers a failure that it does not list. Timing can supply an accepted
     /// trigger by chance, and a file that lists cases may predate the generated cases.
     fn covers_unlisted(&self, case: &CaseResult) -> bool {
@@ -226,7 +296,7 @@ impl Entry {
         // The results of earlier releases have no `chance` field.
         let chance = failure
             .chance
-            .or(is_race(&case.id).then_some(Trigger::Fault));
+            .or(RACES.contains(&&*case.id).then_some(Trigger::Fault));
         match self.triggers.first() {
             Some(most_serious) => Some(*most_serious) <= chance,
             None => chance.is_some() || case.list_length.is_some(),
@@ -258,21 +328,17 @@ fn needed_faults(failure: &Failure) -> Option<String> {
 /// The name under which `seen_in` lists a case. Any server case can show what needs no fault.
 fn baseline_name(case: &CaseResult) -> String {
     match case.failure.as_ref().and_then(needed_faults).as_deref() {
-        Some(NO_FAULT) => ServerList::default().to_string(),
+        Some(NO_FAULT) if case.id != RUN => NO_FAULT_CASE.into(),
         _ => case.stable_id(),
     }
 }
 
-/// Whether the server case `id` has every step of the server case `smaller`, in the same order.
-fn has_steps_of(id: &str, smaller: &str) -> bool {
-    let (Ok(own), Ok(smaller)) = (id.parse::<ServerList>(), smaller.parse::<ServerList>()) else {
-        return false;
-    };
-    let mut steps = own.0.iter();
-    smaller
-        .0
-        .iter()
-        .all(|wanted| steps.any(|step| step == wanted))
+/// Whether `case` is a server case that has every step of the one named `smaller`, in the same
+/// order.
+fn has_steps_of(case: &CaseResult, smaller: &str) -> bool {
+    let mut steps = case.id.split('+');
+    let mut wanted = smaller.split('+').filter(|step| *step != NO_FAULT_CASE);
+    case.method == SERVICE && wanted.all(|wanted| steps.any(|step| step == wanted))
 }
 
 impl KnownFindings {
@@ -303,7 +369,7 @@ impl KnownFindings {
         wide.map(|(position, _)| position).collect()
     }
 
-    /// The findings of a test, as `accept` would write them.
+    /// The findings of a test or a run, as `accept` would write them.
     pub fn of_test(results: &Results) -> KnownFindings {
         let accepting = |cases: Vec<&CaseResult>| Entry::accepting(&results.lock.name, &cases);
         KnownFindings {
@@ -332,7 +398,8 @@ impl KnownFindings {
         best.unwrap_or(Cover::New)
     }
 
-    /// Marks the known failures of a finished test, and lists the entries that no longer occur.
+    /// Marks the known failures of a finished test or run, and lists the entries that no longer
+    /// occur.
     pub fn apply(&self, results: &mut Results) {
         let system = &results.lock.name;
         for case in results.cases.iter_mut().filter(|case| case.known.is_none()) {
@@ -346,38 +413,25 @@ impl KnownFindings {
             }
             case.put_new_failure_first();
         }
-        // Only a case that passed, or that failed differently, is evidence against an entry.
-        let is_stale = |entry: &&Entry| {
-            let cases = results.cases.iter().flat_map(CaseResult::with_further);
-            let mut listed = cases.filter(|case| entry.lists(case));
-            let has_run =
-                |case: &CaseResult| matches!(case.status, CaseStatus::Passed | CaseStatus::Failed);
-            let is_of_this_test = entry.fault.is_some() == results.servers.is_some();
-            entry.is_for(system)
-                && (is_of_this_test || entry.symptom == NOT_REACHED)
-                && listed.clone().any(has_run)
-                && !listed.any(|case| entry.has_key_of(case))
-        };
-        let stale = self
-            .entries
-            .iter()
-            .filter(|entry| results.is_whole() && is_stale(entry));
-        results.stale_known = stale.map(Entry::describe).collect();
+
+        results.stale_known = self.stale_in(&[results], &[]);
         results.strict_known = self.is_strict;
-        results.unknown_systems = self.unknown_systems(system);
+        let others = self.other_systems.iter();
+        results.unknown_systems = (others.filter(|name| **name != results.lock.name))
+            .cloned()
+            .collect();
     }
 
-    /// The systems in the entries that are neither built in nor under test. They are not an error,
-    /// because one file may serve the tests of several system files.
-    fn unknown_systems(&self, tested: &str) -> Vec<String> {
-        let named = self.entries.iter().filter_map(|entry| entry.system.clone());
-        let mut others: BTreeSet<String> = named.collect();
-        others.retain(|name| name != tested && name != NO_SYSTEM);
-        others.retain(|name| system::all().iter().all(|(built_in, _)| built_in != name));
-        others.into_iter().collect()
+    /// Describes the entries whose bug one of `tested` would have shown, and that occurred neither
+    /// there nor in `others`.
+    pub fn stale_in(&self, tested: &[&Results], others: &[&Results]) -> Vec<String> {
+        let is_stale = |entry: &&Entry| {
+            let all = tested.iter().chain(others);
+            let mut cases = all.flat_map(|results| entry.listed_cases(results));
+            tested.iter().any(|results| entry.is_tested_by(results))
+                && !cases.any(|case| entry.has_key_of(case))
+        };
+        let stale = self.entries.iter().filter(is_stale);
+        stale.map(Entry::describe).collect()
     }
 }
-
-#[cfg(test)]
-#[path = "known_tests.rs"]
-mod tests;

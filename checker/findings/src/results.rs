@@ -1,8 +1,10 @@
-//! `test.json`: the result of every case of a test.
+//! The result of every case: `test.json` for a test, and `findings.json` for a run.
 
+use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use fencepost_checker::exit;
+use fencepost_checker::verdict::Outcome;
 use fencepost_history::run::Facts;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
@@ -14,6 +16,9 @@ use super::source::Source;
 use crate::error::ReportError;
 
 pub const RESULTS_FILE: &str = "test.json";
+pub const FINDINGS_FILE: &str = "findings.json";
+/// The id and the [`CaseResult::method`] of the case that a run is. Its gaps have ids below `run/`.
+pub const RUN: &str = "run";
 /// The [`CaseResult::method`] of the cases of `fencepost test --servers`.
 pub const SERVICE: &str = "service";
 words! {
@@ -178,6 +183,20 @@ pub struct Results {
     pub unknown_systems: Vec<String>,
     /// A failure of the harness or a server that concerns the whole test.
     pub failure: Option<String>,
+    /// Present if these are the findings of a run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunSummary>,
+}
+
+/// What decides the result of a run, apart from its violations.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunSummary {
+    /// The outcome that the run would have without its violations, and the reason for it.
+    pub otherwise: Outcome,
+    pub reason: String,
+    /// The kinds of fault that took effect.
+    pub faults: BTreeSet<String>,
 }
 
 /// What `fencepost test --servers` has learnt about a service before its cases.
@@ -280,9 +299,72 @@ impl Results {
         super::json::read(&dir.join(RESULTS_FILE))
     }
 
-    /// Whether every case was selected, and the test ran to its end.
+    /// Reads the saved findings of a run.
+    ///
+    /// # Errors
+    /// If the folder's `findings.json` is missing or malformed.
+    pub fn read_run(dir: &Path) -> Result<Results, ReportError> {
+        super::json::read(&dir.join(FINDINGS_FILE))
+    }
+
+    /// Saves the findings of a run.
+    ///
+    /// # Errors
+    /// If the folder's `findings.json` cannot be written.
+    pub fn write_run(&self, dir: &Path) -> Result<(), ReportError> {
+        super::json::write(&dir.join(FINDINGS_FILE), self)
+    }
+
+    /// Whether every case was selected, and the test or the run reached its end.
     pub fn is_whole(&self) -> bool {
-        self.selection.is_empty() && !self.interrupted && !self.stopped_early
+        let is_cut_short = self.run.as_ref().is_some_and(|run| {
+            use Outcome::{HarnessFailure, Interrupted, Malformed};
+            [HarnessFailure, Interrupted, Malformed].contains(&run.otherwise)
+        });
+        self.selection.is_empty() && !self.interrupted && !self.stopped_early && !is_cut_short
+    }
+
+    /// The outcome of a run, once its known findings and gaps are set aside. It is `None` for a
+    /// test.
+    pub fn outcome(&self) -> Option<Outcome> {
+        let otherwise = self.run.as_ref()?.otherwise;
+        let is_gap = matches!(otherwise, Outcome::FaultNotApplied | Outcome::Unknown);
+        let is_accepted = is_gap && self.gaps().next().is_some() && self.missed().next().is_none();
+
+        Some(if self.new_failures().next().is_some() {
+            Outcome::Violated
+        } else if otherwise != Outcome::AsExpected && !is_accepted {
+            otherwise
+        } else if self.strict_known && !self.stale_known.is_empty() {
+            Outcome::NotSeen
+        } else {
+            Outcome::AsExpected
+        })
+    }
+
+    /// Copies what a file of known findings said about `earlier`, which comes from the same folder.
+    pub fn keep_known_of(&mut self, earlier: &Results) {
+        let identity = |case: &CaseResult| {
+            let failure = case.failure.as_ref();
+            (case.id.clone(), failure.map(|f| (f.check.clone(), f.time)))
+        };
+        let known = |case: &CaseResult| {
+            let mut all = earlier.cases.iter().flat_map(CaseResult::with_further);
+            all.find(|old| identity(old) == identity(case))?
+                .known
+                .clone()
+        };
+
+        for case in &mut self.cases {
+            case.known = known(case);
+            for further in &mut case.further {
+                further.known = known(further);
+            }
+            case.put_new_failure_first();
+        }
+        self.stale_known.clone_from(&earlier.stale_known);
+        self.strict_known = earlier.strict_known;
+        self.unknown_systems.clone_from(&earlier.unknown_systems);
     }
 
     pub fn with_status(&self, status: CaseStatus) -> impl Iterator<Item = &CaseResult> {
@@ -316,6 +398,10 @@ impl Results {
     /// A finding comes first. A test has not passed if it missed a case. The tests of earlier
     /// releases, which recorded no evidence, were allowed to miss up to half of them.
     pub fn exit_code(&self) -> u8 {
+        if let Some(outcome) = self.outcome() {
+            return outcome.exit_code();
+        }
+
         let count = |status| self.with_status(status).count();
         // This count is used only after new failures have been ruled out.
         let as_expected = count(CaseStatus::Passed) + count(CaseStatus::Failed);

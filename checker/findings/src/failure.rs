@@ -1,4 +1,4 @@
-//! The part of `test.json` that describes one violation.
+//! The part of `test.json` or `findings.json` that describes one violation.
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::crash_points::CrashPoint;
 use super::evidence::Trigger;
+use super::incident::Incident;
 use super::source::Hang;
 
 /// The [`Failure::check`] of a case in which the process under test ended by itself.
@@ -13,6 +14,9 @@ pub const CLIENT_CRASH: &str = "client-crash";
 /// The [`Failure::check`] of a case in which a client took a late response for that of a later
 /// request.
 pub const STALE_RESPONSE: &str = "stale-response";
+
+/// The [`Failure::fault`] of a violation that needs no fault.
+pub const NO_FAULT: &str = "none";
 
 /// The name of the case that stands for a server test's run under all faults.
 pub const ALL_FAULTS: &str = "server/all-faults";
@@ -75,7 +79,8 @@ pub struct Failure {
     /// The trigger that timing may have supplied, if the history shows a race or a stall.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chance: Option<Trigger>,
-    /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`.
+    /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`. In a
+    /// run, the one kind that explains it best.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
     /// In a server case, the last crash point before it.
@@ -109,6 +114,9 @@ pub struct Failure {
     /// The other checks that its lock violated, and that this violation can explain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consequences: Vec<String>,
+    /// In a run, its evidence and the faults that could have caused it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<Box<Incident>>,
 }
 
 impl Failure {

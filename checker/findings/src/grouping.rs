@@ -1,6 +1,6 @@
-//! Groups the cases of `fencepost test` that show the same bug into one finding.
+//! Groups the violations that show the same bug into one finding.
 
-use crate::read::suite::{ALL_FAULTS, CaseResult, CaseStatus, MANY_CALLS, Results};
+use crate::{ALL_FAULTS, CaseResult, CaseStatus, MANY_CALLS, RUN, Results};
 
 impl Results {
     /// The failed cases of each finding, known or not. The simplest case and finding come first.
@@ -15,6 +15,7 @@ impl Results {
             earlier.iter().any(|case| {
                 case.shares_damage_with(new)
                     || case.shares_process_state_with(new)
+                    || (case.id == RUN && case.explains(new))
                     || is_leak_of(case, new)
                     || is_leak_of(new, case)
             })
@@ -52,7 +53,7 @@ mod tests {
     use fencepost_checker::checks;
 
     use super::*;
-    use crate::read::suite::Failure;
+    use crate::Failure;
 
     /// The number of findings of stuck locks, each with its case, its operation and its
     /// fingerprint.

@@ -1,4 +1,5 @@
-//! The errors that prevent a report from being written.
+//! The errors that prevent a result from being read, or a report from being written. They are one
+//! type, because the released functions that read a result return it.
 
 use std::path::PathBuf;
 

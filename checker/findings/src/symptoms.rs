@@ -1,12 +1,12 @@
-//! Names the symptom of a failed `fencepost test` case, and decides which cases show the same bug.
+//! Names the symptom of a violation, and decides which violations show the same bug.
 
 use std::collections::BTreeSet;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
-use crate::read::suite::{
-    ALL_FAULTS, CLIENT_CRASH, CaseResult, Failure, Frame, Hang, MANY_CALLS, SERVICE,
+use crate::{
+    ALL_FAULTS, CLIENT_CRASH, CaseResult, Failure, Frame, Hang, MANY_CALLS, NO_FAULT, SERVICE,
     STALE_RESPONSE, Source,
 };
 
@@ -78,7 +78,7 @@ impl Failure {
     /// The symptom in one sentence.
     pub fn headline(&self) -> &'static str {
         self.named()
-            .map_or("A check was violated.", |(_, headline)| headline)
+            .map_or_else(|| unnamed(&self.check), |(_, headline)| headline)
     }
 
     /// The name of its symptom for [`Key::of`]. A client that goes on claiming a lost lock has
@@ -98,7 +98,7 @@ impl Failure {
     /// The kinds of server fault that came before it.
     pub fn faults(&self) -> Vec<&str> {
         let kinds = self.fault.iter().flat_map(|fault| fault.split('+'));
-        kinds.filter(|kind| *kind != "none").collect()
+        kinds.filter(|kind| *kind != NO_FAULT).collect()
     }
 
     /// The kinds of fault that the case itself injected. Which faults the audit adds depends on
@@ -133,6 +133,21 @@ impl Failure {
         [TWO_HOLDERS, "token-order"].contains(&self.key().symptom)
     }
 
+    /// Whether one bug probably causes both violations of a run. One bug can follow several faults,
+    /// and the damage that it did on one lock can appear without it on another.
+    fn explains_in_run(&self, later: &Failure) -> bool {
+        // A holder that loses its lock goes on claiming it until it notices.
+        let is_unnoticed_loss =
+            self.symptom == Some(Symptom::Lost) && later.check == checks::DOUBLE_HOLDER_CLIENT;
+        // A grant that its client has misread stays in the service until its lease ends.
+        let is_leftover = self.is_loss() && later.check == checks::FREED_IN_TIME_LEAK;
+
+        self.key().symptom == later.key().symptom
+            || self.consequences.contains(&later.check)
+            || is_unnoticed_loss
+            || is_leftover
+    }
+
     fn named(&self) -> Option<Named> {
         if self.assumes_token_order {
             let headline = "The holder's fencing token was lower than another client's.";
@@ -163,6 +178,21 @@ impl Hang {
 }
 
 impl CaseResult {
+    /// Its symptom or its gap, in one sentence.
+    pub fn headline(&self) -> &'static str {
+        let failure = self.failure.as_ref();
+        failure.map_or("These cases are not tested.", Failure::headline)
+    }
+
+    /// Its headline, after the name of the case or, in a run, of the fault.
+    pub fn title(&self) -> String {
+        let of_run = self.failure.as_ref().filter(|own| own.incident.is_some());
+        match of_run.and_then(|failure| failure.fault.as_ref()) {
+            Some(fault) => format!("{} (fault: {fault}): {}", self.id, self.headline()),
+            None => format!("{}: {}", self.id, self.headline()),
+        }
+    }
+
     /// Whether `other` belongs to the finding of this case: it has the same key or the same cause,
     /// or it contains this case and fails alike. Calls that hang at different lines have different
     /// bugs, and so have crashes with different fingerprints.
@@ -172,6 +202,11 @@ impl CaseResult {
         };
         if self.crash().zip(other.crash()).is_some_and(|(a, b)| a != b) {
             return false;
+        }
+        if let (Some(own), Some(later)) = (&self.failure, &other.failure)
+            && own.incident.is_some()
+        {
+            return own.explains_in_run(later) && self.known == other.known;
         }
         // A server's bug also fails the cases that have further faults.
         if let (Some(own), Some(larger)) = (&self.failure, &other.failure)
@@ -308,7 +343,8 @@ impl CaseResult {
     }
 }
 
-pub(crate) fn symptom(symptom: Symptom) -> &'static str {
+/// The symptom in one sentence.
+pub fn symptom(symptom: Symptom) -> &'static str {
     of_symptom(symptom).1
 }
 
@@ -333,6 +369,19 @@ fn of_symptom(symptom: Symptom) -> Named {
             "A server never served again after its faults.",
         ),
         _ => ("refused", "A client could not get a free lock."),
+    }
+}
+
+/// The headline of a symptom that a file of known findings calls by the name of its check.
+fn unnamed(check: &str) -> &'static str {
+    match check {
+        checks::AVAILABLE => "The lock was unavailable when it should have been available.",
+        checks::UNHELD_WRITE => "A client wrote without holding the lock.",
+        checks::LEASE_OVERRUN => "A client wrote after its lock had passed to another client.",
+        checks::REENTRANT => "A client was refused a lock that it held itself.",
+        checks::DEADLOCK => "Clients deadlocked: each held a lock that another was waiting for.",
+        checks::LOST_EARLY => "A client abandoned a lock that it still held.",
+        _ => "A check was violated.",
     }
 }
 

@@ -3,10 +3,10 @@
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::CheckResult;
-use fencepost_history::body::{Body, worker_named};
+use fencepost_history::body::{Body, NodeExit, worker_named};
 use fencepost_history::{Event, Process};
-use fencepost_reports::suite::Failure;
-use fencepost_systems::host::log::is_error;
+
+use crate::failure::Failure;
 
 const ENDS: &str = "ends by itself";
 const LASTS: &str = "lasts";
@@ -14,7 +14,7 @@ const LASTS: &str = "lasts";
 const WORDS: usize = 16;
 
 /// The fingerprint of `failure`, which `check` has found on `lock`, if its symptom has one.
-pub(super) fn of(
+pub fn of(
     failure: &Failure,
     check: &CheckResult,
     lock: Option<&str>,
@@ -23,10 +23,7 @@ pub(super) fn of(
     let mut later = events.iter().filter(|event| event.time >= failure.time);
     if failure.is_crash() {
         return later.find_map(|event| match Body::decode(event) {
-            Body::NodeExit(exit) => {
-                let log: Vec<&str> = exit.log.iter().flatten().map(|line| &**line).collect();
-                Some(of_crash(&log, exit.reason.as_deref().unwrap_or_default()))
-            }
+            Body::NodeExit(exit) => Some(of_exit(&exit)),
             _ => None,
         });
     }
@@ -55,9 +52,24 @@ fn reports_loss(event: &Event, worker: Option<u32>) -> bool {
     is_own && matches!(Body::decode(event), Body::Lost { .. })
 }
 
+pub(crate) fn of_exit(exit: &NodeExit) -> String {
+    let log: Vec<&str> = exit.log.iter().flatten().map(|line| &**line).collect();
+    of_crash(&log, exit.reason.as_deref().unwrap_or_default())
+}
+
+/// Whether a runtime begins the report of an uncaught error with this line.
+pub fn is_error(line: &str) -> bool {
+    let first_word = line.split([' ', ':']).next().unwrap_or_default();
+    let is_type = ["Error", "Exception", "Rejection"]
+        .iter()
+        .any(|end| first_word.ends_with(end));
+    let starts = ["panic: ", "fatal error: ", "Caused by: "];
+    is_type || starts.iter().any(|start| line.starts_with(start)) || line.contains(" panicked at ")
+}
+
 /// The first line of the cause in a process's last output. If no line reports an error, the last
 /// one may be routine, so only a process that chose to exit is taken at its last word.
-pub(super) fn of_crash(log: &[&str], exit: &str) -> String {
+pub fn of_crash(log: &[&str], exit: &str) -> String {
     let mentioning = |words: &[&str]| {
         let mentions = |line: &&str| words.iter().any(|word| line.to_lowercase().contains(word));
         log.iter().position(mentions)

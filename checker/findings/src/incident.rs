@@ -1,0 +1,154 @@
+//! What a run knows about one of its violations: the checker's evidence, and the faults that could
+//! have caused it.
+
+use std::cmp::Reverse;
+
+use fencepost_checker::checks;
+use fencepost_checker::fold::{Fault, Fold, Scope};
+use fencepost_checker::verdict::CheckResult;
+use fencepost_history::stamp::millis;
+use fencepost_history::{FaultKind, RunFile, Stamp};
+use serde::{Deserialize, Serialize};
+
+/// The prefix of the kind of a fault on a worker, as in `client-pause`.
+pub const ON_CLIENT: &str = "client-";
+
+/// The kinds of fault that only a run injects. It shares the others with the server test.
+pub const RUN_KINDS: [&str; 6] = [
+    "client-partition",
+    "client-lag",
+    "client-pause",
+    "client-crash",
+    "client-clock",
+    "disk",
+];
+
+/// The shortest time for which a fault can have an effect after its heal, in nanoseconds. With a
+/// longer lease, it is that lease.
+const SETTLING: i64 = 3_000_000_000;
+
+/// The violations of a run that have one symptom, one fingerprint and the same kinds of suspect.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Incident {
+    /// The clearest of them. Its `count` is the number of them all.
+    pub example: CheckResult,
+    /// The faults that could have caused the example, with the likeliest first.
+    pub suspects: Vec<Suspect>,
+}
+
+/// A fault that could have caused a violation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Suspect {
+    /// Its kind, as a file of known findings names it.
+    pub kind: String,
+    /// The start of its injection, which identifies it in the history.
+    pub start: Stamp,
+    /// Whether it was active within the last lease before the violation, or before the failure of
+    /// the holder that led to it, and had not been healed before the first grant.
+    pub is_near: bool,
+}
+
+impl Incident {
+    pub fn suspects_kind(&self, kind: &str) -> bool {
+        self.suspects.iter().any(|suspect| suspect.kind == kind)
+    }
+}
+
+pub fn is_on_client(kind: &str) -> bool {
+    kind.starts_with(ON_CLIENT)
+}
+
+/// The kind of a fault, as a file of known findings names it.
+pub fn kind_of(fault: &Fault) -> String {
+    let kind = match fault.kind {
+        // A failover that restarts the leader is recorded as a kill.
+        _ if &*fault.fault == "failover" => "failover",
+        _ if &*fault.fault == "disk-lost-fsync" => "power-cut",
+        Some(FaultKind::Cut) => "partition",
+        Some(FaultKind::Packets) => "lag",
+        Some(FaultKind::Pause) => "pause",
+        Some(FaultKind::Kill) => "crash",
+        Some(FaultKind::Clock) => "clock",
+        Some(FaultKind::Failover) => "failover",
+        Some(FaultKind::Disk) | None => "disk",
+    };
+    let prefix = if fault.is_on_servers() { "" } else { ON_CLIENT };
+    format!("{prefix}{kind}")
+}
+
+/// How long a fault can have an effect after its heal, in nanoseconds.
+pub(crate) fn settling(run: &RunFile) -> i64 {
+    SETTLING.max(millis(run.lease.ttl_ms.unwrap_or(0)))
+}
+
+/// When a violation was complete. The last step of a trace can be a later expiry, so it is only the
+/// fallback.
+pub fn time_of(violation: &CheckResult) -> Option<i64> {
+    let at = violation.details.at.map(|at| at.time);
+    at.or(violation.story.iter().map(|step| step.time).max())
+}
+
+/// The faults that could have caused `violation`, with the likeliest first. `fold` is the state at
+/// the end of the history.
+///
+/// A fault on the servers counts if it was active after the violation's first grant was requested,
+/// or had just been healed then. If the violation has no grant, as a crash has none, every earlier
+/// one counts. A fault on a worker counts only if that worker is involved.
+pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile) -> Vec<Suspect> {
+    let (details, settling) = (&violation.details, settling(run));
+    let at = time_of(violation).unwrap_or(i64::MAX);
+    let since = details.grants.iter().map(|grant| grant.acquire.time).min();
+    let earliest = since.map_or(i64::MIN, |since| since.saturating_sub(settling));
+    let is_involved = |fault: &&Fault| {
+        fault.is_on_servers() || details.faults.iter().any(|own| own.start == fault.start)
+    };
+    let mut faults: Vec<&Fault> = (fold.faults.affecting(Scope::Any, earliest, at))
+        .filter(is_involved)
+        .collect();
+
+    let of_holder = holder_failed(check, violation);
+    let moment = of_holder.unwrap_or(at);
+    let near_from = moment.saturating_sub(settling);
+    let end = |fault: &Fault| fault.end.map_or(moment, |end| end.time.min(moment));
+    // A fault that was healed before the first grant cannot have made a server forget that grant.
+    let granted = details.grants.iter().map(|grant| grant.granted.index).min();
+    let is_before_grant =
+        |fault: &Fault| (fault.heal.zip(granted)).is_some_and(|(heal, grant)| heal.index < grant);
+    let is_near = |fault: &Fault| {
+        fault.start.time <= moment && end(fault) >= near_from && !is_before_grant(fault)
+    };
+    faults.sort_by_key(|fault| {
+        let leaders = fold.leaders_before(fault.start);
+        let hits_leader = leaders.iter().any(|leader| fault.targets.contains(leader));
+        let time_near = end(fault).saturating_sub(fault.start.time.max(near_from));
+        (
+            !is_near(fault),
+            fault.is_on_servers() == of_holder.is_some(),
+            !hits_leader,
+            Reverse(time_near),
+        )
+    });
+
+    let suspect = |fault: &Fault| Suspect {
+        kind: kind_of(fault),
+        start: fault.start,
+        is_near: is_near(fault),
+    };
+    faults.into_iter().map(suspect).collect()
+}
+
+/// When the holder lost its lock or died, if the violation lies in what followed from that. Such a
+/// violation can be proved long after its cause, which is likelier on the holder than on a server.
+fn holder_failed(check: &str, violation: &CheckResult) -> Option<i64> {
+    let details = &violation.details;
+    if check == checks::DOUBLE_HOLDER_CLIENT {
+        return details.grants.last().map(|rival| rival.granted.time);
+    }
+
+    let mut of_holder = details.faults.iter().filter(|fault| !fault.servers);
+    let kill = of_holder.find(|fault| fault.kind == Some(FaultKind::Kill));
+    kill.filter(|_| check.starts_with(checks::FREED_IN_TIME))
+        .map(|kill| kill.start.time)
+}

@@ -1,0 +1,43 @@
+//! The one model of a result that `fencepost run` and `fencepost test` share.
+//!
+//! A result is a list of cases ([`Results`]), and a run is a single case. A case can have
+//! *violations* ([`Failure`]) and *gaps*. [`Results::findings`] groups the violations that show one
+//! bug, which matters only for display. [`known`] accepts each violation and each gap by itself.
+//!
+//! Nothing here draws a report, or needs a clock, a process or a network. Use these types through
+//! `fencepost_reports::suite`. The rest of this crate is internal, and may change in any release.
+
+#![warn(unreachable_pub)]
+
+pub mod causes;
+mod crash_points;
+mod error;
+mod evidence;
+mod failure;
+pub mod fingerprint;
+pub mod gaps;
+mod grouping;
+pub mod incident;
+pub mod json;
+pub mod known;
+mod noise;
+mod results;
+pub mod run;
+mod source;
+pub mod symptoms;
+
+pub use self::crash_points::{CrashPoint, Reached};
+pub use self::error::ReportError;
+pub use self::evidence::{
+    EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Proof, ProofKind, Step, Tally, Trigger,
+};
+pub use self::failure::{
+    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, STALE_RESPONSE, name_servers,
+};
+pub use self::noise::{ClockStep, Delay, Noise};
+pub use self::results::{
+    CaseResult, CaseStatus, FINDINGS_FILE, Known, RESULTS_FILE, RUN, Recorded, Repeats, Results,
+    RunSummary, SERVICE, ServerSummary,
+};
+pub use self::source::{Frame, Hang, Source};
+pub use self::symptoms::Key;

@@ -1,0 +1,143 @@
+//! Merges the violations of a run that have the same suspects, and names one kind of fault for
+//! each.
+//!
+//! Faults overlap, so one violation seldom shows its cause. Its likes do: if one of them had no
+//! suspect, the bug needs no fault, and if one had a single suspect, that fault is enough.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use fencepost_checker::judge::Judged;
+
+use super::violations::{Occurrence, add_consequence};
+use crate::failure::{Failure, NO_FAULT};
+use crate::incident::{Incident, is_on_client, suspects};
+
+/// Violations with one check, one blame, one fingerprint and the same kinds of suspect.
+struct Class {
+    rank: usize,
+    kinds: BTreeSet<String>,
+    failure: Failure,
+    incident: Incident,
+}
+
+impl Class {
+    /// What two classes have in common if one bug can explain both.
+    fn signature(&self) -> (String, Option<String>) {
+        let symptom = self.failure.key().symptom;
+        (symptom.into(), self.failure.fingerprint.clone())
+    }
+
+    /// The check, and what it blames.
+    fn blame(&self) -> (usize, Option<&'static str>) {
+        let operation = self.incident.example.details.operation;
+        (self.rank, operation.map(|op| op.role.name()))
+    }
+
+    /// Lower values mean an example that is easier to read.
+    fn complexity(&self) -> (usize, usize) {
+        let Incident { example, suspects } = &self.incident;
+        (suspects.len(), example.evidence.len())
+    }
+
+    fn absorb(&mut self, mut other: Class) {
+        if other.complexity() < self.complexity() {
+            std::mem::swap(self, &mut other);
+        }
+        self.incident.example.count += other.incident.example.count;
+        for check in &other.failure.consequences {
+            add_consequence(&mut self.failure, check);
+        }
+    }
+}
+
+/// The distinct violations, each with its `fault` and its `incident`. The one that shows its cause
+/// most clearly comes first.
+pub(super) fn by_fault(occurrences: Vec<Occurrence>, judged: &Judged) -> Vec<Failure> {
+    let mut classes = classify(occurrences, judged);
+    name_faults(&mut classes);
+
+    // The checker can blame a request that only happened to be near, so the commonest blame leads.
+    let mut counts: BTreeMap<_, u64> = BTreeMap::new();
+    for class in &classes {
+        *counts.entry(class.blame()).or_default() += class.incident.example.count;
+    }
+    classes.sort_by_cached_key(|class| {
+        let on_servers = class.kinds.iter().filter(|kind| !is_on_client(kind));
+        (
+            class.rank,
+            Reverse(counts[&class.blame()]),
+            on_servers.count(),
+            class.kinds.len(),
+            class.complexity(),
+        )
+    });
+
+    let complete = |class: Class| Failure {
+        incident: Some(Box::new(class.incident)),
+        ..class.failure
+    };
+    classes.into_iter().map(complete).collect()
+}
+
+fn classify(occurrences: Vec<Occurrence>, judged: &Judged) -> Vec<Class> {
+    let mut classes: Vec<Class> = Vec::new();
+    for occurrence in occurrences {
+        let example = occurrence.example;
+        let suspects = suspects(
+            &occurrence.failure.check,
+            &example,
+            &judged.observed.fold,
+            &judged.run,
+        );
+        let new = Class {
+            rank: occurrence.rank,
+            kinds: suspects.iter().map(|fault| fault.kind.clone()).collect(),
+            failure: occurrence.failure,
+            incident: Incident { example, suspects },
+        };
+
+        let is_same = |class: &&mut Class| {
+            class.blame() == new.blame()
+                && class.kinds == new.kinds
+                && class.signature() == new.signature()
+        };
+        match classes.iter_mut().find(is_same) {
+            Some(class) => class.absorb(new),
+            None => classes.push(new),
+        }
+    }
+    classes
+}
+
+/// Names as few kinds of fault as possible, beginning with the violations that have the fewest
+/// suspects.
+fn name_faults(classes: &mut [Class]) {
+    classes.sort_by_key(|class| class.kinds.len());
+
+    for position in 0..classes.len() {
+        if classes[position].failure.fault.is_some() {
+            continue;
+        }
+        let signature = classes[position].signature();
+        let is_open =
+            |class: &Class| class.failure.fault.is_none() && class.signature() == signature;
+
+        let suspects = &classes[position].incident.suspects;
+        let has_near = suspects.iter().any(|suspect| suspect.is_near);
+        let candidates = suspects.iter().filter(|s| s.is_near == has_near);
+        let best = candidates.min_by_key(|suspect| {
+            let open = classes.iter().filter(|class| is_open(class));
+            Reverse(open.filter(|c| c.kinds.contains(&suspect.kind)).count())
+        });
+        let kind = best.map_or(NO_FAULT.to_owned(), |suspect| suspect.kind.clone());
+
+        for class in classes.iter_mut().filter(|class| is_open(class)) {
+            if kind == NO_FAULT || class.kinds.contains(&kind) {
+                class.failure.fault = Some(kind.clone());
+                let suspects = &mut class.incident.suspects;
+                suspects.sort_by_key(|suspect| suspect.kind != kind);
+            }
+        }
+    }
+}

@@ -1,0 +1,235 @@
+#![allow(clippy::unwrap_used)]
+use fencepost_checker::exit;
+use serde_json::{Value, json};
+
+use super::of_folder;
+use crate::known::KnownFindings;
+use crate::{Failure, Results};
+
+/// A history with leases of 3 s. Times are in seconds.
+#[derive(Clone, Default)]
+struct History {
+    events: Vec<Value>,
+    expect: Value,
+}
+
+impl History {
+    fn add(&mut self, time: f64, process: Value, kind: &str, f: &str, key: Value, value: Value) {
+        let time = (time * 1e9) as i64;
+        self.events.push(
+            json!({"time": time, "process": process, "type": kind, "f": f, "key": key, "value": value}),
+        );
+    }
+
+    fn call(mut self, time: f64, client: u32, f: &str, lock: &str, values: [Value; 2]) -> History {
+        let [mut request, response] = values;
+        request["worker"] = client.into();
+        self.add(time, client.into(), "invoke", f, lock.into(), request);
+        self.add(time + 0.01, client.into(), "ok", f, lock.into(), response);
+        self
+    }
+
+    fn grant(self, time: f64, client: u32, lock: &str, fence: u64) -> History {
+        let granted = json!({"owner": client.to_string(), "fence": fence, "ttl_ms": 3000});
+        self.call(
+            time,
+            client,
+            "acquire",
+            lock,
+            [json!({"ttl_ms": 3000}), granted],
+        )
+    }
+
+    fn two_holders(self, time: f64, lock: &str) -> History {
+        self.grant(time, 0, lock, 1).grant(time + 1.0, 1, lock, 2)
+    }
+
+    fn write(self, time: f64, client: u32, lock: &str, fence: u64) -> History {
+        let update =
+            json!({"owner": client.to_string(), "fence": fence, "value": client, "prev": null});
+        self.call(time, client, "write", lock, [update, Value::Null])
+    }
+
+    /// A fault on a server that lasts for half a second.
+    fn fault(mut self, time: f64, name: &str) -> History {
+        let kind = if name == "partition" { "cut" } else { name };
+        let id = format!("f{}", self.events.len());
+        for (delay, action, status) in [
+            (0.0, "install", "started"),
+            (0.1, "install", "installed"),
+            (0.4, "heal", "started"),
+            (0.5, "heal", "healed"),
+        ] {
+            let value = json!({"id": id, "fault": name, "kind": kind, "action": action, "status": status,
+                               "targets": ["node:0"], "affects": ["node:0"]});
+            self.add(
+                time + delay,
+                "nemesis".into(),
+                "info",
+                "fault",
+                Value::Null,
+                value,
+            );
+        }
+        self
+    }
+
+    fn gap(mut self, name: &str) -> History {
+        let value = json!({"name": name, "state": "gap", "reason": "why"});
+        self.add(
+            0.0,
+            "controller".into(),
+            "info",
+            "situation",
+            Value::Null,
+            value,
+        );
+        self
+    }
+
+    fn results(&self) -> Results {
+        let mut events = self.events.clone();
+        events.sort_by_key(|event| event["time"].as_i64());
+        let mut history = String::new();
+        for (index, mut event) in events.into_iter().enumerate() {
+            event["index"] = index.into();
+            history += &format!("{event}\n");
+        }
+
+        let mut run = fencepost_history::RunFile::default();
+        run.system = fencepost_history::run::Facts::leased("redis");
+        (run.system.fence, run.lease.ttl_ms) = (true, Some(3000));
+        (run.status, run.allow.min_grants) = (fencepost_history::Status::Complete, 1);
+        run.expect = serde_json::from_value(self.expect.clone()).unwrap_or_default();
+
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("history.jsonl"), history).unwrap();
+        std::fs::write(dir.path().join("run.json"), json!(run).to_string()).unwrap();
+        of_folder(dir.path()).unwrap()
+    }
+
+    /// The exit code, if the findings of `accepted` are known.
+    fn exit_code_after(&self, accepted: &History) -> u8 {
+        let mut results = self.results();
+        KnownFindings::of_test(&accepted.results()).apply(&mut results);
+        results.exit_code()
+    }
+}
+
+fn leads(results: &Results) -> Vec<&Failure> {
+    let findings = results.findings().into_iter();
+    findings.flat_map(|cases| &cases[0].failure).collect()
+}
+
+fn after(fault: &str) -> History {
+    History::default().two_holders(1.0, "a").fault(1.2, fault)
+}
+
+#[test]
+fn a_repeated_token_leads_its_lost_update() {
+    let first = History::default()
+        .grant(1.0, 0, "a", 7)
+        .write(1.5, 0, "a", 7);
+    let mut history = first.grant(5.0, 1, "a", 7).write(5.5, 1, "a", 7);
+
+    for expect in [
+        json!({}),
+        json!({"fence-monotonic": "any", "linearizable": "any"}),
+    ] {
+        history.expect = expect;
+        let results = history.results();
+
+        let [lead] = leads(&results)[..] else {
+            panic!("{results:#?}");
+        };
+        assert_eq!(lead.check, "fence-monotonic");
+        assert!(lead.consequences.contains(&"lost-update".into()));
+    }
+}
+
+#[test]
+fn the_occurrence_with_one_fault_names_the_cause() {
+    let mixed = after("clock").fault(1.3, "pause");
+    let results = mixed.two_holders(20.0, "b").fault(20.2, "pause").results();
+
+    let [lead] = leads(&results)[..] else {
+        panic!("{results:#?}");
+    };
+    assert_eq!(lead.lock.as_deref(), Some("b"));
+    assert_eq!(KnownFindings::of_test(&results).entries.len(), 1);
+    assert_eq!(lead.fault.as_deref(), Some("pause"));
+}
+
+#[test]
+fn an_entry_covers_only_what_its_fault_could_cause() {
+    let accepted = after("pause");
+    let code = |history: History| history.exit_code_after(&accepted);
+
+    assert_eq!(
+        code(after("pause").fault(1.3, "clock").grant(9.0, 0, "b", 1)),
+        exit::OK
+    );
+    assert_eq!(code(after("partition")), exit::VIOLATED);
+    assert_eq!(
+        code(History::default().two_holders(1.0, "a")),
+        exit::VIOLATED
+    );
+}
+
+#[test]
+fn a_known_violation_hides_no_other_of_its_check() {
+    for lock in ["a", "b"] {
+        let again = after("pause")
+            .grant(20.0, 2, lock, 3)
+            .grant(21.0, 3, lock, 4);
+        assert_eq!(again.exit_code_after(&after("pause")), exit::VIOLATED);
+    }
+}
+
+#[test]
+fn a_bug_that_needs_no_fault_is_known_under_every_fault() {
+    let accepted = History::default().two_holders(1.0, "a");
+    assert_eq!(after("partition").exit_code_after(&accepted), exit::OK);
+}
+
+#[test]
+fn each_gap_is_accepted_by_itself() {
+    let file = "[[finding]]\nsymptom = 'not-reached'\ncases = ['run/situation/one']";
+    let known: KnownFindings = toml::from_str(file).unwrap();
+    let one = History::default().grant(1.0, 0, "a", 1).gap("one");
+
+    for (history, code) in [(one.clone(), exit::OK), (one.gap("two"), exit::UNKNOWN)] {
+        let mut results = history.results();
+        assert_eq!(results.exit_code(), exit::UNKNOWN);
+        known.apply(&mut results);
+        assert_eq!(results.exit_code(), code);
+    }
+}
+
+#[test]
+fn an_entry_is_stale_only_if_its_fault_was_injected() {
+    let buggy = after("pause").results();
+    let known = KnownFindings::of_test(&buggy);
+    let fixed = |fault| {
+        History::default()
+            .fault(1.0, fault)
+            .grant(2.0, 0, "a", 1)
+            .results()
+    };
+
+    assert_eq!(known.stale_in(&[&fixed("pause")], &[]).len(), 1);
+    assert!(known.stale_in(&[&fixed("clock")], &[]).is_empty());
+    assert!(known.stale_in(&[&fixed("pause")], &[&buggy]).is_empty());
+}
+
+#[test]
+fn checking_again_keeps_what_was_known() {
+    let history = after("pause");
+    let mut saved = history.results();
+    KnownFindings::of_test(&saved).apply(&mut saved);
+
+    let mut again = history.results();
+    again.keep_known_of(&saved);
+
+    assert_eq!(again.exit_code(), exit::OK);
+}

@@ -1,0 +1,183 @@
+//! Lists the violations that fail a run, and leaves out those that another one explains. For
+//! example, a repeated token explains the lost update that follows it on the same lock.
+
+use std::collections::{BTreeMap, HashMap};
+
+use fencepost_checker::checks::{self, told};
+use fencepost_checker::judge::Judged;
+use fencepost_checker::verdict::{CheckResult, Role, Symptom};
+
+use crate::causes::{can_cause, is_safety, is_summary};
+use crate::failure::Failure;
+use crate::incident::{settling, time_of};
+use crate::results::RUN;
+
+/// The fingerprint of two holders, if no stale request is to blame for them.
+const NO_STALE_REQUEST: &str = "no stale request";
+
+/// Violations of one check that occurred on one lock, at about the same time.
+pub(super) struct Occurrence {
+    /// The position of its check in the order in which violations are reported.
+    pub rank: usize,
+    pub failure: Failure,
+    pub example: CheckResult,
+}
+
+impl Occurrence {
+    fn new(rank: usize, check: &str, example: CheckResult) -> Occurrence {
+        let time = time_of(&example).unwrap_or(i64::MAX);
+        let mut failure = Failure::new(check, RUN, example.reason.clone(), time);
+        failure.symptom = example.details.symptom;
+        failure.lock = example.details.grants.last().map(|g| g.lock.clone());
+
+        Occurrence {
+            rank,
+            failure,
+            example,
+        }
+    }
+
+    fn fingerprint(&self, crashes: &BTreeMap<u64, String>) -> Option<String> {
+        if self.failure.is_crash() {
+            let mut evidence = self.example.evidence.iter();
+            return evidence.find_map(|index| crashes.get(index)).cloned();
+        }
+        if self.failure.key().symptom != "two-holders" {
+            return None;
+        }
+
+        let role = self.example.details.operation.map(|op| op.role);
+        let name = match role {
+            Some(role @ (Role::StaleRelease | Role::StaleRenewal)) => role.name(),
+            _ if is_damage(&self.failure.check) => Role::LateWrite.name(),
+            _ => NO_STALE_REQUEST,
+        };
+        Some(name.into())
+    }
+
+    /// Whether this violation can have caused `effect`. The locks of a run are used again and
+    /// again, so a disagreement about one explains only what follows within `reach` nanoseconds.
+    fn explains(&self, effect: &Occurrence, reach: i64) -> bool {
+        let (own, other) = (&self.failure, &effect.failure);
+        if own.check == other.check || other.is_crash() || !can_cause(own, other) {
+            return false;
+        }
+
+        let began = self.example.story.first().map(|step| step.time);
+        if other.time < began.unwrap_or(own.time) {
+            return false;
+        }
+        // A server that is gone, or that fails its requests, can delay every lock.
+        if [checks::SERVERS_RUN_ON, checks::AVAILABLE].contains(&&*own.check) {
+            return !is_safety(&other.check);
+        }
+        // Damaged data stays damaged.
+        if is_damage(&other.check) {
+            return other.lock.is_none() || other.lock == own.lock;
+        }
+        other.lock.is_some()
+            && other.lock == own.lock
+            && other.time <= own.time.saturating_add(reach)
+    }
+}
+
+/// Whether the check finds damage to the data that the lock protects.
+fn is_damage(check: &str) -> bool {
+    [checks::LOST_UPDATE, checks::STALE_FENCE_ACCEPTED].contains(&check)
+}
+
+/// Whether the check finds a limitation of all leases, which is no cause that anyone could fix.
+fn is_limitation(check: &str) -> bool {
+    [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN].contains(&check)
+}
+
+/// Takes the occurrences of every violated check, with the likely causes first.
+fn take_all(judged: &mut Judged, crashes: &BTreeMap<u64, String>) -> Vec<Occurrence> {
+    let checks = &judged.verdict.checks;
+    let mut violated = told(checks.iter().map(|(name, check)| (name.as_str(), check)));
+    // A lost lock is the cause of the stale claims that follow it.
+    violated.sort_by_key(|(name, check)| match check.details.symptom {
+        Some(Symptom::Lost) => checks::rank(checks::REVOKED_EARLY),
+        _ => checks::rank(name),
+    });
+
+    let mut all = Vec::new();
+    for (rank, (name, check)) in violated.iter().enumerate() {
+        // A check repeats the violations of its classes.
+        let has_failed_class = violated.iter().any(|(class, result)| {
+            class
+                .split_once('.')
+                .is_some_and(|(whole, _)| whole == *name)
+                && !result.as_expected()
+        });
+        if has_failed_class {
+            continue;
+        }
+
+        let examples = judged.occurrences.remove(*name);
+        for example in examples.unwrap_or_else(|| vec![(*check).clone()]) {
+            let mut occurrence = Occurrence::new(rank, name, example);
+            occurrence.failure.fingerprint = occurrence.fingerprint(crashes);
+            all.push(occurrence);
+        }
+    }
+    all
+}
+
+/// The violations that fail the run, each with the checks that it explains as its `consequences`.
+/// A violation that the scenario allows is listed if it caused damage that the scenario forbids.
+pub(super) fn without_consequences(
+    judged: &mut Judged,
+    crashes: &BTreeMap<u64, String>,
+) -> Vec<Occurrence> {
+    let reach = settling(&judged.run).saturating_mul(2);
+    let (summaries, specific): (Vec<_>, Vec<_>) = take_all(judged, crashes)
+        .into_iter()
+        .partition(|occurrence| is_summary(&occurrence.failure.check));
+
+    let mut causes: Vec<Occurrence> = Vec::new();
+    let mut by_lock: HashMap<Option<String>, Vec<usize>> = HashMap::new();
+    for effect in specific {
+        let (check, lock) = (&effect.failure.check, &effect.failure.lock);
+        let is_allowed = effect.example.as_expected();
+        if is_allowed && (is_limitation(check) || is_damage(check) || !is_safety(check)) {
+            continue;
+        }
+
+        let explains = |position: &usize| {
+            let cause = &causes[*position];
+            (!cause.example.as_expected() || is_damage(check)) && cause.explains(&effect, reach)
+        };
+        let cause = match lock {
+            _ if is_allowed => None,
+            None => (0..causes.len()).find(explains),
+            Some(_) => {
+                let candidates = [lock, &None].into_iter().filter_map(|key| by_lock.get(key));
+                candidates.flatten().copied().find(explains)
+            }
+        };
+        match cause {
+            Some(position) => add_consequence(&mut causes[position].failure, check),
+            None => {
+                by_lock.entry(lock.clone()).or_default().push(causes.len());
+                causes.push(effect);
+            }
+        }
+    }
+    causes.retain(|cause| !cause.example.as_expected() || !cause.failure.consequences.is_empty());
+
+    for summary in summaries.into_iter().filter(|s| !s.example.as_expected()) {
+        let mut of_safety = causes.iter_mut().filter(|c| is_safety(&c.failure.check));
+        match of_safety.next() {
+            Some(cause) => add_consequence(&mut cause.failure, &summary.failure.check),
+            None => causes.push(summary),
+        }
+    }
+    causes
+}
+
+pub(super) fn add_consequence(cause: &mut Failure, check: &str) {
+    if !cause.check.starts_with(check) && !cause.consequences.iter().any(|own| own == check) {
+        cause.consequences.push(check.into());
+    }
+}

@@ -1,0 +1,206 @@
+//! Writes the sentences about a run's findings that the terminal, the page, `summary.md` and
+//! `junit.xml` share.
+
+use std::collections::BTreeMap;
+
+use fencepost_checker::checks;
+use fencepost_checker::verdict::{Outcome, Step};
+use fencepost_findings::{CaseResult, Failure, NO_FAULT, Results};
+
+use super::fault_effects;
+use super::headline::{self, Headline, sentence};
+use crate::read::Run;
+use crate::read::exhibit::Exhibit;
+use crate::read::logs::Log;
+use crate::words::{list, of, seconds, times};
+
+/// The most other faults that are named beside the likeliest one.
+const ALSO_ACTIVE: usize = 3;
+
+/// One finding in words.
+#[derive(Clone, Debug)]
+pub(crate) struct Account {
+    pub headline: Headline,
+    /// The reason and the link of its entry, if it is a known finding.
+    pub known: Option<String>,
+    /// Labelled sentences: its count, its fault, its effects and its variants.
+    pub facts: Vec<(&'static str, String)>,
+    /// The command that demonstrates the remedy.
+    pub demonstration: Option<String>,
+    pub steps: Vec<Step>,
+    pub logs: Vec<Log>,
+}
+
+pub(crate) fn accounts(run: &Run) -> Vec<Account> {
+    let exhibits = run.exhibits.iter();
+    exhibits
+        .filter_map(|exhibit| account(run, exhibit))
+        .collect()
+}
+
+/// Describes the finding of an exhibit, if it has one.
+pub(crate) fn account(run: &Run, exhibit: &Exhibit) -> Option<Account> {
+    let known = exhibit.finding.first()?.known.as_ref().map(|known| {
+        match format!("{} {}", known.reason.trim(), known.link.trim()).trim() {
+            "" => "No reason is recorded.".into(),
+            text => text.to_owned(),
+        }
+    });
+    let failures = exhibit.finding.iter().flat_map(|case| &case.failure);
+    let failures: Vec<&Failure> = failures.collect();
+
+    let alike = failures
+        .iter()
+        .filter(|other| other.headline() == failures[0].headline());
+    let total = alike.map(|failure| occurrences(failure)).sum();
+    let mut facts = vec![
+        ("Count", sentence(&times(total))),
+        ("Fault", fault(run, exhibit)),
+    ];
+    facts.extend(effects(&failures).map(|text| ("Effects", text)));
+    facts.extend(variants(&failures).map(|text| ("Also", text)));
+
+    let headline = headline::of_exhibit(run, exhibit);
+    Some(Account {
+        demonstration: headline
+            .remedy
+            .as_ref()
+            .and_then(|remedy| remedy.command(run)),
+        headline,
+        known,
+        facts,
+        steps: exhibit.story.steps.clone(),
+        logs: exhibit.logs.clone(),
+    })
+}
+
+fn occurrences(failure: &Failure) -> u64 {
+    failure.incident.as_ref().map_or(1, |own| own.example.count)
+}
+
+/// The fault that explains the violation best, and the others that were active.
+fn fault(run: &Run, exhibit: &Exhibit) -> String {
+    let prime = exhibit.prime_suspect();
+    let Some((prime, effect)) = prime.zip(fault_effects::of_cause(run, exhibit)) else {
+        let mut kinds = Vec::from_iter(exhibit.suspects.iter().map(|suspect| &*suspect.kind));
+        let mut failures = exhibit.finding.iter().flat_map(|case| &case.failure);
+        if failures.next().is_some_and(|own| own.faults().is_empty()) {
+            let also = if kinds.is_empty() { "" } else { " also" };
+            return format!(
+                "None is needed. It{also} occurred while no fault was active or recent on the servers or on the clients involved."
+            );
+        }
+
+        kinds.sort_unstable();
+        kinds.dedup();
+        let phrases = Vec::from_iter(kinds.into_iter().map(fault_effects::of_kind));
+        return format!(
+            "The history does not show which, because all had ended earlier: {}. Run each kind alone to find it.",
+            list(&Vec::from_iter(phrases.iter().map(String::as_str)))
+        );
+    };
+
+    let mut text = format!("At {}, {effect}.", seconds(prime.start.time));
+    if !prime.is_near {
+        text += " That had ended earlier, but no other kind of fault came before the violation.";
+    }
+    let others = exhibit.suspects[1..].iter().filter(|other| other.is_near);
+    let others = others.filter_map(|other| fault_effects::of_suspect(run, exhibit, other));
+    let others: Vec<String> = others.take(ALSO_ACTIVE).collect();
+    if !others.is_empty() {
+        text += &format!(" Also active or recent: {}.", others.join("; "));
+    }
+    text
+}
+
+/// What else went wrong because of these violations.
+fn effects(failures: &[&Failure]) -> Option<String> {
+    let mut phrases: Vec<&str> = Vec::new();
+    for check in failures.iter().flat_map(|failure| &failure.consequences) {
+        let phrase = match check.split('.').next().unwrap_or(check) {
+            checks::LOST_UPDATE => "lost updates",
+            checks::STALE_FENCE_ACCEPTED => "old tokens that the store accepted",
+            checks::FENCE_MONOTONIC => "tokens that did not increase",
+            checks::LINEARIZABLE => "responses that contradict each other",
+            checks::DOUBLE_HOLDER => "two holders",
+            checks::REVOKED_EARLY => "leases that ended early",
+            checks::OWNER_ONLY => "requests that succeeded without the lock",
+            checks::UNHELD_WRITE | checks::LEASE_OVERRUN => "writes without the lock",
+            checks::FREED_IN_TIME => "locks that stayed taken",
+            checks::FAIR => "waiters that lost their turn",
+            _ => "requests that failed",
+        };
+        if !phrases.contains(&phrase) {
+            phrases.push(phrase);
+        }
+    }
+    (!phrases.is_empty()).then(|| format!("It led to {}.", list(&phrases)))
+}
+
+/// The other symptoms and faults in a finding. Each may be a bug of its own.
+fn variants(failures: &[&Failure]) -> Option<String> {
+    let shown = failures.first()?;
+    let mut by_headline: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
+    for other in failures {
+        if (other.headline(), &other.fault) != (shown.headline(), &shown.fault) {
+            let faults = by_headline.entry(other.headline()).or_default();
+            let fault = other.fault.as_deref().unwrap_or(NO_FAULT);
+            *faults.entry(fault).or_default() += occurrences(other);
+        }
+    }
+
+    let sentences = by_headline.into_iter().map(|(headline, faults)| {
+        let phrases = faults.into_iter().map(|(kind, count)| match kind {
+            NO_FAULT => format!("{} without a fault", times(count)),
+            _ => format!("{} after {}", times(count), fault_effects::of_kind(kind)),
+        });
+        let phrases = Vec::from_iter(phrases).join(", ");
+        format!("{} ({phrases}).", headline.trim_end_matches('.'))
+    });
+    Some(Vec::from_iter(sentences).join(" ")).filter(|text| !text.is_empty())
+}
+
+/// What decides a run that has findings, accepted gaps or stale entries, in a few words.
+pub(crate) fn tally(results: &Results) -> Option<String> {
+    let findings = results.findings();
+    let known = findings
+        .iter()
+        .filter(|cases| cases[0].known.is_some())
+        .count();
+    let accepted = results.gaps().filter(|gap| gap.known.is_some()).count();
+
+    let mut parts = Vec::new();
+    match results.outcome()? {
+        Outcome::Violated if known > 0 => parts.push(of(findings.len() - known, "new finding")),
+        Outcome::Violated => parts.push(of(findings.len(), "finding")),
+        Outcome::AsExpected if known + accepted > 0 => parts.push("No new finding".into()),
+        Outcome::NotSeen if results.strict_known && !results.stale_known.is_empty() => {
+            parts.push("A known finding no longer occurs".into());
+        }
+        _ => return None,
+    }
+    parts.extend((known > 0).then(|| of(known, "known finding")));
+    parts.extend((accepted > 0).then(|| of(accepted, "accepted gap")));
+    Some(parts.join(", "))
+}
+
+/// The gaps of a run, and the entries of the file of known findings that did not apply.
+pub(crate) fn remarks(results: &Results) -> Vec<String> {
+    let gap = |case: &CaseResult| {
+        let label = if case.known.is_some() {
+            "Accepted gap"
+        } else {
+            "Not tested"
+        };
+        format!("{label}: {} ({}).", case.id, case.reason)
+    };
+    // Unless something else fails the run, its result already gives the reason for a gap.
+    let has_findings = results.new_failures().next().is_some();
+    let gaps = results
+        .gaps()
+        .filter(|gap| gap.known.is_some() || has_findings);
+
+    gaps.map(gap)
+        .chain(super::suite::remarks::of_known_file(results))
+        .collect()
+}

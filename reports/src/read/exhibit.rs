@@ -1,0 +1,119 @@
+//! An *exhibit* is one violation, with everything that a report needs to explain and draw it. A run
+//! has one for each of its findings. If it has no finding, its exhibit is the first violation that
+//! the scenario allows.
+
+use fencepost_checker::checks;
+use fencepost_checker::verdict::Details;
+use fencepost_findings::incident::Suspect;
+use fencepost_findings::{CaseResult, Results};
+
+use super::logs::Log;
+use super::scan::excerpt::Close;
+use super::trace::Story;
+use super::verdict::{Answers, Check};
+
+/// The most findings that get an exhibit. `findings.json` has them all.
+const MAX_EXHIBITS: usize = 12;
+
+/// The most events of one violation's evidence that are drawn. Checks cite about six.
+const MAX_DRAWN: usize = 32;
+
+pub(crate) struct Exhibit {
+    pub check: Check,
+    /// The violations of its finding, beginning with the one that is shown. There are none if the
+    /// scenario allows it.
+    pub finding: Vec<CaseResult>,
+    /// The faults that could have caused it, with the likeliest first.
+    pub suspects: Vec<Suspect>,
+    pub close: Close,
+    pub story: Story,
+    /// What the servers and workers logged during its trace.
+    pub logs: Vec<Log>,
+}
+
+impl Exhibit {
+    /// The exhibits of a run, with the new findings first. They have no trace yet.
+    pub(super) fn all(findings: Option<&Results>, verdicts: Option<&Answers>) -> Vec<Exhibit> {
+        let mut groups = findings.map(Results::findings).unwrap_or_default();
+        groups.sort_by_key(|cases| cases[0].known.is_some());
+        let of_findings = groups.iter().filter_map(|cases| Exhibit::of_finding(cases));
+
+        let mut exhibits: Vec<Exhibit> = of_findings.take(MAX_EXHIBITS).collect();
+        if exhibits.is_empty() {
+            exhibits.extend(verdicts.and_then(Answers::told).cloned().map(Exhibit::new));
+        }
+        exhibits
+    }
+
+    fn of_finding(cases: &[&CaseResult]) -> Option<Exhibit> {
+        let failure = cases[0].failure.as_ref()?;
+        let incident = failure.incident.as_ref()?;
+        let check = Check {
+            name: failure.check.clone(),
+            result: incident.example.clone(),
+        };
+
+        Some(Exhibit {
+            finding: cases.iter().copied().cloned().collect(),
+            suspects: incident.suspects.clone(),
+            ..Exhibit::new(check)
+        })
+    }
+
+    fn new(check: Check) -> Exhibit {
+        Exhibit {
+            check,
+            finding: Vec::new(),
+            suspects: Vec::new(),
+            close: Close::default(),
+            story: Story::default(),
+            logs: Vec::new(),
+        }
+    }
+
+    /// An empty excerpt that will collect the operations around the violation.
+    pub(super) fn excerpt(&self) -> Close {
+        let needs_cause = self.check.name.starts_with(checks::FREED_IN_TIME);
+        Close::new(self.cited().collect(), needs_cause)
+    }
+
+    /// The events of its evidence and its trace, and that of the operation which caused it.
+    pub(super) fn cited(&self) -> impl Iterator<Item = u64> {
+        let result = &self.check.result;
+        let steps = result.story.iter().take(MAX_DRAWN).map(|step| step.index);
+        let culprit = self.details().operation;
+        let culprit = culprit.map(|op| op.completion.unwrap_or(op.invoke).index);
+        steps.chain(self.evidence().iter().copied()).chain(culprit)
+    }
+
+    /// The events of its evidence. If there are too many, these are the last, which show the
+    /// violation.
+    pub(crate) fn evidence(&self) -> &[u64] {
+        let all = &self.check.result.evidence;
+        &all[all.len().saturating_sub(MAX_DRAWN)..]
+    }
+
+    pub(crate) fn details(&self) -> &Details {
+        &self.check.result.details
+    }
+
+    pub(crate) fn is_finding(&self) -> bool {
+        !self.finding.is_empty()
+    }
+
+    /// The earliest and latest times in its trace.
+    pub(crate) fn span(&self) -> Option<(i64, i64)> {
+        let times = self.story.steps.iter().map(|step| step.time);
+        times.clone().min().zip(times.max())
+    }
+
+    /// The fault that explains it best. There is none if the suspects are of several kinds, and all
+    /// ended long before it.
+    pub(crate) fn prime_suspect(&self) -> Option<&Suspect> {
+        let first = self.suspects.first()?;
+        let needs_no_fault = (self.finding.iter().flat_map(|case| &case.failure).next())
+            .is_some_and(|failure| failure.faults().is_empty());
+        let is_only_kind = self.suspects.iter().all(|other| other.kind == first.kind);
+        ((first.is_near || is_only_kind) && !needs_no_fault).then_some(first)
+    }
+}
