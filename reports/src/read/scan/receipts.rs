@@ -86,8 +86,7 @@ impl Told {
         if self.fault.targets.is_empty() {
             self.whom()
         } else {
-            let names = Vec::from_iter(self.fault.targets.iter().map(|name| &**name));
-            plainly(&list(&names))
+            name_targets(&self.fault.targets)
         }
     }
 
@@ -142,6 +141,15 @@ impl Told {
     pub fn span(&self, last: i64) -> Option<(i64, i64)> {
         let (from, to) = self.fault.span()?;
         Some((from.time, to.map_or(last, |t| t.time).max(from.time)))
+    }
+}
+
+/// Names processes as `servers 0 and 2`, or as `server 1 and worker 2` if they are of both kinds.
+fn name_targets(targets: &[Arc<str>]) -> String {
+    let servers = targets.iter().map(|name| name.strip_prefix("node:"));
+    match servers.collect::<Option<Vec<&str>>>() {
+        Some(numbers) if numbers.len() > 1 => format!("servers {}", list(&numbers)),
+        _ => plainly(&list(&Vec::from_iter(targets.iter().map(|name| &**name)))),
     }
 }
 

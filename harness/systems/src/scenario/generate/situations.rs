@@ -63,6 +63,10 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
         rounds.begin();
         isolated_leader(&mut rounds, partition);
     }
+    if let Some(pause) = form(FaultName::Pause, Target::Leader).filter(|_| servers > 1) {
+        rounds.begin();
+        paused_leader(&mut rounds, pause);
+    }
     if forms(FaultName::Kill).next().is_some() {
         rounds.begin();
         let kill_all = form(FaultName::Kill, Target::All);
@@ -245,6 +249,28 @@ fn isolated_leader(rounds: &mut Rounds, partition: &Plan) {
     script.push([Step::AwaitLeader {}]);
     script.wait(Span::Ttl(1.2));
     script.heal();
+    script.push([Step::AwaitTries { locks }]);
+
+    script.finish(false);
+}
+
+/// Exposes a deposed leader that acts on its old state, for example by ending leases that its
+/// successor has renewed.
+fn paused_leader(rounds: &mut Rounds, pause: &Plan) {
+    let about = "The leader is paused until another server leads and its leases are over, and then resumes.";
+    let mut script = rounds.script("paused-leader", about);
+
+    let mut locks = script.hold_through_every_server(PAUSED, "renewed");
+    locks.extend(script.hold_through_every_server(PARTITIONED, "also-renewed"));
+    script.contend_through_every_server(RIVALS, &locks);
+
+    script.inject(pause);
+    script.wait(Span::Ttl(1.1));
+    script.push([Step::AwaitLeader {}]);
+    script.heal();
+
+    // The holders renew once more, and so learn whether they still have their locks.
+    script.wait(Span::Ttl(0.4));
     script.push([Step::AwaitTries { locks }]);
 
     script.finish(false);

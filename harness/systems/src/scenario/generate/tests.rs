@@ -79,7 +79,7 @@ fn no_seed_or_duration_changes_the_situations() {
     for (list, wanted) in [
         ("none", "renewal"),
         ("packets", "renewal"),
-        ("pause", "renewal paused-holder"),
+        ("pause", "renewal paused-holder paused-leader"),
         ("partition", "renewal partitioned-holder isolated-leader"),
         (
             "failover,clock",
