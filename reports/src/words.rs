@@ -94,9 +94,11 @@ pub fn targets(names: &[String]) -> String {
     plainly(&names.join(", "))
 }
 
-/// Replaces `worker:0` with `worker 0`, and `node:0` with `server 0`.
+/// Replaces `worker:0` with `worker 0` and `node:0` with `server 0`, and removes the padding of
+/// generated lock names.
 pub(crate) fn plainly(text: &str) -> String {
-    text.replace("worker:", "worker ")
+    without_padding(text)
+        .replace("worker:", "worker ")
         .replace("node:", "server ")
 }
 

@@ -46,7 +46,7 @@ pub struct Suspect {
     /// The start of its injection, which identifies it in the history.
     pub start: Stamp,
     /// Whether it was active within the last lease before the violation, or before the failure of
-    /// the holder that led to it, and had not been healed before the first grant.
+    /// the holder that led to it, and could still have an effect at the first grant.
     pub is_near: bool,
 }
 
@@ -113,9 +113,12 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
     let near_from = moment.saturating_sub(settling);
     let end = |fault: &Fault| fault.end.map_or(moment, |end| end.time.min(moment));
     // A fault that was healed before the first grant cannot have made a server forget that grant.
+    // A failover is different, because the old leader can go on granting after the request returns.
     let granted = details.grants.iter().map(|grant| grant.granted.index).min();
-    let is_before_grant =
-        |fault: &Fault| (fault.heal.zip(granted)).is_some_and(|(heal, grant)| heal.index < grant);
+    let is_before_grant = |fault: &Fault| {
+        fault.kind != Some(FaultKind::Failover)
+            && (fault.heal.zip(granted)).is_some_and(|(heal, grant)| heal.index < grant)
+    };
     let is_near = |fault: &Fault| {
         fault.start.time <= moment && end(fault) >= near_from && !is_before_grant(fault)
     };

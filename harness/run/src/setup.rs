@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use fencepost_history::{RunFile, Status};
 use fencepost_nemesis::schedule::{Plan, Scheduler};
@@ -44,6 +44,8 @@ pub(crate) struct Setup {
     witness: Option<Process>,
     /// The instant from which the history's times count.
     origin: Instant,
+    /// The time of day at `origin`, once the history has begun.
+    wall_origin: Option<SystemTime>,
 }
 
 impl Setup {
@@ -113,6 +115,7 @@ impl Setup {
             testbed: None,
             witness: None,
             origin: Instant::now(),
+            wall_origin: None,
         })
     }
 
@@ -260,6 +263,7 @@ impl Setup {
         progress: Arc<Progress>,
     ) -> Result<Wiring, RunError> {
         self.origin = Instant::now();
+        self.wall_origin = Some(SystemTime::now());
         let recorder = Recorder::create(&self.folder.dir, self.origin)?;
         let settings = settings(options, self.promised.clone(), &self.folder.dir);
         let path = self.folder.file("schedule.jsonl");
@@ -383,7 +387,8 @@ impl Setup {
         }
         self.file.status = status;
         self.file.ended = Some(record::now());
-        if let Err(e) = record::write(&self.folder.dir, &self.file, &self.scenario) {
+        let (dir, origin) = (&self.folder.dir, self.wall_origin);
+        if let Err(e) = record::write_with_origin(dir, &self.file, &self.scenario, origin) {
             tracing::warn!("run.json: {e}");
         }
     }

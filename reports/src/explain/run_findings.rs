@@ -12,7 +12,7 @@ use super::headline::{self, Headline, sentence};
 use crate::read::Run;
 use crate::read::exhibit::Exhibit;
 use crate::read::logs::Log;
-use crate::words::{list, of, seconds, times};
+use crate::words::{list, of, plainly, seconds, times};
 
 /// The most other faults that are named beside the likeliest one.
 const ALSO_ACTIVE: usize = 3;
@@ -192,7 +192,7 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
         } else {
             "Not tested"
         };
-        format!("{label}: {} ({}).", case.id, case.reason)
+        format!("{label}: {} ({}).", case.id, plainly(&case.reason))
     };
     // Unless something else fails the run, its result already gives the reason for a gap.
     let has_findings = results.new_failures().next().is_some();

@@ -45,7 +45,7 @@ fn server_logs(account: &Account) -> Vec<String> {
 
     let mut lines = Vec::new();
     for log in logs.into_iter().take(LOG_LINES) {
-        lines.push(format!("  From the log {}:", printable(&log.name)));
+        lines.push(format!("  From the log of {}:", printable(&log.writer())));
         let quoted = log.rarest(each).map(|line| clip(line, 2 * WIDTH));
         lines.extend(quoted.map(|line| format!("    {}", printable(&line))));
     }

@@ -406,7 +406,7 @@ fn warnings(verdict: &VerdictFile, context: &Context) -> Vec<String> {
     let all: Vec<&String> = context.warnings.iter().chain(&verdict.warnings).collect();
     let shown = all.iter().take(WARNINGS);
     let mut lines: Vec<String> = shown
-        .flat_map(|warning| wrap("Warning: ", &clip(warning, REASON / 2)))
+        .flat_map(|warning| wrap("Warning: ", &clip(&plainly(warning), REASON / 2)))
         .collect();
     if all.len() > WARNINGS {
         let more = of(all.len() - WARNINGS, "more warning");

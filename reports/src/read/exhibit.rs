@@ -107,6 +107,12 @@ impl Exhibit {
         times.clone().min().zip(times.max())
     }
 
+    /// Whether it is a finding whose violation was complete before `time`. A fault that begins
+    /// later is no part of its picture.
+    pub(crate) fn was_complete_before(&self, time: i64) -> bool {
+        self.is_finding() && self.details().at.is_some_and(|at| at.time < time)
+    }
+
     /// The fault that explains it best. There is none if the suspects are of several kinds, and all
     /// ended long before it.
     pub(crate) fn prime_suspect(&self) -> Option<&Suspect> {

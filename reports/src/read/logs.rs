@@ -36,6 +36,14 @@ impl Log {
         self.name.starts_with("node-")
     }
 
+    /// Names the log after its server, as the rest of a finding does: `server 0` for `node-0`.
+    pub(crate) fn writer(&self) -> String {
+        match self.name.strip_prefix("node-") {
+            Some(number) if number.parse::<u32>().is_ok() => format!("server {number}"),
+            _ => self.name.clone(),
+        }
+    }
+
     /// The `count` rarest lines, in their order in the log.
     pub(crate) fn rarest(&self, count: usize) -> impl Iterator<Item = &String> {
         let mut positions = Vec::from_iter(self.by_rarity.iter().take(count));
@@ -61,8 +69,8 @@ struct Statement {
     last: Option<(u64, String)>,
 }
 
-/// Reads the log lines between `from` and `to`, in nanoseconds since `started`. That RFC 3339 time
-/// has whole seconds, so a line may be up to a second off. Lines without a time are skipped.
+/// Reads the log lines between `from` and `to`, in nanoseconds since the RFC 3339 time `started`.
+/// A log's times may have whole seconds, so the range is widened. Lines without a time are skipped.
 pub(crate) fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<Log> {
     let Some(began) = time_of_day(started) else {
         return Vec::new();

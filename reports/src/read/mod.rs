@@ -40,7 +40,7 @@ use self::scan::Asked;
 use self::trace::Story;
 use self::verdict::Answers;
 use crate::ReportError;
-use crate::words::clip;
+use crate::words::{clip, plainly};
 
 /// The most events that are shown for each check, in total, and as context of the trace.
 pub(crate) const MAX_EVIDENCE: usize = 24;
@@ -63,6 +63,7 @@ impl Run {
             let odd = RunFile::parse(&text).err();
             run.notes
                 .extend(odd.map(|e| format!("About run.json: {}.", clip(&e, 400))));
+            run.origin = json["origin"].as_str().map(str::to_owned);
             run.describe(json);
         }
         run.read_verdicts(folder);
@@ -105,7 +106,7 @@ impl Run {
         }
         let warnings = file.warnings.iter();
         self.notes
-            .extend(warnings.map(|w| format!("Warning: {w}.")));
+            .extend(warnings.map(|w| format!("Warning: {}.", plainly(w))));
         self.verdicts = Some(Answers::of(file));
     }
 
@@ -189,7 +190,8 @@ impl Run {
                 // A trace can end with an expiry that lies after the violation.
                 let to = exhibit.check.time().unwrap_or(to);
                 let from = prime.map_or(from, |start| start.time);
-                exhibit.logs = logs::between(folder, &self.facts.started, from, to);
+                let origin = self.origin.as_ref().unwrap_or(&self.facts.started);
+                exhibit.logs = logs::between(folder, origin, from, to);
             }
         }
         self.exhibits = exhibits;

@@ -21,6 +21,8 @@ pub struct Run {
     pub facts: RunFile,
     /// The resolved scenario. It stays JSON, because its type is defined in the harness.
     pub scenario: serde_json::Value,
+    /// The time of day from which the history's times count. Older folders do not record it.
+    pub(crate) origin: Option<String>,
     /// Whether the folder is a case of `fencepost test` with clients A to D. Such a case has no
     /// load.
     pub(crate) is_case: bool,
@@ -81,6 +83,13 @@ impl Run {
     /// Whether the run tried many faults, so that the four answers matter more than any one check.
     pub(crate) fn is_generated(&self) -> bool {
         self.option("--faults").is_some() || self.scenario["take_turns"] == true
+    }
+
+    /// The name by which the user chose the service, such as `sentinel` for `redis-failover`.
+    pub(crate) fn service_name(&self) -> &str {
+        let chosen = self.option("--system");
+        let built_in = chosen.filter(|name| !name.contains(['/', '.']));
+        built_in.unwrap_or(&self.facts.system.name)
     }
 
     /// For how long each lock of an election had two leaders, or none.

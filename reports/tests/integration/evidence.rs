@@ -87,7 +87,17 @@ fn checked_folder(dir: &Path, events: &[Value], required: &str) -> (Value, Value
     (json!(verdict), json!(pass.findings().unwrap()))
 }
 
-/// Renders the report with one violation as its only finding, and compares the two.
+fn history(dir: &Path) -> Vec<Value> {
+    let text = std::fs::read_to_string(dir.join("history.jsonl")).unwrap();
+    text.lines().map(|line| line.parse().unwrap()).collect()
+}
+
+fn is_fault_start(event: &Value) -> bool {
+    event["value"]["action"] == "install" && event["value"]["status"] == "started"
+}
+
+/// Renders the report with one violation as its only finding, and compares the two. The diagram has
+/// all of the evidence, and no fault that began after the violation.
 fn assert_drawn(dir: &Path, verdict: &Value, mut findings: Value, failure: &Value) {
     findings["cases"][0]["failure"] = failure.clone();
     findings["cases"][0]["further"] = json!([]);
@@ -113,6 +123,14 @@ fn assert_drawn(dir: &Path, verdict: &Value, mut findings: Value, failure: &Valu
             assert!(drawn.contains(&*index.to_string()), "{index} of {failure}");
         }
         assert!(svg.contains("\" class=\"bad\">"), "{failure}");
+
+        let violated_at = failure["incident"]["example"]["details"]["at"]["time"].as_i64();
+        for event in history(dir).iter().filter(|event| is_fault_start(event)) {
+            let is_later = violated_at.is_some_and(|at| event["time"].as_i64() > Some(at));
+            if is_later && !evidence.contains(&event["index"]) {
+                assert!(!drawn.contains(&*event["index"].to_string()), "{event}");
+            }
+        }
     }
 }
 

@@ -171,6 +171,55 @@ fn a_clock_that_was_set_back_is_blamed_for_its_heal() {
 }
 
 #[test]
+fn a_failover_is_named_although_its_request_has_returned() {
+    let begun = start().inject("failover", &["node:0"], json!({}));
+    let mut heal = begun.events[0].clone();
+    heal["value"]["action"] = json!("heal");
+    heal["value"]["status"] = json!("healed");
+    let command = json!({"command": ["fencepost", "run", "--system", "sentinel"]});
+
+    let history = begun.push(heal).acquire(0).acquire(1);
+    let lines = history.report_with(command).lines;
+
+    assert_has(&lines.what, "sentinel granted it twice, after a failover");
+}
+
+#[test]
+fn fencing_is_not_advised_if_the_tokens_repeat() {
+    for (tokens, is_advised) in [([1, 2], true), ([1, 1], false)] {
+        let held = start().acquire(0).inject("pause", &["node:0"], json!({}));
+        let mut history = held.acquire(1);
+        let grants = (history.events.iter_mut()).filter(|event| event["type"] == "ok");
+        for (grant, token) in grants.zip(tokens) {
+            grant["value"]["fence"] = json!(token);
+        }
+
+        let remedy = history.report().lines.remedy;
+        assert_eq!(remedy.contains("Protect your data"), is_advised, "{remedy}");
+    }
+}
+
+#[test]
+fn logs_are_matched_from_the_origin_of_the_history() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = json!({"format": 1, "status": "complete", "lease": {"ttl_ms": 10_000},
+        "system": {"name": "redis", "lease": true, "fence": true},
+        "started": "2027-01-01T10:00:00Z", "origin": "2027-01-01T10:00:20.000Z"});
+    let events = start().acquire(0).acquire(1).events;
+    let history: String = events.iter().map(|event| format!("{event}\n")).collect();
+    let log = "10:00:00.100 the server boots\n10:00:20.100 the lease is revoked\n";
+    std::fs::create_dir(folder.path().join("logs")).unwrap();
+    std::fs::write(folder.path().join("logs/node-0.log"), log).unwrap();
+    std::fs::write(folder.path().join("run.json"), run.to_string()).unwrap();
+    std::fs::write(folder.path().join("history.jsonl"), history).unwrap();
+
+    let html = check_and_render(folder.path()).html;
+
+    assert_has(&html, "the lease is revoked");
+    assert!(!html.contains("the server boots"));
+}
+
+#[test]
 fn a_generated_lock_has_a_readable_label() {
     let mut history = start().acquire(0).acquire(1);
     for event in &mut history.events {
@@ -442,7 +491,7 @@ fn two_servers_that_claim_to_lead_are_named() {
         &report.html,
         "server 0 and server 1 claimed to lead at the same",
     );
-    assert_has(&report.html, "node:0 and node:1 both claim to lead");
+    assert_has(&report.html, "server 0 and server 1 both claim to lead");
 }
 
 #[test]

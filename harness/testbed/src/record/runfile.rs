@@ -69,6 +69,20 @@ pub fn describe(
 /// # Errors
 /// If the file cannot be written.
 pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
+    write_with_origin(dir, run, scenario, None)
+}
+
+/// Like [`write()`], and also records the time of day from which the history's times count. The
+/// report needs it to match the lines of logs with events.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn write_with_origin(
+    dir: &Path,
+    run: &RunFile,
+    scenario: &Scenario,
+    origin: Option<SystemTime>,
+) -> io::Result<()> {
     #[derive(Serialize)]
     struct File<'a> {
         #[serde(flatten)]
@@ -76,6 +90,8 @@ pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
         scenario: serde_json::Value,
         #[serde(skip_serializing_if = "Option::is_none")]
         required_faults: Option<BTreeSet<String>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        origin: Option<String>,
     }
     let (system, excuses) = (&scenario.system, scenario.excuses());
     let required_faults = scenario.required_faults();
@@ -90,6 +106,8 @@ pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
         run,
         scenario,
         required_faults,
+        origin: origin
+            .map(|time| humantime::format_rfc3339_millis(time.max(UNIX_EPOCH)).to_string()),
     };
     let mut text = passwords::mask_json(&serde_json::to_string_pretty(&file)?);
     text.push('\n');

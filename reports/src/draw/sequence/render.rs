@@ -45,7 +45,7 @@ pub(crate) fn draw(
     let has_requests =
         it.has_only_servers || (it.rows.iter()).any(|row| matches!(row.what, What::Request { .. }));
     let has_side_labels = has_requests || !it.servers.is_empty();
-    let (lane, most) = if narrow { (36.0, 180.0) } else { (84.0, 504.0) };
+    let (lane, most) = if narrow { (36.0, 180.0) } else { (84.0, 532.0) };
     let gutter = if narrow && has_requests { 0.0 } else { gutter };
     let beside = gutter + f64::min(lane * columns(it) as f64, most);
     let mut pen = Pen {

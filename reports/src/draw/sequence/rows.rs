@@ -83,7 +83,7 @@ pub(crate) fn rows(run: &Run, exhibit: &Exhibit) -> Option<Sequence> {
     Some(Sequence {
         holds: holds.collect(),
         clients: it.clients.iter().map(|(_, lane)| lane.clone()).collect(),
-        service: match run.facts.system.name.as_str() {
+        service: match run.service_name() {
             "" => "lock service".into(),
             name => clip(name, 24),
         },
@@ -114,6 +114,7 @@ fn server_spans(run: &Run, exhibit: &Exhibit) -> Vec<Span> {
     let count = run.facts.nodes.unwrap_or(0).min(u8::MAX.into()) as usize;
     let mut spans = servers::spans(&run.scan, count);
     spans.retain(|span| span.from <= end && span.until >= begin);
+    spans.retain(|span| !exhibit.was_complete_before(span.from));
 
     if count < 2 || spans.iter().all(|span| span.fault.is_none()) {
         return Vec::new();
@@ -381,12 +382,14 @@ impl Excerpt<'_> {
         }
     }
 
-    /// The earliest possible expiry of a lease that its client had not released by then.
+    /// The earliest possible expiry of a lease, if the trace cites it or the client had not
+    /// released the lock by then.
     fn lease_end(&self, g: &Grant) -> Option<Row> {
         let name = &self.clients[self.client(g.process, None)?].1.name;
+        let is_cited = |time: i64| (self.exhibit.story.steps.iter()).any(|step| step.time == time);
         let expiry = g
             .earliest_expiry()
-            .filter(|time| g.release.is_none_or(|r| *time < r.time))?;
+            .filter(|time| is_cited(*time) || g.release.is_none_or(|r| *time < r.time))?;
         let (_, after) = self.exhibit.span()?;
         (expiry <= after).then(|| Row {
             at: Stamp {
@@ -405,6 +408,7 @@ impl Excerpt<'_> {
     fn leaders(&self, rows: &mut Vec<Row>) {
         let taken = self.run.scan.leader_changes();
         let told = taken.filter(|(at, _)| (self.first..=self.last).contains(&at.index));
+        let told = told.filter(|(at, _)| !self.exhibit.was_complete_before(at.time));
         rows.extend(told.map(|(at, node)| Row {
             at,
             what: What::Note(self.lane_of_server(node as usize)),
@@ -460,7 +464,8 @@ impl Excerpt<'_> {
         let Some(((from, to), (begin, end))) = fault.span().zip(self.exhibit.span()) else {
             return;
         };
-        if fault.start.time > end || fault.end.is_some_and(|at| at.time < begin) {
+        let is_later = fault.start.time > end || self.exhibit.was_complete_before(fault.start.time);
+        if is_later || fault.end.is_some_and(|at| at.time < begin) {
             return;
         }
         let mut tell = |at, what, text, events: [Option<Stamp>; 2]| {

@@ -264,7 +264,7 @@ fn saved(run: &Run, late: &Late<'_>) -> Headline {
 
 /// What the violation of this check means for the lock.
 fn broken(run: &Run, check: &Check) -> String {
-    let service = match (run.facts.foreign_worker, run.facts.system.name.as_str()) {
+    let service = match (run.facts.foreign_worker, run.service_name()) {
         (true, _) => "the lock (library or service)",
         (false, "") => "the lock service",
         (false, system) => system,

@@ -127,6 +127,11 @@ const SERVICE_LOST_GRANT: Remedy = advised(
     "The service ended or forgot a grant that it had confirmed, which no client can prevent. Protect your data with a \
      store that checks fencing tokens, and look for the bug in the servers' logs and the service's release notes.",
 );
+const SERVICE_LOST_TOKENS: Remedy = advised(
+    "The service forgot a grant that it had confirmed, and its tokens did not increase either, so a store that checks \
+     them is not safe. Use a service that stores each grant on a majority before it responds, or use this lock only \
+     where two holders do no harm.",
+);
 const LOCK_LOST_GRANT: Remedy = advised(
     "The history does not show whether the service or the library is wrong. Check that a server stops granting when it \
      is cut off or replaced, and that the client never takes an error or a timeout for a grant.",
@@ -207,11 +212,17 @@ fn next_step(run: &Run, exhibit: &Exhibit) -> Remedy {
     let symptom = failure.map_or("", |failure| failure.key().symptom);
     let fault = failure.and_then(|failure| failure.faults().pop());
     let is_after_servers = fault.is_some_and(|kind| !is_on_client(kind));
+    let has_bad_tokens = failure.is_some_and(|failure| {
+        let mut consequences = failure.consequences.iter();
+        consequences.any(|check| check == checks::FENCE_MONOTONIC)
+    });
+    let is_of_service = is_after_servers && !run.facts.foreign_worker;
 
     match symptom {
         _ if exhibit.check.name == checks::LOST_UPDATE => UNDER_LOCK,
         _ if exhibit.check.name == checks::STALE_FENCE_ACCEPTED => STORE,
-        "two-holders" if is_after_servers && !run.facts.foreign_worker => SERVICE_LOST_GRANT,
+        "two-holders" if is_of_service && has_bad_tokens => SERVICE_LOST_TOKENS,
+        "two-holders" if is_of_service => SERVICE_LOST_GRANT,
         "two-holders" if is_after_servers => LOCK_LOST_GRANT,
         "two-holders" if fault.is_some() => CLIENT_MISREAD,
         "two-holders" if exhibit.details().symptom == Some(Symptom::Lost) => RENEW_IN_FULL,
