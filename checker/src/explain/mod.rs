@@ -79,17 +79,27 @@ pub(crate) fn explain<O>(
     tell: &dyn Tell<O>,
     index: &dyn Fn(u64) -> u64,
 ) -> Explanation {
+    let last = evidence.stuck;
+    // A fast checker may prove the violation with a later operation than the first that cannot
+    // follow. The explanation names that first one, so no limit may leave it out.
+    let named = last.and_then(|last| ops.iter().position(|o| o.ret == last));
     let mut at = evidence.ops.clone();
+    at.retain(|i| Some(*i) != named);
     at.sort_unstable();
     at.dedup();
-    let stamps = at.iter().flat_map(|&i| {
+
+    let events = |&i: &usize| {
         let o = &ops[i];
-        [Some(o.call), Some(o.ret).filter(|_| !o.is_optional())]
-    });
-    let mut list: Vec<u64> = stamps.flatten().map(index).collect();
+        let stamps = [Some(o.call), Some(o.ret).filter(|_| !o.is_optional())];
+        stamps.into_iter().flatten().map(index)
+    };
+    let mut list: Vec<u64> = at.iter().flat_map(events).collect();
     list.sort_unstable();
-    list.truncate(EVIDENCE);
-    let last = evidence.stuck;
+    list.truncate(EVIDENCE - named.iter().flat_map(events).count());
+    list.extend(named.iter().flat_map(events));
+    list.sort_unstable();
+
+    at.extend(named);
     let told = &at[at.len().saturating_sub(TOLD)..];
     let steps = told.iter().map(|&i| steps(&ops[i], last, tell, index));
     let mut story: Vec<StoryStep> = steps.flatten().collect();
@@ -104,9 +114,7 @@ pub(crate) fn explain<O>(
         start: evidence.start.iter().map(bounded).collect(),
         cycle: evidence.cycle.iter().map(|&i| index(ops[i].call)).collect(),
         prefix: last.map(index),
-        cannot_follow: last
-            .and_then(|l| ops.iter().find(|o| o.ret == l))
-            .map(|o| answered(o, tell)),
+        cannot_follow: named.map(|i| answered(&ops[i], tell)),
     }
 }
 

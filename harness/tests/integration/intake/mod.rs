@@ -218,3 +218,22 @@ fn damaged_compression_says_where_and_judges_the_rest() {
         );
     }
 }
+
+#[test]
+fn a_counterexample_lists_the_operation_that_it_names() {
+    let operations = [
+        ("write", 1),
+        ("write", 2),
+        ("read", 2),
+        ("read", 1),
+        ("read", 1),
+    ];
+    let mut history = String::new();
+    for (process, (f, value)) in operations.into_iter().enumerate() {
+        for kind in ["invoke", "ok"] {
+            history += &format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n");
+        }
+    }
+    let printed = expect(history, "--model register", 1, "before event #7");
+    assert!(printed.contains("  #7 "), "{printed}");
+}
