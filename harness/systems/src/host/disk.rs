@@ -3,6 +3,7 @@
 //! lose synced writes.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -66,6 +67,15 @@ impl Disk {
             disk.start(machine, id, &args, dir).await?;
         }
         Ok(disk)
+    }
+
+    /// Opens the folder that really holds the files of a local node's data directory.
+    pub(crate) fn open_below(&self, dir: &Path) -> Result<File, HostError> {
+        let below = match self.layer {
+            Some(_) => dir.with_file_name("disk"),
+            None => dir.to_path_buf(),
+        };
+        File::open(&below).map_err(HostError::io(below.display()))
     }
 
     /// Mounts the FUSE disk for faults over a container's data directory, for the container's life.

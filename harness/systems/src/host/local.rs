@@ -18,6 +18,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::command::Where;
 use super::disk::Disk;
+use super::log_files::LogFiles;
 use super::machine::{KILL_WITHIN, Machine, blocking};
 use super::namespace::{self, Isolation};
 use super::register::Registration;
@@ -39,6 +40,7 @@ struct Node {
     unit: Arc<Unit>,
     program: PathBuf,
     exit: watch::Receiver<Option<ExitStatus>>,
+    log_files: LogFiles,
     disk: Disk,
 }
 
@@ -162,6 +164,7 @@ impl Host for Local {
             return Err(not_here(missing, &spec.recipe));
         }
         let (dir, disk) = self.make_dir(id, &spec).await?;
+        let log_files = LogFiles::follow(vec![disk.open_below(&dir)?], self.machine.log_path(id));
         let netns = self.machine.namespace(id).await?;
         let addr = self.machine.site.addr(id);
         let unit = Unit::new(id, spec.name.clone(), addr, netns).with_data_dir(dir);
@@ -171,6 +174,7 @@ impl Host for Local {
             unit: Arc::clone(&unit),
             program,
             exit: watch::channel(None).1,
+            log_files,
             disk,
         };
         self.execute(&mut node, true).await?;
@@ -188,6 +192,7 @@ impl Host for Local {
         let mut nodes = self.nodes.lock().await;
         let node = find(&mut nodes, index)?;
         kill(node).await?;
+        node.log_files.catch_up();
         let dir = self.dir(node.unit.id());
         node.disk.cut_power(&dir).await?;
         let aside = dir.with_file_name("snapshots");
@@ -206,8 +211,10 @@ impl Host for Local {
 
     async fn node_exit(&self, index: usize) -> Option<String> {
         let nodes = self.nodes.lock().await;
-        let status = *nodes.get(&index)?.exit.borrow();
-        status.map(|s| s.to_string())
+        let node = nodes.get(&index)?;
+        let status = (*node.exit.borrow())?;
+        node.log_files.catch_up();
+        Some(status.to_string())
     }
 
     async fn snapshot_node(&self, index: usize, label: &str) -> Result<(), HostError> {

@@ -1,11 +1,14 @@
-//! Picks the few lines of a server's or worker's log that an error message quotes, for example to
-//! show why the process did not start.
+//! Finds and limits the logs of servers and workers, and picks the few lines that an error message
+//! quotes, for example to show why a process did not start.
 
-use std::io::{Read, Seek, SeekFrom};
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
 #[doc(hidden)]
 pub use fencepost_findings::fingerprint::is_error;
+use bytesize::ByteSize;
 use fencepost_history::without_colours;
 use fencepost_reports::is_frame;
 
@@ -13,7 +16,45 @@ use fencepost_reports::is_frame;
 const LINES: usize = 3;
 /// The most characters that are quoted of one line.
 const WIDTH: usize = 300;
+/// The size limit of each log of a run.
+pub const LIMIT: u64 = 16 << 20;
+/// How many bytes at the end of a log are searched or kept, because they may explain a crash.
 const TAIL: u64 = 64 << 10;
+
+/// The logs of a node in the folder `dir`: its output, and then the copies of its own log files.
+pub fn of_node(dir: &Path, node: usize) -> Vec<PathBuf> {
+    let prefix = format!("node-{node}.file.");
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let copies = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
+    let mut logs = Vec::from_iter(copies.map(|entry| entry.path()));
+    logs.sort();
+    logs.insert(0, dir.join(format!("node-{node}.log")));
+    logs
+}
+
+/// Drops the middle of a log that is larger than `limit`. If it did, it returns a warning.
+pub fn trim_log(path: &Path, limit: u64) -> Option<String> {
+    let size = std::fs::metadata(path).ok()?.len();
+    if size <= limit {
+        return None;
+    }
+    let name = path.file_name()?.display();
+    let shown = ByteSize(limit);
+    let warning = format!("{name} exceeded {shown}, so only its start and its end were kept");
+    let trim = || -> io::Result<()> {
+        let mut log = File::options().read(true).append(true).open(path)?;
+        let mut tail = vec![0; TAIL.min(limit / 4) as usize];
+        let from = size - tail.len() as u64;
+        log.read_exact_at(&mut tail, from)?;
+        log.set_len(limit / 2)?;
+        let note = format!("\n[fencepost: {warning}]\n");
+        log.write_all(&[note.as_bytes(), &tail[..]].concat())
+    };
+    Some(match trim() {
+        Ok(()) => warning,
+        Err(e) => format!("{name} exceeded {shown}, and cannot be shortened: {e}"),
+    })
+}
 
 /// Quotes the log of a program that failed to start. The first line is included, because many
 /// programs name a wrong flag first and then print their usage.

@@ -28,6 +28,7 @@ mod lifeline;
 mod local;
 #[doc(hidden)]
 pub mod log;
+mod log_files;
 mod machine;
 pub mod namespace;
 mod net;

@@ -4,46 +4,15 @@
 //! process runs. No verdict depends on a log.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytesize::ByteSize;
+use fencepost_systems::host::log::{LIMIT, trim_log};
 use fencepost_workloads::stores::witness;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// The size limit of each log of a run.
-const LIMIT: u64 = 16 << 20;
-/// How many bytes at the end of a trimmed log are kept, because they may explain a crash.
-const TAIL: u64 = 64 << 10;
 const INTERVAL: Duration = Duration::from_millis(50);
-
-/// Drops the middle of a log that is larger than `limit`. If it did, it returns a warning.
-pub fn trim_log(path: &Path, limit: u64) -> Option<String> {
-    let size = std::fs::metadata(path).ok()?.len();
-    if size <= limit {
-        return None;
-    }
-    let name = path.file_name()?.display();
-    let shown = ByteSize(limit);
-    let warning = format!("{name} exceeded {shown}, so only its start and its end were kept");
-    let trim = || -> io::Result<()> {
-        let mut log = File::options().read(true).append(true).open(path)?;
-        let mut tail = vec![0; TAIL.min(limit / 4) as usize];
-        let from = size - tail.len() as u64;
-        log.read_exact_at(&mut tail, from)?;
-        log.set_len(limit / 2)?;
-        let note = format!("\n[fencepost: {warning}]\n");
-        log.write_all(&[note.as_bytes(), &tail[..]].concat())
-    };
-    Some(match trim() {
-        Ok(()) => warning,
-        Err(e) => format!("{name} exceeded {shown}, and cannot be shortened: {e}"),
-    })
-}
 
 /// Trims the logs in a folder until it is stopped or dropped.
 pub struct LogLimiter {

@@ -16,7 +16,7 @@ pub use fencepost_history::Stamp;
 use thiserror::Error;
 
 pub use self::folder::{FolderError, RunFolder, mask_secrets};
-pub use self::logs::{LogLimiter, trim_log};
+pub use self::logs::LogLimiter;
 pub use self::runfile::{describe, now, write, write_with_origin};
 
 /// How many bytes to reserve on disk, so that the end of a run can be written even if the disk is

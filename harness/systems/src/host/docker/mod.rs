@@ -20,6 +20,7 @@ use tokio::sync::Mutex;
 use super::command::Where;
 use super::disk::Disk;
 use super::images::{self, Image, Recipe};
+use super::log_files::LogFiles;
 use super::machine::{KILL_WITHIN, Machine, blocking};
 use super::namespace::{self, NetNs};
 use super::project::{Condition, Project, Role};
@@ -80,6 +81,7 @@ struct Node {
     containers: HashMap<String, String>,
     /// Docker's id for the exec that runs the node's program.
     exec: Mutex<Option<String>>,
+    log_files: LogFiles,
     disk: Disk,
     volumes: volumes::DataVolumes,
     health_check: Vec<String>,
@@ -298,6 +300,8 @@ impl Host for Docker {
             targets: resolved.data_volumes,
         };
         volumes.fill().await?;
+        let folders = volumes.open(&self.other_volumes(index));
+        let log_files = LogFiles::follow(folders, self.machine.log_path(id));
         let disk = match spec.layered {
             true => Disk::in_container(&self.machine, id, init, data_dir).await?,
             false => Disk::default(),
@@ -315,6 +319,7 @@ impl Host for Docker {
             containers: HashMap::from([(image, container.clone())]),
             container,
             exec: Mutex::default(),
+            log_files,
             disk,
             volumes,
             health_check: resolved.health_check,
@@ -351,6 +356,7 @@ impl Host for Docker {
         let nodes = self.nodes.lock().await;
         let node = find(&nodes, index)?;
         self.kill(node).await?;
+        node.log_files.catch_up();
         let (dir, aside) = self.dirs(node);
         node.disk.cut_power(&dir).await?;
         if fate == DataFate::Kept {
@@ -391,7 +397,9 @@ impl Host for Docker {
         let nodes = self.nodes.lock().await;
         let node = nodes.get(&index)?;
         let exec = node.exec.lock().await.clone()?;
-        self.exec(node).ended(&exec).await
+        let status = self.exec(node).ended(&exec).await?;
+        node.log_files.catch_up();
+        Some(status)
     }
 
     async fn snapshot_node(&self, index: usize, label: &str) -> Result<(), HostError> {

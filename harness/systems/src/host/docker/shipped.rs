@@ -12,7 +12,7 @@ use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig};
 
 use super::{DATA, Docker, docker_error, in_words, volumes};
 use crate::host::machine::blocking;
-use crate::host::project::{Condition, Container, Project, Role};
+use crate::host::project::{Condition, Container, Project, Role, Source};
 use crate::host::unprivileged::NOBODY;
 use crate::host::{HostError, NodeSpec, RunAs, UnitId, log, register};
 
@@ -67,6 +67,20 @@ impl Docker {
             .filter(|project| project.file.is_none())?;
         let status = procfs::process::Process::new(init).ok()?.status().ok()?;
         (status.euid != 0).then_some((status.euid, status.egid))
+    }
+
+    /// The writable volumes of a server that are not on its data disk. A volume that several
+    /// servers share is listed for the first of them.
+    pub(super) fn other_volumes(&self, index: usize) -> Vec<&str> {
+        let Some((project, own)) = self.shipped(UnitId::Node(index)) else {
+            return Vec::new();
+        };
+        let mut volumes = Vec::from_iter(&own.volumes);
+        volumes.retain(|volume| !volume.read_only && !project.is_data(volume));
+        for earlier in project.containers[..index].iter().flat_map(|c| &c.volumes) {
+            volumes.retain(|own| own.source == Source::Tmpfs || own.source != earlier.source);
+        }
+        volumes.iter().map(|volume| &*volume.target).collect()
     }
 
     fn bind_copies(&self) -> PathBuf {

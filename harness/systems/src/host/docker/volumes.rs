@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bollard::models::{Mount, MountType};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use walkdir::WalkDir;
@@ -119,6 +120,20 @@ impl DataVolumes {
     /// Copies each original into the data directory.
     pub(super) async fn fill(&self) -> Result<(), HostError> {
         self.for_each(data::duplicate).await
+    }
+
+    /// Opens the data directory and those of `others` that are folders in the container.
+    pub(super) fn open(&self, others: &[&str]) -> Vec<File> {
+        let Ok(root) = File::open(format!("/proc/{}/root", self.init)) else {
+            return Vec::new();
+        };
+        // A symbolic link in the image must not lead to a folder of the host.
+        let how = OpenHow::new()
+            .flags(OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
+            .resolve(ResolveFlag::RESOLVE_IN_ROOT);
+        let paths = [&self.data_dir].into_iter().chain(others);
+        let opened = paths.filter_map(|path| openat2(&root, *path, how).ok());
+        opened.map(File::from).collect()
     }
 
     /// Mounts each copy over its original.
