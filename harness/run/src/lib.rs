@@ -32,6 +32,7 @@ mod watch;
 
 use std::sync::Arc;
 
+use fencepost_checker::checks::SERVERS_RUN_ON;
 use fencepost_history::Status;
 use fencepost_nemesis::schedule::Scheduler;
 use fencepost_testbed::record::LogLimiter;
@@ -119,7 +120,9 @@ async fn drive(
     }
     let env = setup.env(options, workers, handle.clone());
     let nemesis = tokio::spawn(nemesis::work(env.clone(), handle.clone(), wiring.actions));
-    let watch = tokio::spawn(watch::nodes(env.clone(), handle.clone()));
+    // A scenario that expects a crash may be about what the clients do afterwards.
+    let may_stop = !options.scenario.expect.contains_key(SERVERS_RUN_ON);
+    let watch = tokio::spawn(watch::nodes(env.clone(), handle.clone(), may_stop));
     let leader = tokio::spawn(watch::leader(env, handle.clone()));
     let interrupts = tokio::spawn(async move {
         while signals.recv().await.is_some() {

@@ -40,8 +40,9 @@ pub(crate) async fn leader(env: Arc<FaultEnv>, core: CoreHandle) {
     }
 }
 
-/// Reports the exits of servers, until the task is aborted.
-pub(crate) async fn nodes(env: Arc<FaultEnv>, core: CoreHandle) {
+/// Reports the exits of servers, until the task is aborted. If `may_stop` is set, it also reports
+/// that no server is left.
+pub(crate) async fn nodes(env: Arc<FaultEnv>, core: CoreHandle, may_stop: bool) {
     let mut told = BTreeSet::new();
     let mut each = tokio::time::interval(EVERY);
     loop {
@@ -49,11 +50,18 @@ pub(crate) async fn nodes(env: Arc<FaultEnv>, core: CoreHandle) {
         if let Some(lost) = env.host.lost() {
             return core.tell(Command::Fail(lost.what));
         }
-        let dead = env.dead_nodes();
+
+        env.logs.measure();
+        let (dead, noticed) = (env.dead_nodes(), Instant::now());
         told.retain(|n| dead.contains(n));
         for n in dead {
-            if told.insert(n) {
-                core.tell(Command::NodeEnded(Box::new(env.exit_of(n).await)));
+            if !told.insert(n) {
+                continue;
+            }
+            core.tell(Command::NodeEnded(Box::new(env.exit_of(n, noticed).await)));
+            // Servers that the run did not start may be restarted by their own supervisor.
+            if may_stop && told.len() == env.nodes.len() && env.host.owns_nodes() {
+                core.tell(Command::NoServerLeft);
             }
         }
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use fencepost_nemesis::env::{
@@ -14,13 +14,13 @@ use fencepost_nemesis::env::{
 };
 use fencepost_nemesis::release::Release;
 use fencepost_nemesis::{Env, Proc, ProcId};
-use fencepost_systems::host::log::last_lines;
 use fencepost_systems::host::{DataFate, Host, NodeSpec, OwnImage, Unit};
 use fencepost_systems::images;
 use fencepost_systems::system::Service;
 use parking_lot::Mutex;
 
 use crate::record::events::Ended;
+use crate::server_logs::ServerLogs;
 
 /// The label of the snapshot that a restart fault restores.
 const SNAPSHOT: &str = "fault";
@@ -44,6 +44,7 @@ pub struct FaultEnv {
     pub ports: Vec<Option<u16>>,
     pub service: Service,
     pub workers: Option<Box<dyn Workers>>,
+    pub logs: ServerLogs,
     /// The nodes that a fault has killed.
     pub down: Mutex<BTreeSet<u32>>,
 }
@@ -62,23 +63,23 @@ impl FaultEnv {
         (0..self.nodes.len()).filter(is_dead).collect()
     }
 
-    pub fn log(&self, node: usize) -> PathBuf {
-        self.host.logs().join(format!("node-{node}.log"))
-    }
-
-    /// The exit status and the last output of a node that has exited.
-    pub async fn exit_of(&self, node: usize) -> Ended {
+    /// The exit status of a node that has just exited, with the start of its stack dump or else its
+    /// last output.
+    pub async fn exit_of(&self, node: usize, noticed: Instant) -> Ended {
         let how = self.host.node_exit_within(node, EXIT_STATUS).await;
-        self.ended(node, how.unwrap_or_else(|| "cause unknown".into()))
+        let mut ended = self.ended(node, how.unwrap_or_else(|| "cause unknown".into()));
+        ended.log = self.logs.crash_dump(node, noticed).unwrap_or(ended.log);
+        ended
     }
 
     /// Builds the record of a node that has stopped serving. `how` is the cause.
     pub fn ended(&self, node: usize, how: String) -> Ended {
+        self.logs.measure();
         Ended {
             node: ProcId::Node(node as u32).to_string(),
             name: (self.nodes.get(node)).map_or_else(String::new, |unit| unit.name().into()),
             how,
-            log: last_lines(&self.log(node)),
+            log: self.logs.last_lines(node),
         }
     }
 }

@@ -12,6 +12,7 @@ mod error;
 pub mod network;
 pub mod programs;
 pub mod record;
+pub mod server_logs;
 pub mod signals;
 pub mod store;
 pub mod worker;
@@ -25,6 +26,7 @@ use fencepost_systems::system::{START_PROGRESS, Service, System, requirements};
 
 use self::env::FaultEnv;
 pub use self::error::RunError;
+use self::server_logs::ServerLogs;
 
 /// How long a service may take to become ready.
 const READY: Duration = Duration::from_secs(60);
@@ -104,6 +106,7 @@ impl Testbed {
             nodes: self.nodes.clone(),
             service: self.service.clone(),
             workers: None,
+            logs: ServerLogs::new(self.host.logs(), self.nodes.len()),
             down: Default::default(),
         }
     }

@@ -6,6 +6,7 @@ mod bad_input;
 mod broken_lock;
 mod ci;
 mod common;
+mod crashes;
 mod described_systems;
 mod docker;
 mod docker_host;

@@ -145,6 +145,8 @@ pub(crate) enum Command {
     },
     /// A server exited, and no fault caused that.
     NodeEnded(Box<Ended>),
+    /// Every server has exited by itself, and no fault restarts such a server.
+    NoServerLeft,
     /// The set of servers that claim to lead has changed.
     Leads(fencepost_nemesis::env::LeaderClaims),
     /// Shut down cleanly, starting now.

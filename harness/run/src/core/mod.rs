@@ -42,6 +42,7 @@ use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use fencepost_checker::checks::SERVERS_RUN_ON;
 use fencepost_history::{Event, Milestone, body};
 use fencepost_nemesis::schedule::{Action, Scheduler};
 use fencepost_testbed::record::{Recorder, events};
@@ -87,6 +88,8 @@ pub(crate) struct Core {
     wakes: Wakes,
     /// Whether the run is shutting down, so that no new cycle or fault may start.
     winding_up: bool,
+    /// Whether a fault has begun that excuses the exit of a server.
+    may_excuse_exits: bool,
 }
 
 /// The run's event loop (the core), and the channels that connect it to the rest of the run.
@@ -136,6 +139,7 @@ impl Core {
             commands,
             wakes,
             winding_up: false,
+            may_excuse_exits: false,
         };
         Ok(Wiring {
             core,
@@ -202,7 +206,10 @@ impl Core {
                 report,
                 holds,
                 recorded,
-            } => router.reported(&report, holds, recorded),
+            } => {
+                self.may_excuse_exits |= report.may_end;
+                router.reported(&report, holds, recorded);
+            }
             Command::NothingToHeal { id } => {
                 router.situations.healed(&id);
                 router.schedule.nothing_to_heal(&id, router.since_load())
@@ -214,6 +221,9 @@ impl Core {
                 router.progress.set_note(note);
                 router.recording.record(events::node_exit(&ended));
             }
+            // If the exits are excused, only the rest of the run can show that the outage lasts.
+            Command::NoServerLeft if self.may_excuse_exits => {}
+            Command::NoServerLeft => self.take(Command::Violated(SERVERS_RUN_ON)),
             Command::Leads(claims) => {
                 let name = |id: &fencepost_nemesis::ProcId| Arc::from(id.to_string());
                 let mut event = events::leader(claims.leader.as_ref().map(name));

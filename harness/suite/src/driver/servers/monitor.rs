@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fencepost_nemesis::{Env, ProcId};
-use fencepost_systems::host::log::start_of_dump;
 use fencepost_testbed::record::events;
 use tokio::time::{sleep, timeout};
 
@@ -19,8 +18,6 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two readings of the kernel's counters.
 const WAITS_INTERVAL: Duration = Duration::from_secs(2);
-/// What a server logs within this time before its exit is searched for a crash dump.
-const BURST: Duration = Duration::from_millis(500);
 /// How long the service may take to name its leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,13 +26,9 @@ impl SharedCase {
         let shared = self.clone();
         self.spawn(async move {
             loop {
-                shared.measure_logs();
+                shared.env.logs.measure();
                 if let Some(node) = shared.env.dead_nodes().first() {
-                    let noticed = now();
-                    let mut ended = shared.env.exit_of(*node).await;
-                    shared.measure_logs();
-                    let burst = shared.logged_since(*node, noticed - BURST);
-                    ended.log = start_of_dump(&burst).unwrap_or(ended.log);
+                    let ended = shared.env.exit_of(*node, now()).await;
                     shared.remote.record(events::node_exit(&ended)).await;
                     let _ = shared
                         .crash
@@ -79,31 +72,13 @@ impl SharedCase {
         }
     }
 
-    pub(super) fn measure_logs(&self) {
-        for (node, sizes) in self.log_sizes.lock().iter_mut().enumerate() {
-            let size = std::fs::metadata(self.env.log(node)).map_or(0, |file| file.len());
-            if sizes.last().is_none_or(|(_, last)| *last != size) {
-                sizes.push((now(), size));
-            }
-        }
-    }
-
     /// Whether `node` has logged the receipt of a snapshot after the time `since`.
     pub(super) fn has_received_snapshot(&self, node: usize, since: Instant) -> bool {
         let Some(message) = &self.servers.snapshot_message else {
             return false;
         };
-        self.logged_since(node, since).contains(message)
-    }
-
-    fn logged_since(&self, node: usize, since: Instant) -> String {
-        let before = self.log_sizes.lock()[node]
-            .iter()
-            .rfind(|(at, _)| *at < since)
-            .copied();
-        let log = std::fs::read(self.env.log(node)).unwrap_or_default();
-        let new = log.get(before.map_or(0, |(_, size)| size as usize)..);
-        String::from_utf8_lossy(new.unwrap_or_default()).into_owned()
+        let logs = self.env.logs.since(node, since);
+        logs.iter().any(|log| log.contains(message))
     }
 
     /// Asks the healthy replicas which of them leads, and records a change.

@@ -90,7 +90,6 @@ impl ServerCase {
             tries: Default::default(),
             locks: Mutex::default(),
             faults: Mutex::default(),
-            log_sizes: Mutex::new(vec![Vec::new(); servers.nodes]),
             crash: SetOnce::new(),
             unknown_point: SetOnce::new(),
             settled: ended.child_token(),
@@ -279,7 +278,7 @@ impl ServerCase {
             .serve(&mut self.inbox, timeout(limit, cleaning))
             .await;
         shared.ended.cancel();
-        shared.measure_logs();
+        shared.env.logs.measure();
         let open: Vec<Call> = self.driver.state.open_calls().collect();
         for call in open {
             let unknown = Answer::Info("the case ended".into());

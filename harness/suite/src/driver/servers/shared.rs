@@ -43,8 +43,6 @@ pub(super) struct SharedCase {
     pub tries: RwLock<()>,
     pub locks: Mutex<Locks>,
     pub faults: Mutex<Faults>,
-    /// The size of each node's log at the moments when it had grown.
-    pub log_sizes: Mutex<Vec<Vec<(Instant, u64)>>>,
     /// Why the case cannot go on, once a server has exited.
     pub crash: SetOnce<String>,
     /// The error for a crash point that its phase does not have.

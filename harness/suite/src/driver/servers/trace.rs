@@ -49,10 +49,12 @@ pub(super) fn lines(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
         line.server = nodes.first().copied().filter(|_| nodes.len() == 1);
         lines.push(line);
     }
-    for (node, sizes) in shared.log_sizes.lock().iter().enumerate() {
-        let log = std::fs::read(shared.env.log(node)).unwrap_or_default();
-        let all = of_log(driver, node, &log, sizes);
-        lines.extend(all.into_iter().rev().take(LOG_LINES).rev());
+    for node in 0..shared.servers.nodes {
+        for (path, growth) in shared.env.logs.of(node) {
+            let log = std::fs::read(path).unwrap_or_default();
+            let all = of_log(driver, node, &log, &growth);
+            lines.extend(all.into_iter().rev().take(LOG_LINES).rev());
+        }
     }
     lines.sort_by_key(|line| line.time);
     lines

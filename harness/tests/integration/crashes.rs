@@ -1,0 +1,35 @@
+//! Tests what a run reports about servers that exit by themselves.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use crate::common::*;
+
+#[test]
+fn a_run_ends_with_its_last_server_and_quotes_the_panic_in_its_log_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = r"
+        sleep 2
+        exec >> $1/server.log
+        printf 'panic: log not found\n\ngoroutine 1:\n'
+        for frame in 1 2 3 4 5 6 7 8 9; do printf 'main.f()\n\tmain.go:%s\n' $frame; done
+        exit 2";
+    let system = r#"
+        client = "noop"
+        program = "sh"
+        args = ["{here}/server.sh", "{data}"]
+        promises.lease = true"#;
+    fs::write(dir.path().join("server.sh"), server).unwrap();
+    fs::write(dir.path().join("s.toml"), system).unwrap();
+
+    let began = Instant::now();
+    let line = "run healthy --system s.toml --duration 120s --rate 10 --out o";
+    let out = fencepost(dir.path(), line);
+    assert!(began.elapsed() < Duration::from_secs(120), "{}", told(&out));
+
+    let run = dir.path().join("o");
+    assert_eq!(verdict(&run, "servers-run-on"), "violated");
+    let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
+    assert!(history.contains("panic: log not found"), "{}", told(&out));
+    assert!(run.join("logs/node-0.file.server.log").exists());
+}
