@@ -7,7 +7,8 @@
 //! - `none`: no lock, because the store uses compare-and-set.
 //!
 //! The fencing token is taken from a sequence once the lock is held. Sequences are not rolled back,
-//! so a token never repeats.
+//! but a crash loses their changes that are not flushed. A token is therefore flushed before it is
+//! used.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -36,9 +37,18 @@ pub(super) const SETUP: &str = "
 BEGIN;
 SELECT pg_advisory_xact_lock(4711);
 CREATE SEQUENCE IF NOT EXISTS fencepost_fence;
+CREATE SEQUENCE IF NOT EXISTS fencepost_flush;
 CREATE TABLE IF NOT EXISTS fencepost_lock (key text PRIMARY KEY);
 COMMIT;
 SET client_min_messages = error";
+
+const NEXT_TOKEN: &str = "SELECT nextval('fencepost_fence')";
+/// Flushes the write-ahead log, because the commit of a write waits for everything before it.
+const FLUSH: &str = "SELECT setval('fencepost_flush', 1)";
+/// Both in one statement. `nextval` logs only one value in 32, so most calls need no flush.
+const NEXT_FLUSHED_TOKEN: &str = "SELECT token, CASE WHEN pg_current_wal_flush_lsn() < \
+    pg_current_wal_insert_lsn() THEN setval('fencepost_flush', 1) END \
+    FROM nextval('fencepost_fence') AS token";
 
 #[derive(Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -131,11 +141,23 @@ impl Postgres {
             }
             Variant::None => {}
         }
-        let row = conn
-            .one("SELECT nextval('fencepost_fence')", &[], Duration::ZERO)
-            .await;
         // Whatever the error, the lock may stay held as long as the connection is open.
-        let row = row.map_err(CallError::into_unknown)?;
+        self.token(conn).await.map_err(CallError::into_unknown)
+    }
+
+    /// Takes a token on the connection that holds the lock, and makes it durable.
+    async fn token(&self, conn: &PgConn) -> Result<Fence, CallError> {
+        let row = if self.in_transaction() {
+            // An open transaction flushes nothing. The other connection is opened first, so that it
+            // does not survive a crash that loses the token.
+            let other = self.connection().await?;
+            let row = conn.one(NEXT_TOKEN, &[], Duration::ZERO).await?;
+            other.run(FLUSH).await?;
+            self.idle.lock().push(other);
+            row
+        } else {
+            conn.one(NEXT_FLUSHED_TOKEN, &[], Duration::ZERO).await?
+        };
         Ok(Fence(row.get::<_, i64>(0).unsigned_abs()))
     }
 
@@ -319,6 +341,38 @@ mod tests {
         }
         assert!(lost.lock()[0].contains("connection lost"));
         assert!(!a.release(&held).await.unwrap());
+    }
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
+    async fn a_token_is_flushed_before_its_grant() {
+        let server = postgres();
+        let params = crate::protocol::Params::new();
+        let addr = PgAddr::new(&server.addr, &params, Duration::from_secs(10)).unwrap();
+        let (other, observer) = (
+            addr.connect(SETUP).await.unwrap(),
+            addr.connect("").await.unwrap(),
+        );
+        for variant in ["session", "transaction"] {
+            let lock = client(&server.addr, variant, 0);
+            lock.acquire(&want(variant, 0, 0)).await.unwrap();
+            // Another session logs the next values of the sequence, and does not commit yet.
+            let draw = "BEGIN; SELECT nextval('fencepost_fence') FROM generate_series(1, 40)";
+            other.run(draw).await.unwrap();
+            let end = "SELECT pg_current_wal_insert_lsn()::text";
+            let end: String = observer.one(end, &[], Duration::ZERO).await.unwrap().get(0);
+
+            lock.acquire(&want(&format!("{variant}-2"), 0, 0))
+                .await
+                .unwrap();
+            let is_flushed = format!("SELECT pg_current_wal_flush_lsn() >= '{end}'");
+            let row = observer
+                .one(&is_flushed, &[], Duration::ZERO)
+                .await
+                .unwrap();
+            assert!(row.get::<_, bool>(0), "{variant}");
+            other.run("ROLLBACK").await.unwrap();
+        }
     }
 
     /// Replaces a built-in function of one `bigint` for the sessions that begin afterwards.

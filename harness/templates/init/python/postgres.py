@@ -15,7 +15,10 @@ from wire import Wire
 PROTOCOL_3 = 196608
 # A sequence is not transactional, so two sessions that create it at once need a lock.
 SETUP = "SELECT pg_advisory_xact_lock(0, 0); CREATE SEQUENCE IF NOT EXISTS lock_fence"
-ACQUIRE = "SELECT CASE WHEN pg_try_advisory_lock(hashtextextended({}, 0)) THEN nextval('lock_fence') ELSE 0 END"
+SETUP += "; CREATE SEQUENCE IF NOT EXISTS lock_flush"
+# A crash can lose a value of `nextval`. `setval` is a write, so its commit waits until that value is on disk.
+TOKEN = "nextval('lock_fence') * setval('lock_flush', 1)"
+ACQUIRE = "SELECT CASE WHEN pg_try_advisory_lock(hashtextextended({}, 0)) THEN " + TOKEN + " ELSE 0 END"
 RELEASE = "SELECT pg_advisory_unlock(hashtextextended({}, 0))"
 
 
