@@ -103,8 +103,11 @@ pub enum Request {
     Discard,
     /// From now on, a kill of the server loses nothing. Only `CutPower` does.
     KeepPower,
-    /// Loses what is not synced. With a seed, a random part of it has reached the disk.
+    /// Loses what ext4 can lose. With a seed, a random part of that has reached the disk.
     CutPower { seed: Option<u64> },
+    /// Loses all that ext4 can lose, and also the unsynced contents of a file that has replaced
+    /// another by a rename. POSIX allows that loss.
+    CutPowerAsPosixAllows,
     /// Makes everything durable.
     SyncAll,
 }
@@ -121,6 +124,9 @@ pub struct Recording {
     /// What a power cut has lost, such as `512 bytes of wal`.
     #[serde(default)]
     pub lost: Vec<String>,
+    /// Whether anything but a probe has ever been written to the disk.
+    #[serde(default)]
+    pub has_writes: bool,
 }
 
 #[derive(Default)]
@@ -172,7 +178,7 @@ impl Freezer {
                 response.count = state.recording.as_ref().map_or(0, |r| r.count);
             }
             Request::KeepPower => state.keeps_power = true,
-            Request::CutPower { .. } | Request::SyncAll => {}
+            Request::CutPower { .. } | Request::CutPowerAsPosixAllows | Request::SyncAll => {}
             Request::Arm(breakpoint) => {
                 (state.recording, state.breakpoint) = (Some(Recording::default()), breakpoint);
             }

@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::{DirEntryExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
@@ -23,7 +24,7 @@ use super::inodes::{Inodes, Place, kind};
 use super::journal::{DirChange, DirEntry};
 use super::rule::{Answer, Command, Lost, Met, Op};
 use super::rules::{Fate, Rules};
-use super::undo_log::UndoLog;
+use super::undo_log::{Survivors, UndoLog};
 
 /// Zero, so that the kernel caches only pages that were read, and asks for names and sizes each
 /// time.
@@ -39,6 +40,7 @@ pub(crate) struct Disk {
     rules: Rules,
     pub undo_log: Arc<UndoLog>,
     lost: Mutex<Lost>,
+    has_writes: AtomicBool,
     freezer: Freezer,
 }
 
@@ -54,6 +56,7 @@ impl Disk {
             rules: Rules::default(),
             undo_log: Arc::default(),
             lost: Mutex::default(),
+            has_writes: AtomicBool::new(false),
             freezer: Freezer::default(),
         })
     }
@@ -148,6 +151,9 @@ impl Disk {
         let tried = || {
             let open = self.handles.get(handle)?;
             let (file, probe) = open.file()?;
+            if op == Op::Write && !probe {
+                self.has_writes.store(true, Ordering::Relaxed);
+            }
             let fate = self.rules.decide(op, probe);
             let done = match fate.fails {
                 true => Err(io::Error::from_raw_os_error(libc::EIO)),
@@ -189,22 +195,30 @@ impl Disk {
             breakpoint::Request::SyncAll if self.rules.ignore_syncs() => {}
             breakpoint::Request::SyncAll => self.undo_log.keep(),
             breakpoint::Request::CutPower { seed } => {
-                if seed.is_some() {
-                    self.undo_log.write_back(Instant::now());
-                }
-                let (lost, phrases) = self.undo_log.cut_power(seed)?;
-                self.count(lost);
-                response.lost = phrases;
+                response.lost = self.cut_power(Survivors::Ext4 { seed })?;
+            }
+            breakpoint::Request::CutPowerAsPosixAllows => {
+                response.lost = self.cut_power(Survivors::Posix)?;
             }
             _ => response = self.freezer.handle(request),
         }
+        response.has_writes = self.has_writes.load(Ordering::Relaxed);
         Ok(response)
     }
 
-    fn count(&self, lost: Lost) {
+    /// Cuts the power, and describes what was lost. Every power cut goes through this function.
+    fn cut_power(&self, survivors: Survivors) -> io::Result<Vec<String>> {
+        let (lost, phrases) = if self.rules.ignore_syncs() {
+            self.undo_log.lose_all_contents()?
+        } else {
+            self.undo_log.write_back(Instant::now());
+            self.undo_log.cut_power(survivors)?
+        };
+
         let mut all = self.lost.lock();
         all.files += lost.files;
         all.bytes += lost.bytes;
+        Ok(phrases)
     }
 
     fn carry_out(&self, command: Command) -> io::Result<Answer> {
@@ -215,8 +229,12 @@ impl Disk {
             Command::Ask { id } => self.rules.matched(&id),
             Command::Take { id } => self.rules.take(&id),
             Command::Cut { file: None } if keeps_power => Met::default(),
-            Command::Cut { file } => {
-                self.count(self.undo_log.lose(file)?);
+            Command::Cut { file: None } => {
+                self.cut_power(Survivors::Ext4 { seed: None })?;
+                Met::default()
+            }
+            Command::Cut { file: Some(ino) } => {
+                self.undo_log.revert(ino)?;
                 Met::default()
             }
         };

@@ -289,7 +289,13 @@ impl Filesystem for Disk {
             if fate.is_ignored || (!fate.wait.is_zero() && is_killed(caller)) {
                 return Ok(());
             }
-            undo_log.synced(&file)?;
+            // PostgreSQL syncs a thousand unchanged files at each recovery, and each real sync
+            // would wait for the disk of the whole machine.
+            let is_unchanged = !undo_log.has_changes(&file)? && file.metadata()?.is_file();
+            undo_log.synced(&file, datasync)?;
+            if is_unchanged {
+                return Ok(());
+            }
             match datasync {
                 true => file.sync_data(),
                 false => file.sync_all(),

@@ -1,11 +1,13 @@
 //! Remembers the creations, renames and removals that a power cut can still undo.
 //!
 //! It follows ext4's default journal. Changes become durable in their order, so only the last ones
-//! can be lost, and a sync of any file or directory commits them all.
+//! can be lost. A commit makes them all durable. It happens after a few seconds, and at each sync
+//! that has to store metadata.
 
 use std::ffi::{CString, OsString};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
 use fuser::RenameFlags;
@@ -14,6 +16,17 @@ use super::inodes::Place;
 
 /// A journal of this length commits by itself, because each change holds descriptors open.
 pub(super) const LONGEST: usize = 200;
+
+/// ext4 commits a change at most 5 s after it was made. The commit itself gets another second.
+pub(super) const COMMIT_WITHIN: Duration = Duration::from_secs(6);
+
+/// The changes that are not committed yet, in their order.
+#[derive(Default)]
+pub(super) struct Journal {
+    pub changes: Vec<DirChange>,
+    /// When the first of them was made.
+    pub opened: Option<Instant>,
+}
 
 /// A name in a directory. It stays valid if the directory is renamed.
 #[derive(Clone)]
@@ -64,6 +77,18 @@ impl DirChange {
             DirChange::Removal(_, file) => file.metadata().ok(),
             DirChange::Rename { replaced, .. } => replaced.as_ref()?.metadata().ok(),
             DirChange::Creation(_) | DirChange::Exchange(..) => None,
+        }
+    }
+
+    /// The inode of the file that this change has just renamed over another.
+    pub(super) fn replacement(&self) -> Option<u64> {
+        match self {
+            DirChange::Rename {
+                to,
+                replaced: Some(_),
+                ..
+            } => Some(fs::symlink_metadata(to.path()).ok()?.ino()),
+            _ => None,
         }
     }
 

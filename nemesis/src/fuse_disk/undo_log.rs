@@ -14,13 +14,25 @@ use parking_lot::Mutex;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::journal::{self, DirChange};
+use super::journal::{self, DirChange, Journal};
 use super::rule::Lost;
 
 const PAGE: u64 = 4096;
 const SECTOR: u64 = 512;
 /// By default, Linux looks every 5 s for changes that are 30 s old, and writes them back.
 const WRITEBACK: Duration = Duration::from_secs(35);
+/// Follows the description of a loss that ext4 prevents.
+const ONLY_POSIX: &str = " (a loss that POSIX allows, but ext4 prevents after a rename)";
+
+/// What survives a power cut although it was not synced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Survivors {
+    /// The contents of a file that has replaced another, because ext4 writes them out at the
+    /// rename. With a seed, a random part of the other changes survives too.
+    Ext4 { seed: Option<u64> },
+    /// Nothing.
+    Posix,
+}
 
 /// The last durable contents of one file.
 struct Durable {
@@ -57,6 +69,16 @@ impl Durable {
             }
         }
         Ok(())
+    }
+
+    /// Whether the changes have only replaced data in blocks that the file already had. A page of
+    /// zeros may have been a hole, or space that was only reserved.
+    fn is_overwritten_in_place(&self) -> io::Result<bool> {
+        let has_data = |page: &Vec<u8>| page.iter().any(|byte| *byte != 0);
+        Ok(self.file.metadata()?.len() == self.size
+            && self.shortest == self.size
+            && !self.pages.is_empty()
+            && self.pages.values().all(has_data))
     }
 
     /// Draws which of the changes have reached the disk: none, all, or those before a sector.
@@ -127,8 +149,11 @@ fn read_page(file: &File, number: u64, size: u64) -> io::Result<Vec<u8>> {
 pub(crate) struct UndoLog {
     /// The files with unsynced changes, by inode number.
     files: Mutex<BTreeMap<u64, Durable>>,
-    /// It must be locked before `files`.
-    journal: Mutex<Vec<DirChange>>,
+    /// The changes that a file had when it replaced another by a rename. They precede any in
+    /// `files`.
+    replacements: Mutex<BTreeMap<u64, Durable>>,
+    /// It must be locked before the other two.
+    journal: Mutex<Journal>,
 }
 
 impl UndoLog {
@@ -138,18 +163,35 @@ impl UndoLog {
         change: DirChange,
         apply: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
-        let mut journal = self.journal.lock();
+        let (mut journal, now) = (self.journal.lock(), Instant::now());
+        self.commit_if_due(&mut journal, now);
         let applied = apply()?;
-        let must_commit = !change.can_be_undone() || journal.len() == journal::LONGEST;
-        journal.push(change);
+
+        let unsynced = change
+            .replacement()
+            .and_then(|ino| self.files.lock().remove_entry(&ino));
+        self.replacements.lock().extend(unsynced);
+
+        let must_commit = !change.can_be_undone() || journal.changes.len() == journal::LONGEST;
+        journal.opened.get_or_insert(now);
+        journal.changes.push(change);
         if must_commit {
             self.commit(&mut journal);
         }
         Ok(applied)
     }
 
-    fn commit(&self, journal: &mut Vec<DirChange>) {
-        for change in journal.drain(..) {
+    fn commit_if_due(&self, journal: &mut Journal, now: Instant) {
+        if journal
+            .opened
+            .is_some_and(|at| now >= at + journal::COMMIT_WITHIN)
+        {
+            self.commit(journal);
+        }
+    }
+
+    fn commit(&self, journal: &mut Journal) {
+        for change in std::mem::take(journal).changes {
             if let Some(gone) = change.unlinked().filter(|file| file.nlink() == 0) {
                 self.flushed(gone.ino());
             }
@@ -159,6 +201,7 @@ impl UndoLog {
     /// Marks a file's current contents as durable, but not its name.
     fn flushed(&self, ino: u64) {
         self.files.lock().remove(&ino);
+        self.replacements.lock().remove(&ino);
     }
 
     /// Call this before the size of a file is set.
@@ -204,56 +247,85 @@ impl UndoLog {
         Ok(())
     }
 
-    /// Marks the file's current contents and all changes to directories as durable.
+    pub(crate) fn has_changes(&self, file: &File) -> io::Result<bool> {
+        Ok(self.files.lock().contains_key(&file.metadata()?.ino()))
+    }
+
+    /// Marks the file's current contents as durable. That commits all changes to directories too,
+    /// unless it is an `fdatasync` that has no metadata to store.
     ///
     /// # Errors
     /// If the file's metadata cannot be read.
-    pub(crate) fn synced(&self, file: &File) -> io::Result<()> {
-        self.commit(&mut self.journal.lock());
-        self.flushed(file.metadata()?.ino());
+    pub(crate) fn synced(&self, file: &File, is_data_only: bool) -> io::Result<()> {
+        let ino = file.metadata()?.ino();
+        let is_in_place = self
+            .files
+            .lock()
+            .get(&ino)
+            .map(Durable::is_overwritten_in_place);
+        if !is_data_only || is_in_place.transpose()? != Some(true) {
+            self.commit(&mut self.journal.lock());
+        }
+        self.flushed(ino);
         Ok(())
     }
 
-    /// Marks the files as durable that Linux would have written back by `now`.
+    /// Marks the changes as durable that Linux would have written by `now` without a sync.
     pub(super) fn write_back(&self, now: Instant) {
-        self.files
-            .lock()
-            .retain(|_, durable| now < durable.last_change + WRITEBACK);
+        self.commit_if_due(&mut self.journal.lock(), now);
+        for files in [&self.files, &self.replacements] {
+            let mut files = files.lock();
+            files.retain(|_, durable| now < durable.last_change + WRITEBACK);
+        }
     }
 
     /// Marks everything as durable.
     pub(crate) fn keep(&self) {
-        self.journal.lock().clear();
+        *self.journal.lock() = Journal::default();
         self.files.lock().clear();
+        self.replacements.lock().clear();
     }
 
-    /// Simulates a power cut by reverting all files, or just the inode `only`, to their last
-    /// durable contents.
+    /// Reverts one file to its last durable contents.
     ///
     /// # Errors
-    /// If a file cannot be restored.
-    pub(crate) fn lose(&self, only: Option<u64>) -> io::Result<Lost> {
-        let Some(ino) = only else {
-            self.journal.lock().clear();
-            return Ok(self.cut_power(None)?.0);
-        };
+    /// If the file cannot be restored.
+    pub(crate) fn revert(&self, ino: u64) -> io::Result<()> {
         let durable = self.files.lock().remove(&ino);
-        durable.map(|durable| durable.restore()).transpose()?;
-        Ok(Lost::default())
+        durable.map_or(Ok(()), |durable| durable.restore().map(drop))
     }
 
-    /// Simulates a power cut, and returns what was lost, as counts and as phrases. `seed` draws
-    /// what had reached the disk without a sync. If it is `None`, nothing had.
-    pub(super) fn cut_power(&self, seed: Option<u64>) -> io::Result<(Lost, Vec<String>)> {
-        let mut journal = std::mem::take(&mut *self.journal.lock());
-        let mut rng = seed.map(ChaCha8Rng::seed_from_u64);
+    /// Simulates a power cut of a disk that ignores syncs. The files keep their names.
+    pub(super) fn lose_all_contents(&self) -> io::Result<(Lost, Vec<String>)> {
+        *self.journal.lock() = Journal::default();
+        self.cut_power(Survivors::Posix)
+    }
+
+    /// Simulates a power cut, and returns what was lost, as counts and as phrases.
+    pub(super) fn cut_power(&self, survivors: Survivors) -> io::Result<(Lost, Vec<String>)> {
+        let mut journal = std::mem::take(&mut *self.journal.lock()).changes;
+        let mut replacements = std::mem::take(&mut *self.replacements.lock());
+        let mut rng = None;
+        if let Survivors::Ext4 { seed } = survivors {
+            replacements.clear();
+            rng = seed.map(ChaCha8Rng::seed_from_u64);
+        }
+
         // Half of the draws keep the whole journal.
         let committed = rng
             .as_mut()
             .map_or(0, |rng| rng.random_range(0..=2 * journal.len()));
         let undone = journal.split_off(committed.min(journal.len()));
+
+        let files = std::mem::take(&mut *self.files.lock()).into_values();
+        let losses = files.map(|durable| (durable, ""));
+        let losses = losses.chain(
+            replacements
+                .into_values()
+                .map(|durable| (durable, ONLY_POSIX)),
+        );
         let (mut lost, mut phrases) = (Lost::default(), Vec::new());
-        for mut durable in std::mem::take(&mut *self.files.lock()).into_values() {
+        for (mut durable, remark) in losses {
             // A file's size is in the journal too, so it must not be ahead of a lost change.
             if let Some(rng) = rng.as_mut().filter(|_| undone.is_empty()) {
                 durable.persist_some(rng)?;
@@ -262,9 +334,10 @@ impl UndoLog {
             if bytes > 0 {
                 lost.files += 1;
                 lost.bytes += bytes;
-                phrases.push(durable.describe_loss(bytes));
+                phrases.push(durable.describe_loss(bytes) + remark);
             }
         }
+
         undone.iter().rev().try_for_each(DirChange::undo)?;
         phrases.extend(undone.iter().map(DirChange::to_string));
         Ok((lost, phrases))
@@ -275,6 +348,8 @@ impl UndoLog {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::fuse_disk::inodes::Place;
+    use crate::fuse_disk::journal::DirEntry;
     use crate::order::Order;
 
     /// Creates a temporary file, which stays linked as long as the returned path lives.
@@ -292,6 +367,74 @@ mod tests {
         file.set_len(size).unwrap();
     }
 
+    fn lose(undo_log: &UndoLog) -> Lost {
+        undo_log
+            .cut_power(Survivors::Ext4 { seed: None })
+            .unwrap()
+            .0
+    }
+
+    /// Renames a file with unsynced contents over a durable one, and calls `then` with a durable
+    /// log. Returns what a power cut leaves of the first file, and what it says.
+    fn after_replacing(survivors: Survivors, then: fn(&UndoLog, &File)) -> (String, String) {
+        let (undo_log, dir, (log, _path)) =
+            (UndoLog::default(), tempfile::tempdir().unwrap(), file());
+        let entry = |name: &str| DirEntry {
+            dir: Place::of(dir.path()).unwrap(),
+            name: name.into(),
+        };
+        let (from, to) = (entry("new"), entry("state"));
+        log.write_all_at(b"entry", 0).unwrap();
+        std::fs::write(to.path(), "old").unwrap();
+        write(
+            &undo_log,
+            &File::create_new(from.path()).unwrap(),
+            0,
+            b"new",
+        );
+
+        let rename = DirChange::Rename {
+            from: from.clone(),
+            to: to.clone(),
+            replaced: Place::of(&to.path()).ok(),
+        };
+        undo_log
+            .journal(rename, || std::fs::rename(from.path(), to.path()))
+            .unwrap();
+        then(&undo_log, &log);
+        let (_, phrases) = undo_log.cut_power(survivors).unwrap();
+        (
+            std::fs::read_to_string(to.path()).unwrap(),
+            phrases.concat(),
+        )
+    }
+
+    #[test]
+    fn a_rename_is_committed_by_time_or_by_a_sync_of_metadata() {
+        let left = |then| after_replacing(Survivors::Ext4 { seed: None }, then).0;
+        assert_eq!(
+            left(|undo_log, _| undo_log.write_back(Instant::now() + journal::COMMIT_WITHIN)),
+            "new"
+        );
+        let append = |undo_log: &UndoLog, log: &File| {
+            write(undo_log, log, 5, b"x");
+            undo_log.synced(log, true).unwrap();
+        };
+        assert_eq!(left(append), "new");
+        let overwrite = |undo_log: &UndoLog, log: &File| {
+            write(undo_log, log, 0, b"x");
+            undo_log.synced(log, true).unwrap();
+        };
+        assert_eq!(left(overwrite), "old");
+    }
+
+    #[test]
+    fn a_loss_that_ext4_prevents_is_named() {
+        let commit = |undo_log: &UndoLog, log: &File| undo_log.synced(log, false).unwrap();
+        let (left, said) = after_replacing(Survivors::Posix, commit);
+        assert!(left.is_empty() && said.contains("POSIX"), "{said}");
+    }
+
     fn all(file: &File) -> Vec<u8> {
         let mut data = vec![0; file.metadata().unwrap().len() as usize];
         file.read_exact_at(&mut data, 0).unwrap();
@@ -303,16 +446,16 @@ mod tests {
         let (undo_log, (log, _path)) = (UndoLog::default(), file());
         log.write_all_at(b"durable", 0).unwrap();
         write(&undo_log, &log, 7, b" first");
-        undo_log.synced(&log).unwrap();
+        undo_log.synced(&log, false).unwrap();
         write(&undo_log, &log, 0, b"D");
         write(&undo_log, &log, 13, b" second");
-        let lost = undo_log.lose(None).unwrap();
+        let lost = lose(&undo_log);
         assert_eq!(all(&log), b"durable first");
         assert_eq!(lost, Lost { files: 1, bytes: 8 });
-        assert_eq!(undo_log.lose(None).unwrap(), Lost::default());
+        assert_eq!(lose(&undo_log), Lost::default());
         write(&undo_log, &log, 0, b"D");
         undo_log.keep();
-        assert_eq!(undo_log.lose(None).unwrap(), Lost::default());
+        assert_eq!(lose(&undo_log), Lost::default());
         assert_eq!(all(&log), b"Durable first");
     }
 
@@ -325,7 +468,7 @@ mod tests {
         std::thread::sleep(Duration::from_millis(10));
         write(&undo_log, &busy, 3, b"new");
         undo_log.write_back(due);
-        undo_log.lose(None).unwrap();
+        lose(&undo_log);
         assert_eq!((all(&old), all(&busy)), (b"old".into(), Vec::new()));
     }
 
@@ -334,7 +477,7 @@ mod tests {
         let (undo_log, (log, path)) = (UndoLog::default(), file());
         write(&undo_log, &log, 0, b"spare");
         path.close().unwrap();
-        assert_eq!(undo_log.lose(None).unwrap(), Lost::default());
+        assert_eq!(lose(&undo_log), Lost::default());
         assert!(all(&log).is_empty());
     }
 
@@ -349,7 +492,9 @@ mod tests {
                 cut(&undo_log, &log, size as u64);
                 write(&undo_log, &log, at, &[2; 6000]);
                 let written = all(&log);
-                let (_, phrases) = undo_log.cut_power(Some(seed)).unwrap();
+                let (_, phrases) = undo_log
+                    .cut_power(Survivors::Ext4 { seed: Some(seed) })
+                    .unwrap();
                 let left = all(&log);
                 let torn_at = |end: usize| {
                     [&written[..end], &vec![1; usize::saturating_sub(size, end)]].concat()
@@ -385,7 +530,7 @@ mod tests {
                 }
             }
             let differs = all(&log) != data;
-            let lost = undo_log.lose(None).unwrap();
+            let lost = lose(&undo_log);
             assert!(all(&log) == data);
             assert_eq!(lost.bytes > 0, differs);
         }

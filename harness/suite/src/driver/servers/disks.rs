@@ -51,12 +51,15 @@ impl SharedCase {
     }
 
     /// Cuts the power of killed servers, and records what they lose. With a seed, a random part of
-    /// their unsynced changes survives.
+    /// their unsynced changes survives, as on ext4. Without one, they lose all that POSIX allows.
     pub(super) async fn cut_power(&self, nodes: &[usize], seed: Option<u64>) -> Result<(), Stop> {
         let mut losses = Vec::new();
         for &node in nodes {
-            let seed = seed.map(|seed| seed ^ node as u64);
-            let lost = self.disk_of(node)?.ask(&Request::CutPower { seed })?.lost;
+            let request = match seed.map(|seed| seed ^ node as u64) {
+                None => Request::CutPowerAsPosixAllows,
+                seed => Request::CutPower { seed },
+            };
+            let lost = self.disk_of(node)?.ask(&request)?.lost;
             let server = self.named(&[node]);
             losses.extend(lost.iter().map(|what| format!("{what} on {server}")));
         }
