@@ -98,7 +98,7 @@ pub(super) struct Handover {
 
 impl Handover {
     /// Prepares to hand over `out`, with any parents that the command creates. A folder that exists
-    /// and belongs to somebody else is left alone.
+    /// must be the caller's, or be left from a run as root inside a folder of the caller's.
     fn of(out: &Path) -> Option<Handover> {
         let caller = Caller::current()?;
         let out = std::path::absolute(out).ok()?;
@@ -108,7 +108,7 @@ impl Handover {
             .last()
             .unwrap_or(&out);
         let is_callers =
-            !folder.exists() || fs::metadata(folder).ok()?.uid() == caller.uid.as_raw();
+            !folder.exists() || owner_apart_from_root(folder) == Some(caller.uid.as_raw());
         let since = std::time::UNIX_EPOCH
             .elapsed()
             .ok()?
@@ -121,6 +121,13 @@ impl Handover {
             since,
         })
     }
+}
+
+/// The owner of the nearest folder, from `folder` upwards, that does not belong to root.
+fn owner_apart_from_root(folder: &Path) -> Option<u32> {
+    let folder = folder.canonicalize().ok()?;
+    let owners = folder.ancestors().map_while(|path| fs::metadata(path).ok());
+    owners.map(|folder| folder.uid()).find(|uid| *uid != 0)
 }
 
 impl Drop for Handover {

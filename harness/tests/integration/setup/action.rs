@@ -162,7 +162,7 @@ fn the_action_rejects_bad_inputs() {
     }
 }
 
-/// The mock `sudo` logs its command and, like the real one, resets `PATH`.
+/// The mock `sudo` logs its command and, like sudo-rs, resets the environment.
 #[test]
 fn the_action_installs_the_service_and_runs_the_gate_through_sudo() {
     let dir = workspace();
@@ -170,7 +170,7 @@ fn the_action_installs_the_service_and_runs_the_gate_through_sudo() {
     tarball(dir, PROGRAM);
     tool(dir, "id", "echo 1001");
     tool(dir, "chown", "true");
-    let sudo = "echo \"$*\" >> sudo.log; shift 2; PATH=/usr/bin:/bin exec \"$@\"";
+    let sudo = "echo \"$*\" >> sudo.log; shift 2; exec env -i PATH=/usr/bin:/bin \"$@\"";
     tool(dir, "sudo", sudo);
     tool(dir, "apt-get", "echo \"$*\" >> apt.log");
     tool(dir, "my-worker", &format!("exec '{PROGRAM}' worker"));
