@@ -44,7 +44,7 @@ impl Usage<'_> {
             return None;
         };
         if file.requires_docker() && self.host != HostKind::Docker {
-            return Some("a Compose file, an image's entrypoint and a numeric `user` need Docker; use --on docker".into());
+            return Some("a Compose file, an image's entrypoint and a numeric `user` need Docker; use --on docker, with --sudo unless you are root".into());
         }
         file.project()?;
         let is_set = |name: &&str| params.contains_key(*name) || *name == "image" && self.has_image;

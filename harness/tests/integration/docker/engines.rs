@@ -120,6 +120,10 @@ fn unsupported_engines_are_named() {
         (podman, "Podman"),
         (desktop, "Docker Desktop"),
         (rootless, "rootless Docker"),
+        (
+            json!({ "DockerRootDir": "/var/snap/docker/common/var-lib-docker" }),
+            "Docker's snap",
+        ),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let engine = MockEngine::start(&dir.path().join("engine.sock"), identity);

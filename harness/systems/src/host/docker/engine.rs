@@ -16,7 +16,7 @@ pub const LABEL: &str = "fencepost.run";
 /// The timeout of a Docker request. Committing a large image takes minutes on a busy machine.
 const ANSWER_WITHIN: Duration = Duration::from_secs(600);
 const CONNECT_WITHIN: Duration = Duration::from_secs(60);
-const USE_LOCAL_ENGINE: &str = "select a Docker Engine that runs as root on this machine (`docker context ls`), or use --on local";
+const USE_LOCAL_ENGINE: &str = "select a Docker Engine that runs as root on this machine (`docker context ls`), or use --on local if the servers are installed on it";
 /// Where a node's data is inside its container.
 pub(crate) const DATA: &str = "/data";
 /// The SELinux option for a container that uses a file which Fencepost must not relabel, such as
@@ -73,11 +73,11 @@ async fn diagnose(endpoint: &Endpoint, error: &Error) -> HostError {
         Some(path) => UnixStream::connect(path).await.err(),
         None => None,
     };
-    let start = "install or start Docker Engine (systemctl start docker), or use --on local";
+    let start = "install or start Docker Engine (systemctl start docker), or use --on local if the servers are installed on this machine";
     let (reason, hint) = match (socket_error, error) {
         (Some(e), _) if e.kind() == ErrorKind::PermissionDenied => (
             format!("permission denied on {endpoint}"),
-            "add --sudo to run as root, or use --on local",
+            "add --sudo to run as root",
         ),
         (Some(e), _) => (format!("no engine is listening at {endpoint}: {e}"), start),
         (None, Error::UnsupportedURISchemeError { .. }) => (
@@ -100,6 +100,7 @@ async fn diagnose(endpoint: &Endpoint, error: &Error) -> HostError {
 async fn unsupported(engine: &Engine) -> Option<(&'static str, &'static str)> {
     let (version, info) = tokio::join!(engine.version(), engine.info());
     let (version, info) = (version.unwrap_or_default(), info.unwrap_or_default());
+    let is_snap = (info.docker_root_dir.as_ref()).is_some_and(|dir| dir.starts_with("/var/snap/"));
     let components = version.components.into_iter().flatten().map(|c| c.name);
     let names = components.chain(version.platform.map(|p| p.name));
     let names: Vec<String> = names.chain(info.operating_system).collect();
@@ -114,6 +115,11 @@ async fn unsupported(engine: &Engine) -> Option<(&'static str, &'static str)> {
         Some((
             "Docker Desktop",
             "faults cannot reach containers in its virtual machine",
+        ))
+    } else if is_snap {
+        Some((
+            "Docker's snap",
+            "it has a private /tmp, and so cannot mount the files of a run",
         ))
     } else if security.any(|option| option == "name=rootless") {
         Some((
