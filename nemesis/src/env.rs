@@ -6,6 +6,7 @@
 //! if it can.
 
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -139,6 +140,12 @@ pub enum Data {
 pub trait Restart: Send + Sync {
     /// Announces that `id` is about to be killed, so that its exit is not reported as a crash.
     fn expect_exit(&self, id: ProcId);
+
+    /// The signal with which `docker stop` would ask the main process of `id` to shut down. `None`
+    /// stands for SIGTERM to all of its processes.
+    fn stop_signal(&self, _id: ProcId) -> Option<i32> {
+        None
+    }
 
     /// Saves a copy of the node's data directory, from which it can be restarted later.
     async fn snapshot(&self, id: ProcId) -> Result<(), String>;
@@ -313,4 +320,12 @@ pub trait DataDir: Send + Sync {
     /// The data directory's path *inside the node's mount namespace*. The controller reaches it
     /// through `/proc/PID/root`.
     fn data_dir(&self, id: ProcId) -> Option<PathBuf>;
+
+    /// The files that the node has written to its container's own layer, outside every volume.
+    fn files_in_container(
+        &self,
+        _id: ProcId,
+    ) -> Pin<Box<dyn Future<Output = Vec<PathBuf>> + Send + '_>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
 }

@@ -13,6 +13,11 @@ use walkdir::WalkDir;
 
 use crate::far::Agent;
 
+/// The name of the first process in a container that Fencepost starts. It only waits, and adopts
+/// the server's processes whose parents have exited.
+#[doc(hidden)]
+pub const IDLE_PROGRAM: &str = ".fencepost-idle";
+
 /// `worker:N` or `node:N`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -64,7 +69,8 @@ impl TryFrom<String> for ProcId {
 pub enum Members {
     /// Every process of this process group.
     Group(i32),
-    /// The root and all its descendants.
+    /// The root and all its descendants. In a container that Fencepost has started, this includes
+    /// the processes that have left the tree, as a daemon does.
     Tree,
     /// Every process in the root's pid namespace (a container). Refused when
     /// that is our own namespace.
@@ -227,12 +233,31 @@ fn tree(root: i32) -> Result<BTreeSet<i32>, ProcError> {
     let all = Stat::all()?;
     let mut found = BTreeSet::new();
     let mut open = vec![root];
+    if let Some(idle) = idle_program_beside(root, &all) {
+        open.extend(all.iter().filter(|s| s.ppid == idle).map(|s| s.pid));
+    }
     while let Some(pid) = open.pop() {
         if found.insert(pid) {
             open.extend(all.iter().filter(|s| s.ppid == pid).map(|s| s.pid));
         }
     }
     Ok(found)
+}
+
+/// The idle program of the container in which `root` runs, if there is one.
+fn idle_program_beside(root: i32, all: &[Stat]) -> Option<i32> {
+    let namespace = |pid: i32| fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
+    let container = namespace(root)?;
+    if fs::read_link("/proc/self/ns/pid").ok()? == container {
+        return None;
+    }
+
+    let is_idle = |pid: &i32| {
+        let name = fs::read_to_string(format!("/proc/{pid}/comm"));
+        name.is_ok_and(|name| name.trim_end() == IDLE_PROGRAM)
+            && namespace(*pid).as_ref() == Some(&container)
+    };
+    all.iter().map(|s| s.pid).find(is_idle)
 }
 
 fn same_pid_namespace(root: i32) -> Result<BTreeSet<i32>, ProcError> {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -159,6 +160,16 @@ impl DataDir for FaultEnv {
             ProcId::Worker(_) => None,
         }
     }
+
+    fn files_in_container(
+        &self,
+        id: ProcId,
+    ) -> Pin<Box<dyn Future<Output = Vec<PathBuf>> + Send + '_>> {
+        match id {
+            ProcId::Node(n) => self.host.files_in_container(n as usize),
+            ProcId::Worker(_) => Box::pin(std::future::ready(Vec::new())),
+        }
+    }
 }
 
 #[async_trait]
@@ -172,6 +183,13 @@ impl Restart for FaultEnv {
                 let host = self.host.clone();
                 tokio::spawn(async move { host.expect_kill(n as usize).await });
             }
+        }
+    }
+
+    fn stop_signal(&self, id: ProcId) -> Option<i32> {
+        match id {
+            ProcId::Node(n) => self.nodes.get(n as usize)?.stop_signal(),
+            ProcId::Worker(_) => None,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests what a run reports about servers that exit by themselves.
+//! Tests how a run treats servers that exit by themselves, or that leave their process tree.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -32,4 +32,25 @@ fn a_run_ends_with_its_last_server_and_quotes_the_panic_in_its_log_file() {
     let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
     assert!(history.contains("panic: log not found"), "{}", told(&out));
     assert!(run.join("logs/node-0.file.server.log").exists());
+}
+
+#[test]
+fn a_pause_reaches_a_server_that_has_daemonized() {
+    let dir = tempfile::tempdir().unwrap();
+    let scenario = r#"
+        load.duration = "1s"
+        faults = [{ fault = "pause", target = "node:0", at = "300ms", for = "100ms" }]
+        [system]
+        client = "noop"
+        program = "sh"
+        args = ["-c", "(setsid sleep 600 & echo $! >{here}/daemon); echo up; exec sleep 600"]
+        ready.log = "up"
+        promises.lease = true"#;
+    fs::write(dir.path().join("s.toml"), scenario).unwrap();
+    let out = fencepost(dir.path(), "run s.toml --rate 10 --out o");
+
+    let daemon = fs::read_to_string(dir.path().join("daemon")).unwrap_or_else(|_| told(&out));
+    let pauses = receipts(&dir.path().join("o"), "pause", "installed");
+    let stopped = format!("\"{}\":\"T\"", daemon.trim());
+    assert!(pauses[0].to_string().contains(&stopped), "{pauses:?}");
 }

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::{Map, json};
 
 use super::layered::{Layered, Put, blocking};
+use super::misplaced_data::check_place_of_data;
 use crate::env::Env;
 use crate::fault::{Fault, Handle, Installed};
 use crate::fuse_disk::rule::{Effect, Lost, Op, Rule};
@@ -64,6 +65,11 @@ async fn install(
         Ok(disks) => disks,
         Err(r) => return Installed::nothing(Receipt::skipped(r)),
     };
+    let has_writes = disks.iter().any(Layered::has_writes);
+    if let Err(r) = check_place_of_data(env, targets, has_writes).await {
+        return Installed::nothing(Receipt::skipped(r));
+    }
+
     let honest = fault.honest;
     let rule = Rule {
         on: vec![Op::Write, Op::Fsync],

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::env::Env;
+use crate::fuse_disk::breakpoint::Request;
 use crate::fuse_disk::control::{Control, PROBE};
 use crate::fuse_disk::rule::{Answer, Command, Lost, Met, Op, Rule};
 use crate::order::Order;
@@ -98,6 +99,12 @@ impl Layered {
     pub(crate) fn lost(&self) -> Result<Lost, Reason> {
         let id = self.rule.clone();
         Ok(self.ask(&Command::Ask { id })?.lost)
+    }
+
+    /// Whether anything but a probe has ever been written to the disk.
+    pub(crate) fn has_writes(&self) -> bool {
+        let response = self.control.breakpoint(&Request::Poll);
+        response.is_ok_and(|disk| disk.has_writes)
     }
 
     pub(crate) fn cut_power(&self) -> Result<(), Reason> {

@@ -27,6 +27,7 @@ pub(crate) mod kill;
 mod layered;
 pub(crate) mod member_add;
 pub(crate) mod member_replace;
+pub(crate) mod misplaced_data;
 pub(crate) mod node_downgrade;
 pub(crate) mod node_upgrade;
 pub(crate) mod packets;

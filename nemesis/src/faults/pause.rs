@@ -1,6 +1,7 @@
 //! Sends SIGSTOP to every process of the targets. Healing sends SIGCONT.
 //!
 //! Verified in `/proc/PID/task/*/stat`: every thread must be in state `T`, and none after healing.
+//! A server's port must belong to one of the stopped processes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,6 +15,7 @@ use serde_json::{Map, Value, json};
 
 use crate::env::Env;
 use crate::fault::{Fault, Handle, Installed};
+use crate::net::listener;
 use crate::order::Order;
 use crate::process::{Members, Proc, Stat, thread_states};
 use crate::receipt::{Reason, Receipt};
@@ -107,7 +109,12 @@ async fn stop(targets: &[Proc], send: Send) -> Installed {
             }
         }
         match running {
-            None => return Installed::new(Receipt::installed().evidence(evidence), stopped),
+            None => {
+                let reached = targets.iter().try_for_each(listener::is_owned);
+                let receipt =
+                    reached.map_or_else(Receipt::indeterminate, |()| Receipt::installed());
+                return Installed::new(receipt.evidence(evidence), stopped);
+            }
             Some(id) if Instant::now() >= deadline => {
                 let r = Reason::new(format!("{id} has threads that are not in state T"));
                 return Installed::new(Receipt::indeterminate(r).evidence(evidence), stopped);

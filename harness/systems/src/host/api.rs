@@ -77,6 +77,18 @@ pub trait Host: Send + Sync {
         self.site().node_data_dir(index)
     }
 
+    /// The files that a node of a project has written to its container's own layer.
+    #[doc(hidden)]
+    async fn files_in_container(&self, _index: usize) -> Vec<PathBuf> {
+        Vec::new()
+    }
+
+    /// The node to which a host name resolves, if the nodes have names.
+    #[doc(hidden)]
+    fn node_named(&self, _name: &str) -> Option<usize> {
+        None
+    }
+
     /// Runs the health check of a node's container, if it has one.
     #[doc(hidden)]
     async fn check_health(&self, _index: usize) -> Result<(), String> {

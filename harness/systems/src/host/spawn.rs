@@ -73,7 +73,7 @@ pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError
             .and_then(|path| CString::new(path.as_os_str().as_encoded_bytes()).ok()),
         caller: Caller::current().filter(|_| matches!(id, UnitId::Worker(_))),
         parent: std::process::id() as i32,
-        adopts_orphans: matches!(id, UnitId::Worker(_)),
+        adopts_orphans: id != UnitId::Witness,
     };
     // SAFETY: `enter` makes only async-signal-safe calls between fork and exec.
     unsafe {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use fencepost_nemesis::far::Agent;
 use fencepost_nemesis::{Members, Proc, ProcId};
+use nix::sys::signal::Signal;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::process::{ChildStdin, ChildStdout};
 use tokio::sync::watch;
@@ -27,6 +28,8 @@ pub struct Unit {
     netns_path: Mutex<Option<PathBuf>>,
     data_dir: Option<PathBuf>,
     main: Mutex<Option<Born>>,
+    /// The signal with which Docker would ask the main process to shut down.
+    stop_signal: Option<Signal>,
     /// For a unit on another machine: that machine's agent, and the unit's pid there while it
     /// runs.
     far: Option<(Agent, Mutex<Option<i32>>)>,
@@ -42,6 +45,7 @@ impl Unit {
             netns,
             data_dir: None,
             main: Mutex::new(None),
+            stop_signal: None,
             far: None,
         }
     }
@@ -49,6 +53,18 @@ impl Unit {
     pub(crate) fn with_data_dir(mut self, dir: PathBuf) -> Self {
         self.data_dir = Some(dir);
         self
+    }
+
+    pub(crate) fn with_stop_signal(mut self, signal: Option<Signal>) -> Self {
+        self.stop_signal = signal;
+        self
+    }
+
+    /// The number of the stop signal, if the unit runs the entrypoint of an image.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn stop_signal(&self) -> Option<i32> {
+        self.stop_signal.map(|signal| signal as i32)
     }
 
     pub(crate) fn with_agent(mut self, agent: Agent) -> Self {
@@ -148,10 +164,18 @@ impl Unit {
         main.filter(|m| m.lives()).map(|m| m.pid)
     }
 
-    /// The pids of the main process and its current descendants, parents first.
+    /// The pids of all its processes on this machine.
     #[must_use]
     pub fn pids(&self) -> Vec<i32> {
-        self.pid().map(crate::host::proc::tree).unwrap_or_default()
+        let Some(main) = self.pid() else {
+            return Vec::new();
+        };
+        // Parents come first, and then the daemons that have left the tree.
+        let mut pids = crate::host::proc::tree(main);
+        let mut daemons = Vec::from_iter(self.proc(None).iter().flat_map(Proc::pids).flatten());
+        daemons.retain(|pid| !pids.contains(pid));
+        pids.extend(daemons);
+        pids
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_checker::checks;
 use fencepost_nemesis::env::Deed;
+use fencepost_nemesis::{Env, check_place_of_data};
 use fencepost_reports::suite::{CaseResult, GapCause, SERVICE};
 use fencepost_systems::host::{NodeSpec, Running, spawn};
 use fencepost_systems::system::{SNAPSHOT_WRITES, USUAL_SNAPSHOT_WRITES, Which};
@@ -76,7 +77,7 @@ async fn examine(
     drop((probe.worker, rivals));
     let specs = deployment.system.nodes(env.host.site());
     let mut servers = describe(options, &lock, env, &specs)?;
-    servers.impossible = impossible(deployment, env, &specs);
+    servers.impossible = impossible(deployment, env, &specs).await;
     let info = deployment.system.server_info(0);
     // Another client may count for each lock, so its system file must make the promise.
     let promised = options.system.as_ref().and_then(Which::has_one_counter);
@@ -204,7 +205,15 @@ fn describe(
     specs: &[NodeSpec],
 ) -> Result<Servers, RunError> {
     // Helpers such as sentinels and connection pools have another program or port than node 0.
-    let kind = |node: usize| (specs.get(node).map(|spec| &spec.program), env.ports[node]);
+    // The servers of a Compose project may all differ in those, so their roles decide.
+    let has_roles = matches!(&options.system, Some(Which::Described(file)) if file.project().is_some() && !file.like.is_empty());
+    let kind = |node: usize| {
+        if has_roles {
+            (specs.get(node).map(|spec| &spec.role), None)
+        } else {
+            (specs.get(node).map(|spec| &spec.program), env.ports[node])
+        }
+    };
     let is_external = !env.host.owns_nodes();
     let replicas = (0..env.nodes.len()).filter(|node| is_external || kind(*node) == kind(0));
     let replicas: Vec<usize> = replicas.collect();
@@ -273,7 +282,7 @@ fn keeps_data_in_place(env: &FaultEnv, specs: &[NodeSpec]) -> bool {
 }
 
 /// The faults that these servers cannot be given, each with what it would need.
-fn impossible(
+async fn impossible(
     deployment: &Deployment,
     env: &FaultEnv,
     specs: &[NodeSpec],
@@ -287,6 +296,12 @@ fn impossible(
         !is_remote || hooks.is_some_and(|hooks| deeds.iter().all(|deed| hooks.can(*deed)))
     };
     let no_namespaces = env.host.site().no_network_faults();
+    let is_in_place = keeps_data_in_place(env, specs);
+    let mut place = Ok(());
+    if running.is_none() {
+        place = check_place_of_data(env, &env.procs(), is_in_place).await;
+    }
+
     let lack = |cause: GapCause, need: &str| {
         Some(Lack {
             cause: Some(cause),
@@ -308,9 +323,8 @@ fn impossible(
             Setup,
             "servers that Fencepost starts, because it never risks the data of others",
         ),
-        Disk if !keeps_data_in_place(env, specs) => {
-            lack(Setup, "servers that keep their data in `{data}`")
-        }
+        Disk if let Err(why) = &place => lack(Setup, &format!("the servers' data, but {}", why.0)),
+        Disk if !is_in_place => lack(Setup, "servers that keep their data in `{data}`"),
         Firewall | Network | Disk if let Some(why) = no_namespaces => {
             lack(Machine, &format!("namespaces, but {why}"))
         }

@@ -91,6 +91,7 @@ mod tests {
     #[test]
     fn it_waits_until_it_is_killed() {
         let dir = tempfile::tempdir().unwrap();
+        assert_eq!(INSIDE, format!("/{}", fencepost_nemesis::IDLE_PROGRAM));
         let mut child = std::process::Command::new(write(dir.path()).unwrap())
             .spawn()
             .unwrap();
