@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
+use fencepost_systems::system::{Proposal, compose_files, propose};
 use serde::Deserialize;
 
 use super::process::fail;
@@ -24,13 +25,6 @@ const TEMPLATES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/templates
 const FOLDER: &str = "lock-test";
 const GATE: &str = "gate.toml";
 const SYSTEM_FILE: &str = "service.toml";
-/// The names that Compose looks for, in its order.
-const COMPOSE_FILES: [&str; 4] = [
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yml",
-    "docker-compose.yaml",
-];
 const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 
 /// Write a worker, a gate file and a CI workflow to start from
@@ -42,7 +36,8 @@ const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 /// code.
 ///
 /// For a Compose file, this also writes the system file service.toml, and the gate tests the
-/// servers.
+/// servers. If they are Redis, Sentinel, etcd, ZooKeeper, Consul or PostgreSQL, it finds their
+/// roles and settings, and uses a built-in client unless --lang is given.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The language of the worker [default: that of the project in this folder, or else python]
@@ -53,9 +48,9 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME")]
     system: Option<String>,
     /// Test the service in this Compose file, with the built-in client of --system if that is
-    /// given
+    /// given. Repeat it to merge several files
     #[arg(long, value_name = "FILE")]
-    compose_file: Option<String>,
+    compose_file: Vec<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, clap::ValueEnum, Deserialize)]
@@ -142,25 +137,40 @@ enum InitError {
 
 pub(crate) fn main(args: &Args) -> ExitCode {
     let toolchain = Toolchain::detect(args.lang);
-    let found = || {
-        COMPOSE_FILES
-            .into_iter()
-            .find(|name| args.system.is_none() && Path::new(name).is_file())
-    };
-    let compose_file = args.compose_file.as_deref().or_else(found);
-    let files = match (compose_file, args.system.as_deref()) {
-        (Some(file), like) => compose_project(&toolchain, file, like),
-        (None, Some(system)) => project(&toolchain, system),
-        (None, None) => Err(InitError::NoSystem),
+    let mut compose = Vec::new();
+    if args.system.is_none() || !args.compose_file.is_empty() {
+        compose = compose_files(&args.compose_file);
+    }
+    if let Some(missing) = compose.iter().find(|file| !file.is_file()) {
+        return fail(
+            exit::USAGE,
+            InitError::NoComposeFile(missing.display().to_string()),
+        );
+    }
+
+    let wants_worker = args.lang.is_some() && args.system.is_none();
+    let mut proposal = None;
+    if !compose.is_empty() && !wants_worker {
+        proposal = read_compose_files(&compose, args.system.as_deref());
+    }
+    let like = args
+        .system
+        .as_deref()
+        .or(proposal.as_ref().map(|found| found.like));
+    let files = match like {
+        _ if !compose.is_empty() => compose_project(&toolchain, &compose, like, proposal.as_ref()),
+        Some(system) => project(&toolchain, system),
+        None => Err(InitError::NoSystem),
     };
     match files.and_then(|files| write_all(&files).map(|()| files)) {
         Ok(files) => {
             if let Err(e) = ignore_runs() {
                 eprintln!("warning: cannot add runs/ to .gitignore: {e}");
             }
-            if let (None, Some(system)) = (compose_file, &args.system) {
+            if let ([], Some(system)) = (compose.as_slice(), like) {
                 print_next_steps(&toolchain, system);
             } else {
+                proposal.iter().for_each(print_proposal);
                 files
                     .iter()
                     .for_each(|(path, _)| println!("Wrote {}", path.display()));
@@ -174,6 +184,39 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Err(e @ InitError::Write { .. }) => fail(exit::HARNESS, e),
         Err(e) => fail(exit::USAGE, e),
     }
+}
+
+/// Finds the lock service of a Compose project. If there is none, the user fills in the system
+/// file.
+fn read_compose_files(files: &[PathBuf], like: Option<&str>) -> Option<Proposal> {
+    let names = Vec::from_iter(files.iter().map(|file| file.display().to_string())).join(" and ");
+    match propose(files, like) {
+        Ok(Some(proposal)) => {
+            println!("Read {names}.");
+            return Some(proposal);
+        }
+        Ok(None) => println!(
+            "No server in {names} was recognised. If it has other services too, name the lock servers in {SYSTEM_FILE}.\n"
+        ),
+        Err(why) => {
+            eprintln!("warning: cannot read {names}, so {SYSTEM_FILE} is only a template: {why}")
+        }
+    }
+    None
+}
+
+fn print_proposal(proposal: &Proposal) {
+    println!("\nThe lock service is like `{}`:", proposal.like);
+    for line in &proposal.conclusions {
+        println!("  {line}");
+    }
+    if !proposal.questions.is_empty() {
+        println!("\nPlease check:");
+    }
+    for line in &proposal.questions {
+        println!("  {line}");
+    }
+    println!();
 }
 
 /// The templates below a folder, with their paths relative to it.
@@ -237,12 +280,25 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
 /// The files that test the servers of a Compose file, with the client of `like` or a new worker.
 fn compose_project(
     toolchain: &Toolchain,
-    file: &str,
+    compose: &[PathBuf],
     like: Option<&str>,
+    proposal: Option<&Proposal>,
 ) -> Result<Vec<(PathBuf, String)>, InitError> {
-    if !Path::new(file).is_file() {
-        return Err(InitError::NoComposeFile(file.into()));
+    let named = match compose {
+        [only] => toml::Value::from(only.display().to_string()),
+        several => Vec::from_iter(several.iter().map(|file| file.display().to_string())).into(),
+    };
+    let mut keys = template("compose-services.toml")
+        .unwrap_or_default()
+        .to_owned();
+    if let Some(proposal) = proposal {
+        let questions = proposal
+            .questions
+            .iter()
+            .map(|question| format!("\n# TODO: {question}\n"));
+        keys = String::from_iter(questions) + &proposal.keys;
     }
+
     let mut files = project(toolchain, like.unwrap_or(SYSTEM_FILE))?;
     files.retain(|(path, _)| like.is_none() || !path.starts_with(FOLDER));
     let build = toolchain.build.as_ref().filter(|_| like.is_none());
@@ -256,7 +312,8 @@ fn compose_project(
                     .map(|command| format!("build = {command:?}\n"))
                     .unwrap_or_default(),
             )
-            .replace("@FILE@", &toml::Value::from(file).to_string())
+            .replace("@FILE@", &named.to_string())
+            .replace("@KEYS@\n", &keys)
     };
     for (path, text) in &mut files {
         if path == Path::new(GATE) {

@@ -22,13 +22,20 @@ use crate::wire::redis::{RedisLink, eval};
 pub(crate) const KIND: LockKind = LockKind {
     name: "redis-failover",
     about: "Redis primary with replicas, followed through Sentinel; WAIT as an option",
-    params: &["master", "wait_replicas", "retry_ms"],
+    params: &[
+        "master",
+        "wait_replicas",
+        "retry_ms",
+        "password",
+        "sentinel_password",
+    ],
     new,
 };
 
 struct Failover {
     sentinels: Vec<RedisLink>,
     master: String,
+    password: Option<String>,
     primary: Mutex<Option<Arc<RedisLink>>>,
     replicas: u32,
     timeout: Duration,
@@ -36,12 +43,15 @@ struct Failover {
 }
 
 fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
+    let sentinel_password: Option<String> = cx.param("sentinel_password", None)?;
     let sentinels: Vec<RedisLink> = cx
         .system
         .endpoints
         .iter()
         .filter(|e| e.name.starts_with("sentinel"))
-        .map(|e| RedisLink::new(e.addr.clone(), cx.timeout))
+        .map(|e| {
+            RedisLink::new(e.addr.clone(), cx.timeout).with_password(sentinel_password.clone())
+        })
         .collect();
     if sentinels.is_empty() {
         return Err(ConfError(
@@ -51,6 +61,7 @@ fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
     Ok(Box::new(Failover {
         sentinels,
         master: cx.param("master", "mymaster".to_owned())?,
+        password: cx.param("password", None)?,
         primary: Mutex::new(None),
         replicas: cx.param("wait_replicas", 0)?,
         timeout: cx.timeout,
@@ -81,7 +92,8 @@ impl Failover {
             ask.arg("get-master-addr-by-name").arg(&self.master);
             match sentinel.call::<Option<(String, String)>>(&ask).await {
                 Ok(Some((host, port))) => {
-                    let link = Arc::new(RedisLink::new(format!("{host}:{port}"), self.timeout));
+                    let link = RedisLink::new(format!("{host}:{port}"), self.timeout);
+                    let link = Arc::new(link.with_password(self.password.clone()));
                     match link.call::<Value>(&redis::cmd("ROLE")).await {
                         Ok(Value::Array(role)) if is_primary(&role) => {
                             self.set(Some(link.clone()));

@@ -26,6 +26,7 @@ pub(crate) const KIND: LockKind = LockKind {
     name: "redlock",
     about: "Redlock on independent Redis masters, without a fence or with a counter as one",
     params: &[
+        "password",
         "counter",
         "node_timeout_ms",
         "drift_percent",
@@ -48,11 +49,12 @@ struct Redlock {
 
 fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
     let per_node = cx.millis("node_timeout_ms", 50)?.min(cx.timeout);
+    let password: Option<String> = cx.param("password", None)?;
     let nodes: Vec<RedisLink> = cx
         .system
         .endpoints
         .iter()
-        .map(|e| RedisLink::new(e.addr.clone(), per_node))
+        .map(|e| RedisLink::new(e.addr.clone(), per_node).with_password(password.clone()))
         .collect();
     if nodes.is_empty() {
         return Err(ConfError("system \"redlock\" needs endpoints".into()));

@@ -14,8 +14,10 @@ pub struct Project {
     pub(crate) containers: Vec<Container>,
     /// One service for each image that Compose builds.
     pub(crate) builds: Vec<String>,
-    /// The Compose file, unless the containers come from a plain system file.
-    pub(crate) file: Option<PathBuf>,
+    /// The Compose files. There are none if the containers come from a plain system file.
+    pub(crate) files: Vec<PathBuf>,
+    /// What else `--plan` says, such as the services that are left out.
+    pub(crate) remarks: Vec<String>,
     /// The settings of the Compose file that have no effect on a copy.
     pub(crate) unused: Vec<String>,
 }
@@ -26,13 +28,14 @@ pub(crate) struct Container {
     pub image: String,
     pub role: Role,
     pub env: BTreeMap<String, String>,
-    /// For this field and the next four, `None` keeps the image's setting.
+    /// For this field and the next five, `None` keeps the image's setting.
     pub entrypoint: Option<Vec<String>>,
     pub command: Option<Vec<String>>,
     pub user: Option<String>,
     pub working_dir: Option<String>,
     /// In Docker's format, which begins with `CMD`, `CMD-SHELL` or `NONE`.
     pub health_check: Option<Vec<String>>,
+    pub stop_signal: Option<String>,
     pub hostname: Option<String>,
     /// Every name that resolves to this container.
     pub aliases: Vec<String>,
@@ -79,6 +82,16 @@ pub(crate) enum Source {
     Tmpfs,
 }
 
+impl Container {
+    /// The paths at which its settings mount a tmpfs.
+    pub(crate) fn tmpfs_mounts(&self) -> Vec<&str> {
+        let volumes = self.volumes.iter().filter(|v| v.source == Source::Tmpfs);
+        let short_form = self.settings.tmpfs.iter().flat_map(|mounts| mounts.keys());
+        let paths = volumes.map(|volume| &volume.target).chain(short_form);
+        paths.map(String::as_str).collect()
+    }
+}
+
 impl Project {
     /// Whether a volume is the data of the one server that mounts it. A volume that another running
     /// container mounts too must stay shared.
@@ -116,6 +129,7 @@ impl Project {
         if !self.unused.is_empty() {
             notes.push(format!("a copy does not use: {}", self.unused.join(", ")));
         }
+        notes.extend(self.remarks.clone());
         notes
     }
 }

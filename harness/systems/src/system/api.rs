@@ -16,6 +16,7 @@ use serde_json::Value;
 
 pub(super) use super::http::cause;
 use super::operator::{Intervention, Operator};
+use super::ports::Ports;
 use crate::host::images::Say;
 use crate::host::{Host, HostError, NodeSpec, Running, Site, Unit};
 
@@ -246,10 +247,14 @@ pub(crate) fn client_params(params: &mut Params, client: &str) -> Params {
     own
 }
 
-/// Returns a client's `password` parameter. `--param` parses digits as a number, so this converts
-/// it back to text.
+/// Returns a client's `password` parameter.
 pub(super) fn password(client: &mut Params) -> Option<String> {
-    let value = client.get_mut("password").filter(|v| !v.is_null())?;
+    text_param(client, "password")
+}
+
+/// Returns a parameter that is text. `--param` parses digits as a number, so this converts it back.
+pub(super) fn text_param(client: &mut Params, name: &str) -> Option<String> {
+    let value = client.get_mut(name).filter(|v| !v.is_null())?;
     let text = value.as_str().map_or(value.to_string(), Into::into);
     *value = text.clone().into();
     Some(text).filter(|text| !text.is_empty())
@@ -293,14 +298,18 @@ pub(super) fn wrong_params(system: &str, reason: impl Into<String>) -> SystemErr
 }
 
 /// Parses a quorum-based cluster's parameters. Returns its settings and its clients' parameters.
-pub(crate) fn voting<T: serde::de::DeserializeOwned>(
+/// A user's own cluster, which comes with its `ports`, may have any size.
+pub(super) fn voting<T: serde::de::DeserializeOwned>(
     system: &str,
     mut given: Params,
+    ports: &Ports,
     nodes: impl Fn(&T) -> usize,
 ) -> Result<(T, Params), SystemError> {
     let client = client_params(&mut given, system);
     let made: T = params(system, given)?;
-    odd(system, nodes(&made))?;
+    if ports.0.is_empty() {
+        odd(system, nodes(&made))?;
+    }
     Ok((made, client))
 }
 
@@ -309,13 +318,13 @@ pub(crate) fn addr(site: &Site, index: usize, port: u16) -> SocketAddr {
     (site.node_addr(index), port).into()
 }
 
-/// The endpoints of the servers `NAME-0`, `NAME-1` and so on, which all use the same port.
-pub(crate) fn servers(name: &str, nodes: usize, site: &Site, port: u16) -> Vec<Endpoint> {
-    let one = |i| Endpoint {
+/// The endpoints of the servers `NAME-0`, `NAME-1` and so on, which listen on these ports.
+pub(crate) fn servers(name: &str, site: &Site, ports: &[u16]) -> Vec<Endpoint> {
+    let one = |(i, port): (usize, &u16)| Endpoint {
         name: format!("{name}-{i}"),
-        addr: addr(site, i, port).to_string(),
+        addr: addr(site, i, *port).to_string(),
     };
-    (0..nodes).map(one).collect()
+    ports.iter().enumerate().map(one).collect()
 }
 
 /// Checks that a quorum-based cluster has 1, 3, 5 or 7 nodes.
@@ -336,18 +345,48 @@ tokio::task_local! {
 pub(crate) async fn until_ready<T, F>(
     system: &str,
     within: Duration,
+    probe: impl FnMut() -> F,
+) -> Result<T, SystemError>
+where
+    F: Future<Output = Result<T, String>>,
+{
+    until_admitted(system, within, &[], probe).await
+}
+
+/// An error response that waiting does not cure: a part of the server's text, and the parameter
+/// that is wrong.
+pub(super) type Rejection = (&'static str, &'static str);
+/// How long a rejection must last, because a server's own scripts may still be setting it up.
+const REJECTED_FOR: Duration = Duration::from_secs(3);
+
+/// Like [`until_ready`], but gives up early if the server keeps sending one of `rejections`.
+pub(super) async fn until_admitted<T, F>(
+    system: &str,
+    within: Duration,
+    rejections: &[Rejection],
     mut probe: impl FnMut() -> F,
 ) -> Result<T, SystemError>
 where
     F: Future<Output = Result<T, String>>,
 {
+    let mut rejected_since = None;
     let began = tokio::time::Instant::now();
     let end = began + within;
     let mut reason = "no response".to_owned();
     loop {
         match tokio::time::timeout_at(end, probe()).await {
             Ok(Ok(found)) => return Ok(found),
-            Ok(Err(why)) => reason = fencepost_secrets::passwords::mask(&why),
+            Ok(Err(why)) => {
+                reason = fencepost_secrets::passwords::mask(&why);
+                let rejection = rejections.iter().find(|(text, _)| why.contains(text));
+                rejected_since = rejection.and(rejected_since.or(Some(began.elapsed())));
+                if let Some(((_, key), since)) = rejection.zip(rejected_since)
+                    && began.elapsed() > since + REJECTED_FOR
+                {
+                    let advice = format!("correct `params.{key}` in the system file");
+                    return Err(wrong_params(system, format!("{reason}; {advice}")));
+                }
+            }
             // The deadline cuts the last probe short, which says nothing about the server.
             Err(_) => {}
         }
@@ -391,6 +430,14 @@ pub const USUAL_SNAPSHOT_WRITES: u64 = 100;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_lasting_rejection_names_its_parameter() {
+        let (within, rejections) = (Duration::from_secs(60), [("NOAUTH", "password")]);
+        let probe = || std::future::ready(Err::<(), _>("NOAUTH".to_owned()));
+        let failed = until_admitted("redis", within, &rejections, probe).await;
+        assert!(failed.is_err_and(|e| e.to_string().contains("`params.password`")));
+    }
 
     #[tokio::test]
     async fn the_last_real_reason_outlives_a_probe_that_the_deadline_cuts_short() {

@@ -16,10 +16,13 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(host: &Arc<dyn Host>, nodes: usize, port: u16) -> Self {
+    pub(crate) fn new(host: &Arc<dyn Host>, ports: &[u16]) -> Self {
         Self {
             host: Arc::clone(host),
-            addrs: (0..nodes).map(|i| addr(host.site(), i, port)).collect(),
+            addrs: (0..)
+                .zip(ports)
+                .map(|(i, port)| addr(host.site(), i, *port))
+                .collect(),
         }
     }
 

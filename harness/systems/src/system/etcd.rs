@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use super::api::{bounded, unknown_maintenance};
 use super::cluster::Cluster;
 use super::operator::{Operator, Protocol};
+use super::ports::Ports;
 use super::{
     Facts, LeaderAccess, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry,
     SystemError, USUAL_SNAPSHOT_WRITES, addr, http, servers, until_ready, voting,
@@ -37,6 +38,8 @@ struct Etcd {
     snapshot_writes: Option<u64>,
     #[serde(skip)]
     client: Params,
+    #[serde(skip)]
+    ports: Ports,
 }
 
 impl Default for Etcd {
@@ -47,6 +50,7 @@ impl Default for Etcd {
             election_ms: 1000,
             snapshot_writes: None,
             client: Params::new(),
+            ports: Ports::default(),
         }
     }
 }
@@ -57,9 +61,14 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
     make,
 };
 
-fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
-    let (made, client) = voting("etcd", params, |s: &Etcd| s.nodes)?;
-    Ok(Box::new(Etcd { client, ..made }))
+fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+    let ports = Ports::take(&mut params);
+    let (made, client) = voting("etcd", params, &ports, |s: &Etcd| s.nodes)?;
+    Ok(Box::new(Etcd {
+        client,
+        ports,
+        ..made
+    }))
 }
 
 #[async_trait]
@@ -105,7 +114,7 @@ impl System for Etcd {
     fn client(&self, site: &Site) -> SystemConf {
         SystemConf {
             name: "etcd".into(),
-            endpoints: servers("etcd", self.nodes, site, PORT),
+            endpoints: servers("etcd", site, &self.ports.all(self.nodes, PORT)),
             params: self.client.clone(),
         }
     }
@@ -135,8 +144,8 @@ impl System for Etcd {
         Operator::of(Protocol::Etcd)
     }
 
-    fn port(&self, _node: usize) -> Option<u16> {
-        Some(PORT)
+    fn port(&self, node: usize) -> Option<u16> {
+        Some(self.ports.of(node, PORT))
     }
 
     fn maintenance(&self) -> Vec<String> {
@@ -144,7 +153,7 @@ impl System for Etcd {
     }
 
     async fn maintain(&self, host: &Arc<dyn Host>, name: &str, node: usize) -> Result<(), String> {
-        let node = addr(host.site(), node, PORT);
+        let node = addr(host.site(), node, self.ports.of(node, PORT));
         let (path, body) = match name {
             "compact" => {
                 // etcd refuses to compact a revision twice, so this write makes a new one.
@@ -162,7 +171,10 @@ impl System for Etcd {
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
-        let control = Arc::new(Control(Cluster::new(host, self.nodes, PORT)));
+        let control = Arc::new(Control(Cluster::new(
+            host,
+            &self.ports.all(self.nodes, PORT),
+        )));
         let mut version = String::new();
         for node in &control.0.addrs {
             version = until_ready("etcd", within, || async {

@@ -16,6 +16,7 @@ mod http;
 mod installation;
 mod noop;
 mod operator;
+mod ports;
 mod postgres;
 #[doc(hidden)]
 pub mod promises;
@@ -34,11 +35,12 @@ mod zookeeper;
 
 #[doc(hidden)]
 pub use self::api::START_PROGRESS;
+use self::api::voting;
 pub use self::api::{
     Endpoint, Facts, LeaderAccess, Params, SNAPSHOT_WRITES, ServerInfo, Service, System,
     SystemConf, SystemEntry, SystemError, USUAL_SNAPSHOT_WRITES,
 };
-pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready, voting};
+pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready};
 #[doc(hidden)]
 pub use self::common::is_of_disk;
 #[doc(hidden)]
@@ -46,7 +48,7 @@ pub use self::described::fill::{fill, names as placeholders};
 pub(crate) use self::described::move_added_keys;
 pub use self::described::{Definition, Promises};
 #[doc(hidden)]
-pub use self::described::{find_compose, worker_line};
+pub use self::described::{Proposal, compose_files, find_compose, propose, worker_line};
 #[doc(hidden)]
 pub use self::effect::{Usage, misspelt_parameter};
 #[doc(hidden)]

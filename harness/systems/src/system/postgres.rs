@@ -9,14 +9,24 @@ use fencepost_nemesis::env::ServerClock;
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Config;
 
-use super::api::{ServerInfo, cause, password};
+use super::api::{Rejection, ServerInfo, cause, password, until_admitted};
+use super::ports::Ports;
 use super::{
     Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, addr, client_params,
-    servers, until_ready,
+    servers,
 };
 use crate::host::{Host, NodeSpec, Prepare, RunAs, Site};
 
 const PORT: u16 = 5432;
+const REJECTIONS: &[Rejection] = &[
+    (
+        "password authentication failed",
+        "password` or `params.user",
+    ),
+    ("password missing", "password"),
+    ("FATAL: role", "user"),
+    ("FATAL: database", "dbname"),
+];
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -26,6 +36,8 @@ struct Postgres {
     idle_session_timeout_ms: u64,
     #[serde(skip)]
     client: Params,
+    #[serde(skip)]
+    ports: Ports,
     #[serde(skip)]
     password: Option<String>,
 }
@@ -37,10 +49,23 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 };
 
 fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+    let ports = Ports::take(&mut params);
     let mut client = client_params(&mut params, "postgres");
     let mut made: Postgres = super::params("postgres", params)?;
     made.password = password(&mut client);
-    Ok(Box::new(Postgres { client, ..made }))
+    Ok(Box::new(Postgres {
+        client,
+        ports,
+        ..made
+    }))
+}
+
+impl Postgres {
+    /// The parameter `user` or `dbname`.
+    fn login(&self, name: &str) -> &str {
+        let stated = self.client.get(name).and_then(|value| value.as_str());
+        stated.unwrap_or("postgres")
+    }
 }
 
 #[async_trait]
@@ -93,7 +118,14 @@ impl System for Postgres {
             .file("pg_hba.conf", format!("host all all 0.0.0.0/0 {method}\n"));
         spec.run_as = RunAs::Unprivileged;
         let initdb = [
-            "-D", &cluster, "-U", "postgres", "-A", "trust", "-E", "UTF8",
+            "-D",
+            &cluster,
+            "-U",
+            self.login("user"),
+            "-A",
+            "trust",
+            "-E",
+            "UTF8",
         ];
         let mut args: Vec<String> = initdb.map(Into::into).into();
         args.extend(["--locale=C".into(), "--no-sync".into()]);
@@ -112,14 +144,14 @@ impl System for Postgres {
     fn client(&self, site: &Site) -> SystemConf {
         SystemConf {
             name: "postgres".into(),
-            endpoints: servers("postgres", 1, site, PORT),
+            endpoints: servers("postgres", site, &self.ports.all(1, PORT)),
             params: self.client.clone(),
         }
     }
 
     fn server_info(&self, _node: usize) -> ServerInfo {
         ServerInfo {
-            login: Some("postgres".into()),
+            login: Some(self.login("user").into()),
             ..ServerInfo::default()
         }
     }
@@ -128,19 +160,19 @@ impl System for Postgres {
         super::api::field_names(self)
     }
 
-    fn port(&self, _node: usize) -> Option<u16> {
-        Some(PORT)
+    fn port(&self, node: usize) -> Option<u16> {
+        Some(self.ports.of(node, PORT))
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
-        let (addr, mut config) = (addr(host.site(), 0, PORT), Config::new());
+        let (addr, mut config) = (addr(host.site(), 0, self.ports.of(0, PORT)), Config::new());
         config.host(addr.ip().to_string()).port(addr.port());
-        config.user("postgres");
+        config.user(self.login("user")).dbname(self.login("dbname"));
         if let Some(password) = &self.password {
             config.password(password);
         }
         let ask = || query(&config, "SHOW server_version");
-        let version = until_ready("postgres", within, ask).await?;
+        let version = until_admitted("postgres", within, REJECTIONS, ask).await?;
         // The full text looks like `17.5 (Debian 17.5-1)`.
         let version = version.split(' ').next().unwrap_or_default().to_string();
         Ok(Service {

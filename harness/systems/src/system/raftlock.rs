@@ -61,7 +61,9 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 };
 
 fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
-    let (made, client) = voting("raftlock", params, |s: &Raftlock| s.nodes)?;
+    let (made, client) = voting("raftlock", params, &Default::default(), |s: &Raftlock| {
+        s.nodes
+    })?;
     if made.founders() > made.nodes {
         let reason = "`founders` is larger than `nodes`; raise `nodes`";
         return Err(super::api::wrong_params("raftlock", reason));
@@ -124,7 +126,7 @@ impl System for Raftlock {
     fn client(&self, site: &Site) -> SystemConf {
         SystemConf {
             name: "raftlock".into(),
-            endpoints: servers("raftlock", self.founders(), site, PORT),
+            endpoints: servers("raftlock", site, &vec![PORT; self.founders()]),
             params: self.client.clone(),
         }
     }
@@ -161,7 +163,7 @@ impl System for Raftlock {
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let control = Arc::new(Control {
-            cluster: Cluster::new(host, self.nodes, PORT),
+            cluster: Cluster::new(host, &vec![PORT; self.nodes]),
             replicas: (1..=self.nodes as u64).map(AtomicU64::new).collect(),
         });
         let mut version = String::new();

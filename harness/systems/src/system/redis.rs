@@ -12,16 +12,24 @@ use fencepost_workloads::RedisLink;
 use redis::{Cmd, FromRedisValue, InfoDict};
 use serde::{Deserialize, Serialize};
 
-use super::api::{bounded, password};
+use super::api::{bounded, password, until_admitted};
 use super::cluster::Cluster;
 use super::operator::{Operator, Protocol};
+use super::ports::Ports;
 use super::{
     Endpoint, Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params,
-    until_ready,
 };
 use crate::host::{Host, NodeSpec, Site};
 
 pub(super) const PORT: u16 = 6379;
+/// What Redis responds to a missing, a wrong or a needless password.
+pub(super) const WRONG_PASSWORD: [&str; 5] = [
+    "NOAUTH",
+    "WRONGPASS",
+    "invalid password",
+    "without any password",
+    "no password is set",
+];
 const ASK: Duration = Duration::from_secs(2);
 
 /// When Redis syncs its append-only file (`appendfsync`).
@@ -45,10 +53,12 @@ struct Redis {
     #[serde(skip)]
     client: Params,
     #[serde(skip)]
+    ports: Ports,
+    #[serde(skip)]
     password: Password,
 }
 
-type Password = Option<String>;
+pub(super) type Password = Option<String>;
 
 pub(super) const ENTRY: SystemEntry = SystemEntry {
     name: "redis",
@@ -57,10 +67,15 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 };
 
 fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+    let ports = Ports::take(&mut params);
     let mut client = client_params(&mut params, "redis");
     let mut made: Redis = super::params("redis", params)?;
     made.password = password(&mut client);
-    Ok(Box::new(Redis { client, ..made }))
+    Ok(Box::new(Redis {
+        client,
+        ports,
+        ..made
+    }))
 }
 
 #[async_trait]
@@ -81,7 +96,7 @@ impl System for Redis {
     fn client(&self, site: &Site) -> SystemConf {
         SystemConf {
             name: "redis".into(),
-            endpoints: endpoints(site, 1),
+            endpoints: endpoints(site, &self.ports.all(1, PORT)),
             params: self.client.clone(),
         }
     }
@@ -94,15 +109,13 @@ impl System for Redis {
         Operator::of(Protocol::Redis)
     }
 
-    fn port(&self, _node: usize) -> Option<u16> {
-        Some(PORT)
+    fn port(&self, node: usize) -> Option<u16> {
+        Some(self.ports.of(node, PORT))
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
-        let site = host.site();
-        let version =
-            until_ready("redis", within, || serving(addr(site, 0), &self.password)).await?;
-        let cluster = Cluster::new(host, 1, PORT);
+        let cluster = Cluster::new(host, &self.ports.all(1, PORT));
+        let version = ready("redis", cluster.addrs[0], &self.password, within).await?;
         Ok(service(cluster, self.password.clone(), version))
     }
 }
@@ -133,21 +146,19 @@ pub(super) fn server(site: &Site, index: usize, aof: Aof) -> NodeSpec {
     ])
 }
 
-pub(super) fn endpoints(site: &Site, servers: usize) -> Vec<Endpoint> {
-    super::servers("redis", servers, site, PORT)
-}
-
-pub(super) fn addr(site: &Site, index: usize) -> SocketAddr {
-    super::addr(site, index, PORT)
+pub(super) fn endpoints(site: &Site, ports: &[u16]) -> Vec<Endpoint> {
+    super::servers("redis", site, ports)
 }
 
 /// Waits until a server responds to `PING`, and returns its version.
 pub(super) async fn ready(
     system: &str,
     addr: SocketAddr,
+    password: &Password,
     within: Duration,
 ) -> Result<String, SystemError> {
-    until_ready(system, within, || serving(addr, &None)).await
+    let rejections = WRONG_PASSWORD.map(|text| (text, "password"));
+    until_admitted(system, within, &rejections, || serving(addr, password)).await
 }
 
 /// Returns a server's version, or fails while the server is still loading its data.

@@ -1,6 +1,7 @@
 //! A Redis primary with replicas, watched by sentinels whose quorum is a majority. `node:0` is the
 //! first primary. Its replicas follow, and the sentinels come last.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +13,18 @@ use fencepost_nemesis::env::{LeaderClaims, LeaderHint, Promote, TransferLeader};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use super::api::{password, text_param, until_admitted};
 use super::cluster::Cluster;
 use super::operator::{Operator, Protocol};
-use super::redis::{self, Aof, PORT, Servers};
+use super::ports::Ports;
+use super::redis::{self, Aof, PORT, Password, Servers, WRONG_PASSWORD};
 use super::{
     Endpoint, Facts, LeaderAccess, Params, Service, System, SystemConf, SystemEntry, SystemError,
     client_params, until_ready,
 };
 use crate::host::{Host, NodeSpec, Site};
 
-const SENTINEL_PORT: u16 = 26379;
+pub(super) const SENTINEL_PORT: u16 = 26379;
 const MASTER: &str = "mymaster";
 /// Shortens Sentinel's timers. By default it takes up to 20 s to demote a returning primary: it
 /// polls each server's role every 10 s, and tolerates a wrong role for four hello periods of 2 s.
@@ -48,6 +51,12 @@ struct Failover {
     failover_timeout_ms: u64,
     #[serde(skip)]
     client: Params,
+    #[serde(skip)]
+    ports: Ports,
+    #[serde(skip)]
+    password: Password,
+    #[serde(skip)]
+    sentinel_password: Password,
 }
 
 impl Default for Failover {
@@ -59,6 +68,9 @@ impl Default for Failover {
             down_after_ms: 1000,
             failover_timeout_ms: 6000,
             client: Params::new(),
+            ports: Ports::default(),
+            password: None,
+            sentinel_password: None,
         }
     }
 }
@@ -70,8 +82,11 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 };
 
 fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
-    let client = client_params(&mut params, "redis-failover");
-    let made: Failover = super::params("redis-failover", params)?;
+    let ports = Ports::take(&mut params);
+    let mut client = client_params(&mut params, "redis-failover");
+    let mut made: Failover = super::params("redis-failover", params)?;
+    made.password = password(&mut client);
+    made.sentinel_password = text_param(&mut client, "sentinel_password");
     if made.sentinels == 0 || !(made.sentinels.saturating_add(2)..=15).contains(&made.nodes) {
         let reason = format!(
             "it has {} servers, but needs a primary, at least one replica and {} sentinels, and at most 15 in all; add a replica, or correct the parameter `sentinels`",
@@ -79,7 +94,11 @@ fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
         );
         return Err(super::api::wrong_params("redis-failover", reason));
     }
-    Ok(Box::new(Failover { client, ..made }))
+    Ok(Box::new(Failover {
+        client,
+        ports,
+        ..made
+    }))
 }
 
 impl Failover {
@@ -97,13 +116,13 @@ impl Failover {
     }
 
     fn sentinel_addresses(&self, site: &Site) -> Vec<SocketAddr> {
-        let addr = |node| (site.node_addr(node), SENTINEL_PORT).into();
+        let addr = |node| super::addr(site, node, self.ports.of(node, SENTINEL_PORT));
         (self.servers()..self.nodes).map(addr).collect()
     }
 
     fn sentinel(&self, site: &Site, index: usize) -> NodeSpec {
         let dir = site.node_data_dir(index);
-        let conf = format!(
+        let mut conf = format!(
             "bind {addr}\nport {SENTINEL_PORT}\nprotected-mode no\ndir {dir}\n\
              sentinel monitor {master} {primary} {PORT} {quorum}\n\
              sentinel down-after-milliseconds {master} {}\n\
@@ -116,6 +135,13 @@ impl Failover {
             master = self.master(),
             quorum = self.sentinels / 2 + 1,
         );
+        if let Some(password) = &self.password {
+            conf += &format!("sentinel auth-pass {} {password:?}\n", self.master());
+        }
+        if let Some(password) = &self.sentinel_password {
+            conf += &format!("requirepass {password:?}\n");
+        }
+
         let mut spec = NodeSpec::new(
             format!("sentinel-{}", index - self.servers()),
             "redis",
@@ -144,6 +170,8 @@ impl System for Failover {
             // By default a primary delays a replica's sync for five seconds, in case another
             // replica arrives.
             let spec = redis::server(site, i, self.aof).args(["--repl-diskless-sync-delay", "0"]);
+            let login = self.password.iter();
+            let spec = spec.args(login.flat_map(|p| ["--requirepass", p, "--masterauth", p]));
             match i {
                 0 => spec,
                 _ => spec.args([
@@ -165,7 +193,7 @@ impl System for Failover {
             name: format!("sentinel-{i}"),
             addr: addr.to_string(),
         };
-        let mut endpoints = redis::endpoints(site, self.servers());
+        let mut endpoints = redis::endpoints(site, &self.ports.all(self.servers(), PORT));
         endpoints.extend(
             self.sentinel_addresses(site)
                 .into_iter()
@@ -194,23 +222,40 @@ impl System for Failover {
     }
 
     fn port(&self, node: usize) -> Option<u16> {
-        Some(if node < self.servers() {
+        let usual = if node < self.servers() {
             PORT
         } else {
             SENTINEL_PORT
-        })
+        };
+        Some(self.ports.of(node, usual))
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let site = host.site();
+        let cluster = Cluster::new(host, &self.ports.all(self.servers(), PORT));
         let mut version = String::new();
-        for i in 0..self.servers() {
-            version = redis::ready("redis-failover", redis::addr(site, i), within).await?;
+        for server in &cluster.addrs {
+            version = redis::ready("redis-failover", *server, &self.password, within).await?;
         }
+
+        // A wrong setting must not wait for the replicas, whose first sync can take many seconds.
+        let mut rejections = WRONG_PASSWORD
+            .map(|text| (text, "sentinel_password"))
+            .to_vec();
+        rejections.push(("No such master", "master"));
+        for sentinel in self.sentinel_addresses(site) {
+            until_admitted("redis-failover", within, &rejections, || {
+                watched(sentinel, self)
+            })
+            .await?;
+        }
+
         // After a failover, any of the servers can be the primary.
         let has_primary = || async {
-            let each = (0..self.servers())
-                .map(|i| replicas_online(redis::addr(site, i), self.servers() - 1));
+            let each = cluster
+                .addrs
+                .iter()
+                .map(|server| replicas_online(*server, self));
             let results = join_all(each).await;
             results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
         };
@@ -220,13 +265,16 @@ impl System for Failover {
         for sentinel in self.sentinel_addresses(site) {
             if ours {
                 // A version that lacks this command keeps its default timers.
-                let _ = ask(sentinel, &PACE).await;
+                let _ = ask(sentinel, &self.sentinel_password, &PACE).await;
             }
             until_ready("redis-failover", within, || knows_all(sentinel, self)).await?;
         }
         let control = Arc::new(Control {
             master: self.master().into(),
-            servers: (0..self.servers()).map(|i| redis::addr(site, i)).collect(),
+            host: host.clone(),
+            password: self.password.clone(),
+            sentinel_password: self.sentinel_password.clone(),
+            servers: cluster.addrs.clone(),
             sentinels: self.sentinel_addresses(site),
             down_after_ms: self.down_after_ms.to_string(),
             failover_timeout_ms: self.failover_timeout_ms.to_string(),
@@ -238,17 +286,15 @@ impl System for Failover {
             // A promotion resets the sentinels' settings, so it is not offered for the user's own
             // servers.
             promote: ours.then_some(control as Arc<dyn Promote>),
-            server_clock: Some(Arc::new(Servers(
-                Cluster::new(host, self.servers(), PORT),
-                None,
-            ))),
+            server_clock: Some(Arc::new(Servers(cluster, self.password.clone()))),
             ..Service::default()
         })
     }
 }
 
-async fn replicas_online(primary: SocketAddr, replicas: usize) -> Result<(), String> {
-    let info: String = redis::ask(primary, &None, &["INFO", "replication"]).await?;
+async fn replicas_online(primary: SocketAddr, system: &Failover) -> Result<(), String> {
+    let replicas = system.servers() - 1;
+    let info: String = redis::ask(primary, &system.password, &["INFO", "replication"]).await?;
     let online = info.matches("state=online").count();
     if online == replicas {
         return Ok(());
@@ -256,9 +302,17 @@ async fn replicas_online(primary: SocketAddr, replicas: usize) -> Result<(), Str
     Err(format!("{online} of {replicas} replicas are online"))
 }
 
+/// What a sentinel knows about the primary.
+async fn watched(
+    sentinel: SocketAddr,
+    system: &Failover,
+) -> Result<HashMap<String, String>, String> {
+    let command = ["SENTINEL", "MASTER", system.master()];
+    redis::ask(sentinel, &system.sentinel_password, &command).await
+}
+
 async fn knows_all(sentinel: SocketAddr, system: &Failover) -> Result<(), String> {
-    let master: std::collections::HashMap<String, String> =
-        redis::ask(sentinel, &None, &["SENTINEL", "MASTER", system.master()]).await?;
+    let master = watched(sentinel, system).await?;
     let field = |name: &str| master.get(name).cloned();
     let seen = (field("num-slaves"), field("num-other-sentinels"));
     let wanted = (
@@ -275,6 +329,9 @@ async fn knows_all(sentinel: SocketAddr, system: &Failover) -> Result<(), String
 
 /// Changes the primary, either through Sentinel or manually as an operator would.
 struct Control {
+    host: Arc<dyn Host>,
+    password: Password,
+    sentinel_password: Password,
     master: String,
     servers: Vec<SocketAddr>,
     sentinels: Vec<SocketAddr>,
@@ -282,26 +339,40 @@ struct Control {
     failover_timeout_ms: String,
 }
 
-async fn ask(addr: SocketAddr, command: &[&str]) -> Result<Value, String> {
-    super::api::bounded(addr, ASK, redis::ask(addr, &None, command)).await
+async fn ask(addr: SocketAddr, password: &Password, command: &[&str]) -> Result<Value, String> {
+    super::api::bounded(addr, ASK, redis::ask(addr, password, command)).await
 }
 
 impl Control {
+    async fn ask(&self, addr: SocketAddr, command: &[&str]) -> Result<Value, String> {
+        if self.sentinels.contains(&addr) {
+            ask(addr, &self.sentinel_password, command).await
+        } else {
+            ask(addr, &self.password, command).await
+        }
+    }
+
+    async fn is_primary(&self, server: SocketAddr) -> bool {
+        let role = self.ask(server, &["ROLE"]).await.ok();
+        let first = role.as_ref().and_then(|role| role.as_sequence()?.first());
+        first == Some(&Value::BulkString("master".into()))
+    }
+
     /// Returns the primary according to the first sentinel that responds.
     async fn primary(&self) -> Option<usize> {
         for sentinel in &self.sentinels {
-            let named = ask(
-                *sentinel,
-                &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.master],
-            )
-            .await;
+            let named = self
+                .ask(
+                    *sentinel,
+                    &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.master],
+                )
+                .await;
             let Ok(named) = named else { continue };
-            let (ip, _): (String, u16) = from_redis_value(named).ok()?;
-            let ip = ip.parse().ok()?;
-            return self
-                .servers
-                .iter()
-                .position(|s| *s == SocketAddr::new(ip, PORT));
+            let (name, _): (String, u16) = from_redis_value(named).ok()?;
+            // With `announce-hostnames`, a sentinel reports a name instead of an address.
+            let by_address = self.servers.iter().position(|s| s.ip().to_string() == name);
+            let index = by_address.or_else(|| self.host.node_named(&name));
+            return index.filter(|index| *index < self.servers.len());
         }
         None
     }
@@ -317,7 +388,7 @@ impl Control {
         }
         let primary = self.primary().await;
         for (i, server) in self.servers.iter().enumerate() {
-            if Some(i) != primary && ask(*server, &["PING"]).await.is_ok() {
+            if Some(i) != primary && self.ask(*server, &["PING"]).await.is_ok() {
                 return Ok(*server);
             }
         }
@@ -327,17 +398,20 @@ impl Control {
     async fn follow(&self, sentinel: SocketAddr, ip: &str) -> Result<(), String> {
         let (port, quorum) = (PORT.to_string(), (self.sentinels.len() / 2 + 1).to_string());
         let set = |name, value| ["SENTINEL", "SET", &self.master, name, value];
-        ask(
+        self.ask(
             sentinel,
             &["SENTINEL", "MONITOR", &self.master, ip, &port, &quorum],
         )
         .await?;
-        ask(
+        if let Some(password) = &self.password {
+            self.ask(sentinel, &set("auth-pass", password)).await?;
+        }
+        self.ask(
             sentinel,
             &set("down-after-milliseconds", &self.down_after_ms),
         )
         .await?;
-        ask(
+        self.ask(
             sentinel,
             &set("failover-timeout", &self.failover_timeout_ms),
         )
@@ -350,14 +424,15 @@ impl Control {
 impl LeaderHint for Control {
     async fn leader(&self) -> Option<ProcId> {
         let index = self.primary().await?;
-        let leads = is_primary(self.servers[index]).await;
+        let leads = self.is_primary(self.servers[index]).await;
         leads.then_some(ProcId::Node(u32::try_from(index).ok()?))
     }
 
     /// Lists every server that acts as a primary. After a failover, this includes the old primary
     /// until Sentinel has demoted it.
     async fn claims(&self) -> LeaderClaims {
-        let brief = |server| tokio::time::timeout(Duration::from_millis(200), is_primary(server));
+        let brief =
+            |server| tokio::time::timeout(Duration::from_millis(200), self.is_primary(server));
         let roles = join_all(self.servers.iter().copied().map(brief));
         let (leader, roles) = tokio::join!(self.leader(), roles);
         let primaries = (0..).zip(roles).filter(|(_, role)| *role == Ok(true));
@@ -367,19 +442,16 @@ impl LeaderHint for Control {
     }
 }
 
-async fn is_primary(server: SocketAddr) -> bool {
-    let role = ask(server, &["ROLE"]).await.ok();
-    let first = role.as_ref().and_then(|role| role.as_sequence()?.first());
-    first == Some(&Value::BulkString("master".into()))
-}
-
 #[async_trait]
 impl TransferLeader for Control {
     /// Asks Sentinel for a failover. `_to` is ignored, because Sentinel chooses the replica.
     async fn transfer(&self, _to: Option<ProcId>) -> Result<(), String> {
         let mut last = String::from("there is no sentinel");
         for sentinel in &self.sentinels {
-            match ask(*sentinel, &["SENTINEL", "FAILOVER", &self.master]).await {
+            match self
+                .ask(*sentinel, &["SENTINEL", "FAILOVER", &self.master])
+                .await
+            {
                 Ok(_) => return Ok(()),
                 Err(reason) => last = reason,
             }
@@ -396,13 +468,13 @@ impl Promote for Control {
         let old = self.primary().await.map(|i| self.servers[i]);
         let new = self.replica(to).await?;
         let (ip, port) = (new.ip().to_string(), PORT.to_string());
-        ask(new, &["REPLICAOF", "NO", "ONE"]).await?;
+        self.ask(new, &["REPLICAOF", "NO", "ONE"]).await?;
         for other in self
             .servers
             .iter()
             .filter(|s| **s != new && Some(**s) != old)
         {
-            let _ = ask(*other, &["REPLICAOF", &ip, &port]).await;
+            let _ = self.ask(*other, &["REPLICAOF", &ip, &port]).await;
         }
         // Remove the old primary from every sentinel first. A sentinel that still knew it would
         // tell the others, which would prefer its higher epoch. Errors are ignored, because an
@@ -411,7 +483,7 @@ impl Promote for Control {
         join_all(
             self.sentinels
                 .iter()
-                .map(|sentinel| ask(*sentinel, &remove)),
+                .map(|sentinel| self.ask(*sentinel, &remove)),
         )
         .await;
         let follow = self

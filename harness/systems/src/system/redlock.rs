@@ -7,9 +7,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+use super::api::password;
 use super::cluster::Cluster;
 use super::operator::{Operator, Protocol};
-use super::redis::{self, Aof, PORT};
+use super::ports::Ports;
+use super::redis::{self, Aof, PORT, Password};
 use super::{Facts, Params, Service, System, SystemConf, SystemEntry, SystemError, client_params};
 use crate::host::{Host, NodeSpec, Site};
 
@@ -20,6 +22,10 @@ struct Redlock {
     aof: Aof,
     #[serde(skip)]
     client: Params,
+    #[serde(skip)]
+    ports: Ports,
+    #[serde(skip)]
+    password: Password,
 }
 
 impl Default for Redlock {
@@ -28,6 +34,8 @@ impl Default for Redlock {
             nodes: 5,
             aof: Aof::Off,
             client: Params::new(),
+            ports: Ports::default(),
+            password: None,
         }
     }
 }
@@ -39,10 +47,16 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
 };
 
 fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
-    let client = client_params(&mut params, "redlock");
-    let made: Redlock = super::params("redlock", params)?;
+    let ports = Ports::take(&mut params);
+    let mut client = client_params(&mut params, "redlock");
+    let mut made: Redlock = super::params("redlock", params)?;
+    made.password = password(&mut client);
     super::odd("redlock", made.nodes)?;
-    Ok(Box::new(Redlock { client, ..made }))
+    Ok(Box::new(Redlock {
+        client,
+        ports,
+        ..made
+    }))
 }
 
 #[async_trait]
@@ -58,14 +72,15 @@ impl System for Redlock {
     }
 
     fn nodes(&self, site: &Site) -> Vec<NodeSpec> {
-        let server = |i| redis::server(site, i, self.aof);
+        let login = self.password.iter().flat_map(|p| ["--requirepass", p]);
+        let server = |i| redis::server(site, i, self.aof).args(login.clone());
         (0..self.nodes).map(server).collect()
     }
 
     fn client(&self, site: &Site) -> SystemConf {
         SystemConf {
             name: "redlock".into(),
-            endpoints: redis::endpoints(site, self.nodes),
+            endpoints: redis::endpoints(site, &self.ports.all(self.nodes, PORT)),
             params: self.client.clone(),
         }
     }
@@ -78,8 +93,8 @@ impl System for Redlock {
         Operator::of(Protocol::Redis)
     }
 
-    fn port(&self, _node: usize) -> Option<u16> {
-        Some(PORT)
+    fn port(&self, node: usize) -> Option<u16> {
+        Some(self.ports.of(node, PORT))
     }
 
     fn leads(&self) -> bool {
@@ -87,12 +102,11 @@ impl System for Redlock {
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
-        let site = host.site();
+        let cluster = Cluster::new(host, &self.ports.all(self.nodes, PORT));
         let mut version = String::new();
-        for i in 0..self.nodes {
-            version = redis::ready("redlock", redis::addr(site, i), within).await?;
+        for server in &cluster.addrs {
+            version = redis::ready("redlock", *server, &self.password, within).await?;
         }
-        let cluster = Cluster::new(host, self.nodes, PORT);
-        Ok(redis::service(cluster, None, version))
+        Ok(redis::service(cluster, self.password.clone(), version))
     }
 }

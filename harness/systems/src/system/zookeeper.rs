@@ -16,6 +16,7 @@ use zookeeper_client::{Client, EnsembleUpdate};
 use super::api::{bounded, cause, wrong_params};
 use super::cluster::Cluster;
 use super::operator::{Operator, Protocol};
+use super::ports::Ports;
 use super::{
     Facts, LeaderAccess, Params, SNAPSHOT_WRITES, Service, System, SystemConf, SystemEntry,
     SystemError, USUAL_SNAPSHOT_WRITES, servers, until_ready, voting,
@@ -50,6 +51,8 @@ struct ZooKeeper {
     jars: Option<String>,
     #[serde(skip)]
     client: Params,
+    #[serde(skip)]
+    ports: Ports,
 }
 
 impl Default for ZooKeeper {
@@ -61,6 +64,7 @@ impl Default for ZooKeeper {
             snapshot_writes: None,
             jars: None,
             client: Params::new(),
+            ports: Ports::default(),
         }
     }
 }
@@ -71,15 +75,20 @@ pub(super) const ENTRY: SystemEntry = SystemEntry {
     make,
 };
 
-fn make(params: Params) -> Result<Box<dyn System>, SystemError> {
-    let (made, mut client) = voting("zookeeper", params, |s: &ZooKeeper| s.nodes)?;
+fn make(mut params: Params) -> Result<Box<dyn System>, SystemError> {
+    let ports = Ports::take(&mut params);
+    let (made, mut client) = voting("zookeeper", params, &ports, |s: &ZooKeeper| s.nodes)?;
     if !(1..=60_000).contains(&made.tick_ms) {
         return Err(wrong_params("zookeeper", "`tick_ms` must be 1 to 60000"));
     }
     client
         .entry("leader_ping_ms")
         .or_insert(made.leader_ping_ms().into());
-    Ok(Box::new(ZooKeeper { client, ..made }))
+    Ok(Box::new(ZooKeeper {
+        client,
+        ports,
+        ..made
+    }))
 }
 
 impl ZooKeeper {
@@ -205,7 +214,7 @@ impl System for ZooKeeper {
     fn client(&self, site: &Site) -> SystemConf {
         SystemConf {
             name: "zookeeper".into(),
-            endpoints: servers("zookeeper", self.nodes, site, PORT),
+            endpoints: servers("zookeeper", site, &self.ports.all(self.nodes, PORT)),
             params: self.client.clone(),
         }
     }
@@ -238,13 +247,13 @@ impl System for ZooKeeper {
         Operator::of(Protocol::Zookeeper)
     }
 
-    fn port(&self, _node: usize) -> Option<u16> {
-        Some(PORT)
+    fn port(&self, node: usize) -> Option<u16> {
+        Some(self.ports.of(node, PORT))
     }
 
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError> {
         let control = Arc::new(Control {
-            cluster: Cluster::new(host, self.nodes, PORT),
+            cluster: Cluster::new(host, &self.ports.all(self.nodes, PORT)),
             system: self.clone(),
         });
         let mut version = String::new();

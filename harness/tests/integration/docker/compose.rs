@@ -186,3 +186,63 @@ services:
         "PASS",
     );
 }
+
+/// A project with one Redis service in Fencepost's image, and its system file.
+fn redis_project(service: &str) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    expect(dir.path(), "images build redis", 0, "redis");
+    let image = fencepost::images::recipe_of("redis").unwrap().tag();
+    let compose = format!("services:\n  redis: {{image: '{image}', {service}}}");
+    fs::write(dir.path().join("compose.yml"), compose).unwrap();
+    expect(dir.path(), "init", 0, "redis: Redis, primary");
+    dir
+}
+
+#[test]
+#[ignore = "needs root, Docker and Compose"]
+fn a_restart_reaches_a_daemon_and_empties_a_tmpfs() {
+    for service in [
+        "command: sh -c 'redis-server --protected-mode no --save \"\" --daemonize yes && exec sleep 600'",
+        "tmpfs: [/state], command: redis-server --protected-mode no --dir /state --appendonly yes",
+    ] {
+        let project = redis_project(service);
+        let line = "test --servers --system service.toml --case restart.all --param aof=always";
+        expect(project.path(), line, 1, "Two clients held");
+    }
+}
+
+#[test]
+#[ignore = "needs root, Docker and Compose"]
+fn a_power_cut_that_misses_the_data_is_a_gap() {
+    let project = redis_project(
+        "command: redis-server --protected-mode no --dir /opt --appendonly yes --appendfsync always",
+    );
+    let line = "test --servers --system service.toml --case power-cut.all";
+    expect(project.path(), line, 4, "writes to /opt");
+}
+
+#[test]
+#[ignore = "needs root, Docker and Compose"]
+fn an_override_sets_the_port_and_the_password() {
+    let project = redis_project("command: redis-server");
+    let dir = project.path();
+    let service = "services: {redis: {command: redis-server --port 7000 --requirepass hunter2x}}";
+    fs::write(dir.join("compose.override.yml"), service).unwrap();
+    let line = "run healthy --system service.toml --duration 1s";
+    expect(
+        dir,
+        &format!("{line} --plan"),
+        0,
+        "also reads compose.override.yml",
+    );
+
+    let system = "compose_file = ['compose.yml', 'compose.override.yml']\nlike = 'redis'";
+    fs::write(dir.join("service.toml"), system).unwrap();
+    expect(dir, line, 0, "PASS");
+    expect(
+        dir,
+        &format!("{line} --param password=mistaken"),
+        2,
+        "`params.password`",
+    );
+}

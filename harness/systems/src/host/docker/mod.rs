@@ -27,7 +27,7 @@ use super::project::{Condition, Project, Role};
 use super::register::Registration;
 use super::{
     Amend, DataFate, Host, HostError, HostKind, HostOptions, NetMode, NodeSpec, OwnImage, Process,
-    ProcessSpec, Ran, Site, Unit, UnitId, data, spawn,
+    ProcessSpec, Ran, Site, Unit, UnitId, data, proc, spawn,
 };
 
 pub(crate) mod build;
@@ -256,10 +256,11 @@ impl Docker {
     }
 
     async fn kill(&self, node: &Node) -> Result<(), HostError> {
-        let Some(pid) = node.unit.pid() else {
-            return Ok(());
-        };
-        let left = spawn::kill_all(pid, KILL_WITHIN).await;
+        let daemons = proc::tree(node.volumes.init).into_iter().skip(1);
+        let mut left = Vec::new();
+        for pid in node.unit.pid().into_iter().chain(daemons) {
+            left.extend(spawn::kill_all(pid, KILL_WITHIN).await);
+        }
         if left.is_empty() {
             return Ok(());
         }
@@ -283,12 +284,6 @@ impl Host for Docker {
         }
         let image = self.image(&spec).await?.name;
         let resolved = self.resolve(id, &image, &mut spec).await?;
-        if spec.layered && self.data_dir() != DATA && resolved.data_volumes.is_empty() {
-            tracing::warn!(
-                "service {} has no volume of its own, so a disk fault cannot reach its data",
-                spec.name
-            );
-        }
         self.await_dependencies(id).await?;
         let (container, init) = self.container(id, &spec, &image, None).await?;
         let netns = NetNs::open(format!("/proc/{init}/ns/net").into())?;
@@ -300,7 +295,7 @@ impl Host for Docker {
             targets: resolved.data_volumes,
         };
         volumes.fill().await?;
-        let folders = volumes.open(&self.other_volumes(index));
+        let folders = volumes.open(&[vec![data_dir], self.other_volumes(index)].concat());
         let log_files = LogFiles::follow(folders, self.machine.log_path(id));
         let disk = match spec.layered {
             true => Disk::in_container(&self.machine, id, init, data_dir).await?,
@@ -313,7 +308,10 @@ impl Host for Docker {
         let addr = self.machine.site.addr(id);
         let unit = Unit::new(id, spec.name.clone(), addr, Some(Arc::new(netns)));
         let node = Node {
-            unit: Arc::new(unit.with_data_dir(dir)),
+            unit: Arc::new(
+                unit.with_data_dir(dir)
+                    .with_stop_signal(resolved.stop_signal),
+            ),
             spec,
             home: container.clone(),
             containers: HashMap::from([(image, container.clone())]),
@@ -343,6 +341,15 @@ impl Host for Docker {
         self.data_dir().into()
     }
 
+    async fn files_in_container(&self, index: usize) -> Vec<PathBuf> {
+        self.written_to_layer(index).await.unwrap_or_default()
+    }
+
+    fn node_named(&self, name: &str) -> Option<usize> {
+        let mut containers = self.project.get()?.containers.iter();
+        containers.position(|own| own.aliases.iter().any(|alias| alias == name))
+    }
+
     async fn check_health(&self, index: usize) -> Result<(), String> {
         self.health(index).await
     }
@@ -359,6 +366,9 @@ impl Host for Docker {
         node.log_files.catch_up();
         let (dir, aside) = self.dirs(node);
         node.disk.cut_power(&dir).await?;
+        for folder in node.volumes.open(&self.tmpfs_mounts(index)) {
+            volumes::empty_tmpfs(&folder).map_err(HostError::io("emptying a tmpfs"))?;
+        }
         if fate == DataFate::Kept {
             return self.execute(node, false).await;
         }
@@ -477,13 +487,10 @@ fn own(dir: &Path, owner: Option<(u32, u32)>) -> Result<(), HostError> {
 
 /// Checks that this process may connect workers to the engine's bridges.
 pub(super) fn can_plug() -> Result<(), HostError> {
-    let refused = |reason: String| {
-        HostError::Unavailable {
+    let refused = |reason: String| HostError::Unavailable {
         what: "host docker".into(),
         reason,
-        hint: "add --sudo to run as root (CAP_NET_ADMIN, CAP_SYS_ADMIN and CAP_SYS_PTRACE), or use --on local"
-            .into(),
-    }
+        hint: "add --sudo to run as root (CAP_NET_ADMIN, CAP_SYS_ADMIN and CAP_SYS_PTRACE)".into(),
     };
     if namespace::mode().is_some_and(|m| !matches!(m, namespace::Isolation::Loopback { .. })) {
         return Err(refused(

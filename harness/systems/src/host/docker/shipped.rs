@@ -3,14 +3,15 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig};
+use nix::sys::signal::Signal;
 
-use super::{DATA, Docker, docker_error, in_words, volumes};
+use super::{DATA, Docker, docker_error, idle, in_words, volumes};
 use crate::host::machine::blocking;
 use crate::host::project::{Condition, Container, Project, Role, Source};
 use crate::host::unprivileged::NOBODY;
@@ -28,12 +29,24 @@ pub(super) struct Resolved {
     /// The command of the health check. It is empty if there is none.
     pub health_check: Vec<String>,
     pub data_volumes: BTreeSet<PathBuf>,
+    pub stop_signal: Option<Signal>,
 }
 
 /// Why a container does not meet a condition.
 enum Unmet {
     NotYet(String),
     Never(String),
+}
+
+/// Reads a signal as Docker does: `SIGINT`, `int` or `2`.
+fn signal_named(name: &str) -> Option<Signal> {
+    if let Ok(number) = name.parse::<i32>() {
+        return Signal::try_from(number).ok();
+    }
+    let name = name.to_uppercase();
+    format!("SIG{}", name.trim_start_matches("SIG"))
+        .parse()
+        .ok()
 }
 
 impl Docker {
@@ -47,7 +60,7 @@ impl Docker {
     /// The path of a node's data directory in its container.
     pub(super) fn data_dir(&self) -> &'static str {
         match self.project.get() {
-            Some(project) if project.file.is_some() => COMPOSE_DATA,
+            Some(project) if !project.files.is_empty() => COMPOSE_DATA,
             _ => DATA,
         }
     }
@@ -64,7 +77,7 @@ impl Docker {
         }
         self.project
             .get()
-            .filter(|project| project.file.is_none())?;
+            .filter(|project| project.files.is_empty())?;
         let status = procfs::process::Process::new(init).ok()?.status().ok()?;
         (status.euid != 0).then_some((status.euid, status.egid))
     }
@@ -81,6 +94,40 @@ impl Docker {
             volumes.retain(|own| own.source == Source::Tmpfs || own.source != earlier.source);
         }
         volumes.iter().map(|volume| &*volume.target).collect()
+    }
+
+    /// The paths at which Docker has mounted a tmpfs for a node of a project.
+    pub(super) fn tmpfs_mounts(&self, index: usize) -> Vec<&str> {
+        let Some((_, own)) = self.shipped(UnitId::Node(index)) else {
+            return Vec::new();
+        };
+        let mut paths = own.tmpfs_mounts();
+        let shared_memory = Path::new("/dev/shm");
+        let mut volumes = own.volumes.iter();
+        if !volumes.any(|volume| shared_memory.starts_with(&volume.target)) {
+            paths.extend(shared_memory.to_str());
+        }
+        paths
+    }
+
+    /// The files that a node of a project has written outside its volumes.
+    pub(super) async fn written_to_layer(&self, index: usize) -> Option<Vec<PathBuf>> {
+        self.shipped(UnitId::Node(index))?;
+        let nodes = self.nodes.lock().await;
+        let node = nodes.get(&index)?;
+        let (container, init) = (node.container.clone(), node.volumes.init);
+        drop(nodes);
+
+        // Docker also lists the mount points that it has created.
+        let is_written = |path: &String| {
+            let file = fs::symlink_metadata(format!("/proc/{init}/root{path}"));
+            let since = self.machine.since.cast_signed();
+            path != idle::INSIDE
+                && file.is_ok_and(|file| file.is_file() && file.len() > 0 && file.mtime() >= since)
+        };
+        let changes = self.engine.container_changes(&container).await.ok()??;
+        let paths = changes.into_iter().map(|change| change.path);
+        Some(paths.filter(is_written).map(PathBuf::from).collect())
     }
 
     fn bind_copies(&self) -> PathBuf {
@@ -199,6 +246,10 @@ impl Docker {
             .clone()
             .or(config.entrypoint)
             .unwrap_or_default();
+        // `entrypoint: [""]` removes the entrypoint of the image.
+        if words == [""] {
+            words.clear();
+        }
         if own.entrypoint.is_none() && own.command.is_none() && spec.args.is_empty() {
             words.extend(config.cmd.unwrap_or_default());
         }
@@ -241,10 +292,25 @@ impl Docker {
                 data_volumes.remove(Path::new(&volume.target));
             }
         }
+        for path in own.tmpfs_mounts() {
+            data_volumes.remove(Path::new(path));
+        }
         data_volumes.retain(|path| own.role == Role::Server && !path.starts_with(self.data_dir()));
+
+        let name = own.stop_signal.clone().or(config.stop_signal);
+        let name = name.filter(|name| !name.is_empty());
+        let name = name.as_deref().unwrap_or("SIGTERM");
+        let stop_signal = signal_named(name);
+        if stop_signal.is_none() && own.role == Role::Server {
+            tracing::warn!(
+                "{} gets SIGTERM instead of its stop signal {name}",
+                own.name
+            );
+        }
         Ok(Resolved {
             health_check,
             data_volumes,
+            stop_signal,
         })
     }
 

@@ -7,12 +7,15 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use bollard::models::{Mount, MountType};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use walkdir::WalkDir;
 
 use crate::host::machine::blocking;
@@ -54,7 +57,11 @@ pub(super) fn copy_binds(project: &Project, copies: &Path) -> Result<(), HostErr
             .into_iter()
             .flatten()
             .flat_map(|entry| entry.metadata());
-        if sizes.map(|file| file.len()).sum::<u64>() > MAX_BIND_MB << 20 {
+        let mut totals = sizes.scan(0, |total, file| {
+            *total += file.len();
+            Some(*total)
+        });
+        if totals.any(|total| total > MAX_BIND_MB << 20) {
             return Err(HostError::Unavailable {
                 what: format!("the bind mount {}", path.display()),
                 reason: format!(
@@ -105,6 +112,31 @@ pub(super) fn disposable(volume: &Volume, project: &Project, run_id: &str, copie
     }
 }
 
+/// Empties a folder of a container if it is a tmpfs, as Docker does when the container stops. What
+/// is mounted inside it stays.
+pub(super) fn empty_tmpfs(folder: &File) -> io::Result<()> {
+    if fstatfs(folder)?.filesystem_type() != TMPFS_MAGIC {
+        return Ok(());
+    }
+    let device = folder.metadata()?.dev();
+    let root = format!("/proc/self/fd/{}/", folder.as_raw_fd());
+    let walk = WalkDir::new(root).min_depth(1).same_file_system(true);
+    let entries: Vec<_> = walk.into_iter().collect::<Result<_, _>>()?;
+    for entry in entries.iter().rev() {
+        let file = entry.metadata()?;
+        let removed = match file {
+            _ if file.dev() != device => Ok(()),
+            _ if file.is_dir() => fs::remove_dir(entry.path()),
+            _ => fs::remove_file(entry.path()),
+        };
+        match removed {
+            Err(e) if e.kind() == io::ErrorKind::DirectoryNotEmpty => {}
+            other => other?,
+        }
+    }
+    Ok(())
+}
+
 /// The volumes that hold a server's data.
 #[derive(Clone, Default)]
 pub(super) struct DataVolumes {
@@ -122,8 +154,8 @@ impl DataVolumes {
         self.for_each(data::duplicate).await
     }
 
-    /// Opens the data directory and those of `others` that are folders in the container.
-    pub(super) fn open(&self, others: &[&str]) -> Vec<File> {
+    /// Opens those of `paths` that are folders in the container.
+    pub(super) fn open(&self, paths: &[&str]) -> Vec<File> {
         let Ok(root) = File::open(format!("/proc/{}/root", self.init)) else {
             return Vec::new();
         };
@@ -131,8 +163,9 @@ impl DataVolumes {
         let how = OpenHow::new()
             .flags(OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
             .resolve(ResolveFlag::RESOLVE_IN_ROOT);
-        let paths = [&self.data_dir].into_iter().chain(others);
-        let opened = paths.filter_map(|path| openat2(&root, *path, how).ok());
+        let opened = paths
+            .iter()
+            .filter_map(|path| openat2(&root, *path, how).ok());
         opened.map(File::from).collect()
     }
 

@@ -249,7 +249,13 @@ fn wrong_containers(d: &Definition) -> Wrong {
             format!("`{key}` has no effect on a Compose project or on running servers; remove it"),
         );
     }
-    d.hooks.compose_file.as_ref()?;
+    if d.hooks.compose_file.is_none() {
+        d.hooks.companions.as_ref()?;
+        return said(
+            "companions",
+            "`companions` has no effect without `compose_file`; remove it",
+        );
+    }
     let key = REPLACED.split(' ').find(|key| set.get(key).is_some())?;
     said(
         key,

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::definition::Definition;
+use super::compose::{Selection, Settings};
+use super::definition::{Definition, Node, Nodes};
 use super::fill::Known;
 use super::{compose, ready};
 use crate::host::project::{Container, Project, Role};
@@ -17,17 +18,45 @@ use crate::system::until_ready;
 const READY: Duration = Duration::from_secs(60);
 
 impl Definition {
-    /// Reads the file that `compose_file` names, and lists its lock servers in `services`.
+    /// Reads the files that `compose_file` names, and lists their lock servers in `services`.
     pub(crate) fn read_compose_file(&mut self) -> Result<(), String> {
-        let Some(file) = &self.hooks.compose_file else {
+        let Some(named) = self.hooks.compose_file.clone() else {
             return Ok(());
         };
-        let project = compose::read(&self.here.join(file), &self.services)
-            .map_err(|why| format!("{}: {why}", file.display()))?;
+        let first = named.paths().first();
+        let first = first.ok_or("`compose_file` is an empty list; name a Compose file")?;
+        let files = Vec::from_iter(named.paths().iter().map(|file| self.here.join(file)));
+        let selection = Selection {
+            servers: &self.services,
+            companions: self.hooks.companions.as_deref(),
+            like: &self.like,
+            sentinels: self.params.get("sentinels").and_then(Value::as_u64),
+        };
+        let (project, settings) = compose::read(&files, &selection)
+            .map_err(|why| format!("{}: {why}", first.display()))?;
+
         let servers = project.containers.iter().filter(|c| c.role == Role::Server);
         self.services = servers.map(|server| server.name.clone()).collect();
         self.hooks.project = Some(Arc::new(project));
+        if self.client.is_empty() {
+            self.default_to(settings);
+        }
         Ok(())
+    }
+
+    /// Takes from the Compose file what the system file does not state.
+    fn default_to(&mut self, settings: Settings) {
+        for (name, value) in settings.params {
+            self.params.entry(name).or_insert(value);
+        }
+        self.promises.min_ttl = self.promises.min_ttl.or(settings.min_ttl);
+        if self.port == 0 && self.nodes.is_unset() && settings.ports.iter().any(Option::is_some) {
+            let node = |port: &Option<u16>| Node {
+                port: port.unwrap_or(0),
+                ..Node::default()
+            };
+            self.nodes = Nodes::Each(settings.ports.iter().map(node).collect());
+        }
     }
 
     /// The project of `compose_file`.

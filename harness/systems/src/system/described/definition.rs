@@ -83,7 +83,13 @@ pub(crate) fn move_added_keys(file: &mut DeTable<'_>) {
         None => {}
     }
     let mut moved = Vec::from(
-        ["maintenance", "compose_file", "start_in_order"].map(|key| file.remove_entry(key)),
+        [
+            "maintenance",
+            "compose_file",
+            "companions",
+            "start_in_order",
+        ]
+        .map(|key| file.remove_entry(key)),
     );
     let is_numeric = match file.get("user").map(Spanned::get_ref) {
         Some(DeValue::String(user)) => user.starts_with(|c: char| c.is_ascii_digit()),
@@ -239,7 +245,10 @@ pub struct Hooks {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) one_counter: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) compose_file: Option<PathBuf>,
+    pub(crate) compose_file: Option<ComposeFiles>,
+    /// The services that run beside the lock servers. By default, all of them do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) companions: Option<Vec<String>>,
     /// The contents of `compose_file`, once it has been read.
     #[serde(skip)]
     pub(super) project: Option<std::sync::Arc<crate::host::project::Project>>,
@@ -249,6 +258,26 @@ pub struct Hooks {
     /// The top-level `user`, if it is a number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) user: Option<Value>,
+}
+
+/// The value of `compose_file`. Compose merges several files in their order.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "`compose_file` must be a path, or a list of paths"
+)]
+pub(crate) enum ComposeFiles {
+    One(PathBuf),
+    Several(Vec<PathBuf>),
+}
+
+impl ComposeFiles {
+    pub(super) fn paths(&self) -> &[PathBuf] {
+        match self {
+            ComposeFiles::One(path) => std::slice::from_ref(path),
+            ComposeFiles::Several(paths) => paths,
+        }
+    }
 }
 
 impl Hooks {
@@ -334,6 +363,27 @@ impl Definition {
         };
         Some(Definition {
             nodes,
+            ..self.clone()
+        })
+    }
+
+    /// The same system with the number and the ports of the servers of `own`, or `None` if its
+    /// servers are not all alike.
+    pub(super) fn fitted_to(&self, own: &Definition) -> Option<Definition> {
+        let plain = |index| Node {
+            install: None,
+            ..self.node(index)
+        };
+        if (0..self.size()).any(|index| plain(index) != plain(0)) {
+            return None;
+        }
+
+        let node = |index| Node {
+            port: own.port(index).unwrap_or(plain(0).port),
+            ..plain(0)
+        };
+        Some(Definition {
+            nodes: Nodes::Each((0..own.size()).map(node).collect()),
             ..self.clone()
         })
     }

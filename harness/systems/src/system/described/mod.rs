@@ -16,7 +16,7 @@ mod system;
 pub use fencepost_workloads::protocol::Promises;
 
 #[doc(hidden)]
-pub use self::compose::find_compose;
+pub use self::compose::{Proposal, compose_files, find_compose, propose};
 pub use self::definition::Definition;
 pub(crate) use self::definition::move_added_keys;
 pub(super) use self::params::split as split_params;

@@ -12,6 +12,9 @@ use super::fill::fill_known;
 use crate::host::{HostKind, Site};
 use crate::system::{Params, SNAPSHOT_WRITES, System};
 
+/// The parameters of a client that Fencepost needs for its own connections to the servers.
+const OF_LOGIN: [&str; 5] = ["password", "sentinel_password", "master", "user", "dbname"];
+
 /// Adds the file's defaults to `given`, and splits the result in two: the parameters that the file
 /// defines for its own use, and those that mean the same as for a built-in system.
 pub(in crate::system) fn split(d: &Definition, given: Params) -> (Params, Params) {
@@ -41,7 +44,7 @@ pub(super) fn inherited(d: &Definition, like: &dyn System, mut given: Params) ->
     let client = like.client(&Site::planned(HostKind::Local)).name;
     names.extend(
         locks::params_of(&client)
-            .filter(|name| *name == "password")
+            .filter(|name| OF_LOGIN.contains(name))
             .map(Into::into),
     );
     given.retain(|name, _| names.contains(name) && !uses_placeholder(d, name));

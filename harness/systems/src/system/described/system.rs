@@ -20,6 +20,7 @@ use crate::host::{
 };
 use crate::system::api::{unknown_maintenance, wrong_params};
 use crate::system::operator::{Intervention, Operator};
+use crate::system::ports::Ports;
 use crate::system::{
     Endpoint, Facts, LeaderAccess, Params, ServerInfo, Service, System, SystemConf, SystemError,
     addr, client_params, files, until_ready,
@@ -107,7 +108,28 @@ impl Described {
     fn take_after(&mut self, mut given: Params, by_name: Open) -> Result<(), SystemError> {
         let d = self.known.definition.clone();
         let count = |s: &dyn System| s.nodes(&Site::planned(HostKind::Local)).len();
-        let mut like = by_name(&d.like, given.clone())?;
+        let has_own_ports = d.has_own_servers() && d.endpoints.is_empty();
+        let fitted = files::find(&d.like)
+            .and_then(Result::ok)
+            .filter(|_| has_own_ports);
+        let fitted = fitted.and_then(|file| file.fitted_to(&d));
+        let mut ports = Params::new();
+        Ports((0..d.size()).map(|node| d.port(node)).collect()).put_into(&mut ports);
+        // A system that cannot use other ports refuses them.
+        if has_own_ports
+            && files::find(&d.like).is_none()
+            && let Ok(like) = by_name(&d.like, ports.clone())
+        {
+            given.extend(ports);
+            if like.parameters().contains(&NODES.into()) {
+                given.insert(NODES.into(), d.size().into());
+            }
+        }
+
+        let mut like = match fitted {
+            Some(fitted) => open(&Arc::new(fitted), given.clone(), by_name)?,
+            None => by_name(&d.like, given.clone())?,
+        };
         let is_stated = !d.nodes.is_unset() || d.has_own_servers();
         let wanted = if is_stated { d.size() } else { count(&*like) };
         if count(like.as_ref()) != wanted {
@@ -267,15 +289,15 @@ impl System for Described {
             };
             return (0..self.known.size).map(named).collect();
         }
-        let inherited: Vec<NodeSpec> = match d.project() {
-            Some(project) => project.containers.iter().map(containers::spec).collect(),
-            None => self
-                .known
-                .like
-                .iter()
-                .flat_map(|like| like.nodes(site))
-                .collect(),
-        };
+        let like = self.known.like.iter();
+        let mut inherited = Vec::from_iter(like.flat_map(|like| like.nodes(site)));
+        if let Some(project) = d.project() {
+            let mut own = Vec::from_iter(project.containers.iter().map(containers::spec));
+            for (own, like) in own.iter_mut().zip(inherited) {
+                own.role = like.role;
+            }
+            inherited = own;
+        }
         let mut like = inherited.into_iter();
         (0..self.known.size)
             .map(|i| self.spec(site, i, like.next()))

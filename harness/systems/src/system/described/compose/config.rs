@@ -1,6 +1,7 @@
 //! The parts of `docker compose config --format json` that Fencepost reads.
 
 use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -15,6 +16,80 @@ pub(super) struct Config {
     pub volumes: Value,
     pub secrets: Value,
     pub configs: Value,
+    /// The project's folder. No file outside it is read.
+    #[serde(skip)]
+    pub folder: PathBuf,
+    /// All that Compose printed.
+    #[serde(skip)]
+    pub json: Value,
+}
+
+pub(super) const MOST_REPLICAS: u64 = 15;
+
+impl Config {
+    pub(super) fn parse(json: &str, folder: &Path) -> Result<Config, String> {
+        // Compose escapes each dollar sign, so that its output is a Compose file again.
+        let unreadable = |e| format!("cannot read the output of `docker compose config`: {e}");
+        let mut json: Value = serde_json::from_str(&json.replace("$$", "$")).map_err(unreadable)?;
+        add_replicas(&mut json);
+        let config = Config::deserialize(&json).map_err(unreadable)?;
+        Ok(Config {
+            folder: folder.into(),
+            json,
+            ..config
+        })
+    }
+
+    /// The services of these names, each followed by its further replicas.
+    pub(super) fn with_replicas(&self, names: &[String]) -> Vec<String> {
+        let mut all = Vec::new();
+        for name in names {
+            all.push(name.clone());
+            let replicas = (2..=MOST_REPLICAS).map(|number| replica_name(name, number));
+            let is_new =
+                |replica: &String| self.services.contains_key(replica) && !names.contains(replica);
+            all.extend(replicas.filter(is_new));
+        }
+        all
+    }
+}
+
+fn replica_name(service: &str, number: u64) -> String {
+    format!("{service}-replica-{number}")
+}
+
+/// Makes each further replica a service of its own, such as `lock-replica-2`, and gives every
+/// container the name that Compose would.
+fn add_replicas(config: &mut Value) {
+    let project = config["name"].as_str().unwrap_or_default().to_owned();
+    let services = config["services"].as_object().cloned().unwrap_or_default();
+    for (name, mut service) in services {
+        if !service.is_object() {
+            continue;
+        }
+        if service["container_name"].is_null() {
+            service["container_name"] = format!("{project}-{name}-1").into();
+        }
+        config["services"][&name] = service.clone();
+        let count = service["deploy"]["replicas"]
+            .as_u64()
+            .or(service["scale"].as_u64());
+        let Some(count @ 2..=MOST_REPLICAS) = count else {
+            continue;
+        };
+
+        service["deploy"]["replicas"] = 1.into();
+        service["scale"] = 1.into();
+        if service["image"].is_null() {
+            service["image"] = format!("{project}-{name}").into();
+        }
+        config["services"][&name] = service.clone();
+        service["x-replica-of"] = name.clone().into();
+        for number in 2..=count {
+            service["container_name"] = format!("{project}-{name}-{number}").into();
+            config["services"][replica_name(&name, number)] = service.clone();
+        }
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -50,6 +125,10 @@ pub(super) struct Service {
     pub shm_size: Value,
     pub cpus: Value,
     pub deploy: Value,
+    pub scale: Option<u64>,
+    pub stop_signal: Option<String>,
+    #[serde(rename = "x-replica-of")]
+    pub replica_of: Option<String>,
     #[serde(flatten)]
     pub others: BTreeMap<String, Value>,
 }

@@ -1,19 +1,62 @@
 #![allow(clippy::unwrap_used)]
 
+use std::path::Path;
+
 use serde_json::{Value, json};
 
-use super::translate;
+use super::config::Config;
+use super::{Proposal, Selection, translate};
 use crate::host::project::{Condition, Project, Role, Source};
 
-fn project(services: Value, servers: &[&str]) -> Result<Project, String> {
+fn config(services: Value, folder: &Path) -> Config {
     let config = json!({
         "name": "shop",
         "services": services,
         "volumes": {"theirs": {"external": true}, "folder": {"driver_opts": {"device": "/tmp"}}},
         "networks": {"theirs": {"external": true}},
     });
+    Config::parse(&config.to_string(), folder).unwrap()
+}
+
+fn project_like(like: &str, services: Value, servers: &[&str]) -> Result<Project, String> {
     let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
-    translate::project(&config.to_string(), &servers)
+    let selection = Selection {
+        servers: &servers,
+        like,
+        ..Selection::default()
+    };
+    Ok(translate::project(&config(services, Path::new("/etc")), &selection)?.0)
+}
+
+fn project(services: Value, servers: &[&str]) -> Result<Project, String> {
+    project_like("", services, servers)
+}
+
+/// What `init` prints and writes for a project with these files.
+fn proposed(services: Value, files: &[(&str, &str)]) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
+    let services = services
+        .to_string()
+        .replace("@", &dir.path().display().to_string());
+    let found = Proposal::of(&config(services.parse().unwrap(), dir.path()), None).unwrap();
+    found.keys.parse::<toml::Table>().unwrap();
+    [
+        vec![format!("like {}", found.like), found.keys],
+        found.conclusions,
+        found.questions,
+    ]
+    .concat()
+    .join("\n")
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "no {part:?} in:\n{text}");
+    }
 }
 
 fn volume(name: &str) -> Value {
@@ -117,4 +160,195 @@ fn each_replica_is_a_server_and_their_image_is_built_once() {
         );
         assert_eq!(project.builds, ["lock"]);
     }
+}
+
+fn sentinel_project() -> Value {
+    json!({
+        "master": {"image": "redis"},
+        "slave": {"image": "redis", "command": ["redis-server", "--replicaof", "master", "6379"]},
+        "sentinel": {"image": "redis", "command": ["redis-server", "--sentinel"], "deploy": {"replicas": 3}},
+    })
+}
+
+#[test]
+fn sentinels_come_last_and_a_wrong_role_is_an_error() {
+    let project = project_like("sentinel", sentinel_project(), &[]).unwrap();
+    let names = Vec::from_iter(project.containers.iter().map(|own| &own.name));
+    assert_eq!(names[..3], ["master", "slave", "sentinel"]);
+    assert!(
+        project.containers[3]
+            .aliases
+            .contains(&"shop-sentinel-2".into())
+    );
+
+    for (like, named, error) in [
+        (
+            "sentinel",
+            &["master", "sentinel", "slave"][..],
+            "`sentinel` is a sentinel",
+        ),
+        (
+            "sentinel",
+            &["slave", "master", "sentinel"],
+            "that of the primary",
+        ),
+        ("redis", &["slave"], "is replica"),
+        ("etcd", &["master"], "in Redis"),
+    ] {
+        assert_has(
+            &project_like(like, sentinel_project(), named).unwrap_err(),
+            &[error],
+        );
+    }
+}
+
+#[test]
+fn a_service_that_is_left_out_refuses_nothing() {
+    let services = json!({"lock": {"image": "redis"}, "metrics": {"image": "redis-exporter", "network_mode": "host"}});
+    assert_has(
+        &project(services.clone(), &["lock"]).unwrap_err(),
+        &["`companions`"],
+    );
+    let text = proposed(services, &[]);
+    assert_has(
+        &text,
+        &[
+            "services = [\"lock\"]",
+            "companions = []",
+            "left out: metrics",
+        ],
+    );
+    assert!(!text.contains("cannot run"), "{text}");
+}
+
+#[test]
+fn nested_settings_that_are_dropped_are_listed() {
+    let lock = json!({
+        "healthcheck": {"test": ["CMD", "true"], "start_period": "5s"},
+        "deploy": {"placement": {}, "resources": {"limits": {"cpus": 1, "pids": 9}}},
+    });
+    let unused = project(json!({"lock": lock}), &[]).unwrap().unused;
+    assert_eq!(
+        unused,
+        [
+            "deploy.resources.limits.pids",
+            "healthcheck.start_period",
+            "networks.external",
+            "volumes.external"
+        ]
+    );
+}
+
+#[test]
+fn a_mount_outside_the_project_is_not_searched() {
+    let root = json!([{"type": "bind", "source": "/", "target": "/host", "read_only": true}]);
+    let lock = json!({"networks": {"n": {"ipv4_address": "127.0.0.1"}}, "volumes": root});
+    let notes = project(json!({"lock": lock}), &[])
+        .unwrap()
+        .notes()
+        .concat();
+    assert_has(&notes, &["/ is outside the project"]);
+}
+
+#[test]
+fn bitnami_sentinel_is_read_from_its_variables() {
+    let services = json!({
+        "a": {"image": "bitnami/redis-sentinel:7", "environment": {"REDIS_MASTER_SET": "locks"}},
+        "b": {"image": "bitnami/redis", "environment": {"REDIS_REPLICATION_MODE": "slave"}},
+        "c": {"image": "bitnami/redis", "environment": {"REDIS_PASSWORD": "hunter2x"}},
+    });
+    let text = proposed(services, &[]);
+    assert_has(
+        &text,
+        &[
+            "[\"c\", \"b\", \"a\"]",
+            "master = \"locks\"",
+            "sentinels = 1",
+            "`password`",
+            "everysec",
+        ],
+    );
+    assert!(!text.contains("hunter2x"), "{text}");
+}
+
+#[test]
+fn official_redis_is_read_from_its_mounted_files_and_scripts() {
+    let mount = json!([{"type": "bind", "source": "@", "target": "/conf"}]);
+    let script = "echo 'port 5000' > /s.conf; echo \"sentinel monitor $NAME one 6380 1\" >> /s.conf && exec redis-sentinel /s.conf";
+    let services = json!({
+        "one": {"image": "redis:7", "command": ["/conf/one.conf"], "volumes": mount, "environment": {"REDIS_PASSWORD": "unused"}},
+        "two": {"image": "redis:7", "command": ["redis-server", "/conf/two.conf", "--port", "6381"], "volumes": mount},
+        "arbiter": {"image": "redis:7", "command": ["sh", "-c", script], "environment": {"NAME": "locks"}},
+        "seed": {"image": "redis:7", "command": ["redis-cli", "-h", "one", "ping"]},
+    });
+    let files = [
+        ("one.conf", "# replicaof x 1\nport 6380"),
+        ("two.conf", "port 1\nreplicaof one 6380"),
+    ];
+    let text = proposed(services, &files);
+    assert_has(
+        &text,
+        &[
+            "[\"one\", \"two\", \"arbiter\"]",
+            "{ port = 6380 }, { port = 6381 }, { port = 5000 }",
+            "master = \"locks\"",
+        ],
+    );
+    assert!(!text.contains("password"), "{text}");
+}
+
+#[test]
+fn each_product_is_read_from_the_official_and_the_bitnami_image() {
+    for (service, wanted) in [
+        (
+            json!({"image": "postgres:16", "environment": {"POSTGRES_USER": "shop"}, "command": ["-c", "port=5433"]}),
+            &["like postgres", "port = 5433", "dbname = \"shop\""][..],
+        ),
+        (
+            json!({"image": "bitnami/postgresql", "environment": {"POSTGRESQL_USERNAME": "u", "POSTGRESQL_DATABASE": "d"}}),
+            &["user = \"u\"", "dbname = \"d\""],
+        ),
+        (
+            json!({"image": "zookeeper:3.9", "environment": {"ZOO_SERVERS": "server.1=lock:2888:3888;2182"}}),
+            &["tick_ms = 2000", "port = 2182"],
+        ),
+        (
+            json!({"image": "bitnami/zookeeper", "environment": {"ZOO_TICK_TIME": "500"}}),
+            &["like zookeeper", "tick_ms = 500"],
+        ),
+        (
+            json!({"image": "quay.io/coreos/etcd:v3.5.0", "command": ["etcd", "--listen-client-urls=http://0.0.0.0:4001"]}),
+            &["like etcd", "port = 4001"],
+        ),
+        (
+            json!({"image": "bitnami/etcd", "environment": {"ETCD_ROOT_PASSWORD": "x"}}),
+            &["needs a login"],
+        ),
+        (
+            json!({"image": "hashicorp/consul", "command": ["agent"], "environment": {"CONSUL_LOCAL_CONFIG": r#"{"server":true,"session_ttl_min":"2s"}"#}}),
+            &["like consul", "min_ttl = \"2s\"", "loopback"],
+        ),
+        (json!({"image": "bitnami/consul"}), &["min_ttl = \"10s\""]),
+    ] {
+        assert_has(&proposed(json!({"lock": service}), &[]), wanted);
+    }
+}
+
+#[test]
+fn an_application_stack_keeps_the_servers_and_asks_about_other_candidates() {
+    let server = json!({"image": "consul", "command": ["agent", "-server"], "depends_on": {"dns": {"condition": "service_started"}}});
+    let services = json!({
+        "agent": {"image": "consul", "command": ["agent", "-retry-join=s1"]},
+        "app": {"image": "shop", "command": ["sh", "-c", "echo 'postgres is up'; ./wait consul"]},
+        "db": {"image": "postgres"},
+        "dns": {"image": "coredns"},
+        "s1": server,
+        "s2": server,
+    });
+    let wanted = [
+        "services = [\"s1\", \"s2\"]",
+        "companions = [\"dns\"]",
+        "use db instead",
+    ];
+    assert_has(&proposed(services, &[]), &wanted);
 }

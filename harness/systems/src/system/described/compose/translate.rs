@@ -2,40 +2,42 @@
 //! cannot honour is refused by name.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use bollard::models::{HostConfig, ResourcesUlimits};
 use serde_json::Value;
 
-use super::config::{Config, Mount, Service};
-use crate::host::project::{Condition, Container, Project, Role, Source, Volume};
+use super::config::{Config, MOST_REPLICAS, Mount, Service};
+use super::select::Selection;
+use super::survey::{self, Settings};
+use super::{addresses, dropped};
+use crate::host::project::{Container, Project, Role, Source, Volume};
 
 /// The settings that a copy does not need. It publishes no port, and only a fault restarts a
 /// server.
 const UNUSED: &str = "annotations attach develop expose init labels logging mem_reservation \
-    platform ports profiles pull_policy restart stdin_open stop_grace_period stop_signal tty";
+    platform ports profiles pull_policy restart stdin_open stop_grace_period tty";
 
-const MOST_REPLICAS: u64 = 15;
+/// The selected part of a project, and what it says about the lock servers.
+pub(super) fn project(
+    config: &Config,
+    selection: &Selection,
+) -> Result<(Project, Settings), String> {
+    let servers = selection.servers(config)?;
+    let settings = survey::check(config, &servers, selection.like, selection.sentinels)?;
+    let others = selection.others(config, &servers)?;
+    let order: Vec<&String> = servers.iter().chain(&others).collect();
 
-pub(super) fn project(json: &str, servers: &[String]) -> Result<Project, String> {
-    // Compose escapes each dollar sign, so that its output is a Compose file again.
-    let unreadable = |e| format!("cannot read the output of `docker compose config`: {e}");
-    let mut config: Value = serde_json::from_str(&json.replace("$$", "$")).map_err(unreadable)?;
-    let mut servers = servers.to_vec();
-    add_replicas(&mut config, &mut servers);
-    let config: Config = serde_json::from_value(config).map_err(unreadable)?;
-    let servers = config.servers(&servers)?;
-    let others = config
-        .services
-        .keys()
-        .filter(|name| !servers.contains(name));
-    let order: Vec<&String> = servers.iter().chain(others).collect();
-    let (mut containers, mut builds, mut unused) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+    let (mut containers, mut builds) = (Vec::new(), BTreeMap::new());
     for name in &order {
         let service = &config.services[*name];
         let mut container = config.container(name, &order).map_err(|setting| {
-            format!("service `{name}` uses {setting}, which a disposable copy cannot honour; remove it, or attach to the running project (see `fencepost explain docker`)")
+            let advice = if servers.contains(name) {
+                "remove it, or attach to the running project"
+            } else {
+                "leave the service out by listing only the needed ones in `companions`"
+            };
+            format!("service `{name}` uses {setting}, which a disposable copy cannot honour; {advice} (see `fencepost explain docker`)")
         })?;
         if !servers.contains(name) {
             container.role = if config.is_one_shot(name) {
@@ -45,104 +47,32 @@ pub(super) fn project(json: &str, servers: &[String]) -> Result<Project, String>
             };
         }
         if service.build.is_some() {
-            builds.insert(container.image.clone(), container.name.clone());
+            let built = service.replica_of.as_ref().unwrap_or(name);
+            builds.insert(container.image.clone(), built.clone());
         }
-        unused.extend(service.others.keys().cloned());
         containers.push(container);
     }
-    Ok(Project {
+
+    let mut remarks = addresses::check(config, &containers)?;
+    let left_out = config.services.keys().filter(|name| !order.contains(name));
+    let left_out = Vec::from_iter(left_out.map(String::as_str));
+    if !left_out.is_empty() {
+        remarks.push(format!(
+            "these services are left out: {}",
+            left_out.join(", ")
+        ));
+    }
+    let project = Project {
         containers,
         builds: builds.into_values().collect(),
-        unused: unused.into_iter().collect(),
-        file: None,
-    })
-}
-
-/// Makes each further replica a service of its own, such as `lock-replica-2`. If `servers` names
-/// its service, it is added there too.
-fn add_replicas(config: &mut Value, servers: &mut Vec<String>) {
-    let services = config["services"].as_object().cloned().unwrap_or_default();
-    for (name, mut service) in services {
-        let Some(count @ 2..=MOST_REPLICAS) = service["deploy"]["replicas"].as_u64() else {
-            continue;
-        };
-        service["deploy"]["replicas"].take();
-        if service["image"].is_null() {
-            service["image"] =
-                format!("{}-{name}", config["name"].as_str().unwrap_or_default()).into();
-        }
-        config["services"][&name] = service.clone();
-        service["build"].take();
-        for replica in (2..=count)
-            .rev()
-            .map(|number| format!("{name}-replica-{number}"))
-        {
-            config["services"][&replica] = service.clone();
-            let first = servers.iter().position(|server| *server == name);
-            if let Some(at) = first.filter(|_| !servers.contains(&replica)) {
-                servers.insert(at + 1, replica);
-            }
-        }
-    }
+        unused: dropped::settings(config, &order),
+        remarks,
+        files: Vec::new(),
+    };
+    Ok((project, settings))
 }
 
 impl Config {
-    /// Whether another service waits for this one to end, or it follows others and never restarts.
-    fn is_one_shot(&self, name: &str) -> bool {
-        let own = &self.services[name];
-        let mut waits = self
-            .services
-            .values()
-            .filter_map(|other| other.depends_on.get(name));
-        let never_restarts = own
-            .others
-            .get("restart")
-            .is_some_and(|policy| policy == "no");
-        let serves = own.healthcheck.test.is_some()
-            || ["ports", "expose"]
-                .iter()
-                .any(|key| own.others.contains_key(*key));
-        waits.any(|wait| wait.condition == Condition::Completed)
-            || (never_restarts && !serves && !own.depends_on.is_empty())
-    }
-
-    fn servers(&self, named: &[String]) -> Result<Vec<String>, String> {
-        let all: Vec<String> = self.services.keys().cloned().collect();
-        let list = all.join(", ");
-        for (index, name) in named.iter().enumerate() {
-            if !all.contains(name) {
-                return Err(format!(
-                    "the project has no service `{name}`; it has {list}"
-                ));
-            } else if named[..index].contains(name) {
-                return Err(format!("`services` names `{name}` twice; remove one"));
-            }
-        }
-        if !named.is_empty() {
-            return Ok(named.to_vec());
-        }
-        let lasting: Vec<String> = all
-            .into_iter()
-            .filter(|name| !self.is_one_shot(name))
-            .collect();
-        let origin = |name: &String| {
-            let service = &self.services[name];
-            service
-                .image
-                .clone()
-                .or(service.build.as_ref().map(Value::to_string))
-        };
-        match BTreeSet::from_iter(lasting.iter().map(origin)).len() {
-            0 => Err(
-                "the project has no service that keeps running; add the lock servers to it".into(),
-            ),
-            1 => Ok(lasting),
-            _ => Err(format!(
-                "the services have different images, so name the lock servers in `services`; the project has {list}"
-            )),
-        }
-    }
-
     /// Translates one service. An error names the setting that cannot be honoured.
     fn container(&self, name: &str, order: &[&String]) -> Result<Container, String> {
         let service = &self.services[name];
@@ -151,13 +81,11 @@ impl Config {
         if let Some(key) = service.others.keys().find(|key| !is_harmless(key)) {
             return Err(format!("`{key}`"));
         }
-        if service.deploy["replicas"]
-            .as_u64()
-            .is_some_and(|count| count != 1)
-        {
+        let replicas = service.deploy["replicas"].as_u64().or(service.scale);
+        if replicas.is_some_and(|count| count != 1) {
             return Err(format!("`deploy.replicas` outside 1 to {MOST_REPLICAS}"));
         }
-        // Compose has checked that only an optional dependency can be absent.
+        // A dependency is absent if it is optional, or if `companions` leaves it out.
         let depends_on = service.depends_on.iter().filter_map(|(other, wait)| {
             Some((
                 order.iter().position(|name| *name == other)?,
@@ -165,6 +93,7 @@ impl Config {
             ))
         });
         let variables = service.environment.clone().into_iter();
+        let attachments = service.networks.values().flatten();
         let no_check = service.healthcheck.disable.then(Vec::new);
         Ok(Container {
             name: name.into(),
@@ -181,56 +110,37 @@ impl Config {
             user: service.user.clone(),
             working_dir: service.working_dir.clone(),
             health_check: no_check.or(service.healthcheck.test.clone()),
+            stop_signal: service.stop_signal.clone(),
             hostname: service.hostname.clone(),
             aliases: self.aliases(name),
-            fixed_addresses: self.fixed_addresses(service)?,
+            fixed_addresses: attachments
+                .filter_map(|own| own.ipv4_address.clone())
+                .collect(),
             volumes: self.volumes(service)?,
             depends_on: depends_on.collect(),
-            settings: settings(service),
+            settings: HostConfig {
+                security_opt: self.security_options(service)?,
+                ..settings(service)
+            },
         })
     }
 
-    /// A copy has other addresses. It replaces the fixed ones in its settings, but not in files.
-    fn fixed_addresses(&self, service: &Service) -> Result<Vec<String>, String> {
-        let attachments = service.networks.values().flatten();
-        let addresses = Vec::from_iter(attachments.filter_map(|own| own.ipv4_address.clone()));
-        let mut paths = BTreeSet::new();
-        for other in self.services.values() {
-            paths.extend(
-                other
-                    .build
-                    .as_ref()
-                    .and_then(|build| build["context"].as_str())
-                    .map(PathBuf::from),
-            );
-            for volume in self.volumes(other).unwrap_or_default() {
-                if let Source::Bind(path) = volume.source {
-                    paths.insert(path);
-                }
+    /// The engine expects the contents of a seccomp profile, where Compose has its path.
+    fn security_options(&self, service: &Service) -> Result<Option<Vec<String>>, String> {
+        let mut options = service.security_opt.clone();
+        for option in options.iter_mut().flatten() {
+            if let Some(("seccomp", file)) = option.split_once(['=', ':'])
+                && !["unconfined", "builtin"].contains(&file)
+            {
+                let profile = std::fs::read_to_string(self.folder.join(file))
+                    .map_err(|e| format!("the unreadable seccomp profile {file} ({e})"))?;
+                *option = format!("seccomp={profile}");
             }
         }
-        for address in addresses.iter().filter(|_| !paths.is_empty()) {
-            let mut search = Command::new("grep");
-            search
-                .args([
-                    "-rlIwF",
-                    "--exclude=*compose*.y*ml",
-                    "--exclude=*.md",
-                    "--",
-                    address,
-                ])
-                .args(&paths);
-            let found = search
-                .output()
-                .map_err(|e| format!("`ipv4_address` without grep ({e})"))?;
-            if let Some(file) = String::from_utf8_lossy(&found.stdout).lines().next() {
-                return Err(format!("an `ipv4_address` that is also written in {file}"));
-            }
-        }
-        Ok(addresses)
+        Ok(options)
     }
 
-    fn aliases(&self, name: &str) -> Vec<String> {
+    pub(super) fn aliases(&self, name: &str) -> Vec<String> {
         let service = &self.services[name];
         let mut aliases = BTreeSet::from([name.to_owned()]);
         aliases.extend(
@@ -249,7 +159,7 @@ impl Config {
         aliases.into_iter().collect()
     }
 
-    fn volumes(&self, service: &Service) -> Result<Vec<Volume>, String> {
+    pub(super) fn volumes(&self, service: &Service) -> Result<Vec<Volume>, String> {
         let mut volumes = Vec::new();
         for mount in &service.volumes {
             volumes.push(Volume {
@@ -299,6 +209,7 @@ impl Config {
             "volume" if !mount.volume["subpath"].is_null() => {
                 Err(format!("a `subpath` of the volume `{name}`"))
             }
+            "volume" if declared["driver_opts"]["type"] == "tmpfs" => Ok(Source::Tmpfs),
             "volume" if device.is_absolute() && device.is_dir() => Ok(Source::Bind(device.into())),
             "volume" => Ok(Source::Named(name.clone())),
             other => Err(format!("a volume of the type `{other}`")),
@@ -336,7 +247,6 @@ fn settings(service: &Service) -> HostConfig {
         dns_search: service.dns_search.clone(),
         cap_add: service.cap_add.clone(),
         cap_drop: service.cap_drop.clone(),
-        security_opt: service.security_opt.clone(),
         sysctls: service.sysctls.clone(),
         readonly_rootfs: service.read_only,
         memory: memory.map(|bytes| bytes as i64),
