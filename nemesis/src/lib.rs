@@ -33,9 +33,9 @@ pub mod vdso;
 
 pub use self::env::Env;
 pub use self::fault::{Fault, Handle, Installed};
-/// The path under which earlier releases offered [`fuse_disk`].
 #[doc(hidden)]
 pub use self::faults::misplaced_data::check_place_of_data;
+/// The path under which earlier releases offered [`fuse_disk`].
 pub use self::fuse_disk as layer;
 pub use self::order::Order;
 #[doc(hidden)]

@@ -34,7 +34,7 @@ pub(crate) async fn finish(
 ) -> Result<Report, RunError> {
     let mut warnings = Vec::new();
     if let Some(check) = ending.early.stopped_by {
-        let text = format!("the run stopped early (fail_fast): {check} is violated");
+        let text = format!("the run stopped early, because {check} is violated");
         warnings.push(text);
     }
     ending.recorder.record(events::phase(body::Phase::Final));

@@ -146,7 +146,7 @@ fn ends_early(expect: &str, check: &str) {
     std::fs::write(dir.path().join("own.toml"), format!("{body}{expect}")).unwrap();
     let out = fencepost(dir.path(), "run own.toml --seed 5 --out run --fail-fast");
     assert_eq!(code(&out), 1, "{}", told(&out));
-    let said = format!("(fail_fast): {check} is violated");
+    let said = format!("stopped early, because {check} is violated");
     assert!(unwrapped(&out).contains(&said), "{}", told(&out));
     let run = dir.path().join("run");
     assert_eq!(verdict(&run, check), "violated");
