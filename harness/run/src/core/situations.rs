@@ -25,6 +25,9 @@ use super::warm_up::is_served;
 const RETRY: i64 = 50_000_000;
 /// How often a fault is injected before its failure is a gap.
 const INJECTIONS: u32 = 3;
+/// How many times the usual limit an election may take. A server that the last situation restarted
+/// may still be joining, and ZooKeeper then notices a lost leader only after its `initLimit`.
+const ELECTION_FACTOR: i64 = 3;
 /// The time limit for injecting or healing a fault, in nanoseconds.
 const FAULT_TIME: i64 = 90_000_000_000;
 
@@ -626,7 +629,11 @@ fn time_limit(step: &Step, shared: &Shared, scripted: &Scripted) -> i64 {
         Step::Acquire { .. } | Step::AwaitGrant { .. } => {
             (cfg.recovery + cfg.first_grant()).saturating_add(scripted.time_to_free())
         }
-        Step::AwaitLeader {} => cfg.recovery + cfg.first_grant(),
+        // This service may never elect another leader, so every run would wait for the whole limit.
+        Step::AwaitLeader {} if cfg.promised.facts().asynchronous => {
+            cfg.recovery + cfg.first_grant()
+        }
+        Step::AwaitLeader {} => (cfg.recovery + cfg.first_grant()).saturating_mul(ELECTION_FACTOR),
         Step::Inject { .. } | Step::Heal { .. } => FAULT_TIME,
         Step::Wait { .. } => i64::MAX,
         _ => cfg.recovery + cfg.patience(),

@@ -538,6 +538,24 @@ fn a_stuck_lock_is_a_gap_and_is_tried_beyond_its_deadline() {
 }
 
 #[test]
+fn a_slow_election_is_awaited_beyond_the_recovery_time() {
+    let situation = toml::from_str("name = 'elect'\nsteps = [{ do = 'await-leader' }]").unwrap();
+    let cfg = Settings {
+        situations: vec![situation],
+        scripted: vec![1],
+        rate: 8.0,
+        ..settings(1)
+    };
+    let usual_limit = cfg.recovery + cfg.first_grant();
+
+    let ran = run(cfg, vec![], |_, _, _| None, |_, _| {});
+
+    let events = ran.lines.iter().filter(|line| line["f"] == "situation");
+    let times = Vec::from_iter(events.map(|line| line["time"].as_i64().unwrap()));
+    assert!(times[1] - times[0] > 2 * usual_limit, "{times:?}");
+}
+
+#[test]
 fn the_audit_allows_for_the_longest_lease_of_any_lock() {
     let clients = super::clients::Clients::new(Arc::new(settings(1)));
     let mut scripted = super::scripted::Scripted::new(Arc::new(settings(1)), &clients);
