@@ -85,10 +85,7 @@ fn fault(run: &Run, exhibit: &Exhibit) -> String {
         let mut kinds = Vec::from_iter(exhibit.suspects.iter().map(|suspect| &*suspect.kind));
         let mut failures = exhibit.finding.iter().flat_map(|case| &case.failure);
         if failures.next().is_some_and(|own| own.faults().is_empty()) {
-            let also = if kinds.is_empty() { "" } else { " also" };
-            return format!(
-                "None is needed. It{also} occurred while no fault was active or recent on the servers or on the clients involved."
-            );
+            return without_suspect(run, exhibit);
         }
 
         kinds.sort_unstable();
@@ -111,6 +108,35 @@ fn fault(run: &Run, exhibit: &Exhibit) -> String {
         text += &format!(" Also active or recent: {}.", others.join("; "));
     }
     text
+}
+
+/// What a violation without any suspect shows about the cause. A fault can damage a server for
+/// good, so only a violation before the first one on the servers proves that none is needed.
+fn without_suspect(run: &Run, exhibit: &Exhibit) -> String {
+    let on_servers = run.scan.faults.iter().filter(|t| t.fault.is_on_servers());
+    let first_fault = on_servers.map(|told| told.fault.start.time).min();
+    let cases = exhibit.finding.iter();
+    let mut failures = cases.flat_map(|case| &case.failure);
+    let is_proved = failures.any(|failure| {
+        (failure.incident.as_ref()).is_some_and(|incident| incident.suspects.is_empty())
+            && first_fault.is_none_or(|start| failure.time < start)
+    });
+
+    let also = if exhibit.suspects.is_empty() {
+        ""
+    } else {
+        " also"
+    };
+    let fact = format!(
+        "It{also} occurred while no fault was active or recent on the servers or on the clients involved"
+    );
+    if is_proved {
+        format!("None is needed. {fact}.")
+    } else {
+        format!(
+            "Not known. {fact}, but an earlier fault may have had a lasting effect. Run with `--faults none`, and then with each kind alone."
+        )
+    }
 }
 
 /// What else went wrong because of these violations.

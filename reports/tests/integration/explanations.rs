@@ -101,6 +101,15 @@ fn a_fault_is_not_named_unless_it_preceded_the_violation_and_touched_its_process
 }
 
 #[test]
+fn only_a_violation_before_all_faults_is_said_to_need_none() {
+    let before = start().acquire(0).acquire(1).restart_server();
+    assert_has(&before.report().html, "None is needed.");
+
+    let long_after = start().restart_server().wait(60_000).acquire(0).acquire(1);
+    assert_has(&long_after.report().html, "may have had a lasting effect");
+}
+
+#[test]
 fn a_restart_between_the_grants_is_named_and_has_a_remedy() {
     let lines = start()
         .acquire(0)

@@ -34,10 +34,12 @@ impl Class {
         (self.rank, operation.map(|op| op.role.name()))
     }
 
-    /// Lower values mean an example that is easier to read.
-    fn complexity(&self) -> (usize, usize) {
+    /// Lower values mean an example that is easier to read. Of those without a suspect, the first
+    /// is the best, because an earlier fault can have had a lasting effect on a later one.
+    fn complexity(&self) -> (usize, Option<i64>, usize) {
         let Incident { example, suspects } = &self.incident;
-        (suspects.len(), example.evidence.len())
+        let time = suspects.is_empty().then_some(self.failure.time);
+        (suspects.len(), time, example.evidence.len())
     }
 
     fn absorb(&mut self, mut other: Class) {

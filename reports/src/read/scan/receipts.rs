@@ -98,6 +98,10 @@ impl Told {
                 format!("the {title} is set {there} by {distance}"),
                 format!("the {title} is set {back} again"),
             ],
+            None if self.fault.kind == Some(FaultKind::Clock) => [
+                format!("the {title} is skewed"),
+                format!("the {title} is corrected"),
+            ],
             None => [format!("the {title} begins"), format!("the {title} ends")],
         }
     }
