@@ -6,9 +6,9 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use bytesize::ByteSize;
 #[doc(hidden)]
 pub use fencepost_findings::fingerprint::is_error;
-use bytesize::ByteSize;
 use fencepost_history::without_colours;
 use fencepost_reports::is_frame;
 

@@ -223,6 +223,17 @@ fn a_power_cut_that_misses_the_data_is_a_gap() {
 
 #[test]
 #[ignore = "needs root, Docker and Compose"]
+fn a_mounted_file_is_not_taken_for_misplaced_data() {
+    let project = redis_project(
+        "volumes: ['./unused.conf:/etc/unused.conf'], command: redis-server --protected-mode no --save ''",
+    );
+    fs::write(project.path().join("unused.conf"), "port 6379").unwrap();
+    let line = "test --servers --system service.toml --case power-cut.all";
+    expect(project.path(), line, 1, "Two clients held");
+}
+
+#[test]
+#[ignore = "needs root, Docker and Compose"]
 fn an_override_sets_the_port_and_the_password() {
     let project = redis_project("command: redis-server");
     let dir = project.path();

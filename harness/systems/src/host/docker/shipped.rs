@@ -112,17 +112,20 @@ impl Docker {
 
     /// The files that a node of a project has written outside its volumes.
     pub(super) async fn written_to_layer(&self, index: usize) -> Option<Vec<PathBuf>> {
-        self.shipped(UnitId::Node(index))?;
+        let (_, own) = self.shipped(UnitId::Node(index))?;
         let nodes = self.nodes.lock().await;
         let node = nodes.get(&index)?;
         let (container, init) = (node.container.clone(), node.volumes.init);
         drop(nodes);
 
-        // Docker also lists the mount points that it has created.
+        // Docker also lists the mount points that it has created. A copy of a mounted file is new,
+        // although the server has not written it.
         let is_written = |path: &String| {
+            let is_mounted = own.volumes.iter().any(|volume| volume.target == *path);
             let file = fs::symlink_metadata(format!("/proc/{init}/root{path}"));
             let since = self.machine.since.cast_signed();
             path != idle::INSIDE
+                && !is_mounted
                 && file.is_ok_and(|file| file.is_file() && file.len() > 0 && file.mtime() >= since)
         };
         let changes = self.engine.container_changes(&container).await.ok()??;

@@ -1,6 +1,6 @@
 //! The parts of `docker compose config --format json` that Fencepost reads.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
@@ -22,6 +22,9 @@ pub(super) struct Config {
     /// All that Compose printed.
     #[serde(skip)]
     pub json: Value,
+    /// The variables that the files use although they have no value.
+    #[serde(skip)]
+    pub unset: BTreeSet<String>,
 }
 
 pub(super) const MOST_REPLICAS: u64 = 15;
@@ -37,6 +40,26 @@ impl Config {
             folder: folder.into(),
             json,
             ..config
+        })
+    }
+
+    /// Takes the names of unset variables from the warnings of Compose.
+    pub(super) fn read_warnings(&mut self, warnings: &str) {
+        for line in warnings.lines() {
+            let before = line.split_once(" variable is not set");
+            let name = before.and_then(|(before, _)| before.rsplit(' ').next());
+            self.unset
+                .extend(name.map(|name| name.trim_matches(['"', '\\']).to_owned()));
+        }
+    }
+
+    /// A sentence about the unset variables, if there are any.
+    pub(super) fn about_unset(&self) -> Option<String> {
+        let names = Vec::from_iter(self.unset.iter().map(String::as_str)).join(", ");
+        (!self.unset.is_empty()).then(|| {
+            format!(
+                "Compose leaves these unset variables empty: {names}. If the lock servers need them, export them or add them to `.env`."
+            )
         })
     }
 

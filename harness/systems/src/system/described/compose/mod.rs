@@ -91,19 +91,16 @@ fn configuration(files: &[PathBuf], has_all_profiles: bool) -> Result<Config, St
         command.args(["--profile", "*"]);
     }
     let ended = command.args(["config", "--format", "json"]).output();
-    if let Ok(ended) = &ended
-        && !has_all_profiles
-    {
-        let warnings = String::from_utf8_lossy(&ended.stderr);
-        let unset = warnings.lines().filter(|line| line.contains("is not set"));
-        unset.for_each(|line| tracing::warn!("Compose: {line}"));
-    }
+    let warnings = ended.as_ref().map(|ended| ended.stderr.clone());
+    let warnings = warnings.unwrap_or_default();
 
     let first = files
         .first()
         .and_then(|file| std::path::absolute(file).ok());
     let folder = first.as_deref().and_then(Path::parent);
-    Config::parse(&output_of(ended)?, folder.unwrap_or(Path::new(".")))
+    let mut config = Config::parse(&output_of(ended)?, folder.unwrap_or(Path::new(".")))?;
+    config.read_warnings(&String::from_utf8_lossy(&warnings));
+    Ok(config)
 }
 
 /// Works out a system file for the lock service of a project, or for the one that is `like` a
@@ -142,6 +139,9 @@ pub(super) fn read(
         config = all;
     }
 
+    if let Some(warning) = config.about_unset() {
+        tracing::warn!("{warning}");
+    }
     let (mut project, settings) = translate::project(&config, selection)?;
     project.files = files.to_vec();
     if let Some(warning) = files::override_left_out(files) {

@@ -73,6 +73,7 @@ impl Proposal {
         }
 
         proposal.ask(&chosen, &others);
+        proposal.questions.extend(config.about_unset());
         let selection = Selection {
             servers: &servers,
             companions: Some(&companions),

@@ -240,6 +240,18 @@ fn nested_settings_that_are_dropped_are_listed() {
 }
 
 #[test]
+fn init_asks_for_an_unset_variable() {
+    let mut config = config(json!({"lock": {"image": "redis"}}), Path::new("."));
+    config.read_warnings(
+        r#"time="…" level=warning msg="The \"SECRET\" variable is not set. Defaulting to a blank string.""#,
+    );
+
+    let questions = Proposal::of(&config, None).unwrap().questions.concat();
+
+    assert_has(&questions, &["variables empty: SECRET."]);
+}
+
+#[test]
 fn a_mount_outside_the_project_is_not_searched() {
     let root = json!([{"type": "bind", "source": "/", "target": "/host", "read_only": true}]);
     let lock = json!({"networks": {"n": {"ipv4_address": "127.0.0.1"}}, "volumes": root});
