@@ -6,7 +6,11 @@
 //! as ahead of client B only if A's `queued` response was read before B's acquire was invoked. A
 //! keeps its place only until its wait times out. The service may then drop A from the queue, and a
 //! repeated request gets a new place.
+//!
+//! An overloaded service wakes its waiters late too. The time for which it also kept another
+//! worker's request for another lock waiting therefore does not count as silence.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use fencepost_history::RunFile;
@@ -27,6 +31,31 @@ pub(crate) const ENTRY: Entry = Entry {
 /// The shortest silence after a release that counts as a lost wake-up, in nanoseconds. The limit is
 /// half a lease if that is longer.
 const SLEEP: i64 = 500_000_000;
+/// How many slow requests are remembered, and the shortest that counts as slow, in nanoseconds.
+const SLOW_REQUESTS: usize = 64;
+const SLOW: i64 = SLEEP / 2;
+
+/// The time that a request took although it had no reason to wait.
+#[derive(Clone, Copy)]
+struct Delay {
+    key: KeyId,
+    worker: Option<u32>,
+    from: i64,
+    to: i64,
+}
+
+impl Delay {
+    /// The delay of `op` until `now`, unless it is short, may be a wait, or is one of the store.
+    fn of(op: &Op, now: i64) -> Option<Delay> {
+        let is_immediate = matches!(op.f, F::Acquire | F::Renew | F::Release) && op.wait() == 0;
+        (is_immediate && now - op.invoke.time >= SLOW).then_some(Delay {
+            key: op.key,
+            worker: op.who.worker,
+            from: op.invoke.time,
+            to: now,
+        })
+    }
+}
 
 struct Waiter {
     key: KeyId,
@@ -47,6 +76,8 @@ struct Fair {
     waiting: HashMap<u64, Waiter>,
     /// The last successful release of each lock that has not been granted again since.
     freed: HashMap<KeyId, (Stamp, Stamp)>,
+    /// The latest slow requests that have returned.
+    delays: VecDeque<Delay>,
     /// Grants to a waiter with others behind it.
     exercised: u64,
 }
@@ -120,6 +151,9 @@ impl Fair {
         if silent <= limit || cx.fold.faults.any_between(w.queued.time, b.ok.time) {
             return;
         }
+        if silent - self.overload(cx.fold, b, freed.time) <= limit {
+            return;
+        }
         // A server that rejoins after a heal can force an election, which delays every grant.
         let recovering = freed.time.saturating_sub(millis(cx.run.allow.recovery_ms));
         let mut recent = cx.fold.faults.affecting(Scope::Any, recovering, b.ok.time);
@@ -140,7 +174,23 @@ impl Fair {
         self.findings.add(f);
     }
 
+    /// The longest time between `since` and the grant `b` for which an unrelated request was
+    /// delayed.
+    fn overload(&self, fold: &Fold, b: &Grant, since: i64) -> i64 {
+        let open = fold.open_ops().filter_map(|op| Delay::of(op, b.ok.time));
+        let unrelated = (self.delays.iter().copied().chain(open))
+            .filter(|delay| delay.key != b.key && delay.worker != b.who.worker);
+
+        let overlaps = unrelated.map(|delay| delay.to - delay.from.max(since));
+        overlaps.fold(0, i64::max)
+    }
+
     fn done(&mut self, cx: &Cx<'_>, op: &Op) {
+        self.delays.extend(Delay::of(op, cx.seen.now.time));
+        if self.delays.len() > SLOW_REQUESTS {
+            self.delays.pop_front();
+        }
+
         match op.f {
             F::Acquire => drop(self.waiting.remove(&op.process)),
             // If another client already holds the lock, this release does not free it for a waiter.

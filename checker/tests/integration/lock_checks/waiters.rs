@@ -31,6 +31,18 @@ fn a_wake_up_is_lost_after_half_a_lease() {
 }
 
 #[test]
+fn an_overload_explains_only_as_much_silence_as_it_lasted() {
+    let with_request = |request: fn(Script) -> Script, until| {
+        let s = queued(fifo().grant(0, "a", 1), 1).gives_back(0, "a", 1);
+        let s = request(s.t(100).on("L1")).t(until).fail(2, "busy");
+        s.on("L0").t(2000).got(1, "b", 2)
+    };
+    with_request(|s| s.acq(2), 1900).unknown("fair");
+    with_request(|s| s.acq(2), 600).violates("fair");
+    with_request(|s| s.waits(2, 1800), 1900).violates("fair");
+}
+
+#[test]
 fn a_wake_up_may_be_late_while_the_servers_recover() {
     let late_after = |target: &str, ms| {
         let healed = fifo().fault_on("cut", target).fault_off("cut", target);

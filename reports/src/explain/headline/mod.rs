@@ -306,6 +306,8 @@ fn broken(run: &Run, check: &Check) -> String {
         checks::FREED_IN_TIME_WAKEUP => "A waiting client was granted a released lock too late.".into(),
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN | checks::FREED_IN_TIME_LEAK => "A lock stayed unavailable although no client held it.".into(),
         _ if let Some(symptom) = details.symptom => fencepost_findings::symptoms::symptom(symptom).into(),
+        // An overtaken waiter has a rival's grant beside its own.
+        checks::FAIR if details.grants.len() == 1 => "A waiting client was granted a released lock too late.".into(),
         checks::FAIR => "A client was overtaken in the queue of a service that promises first come, first served.".into(),
         checks::REENTRANT => "A client was refused a lock that it held itself.".into(),
         checks::DEADLOCK => "Clients deadlocked: each held a lock that another was waiting for.".into(),

@@ -99,6 +99,9 @@ const QUEUE: Remedy = proved(
      release wakes one client.",
     "fifo-waiters",
 );
+const WAKE: Remedy = advised(
+    "Check the lock once more after setting the watch, so that a release between the two is not missed.",
+);
 const COUNTED: Remedy = advised(
     "Record the owner and a hold count, so that the holder can acquire the lock again and releases it as many times.",
 );
@@ -276,6 +279,7 @@ fn proven(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
         checks::DOUBLE_HOLDER_CLIENT => Some(DEADLINE),
         checks::UNHELD_WRITE if in_trace(F::Acquire, |a| *a != Answer::Ok) => Some(UNKNOWN),
         checks::DEADLOCK => Some(ORDER),
+        checks::FAIR if details.grants.len() == 1 => Some(WAKE),
         checks::FAIR | checks::HERD => Some(QUEUE),
         checks::REENTRANT => Some(COUNTED),
         checks::LOST_EARLY if in_trace(F::Renew, |a| *a == Answer::Unknown) => Some(AGAIN),
