@@ -137,6 +137,13 @@ impl OverlappingGrants {
         }
         self.stale.against(cx.fold, a, now).or_else(|| {
             let (sent, answered) = a.renewed?;
+            // The rival's grant may be the older one, if a fault held its response back.
+            let rival = b.worker.map_or(Scope::Any, Scope::Worker);
+            let mut delays = cx.fold.faults.affecting(rival, b.acquire.time, a.ok.time);
+            if b.acquire.index < a.ok.index && delays.next().is_some() {
+                return None;
+            }
+
             // A server under a fault may have lost the renewal, together with the grant.
             let mut faults = cx
                 .fold

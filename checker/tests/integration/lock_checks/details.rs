@@ -145,6 +145,17 @@ fn a_renewal_is_blamed_only_with_evidence() {
 }
 
 #[test]
+fn a_renewal_is_not_blamed_for_a_rival_whose_response_was_delayed() {
+    let paused = script().acq(1).fault_on("pause", "worker:1").t(10);
+    let renewed = paused
+        .grant(0, "a", 1)
+        .t(510)
+        .renewed(0, "a", 1, "true", 500);
+    let late = renewed.t(600).fault_off("pause", "worker:1").got(1, "b", 2);
+    assert_eq!(culprit(&late.violates(SERVICE), SERVICE), None);
+}
+
+#[test]
 fn every_check_of_a_late_write_names_the_write_and_the_pause() {
     for check in [
         "lease-overrun",
