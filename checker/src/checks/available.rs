@@ -213,10 +213,10 @@ impl Available {
             (None, Some(last)) => (last.time - healed.time, last),
             (None, None) => return None,
         };
-        let so_far = if self.recovered.is_some() {
-            "the first grant came"
+        let (so_far, later) = if self.recovered.is_some() {
+            ("the first grant came", " later")
         } else {
-            "no grant came within"
+            ("no grant came within", "")
         };
         if late > self.allowed {
             let f = Finding::new(format!(
@@ -225,7 +225,7 @@ impl Available {
                 seconds(self.allowed)
             ))
             .tell(healed, "every fault is healed")
-            .tell(at, format!("{so_far} {} later", seconds(late)));
+            .tell(at, format!("{so_far} {}{later}", seconds(late)));
             self.findings.add(f);
         }
         let some = self.recovered.is_some();

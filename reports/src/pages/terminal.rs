@@ -191,6 +191,11 @@ impl Digest {
         {
             context.footer.insert(0, format!("{REPEAT}{command}"));
         }
+        // If all violations are known, the failure of the harness is the outcome itself.
+        if run_findings::tally(findings).is_none() {
+            let stated = findings.run.as_ref().map(|summary| &summary.reason);
+            context.failure.take_if(|why| Some(&*why) == stated);
+        }
         lines.extend(after_outcome(verdict, &context));
         lines
     }

@@ -132,7 +132,7 @@ impl RedisLink {
         if let Some(password) = self.password.as_ref().filter(|_| is_new) {
             let auth = redis::cmd("AUTH").arg(password).get_packed_command();
             let response = conn.exchange(auth, self.timeout).await;
-            response.map_err(|e| CallError::definite(format!("AUTH: {e}")))?;
+            response.map_err(|e| CallError::definite(format!("the login failed: {e}")))?;
         }
         Ok(conn)
     }
