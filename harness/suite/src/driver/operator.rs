@@ -46,7 +46,7 @@ impl Driver {
 
         // A built-in operator does not fit every client's keys, or every server's login.
         removed.await.map_err(|why| {
-            if operator.has_hook(intervention) {
+            if operator.has_hook(intervention) && !operator.has_built_in_hooks {
                 Stop::Missing(format!("the hook failed: {why}"))
             } else {
                 Stop::OtherPath(format!("the built-in operator cannot end the hold: {why}"))

@@ -41,6 +41,13 @@ pub(super) fn write_workers(dir: &Path) -> io::Result<()> {
     })
 }
 
+/// A temporary folder with the same files, for a hook that runs one of them.
+pub(super) fn scripts() -> io::Result<tempfile::TempDir> {
+    let dir = tempfile::tempdir()?;
+    write_workers(dir.path())?;
+    Ok(dir)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -54,6 +54,8 @@ pub struct Operator {
     pub has_delete_hook: bool,
     /// The system file has a `revoke` hook, which replaces the built-in revocation.
     pub has_revoke_hook: bool,
+    /// The hooks come with Fencepost, so they may not fit the keys of the user's client.
+    pub has_built_in_hooks: bool,
 }
 
 impl Operator {

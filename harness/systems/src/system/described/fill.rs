@@ -1,5 +1,6 @@
 //! Fills in the placeholders of a system file, such as `{ip}`, for one node.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -66,6 +67,7 @@ impl Known {
             node,
             to: None,
             lock: None,
+            here: &self.definition.here,
         }
     }
 }
@@ -80,6 +82,8 @@ pub(crate) struct Filler<'a> {
     pub to: Option<usize>,
     /// The lock whose hold a hook ends.
     pub lock: Option<&'a str>,
+    /// The folder that `{here}` stands for.
+    pub here: &'a Path,
 }
 
 impl Filler<'_> {
@@ -130,7 +134,7 @@ impl Filler<'_> {
             "ips" => each(&ip),
             "addrs" => each(&addr),
             "data" => self.site.node_data_dir(n),
-            "here" => d.here.display().to_string(),
+            "here" => self.here.display().to_string(),
             "to" => to(&|i| i.to_string()),
             "to_name" => to(&|i| d.node_name(i)),
             "to_ip" => to(&ip),

@@ -100,6 +100,11 @@ fn of_client(client: &str, name: &str) -> bool {
 }
 
 impl Described {
+    /// Whether the file is embedded in the program, and so has no folder.
+    fn is_built_in(&self) -> bool {
+        self.known.definition.here.as_os_str().is_empty()
+    }
+
     fn wrong(&self, reason: String) -> SystemError {
         wrong_params(&self.known.definition.name, reason)
     }
@@ -314,9 +319,8 @@ impl System for Described {
 
     fn prefers_docker(&self) -> bool {
         let d = &self.known.definition;
-        // A built-in file has no folder, and its programs can be installed.
-        let is_users = !d.here.as_os_str().is_empty();
-        d.requires_docker() || (is_users && d.names_only_an_image())
+        // The programs of a built-in file can be installed.
+        d.requires_docker() || (!self.is_built_in() && d.names_only_an_image())
     }
 
     fn running(&self) -> Option<Running> {
@@ -416,7 +420,7 @@ impl System for Described {
             return like.map_or(Ok(None), |like| like.worker(dir));
         }
         let mut here = d.here.clone();
-        if here.as_os_str().is_empty() {
+        if self.is_built_in() {
             here = std::path::absolute(dir)?;
             files::write_workers(&here)?;
         }
@@ -448,6 +452,7 @@ impl System for Described {
         operator.protocol = hooks.operator.or(operator.protocol);
         operator.has_delete_hook = hooks.delete.is_some();
         operator.has_revoke_hook = hooks.revoke.is_some();
+        operator.has_built_in_hooks = self.is_built_in();
         operator
     }
 
@@ -470,8 +475,14 @@ impl System for Described {
                 .await;
         };
 
+        let scripts;
         let mut filler = self.known.filler(host.site(), 0);
         filler.lock = Some(lock);
+        if self.is_built_in() {
+            scripts = files::scripts().map_err(|e| format!("cannot write its script: {e}"))?;
+            filler.here = scripts.path();
+        }
+
         filler.run(host, key, hook).await?;
         Ok(format!("what the hook `{key}` names"))
     }
