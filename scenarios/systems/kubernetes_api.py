@@ -17,7 +17,8 @@ from urllib.parse import urlsplit
 from fencepost_worker import NoEffect
 
 Lease = dict[str, Any]
-PATH = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+API = "/apis/coordination.k8s.io/v1"
+PATH = f"{API}/namespaces/default/leases"
 
 FIRST_SEEN: dict[str, tuple[str, float]] = {}
 """The latest version of each Lease, and when this process first saw it."""
@@ -44,14 +45,14 @@ class Leases:
         self.idle: list[HTTPSConnection] = []
         self.guard = threading.Lock()
 
-    def request(self, method: str, name: str, body: Lease | None = None) -> Lease | None:
+    def request(self, method: str, name: str, body: Lease | None = None, *, collection: str = PATH) -> Lease | None:
         """Returns None if the Lease is missing or has changed. After an exception the outcome is unknown."""
         with self.guard:
             connection = self.idle.pop() if self.idle else HTTPSConnection(self.host, timeout=self.timeout, context=self.tls)
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": kind}
         try:
-            connection.request(method, f"{PATH}/{name}".rstrip("/"), json.dumps(body) if body else None, headers)
+            connection.request(method, f"{collection}/{name}".rstrip("/"), json.dumps(body) if body else None, headers)
             response = connection.getresponse()
             text = response.read().decode()
         except BaseException:

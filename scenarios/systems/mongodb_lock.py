@@ -10,7 +10,7 @@ import socket
 import struct
 from typing import Any
 
-from fencepost_worker import Acquire, Held, Lock, run
+from fencepost_worker import Acquire, Held, Lock, Setup, run
 
 OP_MSG = 2013
 UNEXPIRED = {"$gt": ["$until", "$$NOW"]}
@@ -32,11 +32,8 @@ class DocumentLock(Lock):
 
     def update(self, query: dict[str, Any], change: dict[str, Any], upsert: bool = False) -> bool:
         """Returns whether the document has changed."""
-        body = encode({"update": "locks", "updates": [{"q": query, "u": [change], "upsert": upsert}], "$db": "app"})
-        with socket.create_connection(self.setup.address(), self.setup.timeout) as connection:
-            connection.sendall(struct.pack("<5iB", 21 + len(body), 1, 0, OP_MSG, 0, 0) + body)
-            stream = connection.makefile("rb")
-            response = stream.read(struct.unpack("<i", stream.read(4))[0] - 4)
+        command = {"update": "locks", "updates": [{"q": query, "u": [change], "upsert": upsert}], "$db": "app"}
+        response = send(self.setup, command)
         if b"\x10nModified\0" not in response or b"writeErrors" in response:
             raise ConnectionError(f"unexpected response {response!r}")
         return b"\x10nModified\0\x01" in response or b"\x04upserted\0" in response
@@ -48,6 +45,15 @@ def mine(held: Held) -> dict[str, Any]:
 
 def expiry(ttl: float | None) -> dict[str, Any]:
     return {"$add": ["$$NOW", round((ttl or 0) * 1000)]}
+
+
+def send(setup: Setup, command: dict[str, Any]) -> bytes:
+    """Sends one command on a new connection, and returns the response without decoding it."""
+    body = encode(command)
+    with socket.create_connection(setup.address(), setup.timeout) as connection:
+        connection.sendall(struct.pack("<5iB", 21 + len(body), 1, 0, OP_MSG, 0, 0) + body)
+        stream = connection.makefile("rb")
+        return stream.read(struct.unpack("<i", stream.read(4))[0] - 4)
 
 
 def encode(document: dict[Any, Any]) -> bytes:

@@ -28,11 +28,15 @@ class Nats(Lock):
     wire = None
     bucket = "locks"
 
-    def connect(self):
+    def open(self):
+        """Connects without creating the bucket."""
         self.wire = Wire(self.setup, message, lambda reason: setattr(self, "wire", None))
         self.inbox = f"_INBOX.{secrets.token_hex(8)}"
         hello = {"verbose": False, "pedantic": False, "headers": True, "lang": "python", "version": "1", "protocol": 1}
         self.wire.sock.sendall(f"CONNECT {json.dumps(hello)}\r\nSUB {self.inbox} 1\r\n".encode())
+
+    def connect(self):
+        self.open()
         age = round(self.setup.ttl * 1e9)
         stream = {"name": f"KV_{self.bucket}", "subjects": [f"$KV.{self.bucket}.>"], "max_msgs_per_subject": 1,
                   "max_age": age, "duplicate_window": age, "discard": "new", "storage": "file", "num_replicas": 1}
