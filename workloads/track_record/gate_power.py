@@ -25,8 +25,8 @@ from timed_run import FINDING, PASSED, timed_run
 HERE = Path(__file__).resolve().parent
 Pair = tuple[str, str]
 # A gate with a run uses a seed whose findings nobody has seen.
-ACCEPTED_SEEDS = (1, 2)
-GATE_SEED = 3
+ACCEPTED_SEEDS = (1, 2, 3)
+GATE_SEED = 4
 
 
 def changes_by_bug() -> dict[str, set[str]]:

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use fencepost_checker::checks;
 use fencepost_checker::fold::{Fault, Fold, Scope};
-use fencepost_checker::verdict::CheckResult;
+use fencepost_checker::verdict::{CheckResult, Details};
 use fencepost_history::stamp::millis;
 use fencepost_history::{FaultKind, RunFile, Stamp};
 use serde::{Deserialize, Serialize};
@@ -88,6 +88,26 @@ pub(crate) fn settling(run: &RunFile) -> i64 {
 pub fn time_of(violation: &CheckResult) -> Option<i64> {
     let at = violation.details.at.map(|at| at.time);
     at.or(violation.story.iter().map(|step| step.time).max())
+}
+
+/// Whether the later of two holders was paused during its acquire, while the other got the lock.
+/// Its check of the lock, or its grant, is then older than the other's grant.
+pub fn has_paused_acquire(details: &Details) -> bool {
+    let ([holder, rival], Some(at), None) = (&details.grants[..], details.at, &details.operation)
+    else {
+        return false;
+    };
+    // If the overlap depends on a renewal, that renewal is as good a suspect.
+    let since_request = at.time - holder.acquire.time;
+    let needs_renewal = (holder.lease).is_some_and(|lease| lease.length <= since_request);
+
+    let mut pauses = (details.faults.iter()).filter(|fault| fault.kind == Some(FaultKind::Pause));
+    !needs_renewal
+        && pauses.any(|pause| {
+            (rival.who.worker).is_some_and(|worker| pause.workers.contains(&worker))
+                && rival.acquire.index < holder.granted.index
+                && pause.start.index < holder.granted.index
+        })
 }
 
 /// The faults that could have caused `violation`, with the likeliest first. `fold` is the state at

@@ -33,6 +33,17 @@ pub const RACES: [&str; 6] = [
     "timeout-at-handoff",
 ];
 
+const CLIENT_PARTITION: &str = "client-partition";
+/// The kinds of fault that leave a holder without responses.
+const SILENCES: [&str; 6] = [
+    CLIENT_PARTITION,
+    "client-lag",
+    "partition",
+    "pause",
+    "crash",
+    "lag",
+];
+
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct KnownFindings {
@@ -258,6 +269,10 @@ impl Entry {
             None => has_symptom || self.symptom == failure.symptom_name(),
             Some(NO_FAULT) => {
                 has_symptom && (incident.suspects.is_empty() || !self.seen_in.is_empty())
+            }
+            // A holder cannot tell a partition of its own from servers that do not respond.
+            Some(CLIENT_PARTITION) if failure.check == checks::DOUBLE_HOLDER_CLIENT => {
+                has_symptom && SILENCES.iter().any(|kind| incident.suspects_kind(kind))
             }
             Some(kinds) => has_symptom && kinds.split('+').all(|kind| incident.suspects_kind(kind)),
         }

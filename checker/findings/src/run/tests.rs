@@ -51,7 +51,11 @@ impl History {
     }
 
     /// A fault on a server that lasts for half a second.
-    fn fault(mut self, time: f64, name: &str) -> History {
+    fn fault(self, time: f64, name: &str) -> History {
+        self.fault_on("node:0", time, name)
+    }
+
+    fn fault_on(mut self, target: &str, time: f64, name: &str) -> History {
         let kind = if name == "partition" { "cut" } else { name };
         let id = format!("f{}", self.events.len());
         for (delay, action, status) in [
@@ -61,7 +65,7 @@ impl History {
             (0.5, "heal", "healed"),
         ] {
             let value = json!({"id": id, "fault": name, "kind": kind, "action": action, "status": status,
-                               "targets": ["node:0"], "affects": ["node:0"]});
+                               "targets": [target], "affects": [target]});
             self.add(
                 time + delay,
                 "nemesis".into(),
@@ -190,6 +194,56 @@ fn a_known_violation_hides_no_other_of_its_check() {
 fn a_bug_that_needs_no_fault_is_known_under_every_fault() {
     let accepted = History::default().two_holders(1.0, "a");
     assert_eq!(after("partition").exit_code_after(&accepted), exit::OK);
+}
+
+#[test]
+fn a_paused_acquire_is_not_hidden_by_a_bug_that_needs_no_fault() {
+    let mut paused = History::default().fault_on("worker:1", 1.1, "pause");
+    let request = json!({"worker": 1, "ttl_ms": 3000});
+    paused.add(1.0, 1.into(), "invoke", "acquire", "a".into(), request);
+    let grant = json!({"owner": "1", "fence": 2, "ttl_ms": 3000});
+    paused.add(1.7, 1.into(), "ok", "acquire", "a".into(), grant);
+
+    let accepted = History::default().two_holders(1.0, "a");
+    let code = paused.grant(1.3, 0, "a", 1).exit_code_after(&accepted);
+
+    assert_eq!(code, exit::VIOLATED);
+}
+
+#[test]
+fn the_grants_that_follow_a_stale_release_are_its_effects() {
+    let release = |history: History, time, client: u32, fence: u64| {
+        let request = json!({"owner": client.to_string(), "fence": fence});
+        history.call(time, client, "release", "a", [request, Value::Null])
+    };
+    let successor = History::default()
+        .grant(1.0, 0, "a", 1)
+        .grant(5.0, 1, "a", 2);
+    let third = release(successor, 5.5, 0, 1).grant(5.8, 2, "a", 3);
+    let results = release(third, 6.5, 1, 2).grant(7.0, 3, "a", 4).results();
+
+    let entries = KnownFindings::of_test(&results).entries;
+
+    assert_eq!(entries.len(), 1, "{entries:#?}");
+}
+
+#[test]
+fn a_stale_claim_under_a_partition_is_known_under_a_paused_server() {
+    let claim_after = |target, fault| {
+        let mut history = History::default().grant(1.0, 0, "a", 1);
+        history = history.fault_on(target, 2.0, fault).grant(5.0, 1, "a", 2);
+        let value = json!({"grants": [{"key": "a", "owner": "0", "fence": 1}],
+                           "after": {"index": 7, "time": 5_010_000_000_i64}});
+        history.add(5.5, "w0".into(), "info", "claims", Value::Null, value);
+        history.expect = json!({});
+        history
+    };
+    let accepted = claim_after("worker:0", "partition");
+    assert_eq!(leads(&accepted.results())[0].check, "double-holder.client");
+
+    let code = |fault| claim_after("node:0", fault).exit_code_after(&accepted);
+
+    assert_eq!((code("pause"), code("clock")), (exit::OK, exit::VIOLATED));
 }
 
 #[test]

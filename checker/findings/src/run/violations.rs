@@ -9,11 +9,13 @@ use fencepost_checker::verdict::{CheckResult, Role, Symptom};
 
 use crate::causes::{can_cause, is_safety, is_summary};
 use crate::failure::Failure;
-use crate::incident::{settling, time_of};
+use crate::incident::{has_paused_acquire, settling, time_of};
 use crate::results::RUN;
 
 /// The fingerprint of two holders, if no stale request is to blame for them.
 const NO_STALE_REQUEST: &str = "no stale request";
+/// The fingerprint of two holders, of which the later was paused during its acquire.
+const PAUSED_ACQUIRE: &str = "paused acquire";
 
 /// Violations of one check that occurred on one lock, at about the same time.
 pub(super) struct Occurrence {
@@ -50,16 +52,25 @@ impl Occurrence {
         let name = match role {
             Some(role @ (Role::StaleRelease | Role::StaleRenewal)) => role.name(),
             _ if is_damage(&self.failure.check) => Role::LateWrite.name(),
+            _ if has_paused_acquire(&self.example.details) => PAUSED_ACQUIRE,
             _ => NO_STALE_REQUEST,
         };
         Some(name.into())
+    }
+
+    /// Whether this is a stale release, and `later` shows no cause of its own. The holder that lost
+    /// its lock to such a release frees the next holder's lock in turn, and that looks ordinary.
+    fn starts_chain_with(&self, later: &Occurrence) -> bool {
+        self.failure.fingerprint.as_deref() == Some(Role::StaleRelease.name())
+            && later.failure.fingerprint.as_deref() == Some(NO_STALE_REQUEST)
     }
 
     /// Whether this violation can have caused `effect`. The locks of a run are used again and
     /// again, so a disagreement about one explains only what follows within `reach` nanoseconds.
     fn explains(&self, effect: &Occurrence, reach: i64) -> bool {
         let (own, other) = (&self.failure, &effect.failure);
-        if own.check == other.check || other.is_crash() || !can_cause(own, other) {
+        let is_alike = own.check == other.check && !self.starts_chain_with(effect);
+        if is_alike || other.is_crash() || !can_cause(own, other) {
             return false;
         }
 
@@ -157,6 +168,9 @@ pub(super) fn without_consequences(
             }
         };
         match cause {
+            Some(position) if causes[position].failure.check == *check => {
+                causes[position].example.count += effect.example.count;
+            }
             Some(position) => add_consequence(&mut causes[position].failure, check),
             None => {
                 by_lock.entry(lock.clone()).or_default().push(causes.len());
