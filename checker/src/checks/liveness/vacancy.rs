@@ -67,6 +67,13 @@ fn blocks_packets(fault: &Fault) -> bool {
     matches!(fault.kind, Some(FaultKind::Cut | FaultKind::Packets)) && !fault.is_proxy()
 }
 
+/// Whether a network fault has not been healed yet. The end of one fault does not free a request
+/// that another still blocks.
+fn is_network_faulty(fold: &Fold, now: Stamp) -> bool {
+    let mut faults = fold.faults.affecting(Scope::Any, now.time, now.time);
+    faults.any(|fault| blocks_packets(fault) && fault.end.is_none())
+}
+
 impl Lock {
     /// A network fault has ended. TCP doubles its wait after each retransmission, even for a closed
     /// socket, so a request can arrive as long after the heal as it was blocked before it.
@@ -77,9 +84,7 @@ impl Lock {
                 .saturating_add(FIRST_RETRANSMISSION);
             healed.saturating_add(backoff)
         };
-        self.retransmitted_by = self
-            .retransmitted_by
-            .max(self.blocked_since.take().map(latest));
+        self.retransmitted_by = self.retransmitted_by.max(self.blocked_since.map(latest));
     }
 
     fn abandon(&mut self, g: &Grant, now: Stamp, cause: &'static str) {
@@ -250,6 +255,9 @@ impl Vacancies {
                         lock.unblock(healed.time);
                     }
                 }
+                if !is_network_faulty(cx.fold, now) {
+                    lock.blocked_since = None;
+                }
             }
             // An acquire that a proxy interrupted may be the first to leave something behind.
             What::Done(op, EventType::Fail) if op.f == F::Acquire && self.is_unused(op.key) => {
@@ -273,9 +281,11 @@ impl Vacancies {
                     self.died(cx.fold, &fault.workers, now);
                 }
                 if blocks_packets(fault) && fault.end == Some(now) {
-                    self.locks
-                        .iter_mut()
-                        .for_each(|lock| lock.unblock(now.time));
+                    let is_still_faulty = is_network_faulty(cx.fold, now);
+                    for lock in &mut self.locks {
+                        lock.unblock(now.time);
+                        lock.blocked_since.take_if(|_| !is_still_faulty);
+                    }
                 }
             }
             _ => {}

@@ -154,6 +154,18 @@ fn an_acquire_that_a_partition_blocked_may_take_the_lock_long_after_the_heal() {
 }
 
 #[test]
+fn the_heal_of_another_partition_does_not_free_a_blocked_acquire() {
+    let s = script().fault_on("cut", "worker:0").acq(0).t(1000).info(0);
+    let s = s
+        .fault_on("packets", "worker:3")
+        .fault_off("packets", "worker:3");
+    let heal = |s: Script, status| s.fault_event("f1", "cut", "heal", status, "worker:0");
+    let s = heal(heal(s.t(4000), "started"), "healed");
+    let s = cycle(cycle(s, 1, 7500), 2, 7600);
+    s.t(8500).acq(5).t(8501).fail(5, "busy").clean();
+}
+
+#[test]
 fn a_lock_that_was_granted_twice_is_no_leak_while_one_holder_is_left() {
     let twice = script().grant(0, "a", 1).t(10).grant(1, "b", 2);
     let refused = twice
