@@ -46,7 +46,8 @@ pub struct Suspect {
     /// The start of its injection, which identifies it in the history.
     pub start: Stamp,
     /// Whether it was active within the last lease before the violation, or before the failure of
-    /// the holder that led to it, and could still have an effect at the first grant.
+    /// the holder that led to it, and could still have an effect at the first grant. A pause of
+    /// the leader stays near for `allow.recovery`.
     pub is_near: bool,
 }
 
@@ -130,7 +131,19 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
 
     let of_holder = holder_failed(check, violation);
     let moment = of_holder.unwrap_or(at);
-    let near_from = moment.saturating_sub(settling);
+    let hits_leader = |fault: &Fault| {
+        let leaders = fold.leaders_before(fault.start);
+        leaders.iter().any(|leader| fault.targets.contains(leader))
+    };
+    // A leader that was paused acts on its old state while it catches up, which can take as long as
+    // any recovery.
+    let near_from = |fault: &Fault| {
+        if fault.kind == Some(FaultKind::Pause) && hits_leader(fault) {
+            moment.saturating_sub(settling.max(millis(run.allow.recovery_ms)))
+        } else {
+            moment.saturating_sub(settling)
+        }
+    };
     let end = |fault: &Fault| fault.end.map_or(moment, |end| end.time.min(moment));
     // A fault that was healed before the first grant cannot have made a server forget that grant.
     // A failover is different, because the old leader can go on granting after the request returns.
@@ -140,16 +153,14 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
             && (fault.heal.zip(granted)).is_some_and(|(heal, grant)| heal.index < grant)
     };
     let is_near = |fault: &Fault| {
-        fault.start.time <= moment && end(fault) >= near_from && !is_before_grant(fault)
+        fault.start.time <= moment && end(fault) >= near_from(fault) && !is_before_grant(fault)
     };
     faults.sort_by_key(|fault| {
-        let leaders = fold.leaders_before(fault.start);
-        let hits_leader = leaders.iter().any(|leader| fault.targets.contains(leader));
-        let time_near = end(fault).saturating_sub(fault.start.time.max(near_from));
+        let time_near = end(fault).saturating_sub(fault.start.time.max(near_from(fault)));
         (
             !is_near(fault),
             fault.is_on_servers() == of_holder.is_some(),
-            !hits_leader,
+            !hits_leader(fault),
             Reverse(time_near),
         )
     });

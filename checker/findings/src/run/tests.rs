@@ -165,6 +165,32 @@ fn the_occurrence_with_one_fault_names_the_cause() {
 }
 
 #[test]
+fn a_paused_leader_is_blamed_while_it_may_still_catch_up() {
+    let mut history = History::default();
+    let leader = json!({"node": "node:0"});
+    history.add(
+        0.5,
+        "controller".into(),
+        "info",
+        "leader",
+        Value::Null,
+        leader,
+    );
+    let mut held = history.grant(1.0, 0, "a", 1).fault(1.2, "pause");
+    for time in [3.0, 5.0] {
+        let renewal = [
+            json!({"owner": "0", "fence": 1}),
+            json!({"held": true, "ttl_ms": 3000}),
+        ];
+        held = held.call(time, 0, "renew", "a", renewal);
+    }
+
+    let results = held.fault(6.0, "clock").grant(6.2, 1, "a", 2).results();
+
+    assert_eq!(leads(&results)[0].fault.as_deref(), Some("pause"));
+}
+
+#[test]
 fn an_entry_covers_only_what_its_fault_could_cause() {
     let accepted = after("pause");
     let code = |history: History| history.exit_code_after(&accepted);

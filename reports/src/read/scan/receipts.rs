@@ -83,10 +83,12 @@ impl Told {
 
     /// The processes that the fault is aimed at. A partition also affects those on its other side.
     fn victims(&self) -> String {
-        if self.fault.targets.is_empty() {
-            self.whom()
+        // Another tool may record a role, such as `holder`, instead of a process.
+        let targets = &self.fault.targets;
+        if targets.iter().any(|name| name.contains(':')) {
+            name_targets(targets)
         } else {
-            name_targets(&self.fault.targets)
+            self.whom()
         }
     }
 
