@@ -225,11 +225,11 @@ fn a_power_cut_that_misses_the_data_is_a_gap() {
 #[ignore = "needs root, Docker and Compose"]
 fn a_mounted_file_is_not_taken_for_misplaced_data() {
     let project = redis_project(
-        "volumes: ['./unused.conf:/etc/unused.conf'], command: redis-server --protected-mode no --save ''",
+        "volumes: ['/state', './unused.conf:/etc/unused.conf'], command: redis-server --protected-mode no --save ''",
     );
     fs::write(project.path().join("unused.conf"), "port 6379").unwrap();
-    let line = "test --servers --system service.toml --case power-cut.all";
-    expect(project.path(), line, 1, "Two clients held");
+    let line = "run --system service.toml --faults power-cut --duration 2s --rate 20 --seed 1";
+    expect(project.path(), line, 1, "Reached 2 of 2 situations");
 }
 
 #[test]
