@@ -116,33 +116,43 @@ pub fn has_paused_acquire(details: &Details) -> bool {
 ///
 /// A fault on the servers counts if it was active after the violation's first grant was requested,
 /// or had just been healed then. If the violation has no grant, as a crash has none, every earlier
-/// one counts. A fault on a worker counts only if that worker is involved.
+/// one counts, and a pause of the leader counts for `allow.recovery`. A fault on a worker counts
+/// only if that worker is involved.
 pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile) -> Vec<Suspect> {
     let (details, settling) = (&violation.details, settling(run));
     let at = time_of(violation).unwrap_or(i64::MAX);
     let since = details.grants.iter().map(|grant| grant.acquire.time).min();
-    let earliest = since.map_or(i64::MIN, |since| since.saturating_sub(settling));
-    let is_involved = |fault: &&Fault| {
-        fault.is_on_servers() || details.faults.iter().any(|own| own.start == fault.start)
-    };
-    let mut faults: Vec<&Fault> = (fold.faults.affecting(Scope::Any, earliest, at))
-        .filter(is_involved)
-        .collect();
-
-    let of_holder = holder_failed(check, violation);
-    let moment = of_holder.unwrap_or(at);
     let hits_leader = |fault: &Fault| {
         let leaders = fold.leaders_before(fault.start);
         leaders.iter().any(|leader| fault.targets.contains(leader))
     };
+    let is_leader_pause =
+        |fault: &Fault| fault.kind == Some(FaultKind::Pause) && hits_leader(fault);
+
     // A leader that was paused acts on its old state while it catches up, which can take as long as
-    // any recovery.
+    // any recovery. It may then end a session from which a later grant has its lease.
+    let catching_up = settling.max(millis(run.allow.recovery_ms));
+    let earliest = since.map_or(i64::MIN, |since| since.saturating_sub(settling));
+    let is_suspect = |fault: &&Fault| {
+        let is_involved =
+            fault.is_on_servers() || details.faults.iter().any(|own| own.start == fault.start);
+        is_involved && (fault.end.is_none_or(|end| end.time >= earliest) || is_leader_pause(fault))
+    };
+    let from = earliest.min(at.saturating_sub(catching_up));
+    let mut faults = Vec::from_iter(
+        fold.faults
+            .affecting(Scope::Any, from, at)
+            .filter(is_suspect),
+    );
+
+    let of_holder = holder_failed(check, violation);
+    let moment = of_holder.unwrap_or(at);
     let near_from = |fault: &Fault| {
-        if fault.kind == Some(FaultKind::Pause) && hits_leader(fault) {
-            moment.saturating_sub(settling.max(millis(run.allow.recovery_ms)))
+        moment.saturating_sub(if is_leader_pause(fault) {
+            catching_up
         } else {
-            moment.saturating_sub(settling)
-        }
+            settling
+        })
     };
     let end = |fault: &Fault| fault.end.map_or(moment, |end| end.time.min(moment));
     // A fault that was healed before the first grant cannot have made a server forget that grant.
@@ -153,12 +163,15 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
             && (fault.heal.zip(granted)).is_some_and(|(heal, grant)| heal.index < grant)
     };
     let is_near = |fault: &Fault| {
-        fault.start.time <= moment && end(fault) >= near_from(fault) && !is_before_grant(fault)
+        fault.start.time <= moment
+            && end(fault) >= near_from(fault)
+            && (!is_before_grant(fault) || is_leader_pause(fault))
     };
     faults.sort_by_key(|fault| {
         let time_near = end(fault).saturating_sub(fault.start.time.max(near_from(fault)));
         (
             !is_near(fault),
+            is_before_grant(fault),
             fault.is_on_servers() == of_holder.is_some(),
             !hits_leader(fault),
             Reverse(time_near),

@@ -294,7 +294,11 @@ impl Entry {
         // Only a case that passed, or that failed differently, is evidence against an entry.
         let has_run =
             |case: &CaseResult| matches!(case.status, CaseStatus::Passed | CaseStatus::Failed);
-        is_of_this_kind && results.is_whole() && self.listed_cases(results).any(has_run)
+        let has_missed_situation = (results.gaps()).any(|gap| gap.id.starts_with("run/situation/"));
+        is_of_this_kind
+            && !has_missed_situation
+            && results.is_whole()
+            && self.listed_cases(results).any(has_run)
     }
 
     fn listed_cases<'a>(&self, results: &'a Results) -> impl Iterator<Item = &'a CaseResult> {

@@ -99,7 +99,7 @@ fn fault(run: &Run, exhibit: &Exhibit) -> String {
 
     let mut text = format!("At {}, {effect}.", seconds(prime.start.time));
     if !prime.is_near {
-        text += " That had ended earlier, but no other kind of fault came before the violation.";
+        text += " That had ended earlier, but it is the only kind of fault that is suspected.";
     }
     let others = exhibit.suspects[1..].iter().filter(|other| other.is_near);
     let others = others.filter_map(|other| fault_effects::of_suspect(run, exhibit, other));

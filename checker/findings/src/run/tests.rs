@@ -191,6 +191,24 @@ fn a_paused_leader_is_blamed_while_it_may_still_catch_up() {
 }
 
 #[test]
+fn a_paused_leader_stays_a_suspect_of_a_later_grant() {
+    let mut history = History::default();
+    let leader = json!({"node": "node:0"});
+    history.add(
+        0.5,
+        "controller".into(),
+        "info",
+        "leader",
+        Value::Null,
+        leader,
+    );
+    let later = |time| history.clone().fault(1.0, "pause").two_holders(time, "a");
+
+    assert_eq!(later(6.0).exit_code_after(&after("pause")), exit::OK);
+    assert_eq!(later(30.0).exit_code_after(&after("pause")), exit::VIOLATED);
+}
+
+#[test]
 fn an_entry_covers_only_what_its_fault_could_cause() {
     let accepted = after("pause");
     let code = |history: History| history.exit_code_after(&accepted);
@@ -254,6 +272,24 @@ fn the_grants_that_follow_a_stale_release_are_its_effects() {
 }
 
 #[test]
+fn the_release_of_a_revived_lock_is_an_effect_of_its_renewal() {
+    let request = |client: u32, fence: u64| json!({"owner": client.to_string(), "fence": fence});
+    let held = || json!({"held": true, "ttl_ms": 3000});
+    let successor = History::default()
+        .grant(1.0, 0, "a", 1)
+        .grant(5.0, 1, "a", 2);
+    let free = successor.call(5.2, 1, "release", "a", [request(1, 2), held()]);
+    let revived = free.call(5.5, 0, "renew", "a", [request(0, 1), held()]);
+    let results = revived
+        .call(5.7, 0, "release", "a", [request(0, 1), held()])
+        .results();
+
+    let entries = KnownFindings::of_test(&results).entries;
+
+    assert_eq!(entries.len(), 1, "{entries:#?}");
+}
+
+#[test]
 fn a_stale_claim_under_a_partition_is_known_under_a_paused_server() {
     let claim_after = |target, fault| {
         let mut history = History::default().grant(1.0, 0, "a", 1);
@@ -299,6 +335,12 @@ fn an_entry_is_stale_only_if_its_fault_was_injected() {
 
     assert_eq!(known.stale_in(&[&fixed("pause")], &[]).len(), 1);
     assert!(known.stale_in(&[&fixed("clock")], &[]).is_empty());
+    let partial = History::default().fault(1.0, "pause").grant(2.0, 0, "a", 1);
+    assert!(
+        known
+            .stale_in(&[&partial.gap("one").results()], &[])
+            .is_empty()
+    );
     assert!(known.stale_in(&[&fixed("pause")], &[&buggy]).is_empty());
 }
 

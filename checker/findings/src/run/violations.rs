@@ -58,11 +58,24 @@ impl Occurrence {
         Some(name.into())
     }
 
-    /// Whether this is a stale release, and `later` shows no cause of its own. The holder that lost
-    /// its lock to such a release frees the next holder's lock in turn, and that looks ordinary.
+    /// Whether `later`, which violates the same check, only continues what this stale request
+    /// began.
     fn starts_chain_with(&self, later: &Occurrence) -> bool {
-        self.failure.fingerprint.as_deref() == Some(Role::StaleRelease.name())
-            && later.failure.fingerprint.as_deref() == Some(NO_STALE_REQUEST)
+        let Some(first) = self.example.details.operation else {
+            return false;
+        };
+
+        match (first.role, later.example.details.operation) {
+            // A holder that has lost its lock in this way frees the next holder's lock in turn.
+            (Role::StaleRelease, _) => {
+                later.failure.fingerprint.as_deref() == Some(NO_STALE_REQUEST)
+            }
+            // A client whose renewal has revived its lock can then release that lock.
+            (Role::StaleRenewal, Some(next)) => {
+                next.role == Role::StaleRelease && next.who.process == first.who.process
+            }
+            _ => false,
+        }
     }
 
     /// Whether this violation can have caused `effect`. The locks of a run are used again and
@@ -126,7 +139,9 @@ fn take_all(judged: &mut Judged, crashes: &BTreeMap<u64, String>) -> Vec<Occurre
         }
 
         let examples = judged.occurrences.remove(*name);
-        for example in examples.unwrap_or_else(|| vec![(*check).clone()]) {
+        let mut examples = examples.unwrap_or_else(|| vec![(*check).clone()]);
+        examples.sort_by_key(time_of);
+        for example in examples {
             let mut occurrence = Occurrence::new(rank, name, example);
             occurrence.failure.fingerprint = occurrence.fingerprint(crashes);
             all.push(occurrence);

@@ -264,7 +264,11 @@ fn proven(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
         checks::DOUBLE_HOLDER_SERVICE
         | checks::DOUBLE_HOLDER
         | checks::LINEARIZABLE
-        | checks::REVOKED_EARLY => for_lost_grant(run, details),
+        | checks::REVOKED_EARLY => {
+            let mut others = exhibit.suspects.iter().filter(|suspect| suspect.is_near);
+            let is_ambiguous = others.any(|other| other.kind == "pause");
+            for_lost_grant(run, details).filter(|remedy| *remedy != CLOCK || !is_ambiguous)
+        }
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN => Cause::of(run, exhibit)
             .filter(Cause::crashed_without_lease)
             .map(|_| LEASE),
