@@ -33,7 +33,7 @@ def changes_by_bug() -> dict[str, set[str]]:
     """The methods and constants that each buggy client replaces."""
     changes = {}
     for node in ast.parse((HERE / "redis_clients.py").read_text()).body:
-        if isinstance(node, ast.ClassDef) and not node.name.startswith("Correct"):
+        if isinstance(node, ast.ClassDef) and node.bases and not node.name.startswith("Correct"):
             methods = {item.name for item in node.body if isinstance(item, ast.FunctionDef)}
             constants = {ast.unparse(item.targets[0]) for item in node.body if isinstance(item, ast.Assign)}
             changes[re.sub(r"(?<!^)(?=[A-Z])", "-", node.name).lower()] = methods | constants
