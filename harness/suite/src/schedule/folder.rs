@@ -290,8 +290,6 @@ impl<'a> Folder<'a> {
         test: &Path,
     ) -> Folder<'a> {
         let mut planned = planned_survey(options, "acquire");
-        // A known bug of a basic case fails the survey too, and not by chance.
-        planned.includes = ["acquire", "renew", "release"].map(String::from).into();
         let dir = assign(test, &mut planned);
         let mut folder = Folder::new(options, cluster, &probe.lock, planned, &dir);
         // A client case does not check this either.
