@@ -22,9 +22,8 @@ use serde_json::Value;
 use tokio::process::Child;
 use tokio::sync::{Notify, Semaphore};
 
-use super::meter::cores;
-use super::server_meter::ServerMeter;
-use super::worker::Worker;
+use super::overload::{ServerMeter, cores};
+use super::workers::Worker;
 use crate::cases::{NO_SYSTEM, SLACK};
 use crate::options::Options;
 

@@ -14,7 +14,8 @@ use super::context::Context;
 use super::folder::{self, Folder};
 use super::seating::{self, Demand};
 use crate::cases::{Action, Actor, Case, Need, Operation, ending};
-use crate::driver::{Driver, Round, Stop};
+use crate::driver::client::{noise, run, trace};
+use crate::driver::{ClientCase, Round, Stop};
 use crate::findings::ledger::{Attempt, Setting};
 
 impl Round {
@@ -138,9 +139,9 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
     };
     observed.earlier_cases = cast.earlier_cases();
     let folder = Folder::new(&cx.options, &cx.cluster, &driver.lock, planned, &dir);
-    let folder = folder.for_client(case, &driver.lock);
+    let mut folder = folder.for_client(case, &driver.lock);
     prepare(&mut driver, case, job.round);
-    folder.begin(&mut driver);
+    folder.begin(&mut driver.recorder);
     let performing = async {
         let actions = case.actions(&driver.lock);
         let played = match warm_up(&mut driver, case, &observed.earlier_cases).await {
@@ -159,22 +160,30 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
         .await
         .is_some();
     if !is_finished {
-        driver.abort();
+        run::abort(&mut driver);
     }
-    observed.requests = std::mem::take(&mut driver.requests);
-    observed.was_silent = driver.was_silent;
-    observed.next_round = job.round.next().map(|next| next.max(driver.settling_round));
+    observed.requests = std::mem::take(&mut driver.seen.requests);
+    observed.was_silent = driver.seen.was_silent;
+    observed.next_round = job
+        .round
+        .next()
+        .map(|next| next.max(driver.attempt.settling_round));
     tokio::task::block_in_place(|| {
-        driver.measure_waits();
-        driver.record_noise();
-        observed.has_stale_connections = driver.evidence.noise.stale_connections;
+        noise::measure_waits(&mut driver);
+        noise::record_noise(&mut driver);
+        observed.has_stale_connections = driver.recorder.evidence.noise.stale_connections;
         if let Err(e) = cast.save_log(&dir) {
             driver
+                .recorder
                 .notes
                 .push(format!("A's log could not be saved: {e}."));
         }
-        let trace = driver.trace();
-        let attempt = folder.finish(driver, &trace, is_finished);
+        let trace = trace::lines(&driver);
+        folder.set_source(&driver.seen.sent_from);
+        let recorded = driver.recorder.finish();
+        drop(driver);
+
+        let attempt = folder.finish(recorded, &trace, is_finished);
         if attempt.outcome.status == CaseStatus::Passed && attempt.violations.is_empty() {
             cast.hand_on(cx, case);
         }
@@ -186,7 +195,7 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
 /// possible. Returns whether a safety violation had occurred by the first closing action.
 async fn end(
     cx: &Context,
-    driver: &mut Driver,
+    driver: &mut ClientCase,
     case: &Case,
     actions: &[Action],
     played: &Result<(), Stop>,
@@ -195,47 +204,54 @@ async fn end(
     // The ending can add nothing to a case that did not take place, and could wake a hung call.
     let has_ending = match played {
         Ok(()) => true,
-        Err(Stop::Missing(_) | Stop::Doubt(..)) => !driver.has_hung_call(),
+        Err(Stop::Missing(_) | Stop::Doubt(..)) => !run::has_hung_call(driver),
         Err(_) => false,
     };
     let ending = ending::actions(&driver.lock, case.mode, actions);
     let (first_probe, rest) = ending.split_at(1);
     if has_ending {
-        driver.run_ending(first_probe).await;
+        run::run_ending(driver, first_probe).await;
     }
     // The proxies of other cases run on this thread, and must not wait for it.
-    let is_violated = tokio::task::block_in_place(|| folder.is_violated(driver));
+    let is_violated =
+        tokio::task::block_in_place(|| folder.is_violated(&driver.recorder.snapshot()));
     let is_recorded = has_recorded(played) && !is_violated;
     if let Some(operation) = case.records().filter(|_| is_recorded) {
-        let _ = cx.recorded.send((operation, driver.requests.clone()));
+        let _ = cx.recorded.send((operation, driver.seen.requests.clone()));
     }
     if has_ending && !is_violated {
-        driver.run_ending(rest).await;
+        run::run_ending(driver, rest).await;
     }
-    driver.close().await;
+    run::close(driver).await;
     is_violated
 }
 
 /// Tells the driver which attempt it runs, and begins the history.
-fn prepare(driver: &mut Driver, case: &Case, round: Round) {
+fn prepare(driver: &mut ClientCase, case: &Case, round: Round) {
     driver.mode = case.mode;
-    (driver.round, driver.is_essential) = (round, case.is_basic());
+    (driver.attempt.round, driver.attempt.is_essential) = (round, case.is_basic());
     let lease_ms = driver.lock.lease.as_millis() as u64;
-    driver.evidence.lease_ms = driver.lock.facts.lease.then_some(lease_ms);
+    driver.recorder.evidence.lease_ms = driver.lock.facts.lease.then_some(lease_ms);
     // The first event is replaced by the baseline once that has been measured.
-    driver.record(Baseline::default().to_event());
-    driver.record(events::phase(Phase::Load));
-    driver.measure_waits();
+    driver.recorder.record(Baseline::default().to_event());
+    driver.recorder.record(events::phase(Phase::Load));
+    noise::measure_waits(driver);
 }
 
 /// Warms up the clients under test. If that fails in a reused process, the failure is blamed on
 /// what the `earlier` cases did to that process, such as a fault.
-async fn warm_up(driver: &mut Driver, case: &Case, earlier: &[Case]) -> Result<(), Stop> {
-    let mut result = driver.warm_up(Actor::A).await;
+async fn warm_up(driver: &mut ClientCase, case: &Case, earlier: &[Case]) -> Result<(), Stop> {
+    let mut result = run::warm_up(driver, Actor::A).await;
     if result.is_ok() && case.has_second_caller() {
-        result = driver.warm_up(Actor::A2).await;
+        result = run::warm_up(driver, Actor::A2).await;
     }
-    if let Some(step) = driver.evidence.steps.last_mut().filter(|_| result.is_err()) {
+    if let Some(step) = driver
+        .recorder
+        .evidence
+        .steps
+        .last_mut()
+        .filter(|_| result.is_err())
+    {
         let actions = earlier.iter().flat_map(|case| case.actions(&driver.lock));
         step.trigger = actions.filter_map(|action| action.trigger()).max();
     }
@@ -243,7 +259,7 @@ async fn warm_up(driver: &mut Driver, case: &Case, earlier: &[Case]) -> Result<(
 }
 
 async fn play(
-    driver: &mut Driver,
+    driver: &mut ClientCase,
     case: &Case,
     actions: &[Action],
     starting: Starting,
@@ -253,11 +269,11 @@ async fn play(
     if actions.contains(&Action::Outlast) {
         driver.lock.measured.clone().expiry.wait().await;
     }
-    let played = driver.run(actions).await;
+    let played = run::run(driver, actions).await;
     if let Some((Mode::Exclusive, operation)) = case.records()
         && has_recorded(&played)
         && !operation.follows_crash()
-        && driver.requests.len() > 1
+        && driver.seen.requests.len() > 1
     {
         mark_one_time_requests(driver, operation).await?;
     }
@@ -272,18 +288,18 @@ fn has_recorded(played: &Result<(), Stop>) -> bool {
 
 /// Runs the operation again on a new lock, and marks the requests that do not recur. Such a
 /// request, for example one that loads a script, cannot be disturbed reliably.
-async fn mark_one_time_requests(driver: &mut Driver, operation: Operation) -> Result<(), Stop> {
-    let mut requests = std::mem::take(&mut driver.requests);
+async fn mark_one_time_requests(driver: &mut ClientCase, operation: Operation) -> Result<(), Stop> {
+    let mut requests = std::mem::take(&mut driver.seen.requests);
     let mut actions = vec![Action::Probe, Action::ReleaseAll, Action::Rename];
     actions.extend(operation.undisturbed());
-    let repeated = driver.run(&actions).await;
-    let again = &driver.requests;
+    let repeated = run::run(driver, &actions).await;
+    let again = &driver.seen.requests;
     if requests.iter().any(|request| again.contains(request)) {
         for request in &mut requests {
             request.is_one_time = !again.contains(request);
         }
     }
-    driver.requests = requests;
+    driver.seen.requests = requests;
     repeated
 }
 

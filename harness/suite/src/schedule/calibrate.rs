@@ -8,7 +8,8 @@ use fencepost_history::Baseline;
 
 use crate::cases::Actor::{A, B};
 use crate::cases::{Action, Name, SLACK, Target, WATCHED_LEASES};
-use crate::driver::{Driver, Stop, now};
+use crate::driver::client::run;
+use crate::driver::{ClientCase, Stop, now};
 
 /// How many handoffs are measured. Their median counts, because random polling can make one very
 /// fast and a busy machine can make one very slow.
@@ -26,7 +27,7 @@ fn millis(time: Duration) -> u64 {
 ///
 /// # Errors
 /// If the client's lock-delay is longer than promised, so that every crash case would fail.
-pub(super) async fn calibrate(driver: &mut Driver, may_be_delayed: bool) -> Result<(), String> {
+pub(super) async fn calibrate(driver: &mut ClientCase, may_be_delayed: bool) -> Result<(), String> {
     let (lock, mut baseline) = (driver.lock.clone(), Baseline::default());
     // This driver makes the measurement for which the others wait.
     driver.lock.may_need_watching = false;
@@ -36,12 +37,11 @@ pub(super) async fn calibrate(driver: &mut Driver, may_be_delayed: bool) -> Resu
     // If the lock does not work, the cases show why.
     let _ = handoffs(driver, &mut baseline).await;
     driver.name = driver.other_key(5);
-    let holds = driver
-        .run(&[Action::Acquire(A, Target::LOCK)])
+    let holds = run::run(driver, &[Action::Acquire(A, Target::LOCK)])
         .await
         .is_ok();
     baseline.renews = lock.facts.self_renewing
-        || (lock.renews && holds && driver.run(&[Action::Renews]).await.is_ok());
+        || (lock.renews && holds && run::run(driver, &[Action::Renews]).await.is_ok());
     let _ = lock.measured.baseline.set(baseline);
     let allowed = lock.expiry() * 2 + 2 * SLACK;
     let delay = if may_be_delayed {
@@ -74,43 +74,39 @@ pub(super) async fn calibrate(driver: &mut Driver, may_be_delayed: bool) -> Resu
         .map(|lasted| lasted.saturating_sub(lock.latency));
     let leases = lasted.map(|lasted| lasted.div_duration_f64(lock.lease));
     let _ = lock.measured.expiry.set(leases);
-    driver.close().await;
+    run::close(driver).await;
     Ok(())
 }
 
-async fn handoffs(driver: &mut Driver, baseline: &mut Baseline) -> Result<(), Stop> {
+async fn handoffs(driver: &mut ClientCase, baseline: &mut Baseline) -> Result<(), Stop> {
     let wait = Action::Wait(vec![A], Target::LOCK, driver.lock.leases(3.0));
     let mut times = Vec::new();
     for _ in 0..HANDOFFS {
-        driver
-            .run(&[Action::Acquire(B, Target::LOCK), wait.clone()])
-            .await?;
+        run::run(driver, &[Action::Acquire(B, Target::LOCK), wait.clone()]).await?;
         let released = now();
-        driver
-            .run(&[Action::Release(B, Name::Lock), Action::Served])
-            .await?;
+        run::run(driver, &[Action::Release(B, Name::Lock), Action::Served]).await?;
         times.push(millis(now() - released));
         times.sort_unstable();
         baseline.handoff_ms = times[times.len() / 2];
-        driver.run(&[Action::ReleaseAll]).await?;
+        run::run(driver, &[Action::ReleaseAll]).await?;
     }
     Ok(())
 }
 
 /// Returns how long client B must wait for a dead holder's lock that no single try could get. Some
 /// locks, such as pglock, expire only for a waiter that sees them unchanged for a lease.
-async fn watch(driver: &mut Driver) -> Option<Duration> {
+async fn watch(driver: &mut ClientCase) -> Option<Duration> {
     let (began, lease) = (now(), driver.lock.lease);
     let wait = Action::TryFor(B, Target::LOCK, lease * WATCHED_LEASES);
-    driver.run(&[wait]).await.ok()?;
+    run::run(driver, &[wait]).await.ok()?;
     let waited = now() - began;
     (driver.holds(B) && waited >= lease).then_some(waited)
 }
 
 /// Kills client A, and returns how long its lock stayed taken, or `None` if longer than `limit`.
-pub(super) async fn expiry(driver: &mut Driver, limit: Duration) -> Option<Duration> {
+pub(super) async fn expiry(driver: &mut ClientCase, limit: Duration) -> Option<Duration> {
     let killed: Instant = now();
     let actions = [Action::Kill(A), Action::Contest(limit)];
-    driver.run(&actions).await.ok()?;
+    run::run(driver, &actions).await.ok()?;
     driver.holds(B).then(|| now() - killed)
 }

@@ -5,7 +5,7 @@
 use fencepost_testbed::worker::launch;
 
 use crate::cases::Lock;
-use crate::driver::{Cluster, Driver, Worker};
+use crate::driver::{ClientCase, Cluster, Worker};
 use crate::options::Options;
 
 /// The advice for a worker that needs a lease on a service that has none.
@@ -59,7 +59,7 @@ pub(super) struct FirstGrant {
 }
 
 impl FirstGrant {
-    pub(super) fn of(driver: &Driver, failure: Option<String>) -> FirstGrant {
+    pub(super) fn of(driver: &ClientCase, failure: Option<String>) -> FirstGrant {
         let capture = driver.proxy().capture();
         FirstGrant {
             failure,

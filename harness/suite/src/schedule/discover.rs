@@ -16,7 +16,8 @@ use super::rivals::Rivals;
 use super::{calibrate, seating};
 use crate::cases::Actor::{A, B};
 use crate::cases::{Actor, LONG_LEASE, Lock, SLACK, Terms};
-use crate::driver::{Cluster, Driver, Outcome, Process, Stop, Worker, now};
+use crate::driver::client::{call_site, calls, releases, request_renewal};
+use crate::driver::{ClientCase, Cluster, Outcome, Process, Stop, Worker, now};
 use crate::options::Options;
 
 /// How often an acquire of a free lock is tried. A client with short timeouts has errors on a busy
@@ -32,7 +33,7 @@ const BLOCKS_AFTER: Duration = Duration::from_secs(2);
 /// The test's first worker process, which is used to learn the lock's features and timing.
 pub(crate) struct Probe {
     /// The driver of the trial. Its `lock` field holds what was learned.
-    pub driver: Driver,
+    pub driver: ClientCase,
     pub worker: Arc<Worker>,
     pub hello: Hello,
     /// The shortest lease in which the client can get through a case.
@@ -122,7 +123,7 @@ impl Setting<'_> {
 
     async fn open(&self, lock: &Lock, number: u32) -> Result<Probe, String> {
         let name = format!("fp{}-probe{number}", self.cluster.run_id);
-        let mut driver = Driver::new(lock, &name, None);
+        let mut driver = ClientCase::new(lock, &name, None);
         let started = seating::start(self.cluster, &mut driver, A, lock.ttl, self.log);
         let (worker, hello) = started.await?;
         Ok(Probe {
@@ -180,7 +181,7 @@ impl Setting<'_> {
         if measured.is_ok() {
             let _ = measure_refusal(&mut probe.driver, &mut times).await;
         }
-        if let Some(failure) = probe.driver.await_hung_worker().await {
+        if let Some(failure) = calls::await_hung_worker(&mut probe.driver).await {
             return Err(failure.into());
         }
         let lock = &mut probe.driver.lock;
@@ -196,13 +197,13 @@ impl Setting<'_> {
 
     /// Whether the lock is a command that does not renew its lease, which shows when it sends
     /// nothing for most of that lease.
-    async fn is_unrenewed_command(&self, driver: &mut Driver) -> bool {
+    async fn is_unrenewed_command(&self, driver: &mut ClientCase) -> bool {
         let (lock, is_command) = (&driver.lock, launch::is_command_lock(&self.options.worker));
         if !is_command || !lock.facts.self_renewing || !lock.facts.lease || lock.endpoints == 0 {
             return false;
         }
         let (mark, end) = (driver.proxy().capture().exchanges.len(), now() + lock.lease);
-        let has_sent = |driver: &Driver| driver.proxy().capture().exchanges.len() > mark;
+        let has_sent = |driver: &ClientCase| driver.proxy().capture().exchanges.len() > mark;
         driver.observe(end, has_sent).await == Ok(false)
     }
 
@@ -211,7 +212,7 @@ impl Setting<'_> {
         let driver = &mut probe.driver;
         let taken = take(driver, A).await;
         let took = last_duration(driver, A);
-        if let Some(failure) = driver.state.failure.clone() {
+        if let Some(failure) = driver.recorder.failure.clone() {
             return Err(failure.into());
         }
         let first = FirstGrant::of(driver, taken.as_ref().err().cloned());
@@ -311,23 +312,27 @@ impl Times {
     }
 }
 
-fn last_duration(driver: &Driver, actor: Actor) -> Duration {
+fn last_duration(driver: &ClientCase, actor: Actor) -> Duration {
     let call = driver
-        .state
-        .last_call(actor)
-        .map(|call| &driver.state[call]);
+        .recorder
+        .calls
+        .last_of(actor)
+        .map(|call| &driver.recorder.calls[call]);
     let took = call.and_then(|call| Some(call.result.as_ref()?.0 - call.invoked));
     took.unwrap_or_default()
 }
 
 /// Acquires a free lock, and returns the grant or the last error.
-async fn take(driver: &mut Driver, actor: Actor) -> Result<Granted, String> {
+async fn take(driver: &mut ClientCase, actor: Actor) -> Result<Granted, String> {
     let (key, wait) = (driver.name.clone(), driver.lock.leases(2.0));
     let mut error = String::new();
     for _ in 0..ATTEMPTS {
-        let call = driver.start_acquire(actor, &key, Terms::USUAL, wait);
+        let call = calls::start_acquire(driver, actor, &key, Terms::USUAL, wait);
         let call = call.map_err(|stop| stop.to_string())?;
-        match driver.response(call).await.map_err(|_| "no response")? {
+        match calls::response(driver, call)
+            .await
+            .map_err(|_| "no response")?
+        {
             Answer::Granted(granted) => return Ok(granted),
             Answer::Fail(why) | Answer::Info(why) => error = why.to_string(),
             _ => {}
@@ -340,12 +345,12 @@ async fn take(driver: &mut Driver, actor: Actor) -> Result<Granted, String> {
 
 /// Measures client A's operations without rivals. A must hold its first lock. Each cycle uses a new
 /// lock name, because a broken release may leave the previous lock taken.
-async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Stop> {
+async fn measure_alone(driver: &mut ClientCase, times: &mut Times) -> Result<(), Stop> {
     driver.lock.renews = driver.lock.facts.lease && renews(driver).await?;
     if driver.lock.facts.self_renewing && driver.lock.endpoints > 0 {
         driver.lock.polls = find_polls(driver).await?;
     }
-    driver.release(A, &driver.name.clone()).await?;
+    releases::release(driver, A, &driver.name.clone()).await?;
     let (mut latencies, mut refusals) = (Vec::new(), 0);
     for number in 1..=CYCLES {
         let key = driver.other_key(number);
@@ -355,8 +360,8 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
             is_long: number == 1 && !driver.lock.has_fixed_lease,
             ..Terms::USUAL
         };
-        let call = driver.start_acquire(A, &key, terms, Duration::ZERO)?;
-        if let Answer::Granted(granted) = driver.response(call).await? {
+        let call = calls::start_acquire(driver, A, &key, terms, Duration::ZERO)?;
+        if let Answer::Granted(granted) = calls::response(driver, call).await? {
             let lease = Duration::from_millis(granted.ttl_ms.unwrap_or(0));
             driver.lock.takes_any_lease |= lease > 2 * driver.lock.lease;
         } else {
@@ -371,15 +376,16 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
         } else if has_number {
             driver.lock.shows_lease = false;
         }
-        times.was_silent = driver.lock.endpoints > 0 && driver.requests_since(mark).is_empty();
+        times.was_silent =
+            driver.lock.endpoints > 0 && calls::requests_since(driver, mark).is_empty();
         if driver.lock.renews && !driver.lock.facts.self_renewing {
             let mark = driver.proxy().capture().exchanges.len();
-            driver.request_renewal().await?;
-            driver.lock.renewal = driver.requests_since(mark);
+            request_renewal(driver).await?;
+            driver.lock.renewal = calls::requests_since(driver, mark);
         }
         let mark = driver.proxy().capture().exchanges.len();
-        driver.release(A, &key).await?;
-        driver.lock.release = driver.requests_since(mark);
+        releases::release(driver, A, &key).await?;
+        driver.lock.release = calls::requests_since(driver, mark);
         latencies.push(acquire.max(last_duration(driver, A)));
     }
     if refusals == CYCLES {
@@ -387,28 +393,28 @@ async fn measure_alone(driver: &mut Driver, times: &mut Times) -> Result<(), Sto
     }
     driver.lock.latency = latencies.into_iter().min().unwrap_or_default();
     driver.name = driver.other_key(3);
-    driver.lock.helpers = driver.find_helpers().await?;
+    driver.lock.helpers = call_site::find_helpers(driver).await?;
     Ok(())
 }
 
 /// Finds the requests that the worker sends to check whether it still holds the lock. It checks
 /// before each response to a ping, which is more often than any library renews.
-async fn find_polls(driver: &mut Driver) -> Result<Vec<String>, Stop> {
+async fn find_polls(driver: &mut ClientCase) -> Result<Vec<String>, Stop> {
     const PINGS: usize = 5;
     const MOST_RENEWALS_PER_LEASE: f64 = 12.0;
     let (mark, began) = (driver.proxy().capture().exchanges.len(), now());
     for _ in 0..PINGS {
-        driver.synchronise(A, now()).await?;
+        calls::synchronise(driver, A, now()).await?;
     }
     let renewals = MOST_RENEWALS_PER_LEASE * (now() - began).div_duration_f64(driver.lock.lease);
     let often = (renewals as usize + 2).max(PINGS - 1);
-    let requests = driver.requests_since(mark).into_iter();
+    let requests = calls::requests_since(driver, mark).into_iter();
     let polls = requests.filter(|request| request.occurrence == often);
     Ok(polls.map(|request| request.signature).collect())
 }
 
 /// Whether a request from index `mark` on contains the long lease, in seconds or milliseconds.
-fn names_long_lease(driver: &Driver, mark: usize) -> bool {
+fn names_long_lease(driver: &ClientCase, mark: usize) -> bool {
     let long = driver.lock.ttl.unwrap_or_default() * LONG_LEASE;
     let numbers = [long.as_secs().to_string(), long.as_millis().to_string()];
     let is_lease = |word: &str| numbers.contains(&word.trim_end_matches(['m', 's']).into());
@@ -420,11 +426,11 @@ fn names_long_lease(driver: &Driver, mark: usize) -> bool {
 }
 
 /// Whether client A renews its lease, either on request or automatically before it expires.
-async fn renews(driver: &mut Driver) -> Result<bool, Stop> {
+async fn renews(driver: &mut ClientCase) -> Result<bool, Stop> {
     if driver.lock.facts.self_renewing {
         return Ok(true);
     }
-    let answer = driver.request_renewal().await?;
+    let answer = request_renewal(driver).await?;
     driver.lock.takes_renew_requests = match &answer {
         Answer::Fail(why) => Refusal::NotHeld.is(why),
         _ => true,
@@ -432,16 +438,16 @@ async fn renews(driver: &mut Driver) -> Result<bool, Stop> {
     if let Answer::Renewed { .. } = answer {
         return Ok(true);
     }
-    let is_decided = |d: &Driver| d.state.renewals > 0 || !d.holds(A);
+    let is_decided = |driver: &ClientCase| driver.recorder.grants.renewals > 0 || !driver.holds(A);
     driver
         .observe(now() + driver.lock.lease, is_decided)
         .await?;
-    Ok(driver.state.renewals > 0)
+    Ok(driver.recorder.grants.renewals > 0)
 }
 
 /// Finds out how the client reports a held lock, and how long that takes.
-async fn measure_refusal(driver: &mut Driver, times: &mut Times) -> Result<(), Stop> {
-    driver.name = format!("{}-held", driver.prefix).into();
+async fn measure_refusal(driver: &mut ClientCase, times: &mut Times) -> Result<(), Stop> {
+    driver.name = format!("{}-held", driver.recorder.prefix).into();
     let key = driver.name.clone();
     take(driver, B).await.map_err(Stop::Missing)?;
     times.cold = times.cold.min(last_duration(driver, B));
@@ -449,10 +455,10 @@ async fn measure_refusal(driver: &mut Driver, times: &mut Times) -> Result<(), S
     let mut refusals: Vec<(Duration, bool)> = Vec::new();
     // A slow refusal is measured once, because B's lease may not last for two.
     while refusals.len() < 2 && refusals.iter().all(|(took, _)| *took < patience / 4) {
-        let call = driver.start_acquire(A, &key, Terms::USUAL, Duration::ZERO)?;
-        let has_returned = |d: &Driver| d.state.answer(call).is_some();
+        let call = calls::start_acquire(driver, A, &key, Terms::USUAL, Duration::ZERO)?;
+        let has_returned = |driver: &ClientCase| driver.recorder.calls.answer(call).is_some();
         driver.observe(now() + patience, has_returned).await?;
-        match driver.state.answer(call).cloned() {
+        match driver.recorder.calls.answer(call).cloned() {
             None | Some(Answer::Granted(_)) => break,
             Some(answer) => {
                 let is_error = Outcome::Returned(answer).is_error();
@@ -462,5 +468,5 @@ async fn measure_refusal(driver: &mut Driver, times: &mut Times) -> Result<(), S
     }
     driver.lock.refusal = refusals.iter().map(|(took, _)| *took).min();
     driver.lock.refuses_with_error = refusals.last().is_some_and(|(_, is_error)| *is_error);
-    driver.release_all(Some(key)).await.map(drop)
+    releases::release_all(driver, Some(key)).await.map(drop)
 }

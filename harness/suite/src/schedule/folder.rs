@@ -11,14 +11,14 @@ use fencepost_checker::judge::judge_events;
 use fencepost_findings::causes::is_safety;
 use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
-use fencepost_reports::suite::{CaseResult, CaseStatus, TRACE_FILE, TraceLine};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Frame, TRACE_FILE, TraceLine};
 use fencepost_systems::scenario::Scenario;
 use fencepost_testbed::record;
 
 use crate::cases::{
     Action, Actor, Case, FREED_FACTOR, Lease, Lock, NO_SYSTEM, PERMITS, REALISTIC_LEASE, Waiver,
 };
-use crate::driver::{Cluster, Driver, Journal};
+use crate::driver::{ClientCase, Cluster, Record, Recorder};
 use crate::findings::ledger::{Attempt, is_proof};
 use crate::findings::{salvage, verdict};
 use crate::options::Options;
@@ -93,6 +93,7 @@ pub(super) fn assign(test: &Path, planned: &mut CaseResult) -> PathBuf {
 pub(super) struct Folder<'a> {
     options: &'a Options,
     cluster: &'a Cluster,
+    lock: Lock,
     scenario: Scenario,
     waiver: Option<Waiver>,
     dir: PathBuf,
@@ -118,6 +119,7 @@ impl<'a> Folder<'a> {
         Folder {
             options,
             cluster,
+            lock: lock.clone(),
             scenario,
             waiver: None,
             dir: dir.into(),
@@ -161,7 +163,7 @@ impl<'a> Folder<'a> {
         self
     }
 
-    fn run_file(&self, driver: &Driver) -> RunFile {
+    fn run_file(&self, recorded: &Record) -> RunFile {
         let Folder {
             options,
             cluster,
@@ -169,25 +171,25 @@ impl<'a> Folder<'a> {
             ..
         } = self;
         let command = self.planned.repeat.clone();
-        let facts = driver.lock.facts.clone();
+        let facts = self.lock.facts.clone();
         let mut run = record::describe(scenario, facts, &cluster.run_id, 0, command);
         run.foreign_worker = cluster.foreign_worker;
-        run.fence_declared = driver.lock.fence_declared;
-        run.slots = driver.state.slots();
+        run.fence_declared = self.lock.fence_declared;
+        run.slots = recorded.slots.clone();
         run.workers = run.slots.len() as u32;
-        run.faults_planned = driver.fault_count() as u64;
+        run.faults_planned = recorded.faults as u64;
         run.nodes = options
             .servers
             .then_some(cluster.env.as_ref().map_or(0, |env| env.nodes.len() as u64));
-        if scenario.mode != Mode::Semaphore && driver.lock.promised.shared {
+        if scenario.mode != Mode::Semaphore && self.lock.promised.shared {
             (run.mode, run.modes) = (Mode::Exclusive, vec![Mode::Exclusive, Mode::Shared]);
         }
         run
     }
 
     /// Whether the history so far has a safety violation.
-    pub(super) fn is_violated(&self, driver: &Driver) -> bool {
-        let mut verdict = judge_events(&self.run_file(driver), &driver.state.events);
+    pub(super) fn is_violated(&self, recorded: &Record) -> bool {
+        let mut verdict = judge_events(&self.run_file(recorded), &recorded.events);
         // Only the check of the saved folder applies the excuse for a health check.
         if !self.scenario.excuses().is_empty() {
             verdict.checks.remove(checks::REVOKED_EARLY);
@@ -196,28 +198,33 @@ impl<'a> Folder<'a> {
     }
 
     /// Saves enough that the folder can be checked if the controller dies from now on.
-    pub(super) fn begin(&self, driver: &mut Driver) {
-        let journal = std::fs::create_dir_all(&self.dir)
-            .and_then(|()| salvage::begin_attempt(&self.dir, &self.planned))
-            .and_then(|()| record::write(&self.dir, &self.run_file(driver), &self.scenario))
-            .and_then(|()| Journal::create(&self.dir, &driver.state.events));
+    pub(super) fn begin(&self, recorder: &mut Recorder) {
+        let run = self.run_file(&recorder.snapshot());
+
         // `finish` writes to the same folder, and reports the error.
-        driver.state.journal = journal.ok();
+        let _ = std::fs::create_dir_all(&self.dir)
+            .and_then(|()| salvage::begin_attempt(&self.dir, &self.planned))
+            .and_then(|()| record::write(&self.dir, &run, &self.scenario))
+            .and_then(|()| recorder.history.save_continuously(&self.dir));
     }
 
-    /// Saves and checks an attempt. Dropping `driver` ends the processes that no other case uses.
+    /// Names the code that sent the request which the case has disturbed, if that is known.
+    pub(super) fn set_source(&mut self, frames: &[Frame]) {
+        if !frames.is_empty() {
+            self.planned.source.get_or_insert_default().frames = frames.to_vec();
+        }
+    }
+
+    /// Saves and checks an attempt.
     pub(super) fn finish(
         &self,
-        mut driver: Driver,
+        mut recorded: Record,
         trace: &[TraceLine],
         is_finished: bool,
     ) -> Attempt {
         let mut planned = self.planned.clone();
-        planned.notes.append(&mut driver.notes);
-        if !driver.sent_from.is_empty() {
-            planned.source.get_or_insert_default().frames = driver.sent_from.clone();
-        }
-        let saved = self.save(driver, trace, is_finished);
+        planned.notes.append(&mut recorded.notes);
+        let saved = self.save(recorded, trace, is_finished);
         let saved = saved.map_err(|e| format!("{}: {e}", self.dir.display()));
         let examined =
             saved.and_then(|()| verdict::examine(&self.dir, planned.clone(), self.waiver));
@@ -231,17 +238,17 @@ impl<'a> Folder<'a> {
         attempt
     }
 
-    fn save(&self, mut driver: Driver, trace: &[TraceLine], is_finished: bool) -> io::Result<()> {
-        let (mut run, dir) = (self.run_file(&driver), &self.dir);
+    fn save(&self, mut recorded: Record, trace: &[TraceLine], is_finished: bool) -> io::Result<()> {
+        let (mut run, dir) = (self.run_file(&recorded), &self.dir);
         run.ended = Some(record::now());
-        run.failure = driver.state.failure.clone();
+        run.failure = recorded.failure.clone();
         run.status = match run.failure {
             _ if !is_finished => Status::Interrupted,
             Some(_) => Status::Failed,
             None => Status::Complete,
         };
-        let baseline = driver.lock.measured.baseline.get();
-        let events = &mut driver.state.events;
+        let baseline = self.lock.measured.baseline.get();
+        let events = &mut recorded.events;
         // Replace the placeholder with the measured baseline, or remove it.
         if let Some(at) = events.iter().position(|e| Baseline::of(e).is_some()) {
             match baseline {
@@ -250,7 +257,7 @@ impl<'a> Folder<'a> {
             }
         }
         let mut lines = Vec::new();
-        for event in &driver.state.events {
+        for event in &recorded.events {
             fencepost_history::json::write_event(&mut lines, event);
         }
         // Replace the journal atomically, so that a crash never leaves a partial history.
@@ -262,11 +269,11 @@ impl<'a> Folder<'a> {
             lines.push(b'\n');
         }
         std::fs::write(dir.join(TRACE_FILE), lines)?;
-        driver.evidence.write(dir)?;
+        recorded.evidence.write(dir)?;
         if self.scenario.load.workload != Workload::Lock {
             let log = std::fs::read_to_string(&self.cluster.store_log)?;
             let lines = log.split_inclusive('\n');
-            let own = lines.filter(|line| line.contains(&*driver.prefix));
+            let own = lines.filter(|line| line.contains(&*recorded.prefix));
             std::fs::write(dir.join("store.jsonl"), own.collect::<String>())?;
         }
         record::write(dir, &run, &self.scenario)
@@ -286,7 +293,7 @@ impl<'a> Folder<'a> {
     pub(super) fn of_probe(
         options: &'a Options,
         cluster: &'a Cluster,
-        probe: &mut Driver,
+        probe: &mut ClientCase,
         test: &Path,
     ) -> Folder<'a> {
         let mut planned = planned_survey(options, "acquire");
@@ -297,7 +304,8 @@ impl<'a> Folder<'a> {
             .scenario
             .expect
             .insert(checks::REVOKED_EARLY.into(), Expected::Any);
-        folder.begin(probe);
+        folder.set_source(&probe.seen.sent_from);
+        folder.begin(&mut probe.recorder);
         folder
     }
 
@@ -305,13 +313,13 @@ impl<'a> Folder<'a> {
     /// without a fault. The other checks need the timing that this trial measures.
     pub(super) fn finish_survey(
         &self,
-        driver: Driver,
+        recorded: Record,
         trace: &[TraceLine],
         is_finished: bool,
     ) -> Option<Attempt> {
-        let had_fault = driver.fault_count() > 0;
-        let lost_worker = is_finished && !had_fault && driver.state.failure.is_some();
-        let mut attempt = self.finish(driver, trace, is_finished);
+        let had_fault = recorded.faults > 0;
+        let lost_worker = is_finished && !had_fault && recorded.failure.is_some();
+        let mut attempt = self.finish(recorded, trace, is_finished);
         attempt.violations.retain(|found| {
             let hangs = found
                 .result

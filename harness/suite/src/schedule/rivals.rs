@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use crate::cases::{Actor, Lock};
-use crate::driver::{Cluster, Driver, Process, Worker, WorkerSpec};
+use crate::driver::{ClientCase, Cluster, Process, Worker, WorkerSpec};
 
 /// How many cases share one pair of rival processes at a time. Clients are reused only after a case
 /// has passed, because other cases may leave them stuck in a call.
@@ -28,12 +28,14 @@ pub(super) struct Seats {
 
 impl Seats {
     /// Assigns these clients to the driver's rivals, except those that have their own process.
-    pub(super) fn assign(&self, driver: &mut Driver) {
+    pub(super) fn assign(&self, driver: &mut ClientCase) {
         use Actor::{B, B2, C, C2};
         for (actors, worker) in [[B, B2], [C, C2]].iter().zip(&self.workers) {
-            if driver.process(actors[0]).is_none() {
+            if driver.recorder.process(actors[0]).is_none() {
                 let actors = &actors[..self.clients as usize];
-                driver.seat(actors, worker.clone(), self.first_client, driver.lock.ttl);
+                driver
+                    .recorder
+                    .seat(actors, worker.clone(), self.first_client, driver.lock.ttl);
             }
         }
     }

@@ -14,7 +14,7 @@ use super::pool::Victim;
 use super::rivals::{Rivals, Seats};
 use crate::cases::Actor::{self, A, A2, B, D};
 use crate::cases::{Action, Case, Lease, Lock, Need, REALISTIC_LEASE, Race};
-use crate::driver::{Cluster, Driver, Worker, WorkerSpec};
+use crate::driver::{ClientCase, Cluster, Worker, WorkerSpec};
 
 /// The time added to the usual lease to make it fractional. A client loses this part whether it
 /// truncates or rounds to whole seconds.
@@ -81,7 +81,7 @@ pub(super) async fn open(
     case: &Case,
     demand: Demand,
     dir: &Path,
-) -> Result<(Driver, Cast), String> {
+) -> Result<(ClientCase, Cast), String> {
     let number = cx.started.fetch_add(1, Ordering::Relaxed) + 1;
     let name = format!("fp{}-{number:04}", cx.cluster.run_id);
     // A gate counts these folders to show the progress.
@@ -102,7 +102,7 @@ pub(super) async fn open(
     let has_usual_rivals = other_rivals.is_none();
     let rivals = other_rivals.unwrap_or(&cx.rivals);
     let rivals = rivals.seats(&cluster, &lock).await?;
-    let mut driver = Driver::new(&lock, &name, Some(cluster.clone()));
+    let mut driver = ClientCase::new(&lock, &name, Some(cluster.clone()));
     let (of_a, of_b) = leases(case, &lock);
     // A worker that may take its lease from `init` needs a process for each length of lease.
     let in_init = |ttl| if lock.shows_lease { lock.ttl } else { ttl };
@@ -120,10 +120,12 @@ pub(super) async fn open(
     let may_reuse = has_usual_init && demand == Demand::Any;
     let victim = match may_reuse.then(|| cx.victims.take()).flatten() {
         Some(victim) => {
-            driver.activity = victim.activity.clone();
+            driver.victim.activity = victim.activity.clone();
             spec_of_a.activity = victim.activity.clone();
             spec_of_a.log.clone_from(&victim.log);
-            driver.seat(clients(A, &lock), victim.worker.clone(), 0, lock.ttl);
+            driver
+                .recorder
+                .seat(clients(A, &lock), victim.worker.clone(), 0, lock.ttl);
             victim
         }
         None => new_victim(&cluster, &mut driver, spec_of_a.clone()).await?,
@@ -132,11 +134,11 @@ pub(super) async fn open(
     if demand != Demand::SpareServers && case.needs().contains(&Need::OwnServers) {
         cx.victims.clear();
     }
-    driver.spec_of_a = Some(spec_of_a);
+    driver.victim.spec = Some(spec_of_a);
     start_rivals(&cluster, &mut driver, case, in_init(of_b), dir).await?;
     rivals.assign(&mut driver);
-    driver.request_lease(clients(A, &lock), of_a);
-    driver.request_lease(&[B], of_b);
+    driver.recorder.request_lease(clients(A, &lock), of_a);
+    driver.recorder.request_lease(&[B], of_b);
     let cast = Cast {
         victim,
         rivals,
@@ -150,7 +152,7 @@ pub(super) async fn open(
 /// `init` of B's process must have.
 async fn start_rivals(
     cluster: &Cluster,
-    driver: &mut Driver,
+    driver: &mut ClientCase,
     case: &Case,
     of_b: Option<Duration>,
     dir: &Path,
@@ -172,15 +174,17 @@ async fn start_rivals(
 
 async fn new_victim(
     cluster: &Cluster,
-    driver: &mut Driver,
+    driver: &mut ClientCase,
     spec: WorkerSpec,
 ) -> Result<Victim, String> {
     let (ttl, log) = (spec.ttl, spec.log.clone());
     let (worker, _) = cluster.start_worker(spec).await?;
-    driver.seat(clients(A, &driver.lock), worker.clone(), 0, ttl);
+    driver
+        .recorder
+        .seat(clients(A, &driver.lock), worker.clone(), 0, ttl);
     Ok(Victim {
         worker,
-        activity: driver.activity.clone(),
+        activity: driver.victim.activity.clone(),
         log,
         logged: 0,
         served: Vec::new(),
@@ -215,24 +219,26 @@ fn clients(actor: Actor, lock: &Lock) -> &'static [Actor] {
 /// Starts a new process for `actor`, whose acquires request `ttl`.
 pub(super) async fn start(
     cluster: &Cluster,
-    driver: &mut Driver,
+    driver: &mut ClientCase,
     actor: Actor,
     ttl: Option<Duration>,
     log: &Path,
 ) -> Result<(Arc<Worker>, Hello), String> {
     let (worker, hello) = cluster.start_worker(spec(driver, actor, ttl, log)).await?;
-    driver.seat(clients(actor, &driver.lock), worker.clone(), 0, ttl);
+    driver
+        .recorder
+        .seat(clients(actor, &driver.lock), worker.clone(), 0, ttl);
     Ok((worker, hello))
 }
 
-fn spec(driver: &Driver, actor: Actor, ttl: Option<Duration>, log: &Path) -> WorkerSpec {
+fn spec(driver: &ClientCase, actor: Actor, ttl: Option<Duration>, log: &Path) -> WorkerSpec {
     WorkerSpec {
         number: actor.worker(),
         clients: clients(actor, &driver.lock).len() as u32,
         ttl,
         timeout: driver.lock.timeout(),
         log: log.into(),
-        activity: driver.activity.clone(),
+        activity: driver.victim.activity.clone(),
         ..WorkerSpec::default()
     }
 }

@@ -20,7 +20,8 @@ use super::spare::SpareServers;
 use super::{calibrate, diagnose, discover, folder};
 use crate::cases::selection::{self, Selection};
 use crate::cases::{Lock, plan};
-use crate::driver::{Cluster, Driver};
+use crate::driver::client::{noise, run, trace};
+use crate::driver::{ClientCase, Cluster};
 use crate::findings::ledger::is_proof;
 use crate::findings::{salvage, source};
 use crate::options::Options;
@@ -61,7 +62,7 @@ pub(crate) async fn test(
     let lock = probe.driver.lock.clone();
     let mut results = empty_results(&options, &lock, bar);
     let stated = probe.worker.test_promises().library;
-    results.library = stated.or_else(|| source::library(&probe.driver.sent_from));
+    results.library = stated.or_else(|| source::library(&probe.driver.seen.sent_from));
     results.worker = Some(probe.hello.name.to_string());
     let may_be_delayed = lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
     let mut capacity = Capacity::new(jobs(&options, &lock, system), &probe.worker, lock.lease);
@@ -138,7 +139,7 @@ fn has_lost_worker(case: &CaseResult) -> bool {
 async fn supervise(
     cx: &Context,
     schedule: &mut Schedule,
-    (mut probe, may_be_delayed): (Driver, bool),
+    (mut probe, may_be_delayed): (ClientCase, bool),
     mut interrupts: UnboundedReceiver<()>,
 ) -> Result<bool, String> {
     let folder = folder::Folder::of_probe(&cx.options, &cx.cluster, &mut probe, &cx.dir);
@@ -151,13 +152,13 @@ async fn supervise(
             cx.stop.cancel();
         }
         if !is_finished {
-            probe.abort();
+            run::abort(&mut probe);
         }
-        probe.record_noise();
-        let trace = probe.trace();
+        noise::record_noise(&mut probe);
+        let trace = trace::lines(&probe);
         (
             calibrated.unwrap_or(Ok(())),
-            folder.finish_survey(probe, &trace, is_finished),
+            folder.finish_survey(probe.recorder.finish(), &trace, is_finished),
         )
     };
     let running = async {

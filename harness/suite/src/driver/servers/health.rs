@@ -12,13 +12,15 @@ use fencepost_workloads::protocol::Answer;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use super::clients::Attempt;
 use super::recovery::NoGrant;
-use super::remote::Attempt;
 use super::roles::{HOLDER, KEEPER, Lease, RIVAL};
 use super::shared::SharedCase;
+use super::{monitor, recovery};
 use crate::cases::SLACK;
-use crate::driver::core::{Driver, Proved, Stop};
-use crate::driver::process::now;
+use crate::driver::proof::{Proved, Stop};
+use crate::driver::recorder::Recorder;
+use crate::driver::workers::now;
 
 /// For how long the service and each hook may fail before the first fault.
 const PATIENCE: Duration = Duration::from_secs(12);
@@ -42,14 +44,9 @@ fn error_of(answer: &Answer) -> Option<&str> {
 }
 
 /// Records and describes the commonest error of the calls to the lock that began after `since`.
-fn commonest_error(driver: &mut Driver, since: Instant) -> String {
+fn commonest_error(recorder: &mut Recorder, since: Instant) -> String {
     let mut counts: BTreeMap<(&str, &str), usize> = BTreeMap::new();
-    for call in driver
-        .state
-        .calls
-        .iter()
-        .filter(|call| call.invoked >= since)
-    {
+    for call in recorder.calls.iter().filter(|call| call.invoked >= since) {
         let error = match &call.result {
             Some((_, answer)) => error_of(answer),
             None => Some("no response"),
@@ -60,7 +57,7 @@ fn commonest_error(driver: &mut Driver, since: Instant) -> String {
     }
     match counts.into_iter().max_by_key(|(_, count)| *count) {
         Some(((f, error), count)) => {
-            driver.evidence.response = Some(error.into());
+            recorder.evidence.response = Some(error.into());
             format!("the commonest response ({count} times, to {f}) was: {error}")
         }
         None => "releases reported that their locks were not held".into(),
@@ -68,9 +65,8 @@ fn commonest_error(driver: &mut Driver, since: Instant) -> String {
 }
 
 /// Whether an acquire has been granted, or has found its lock busy, after `since`.
-fn has_served(driver: &Driver, since: Instant) -> bool {
-    let acquires = driver
-        .state
+fn has_served(recorder: &Recorder, since: Instant) -> bool {
+    let acquires = recorder
         .calls
         .iter()
         .rev()
@@ -81,155 +77,150 @@ fn has_served(driver: &Driver, since: Instant) -> bool {
     })
 }
 
-impl SharedCase {
-    /// Has one client, then several at once, and then one again go through a whole cycle.
-    pub(super) async fn check_health(&self) -> Result<Proved, Stop> {
-        let (began, limit) = (now(), PATIENCE + 20 * self.lock.latency);
-        let rounds = async {
-            for clients in [1, CONCURRENT, 1] {
-                let workers = [RIVAL, HOLDER].into_iter().cycle().take(clients);
-                join_all(workers.map(|worker| self.complete_cycle(worker))).await;
-            }
-        };
-        if timeout(limit, rounds).await.is_ok() {
-            return Ok(Proved(ProofKind::Response, "each of them succeeded".into()));
+/// Has one client, then several at once, and then one again go through a whole cycle.
+pub(super) async fn check_health(case: &SharedCase) -> Result<Proved, Stop> {
+    let (began, limit) = (now(), PATIENCE + 20 * case.lock.latency);
+    let rounds = async {
+        for clients in [1, CONCURRENT, 1] {
+            let workers = [RIVAL, HOLDER].into_iter().cycle().take(clients);
+            join_all(workers.map(|worker| complete_cycle(case, worker))).await;
         }
-        let what = "did not let clients acquire, renew and release a free lock";
-        Err(self.report_outage(what, began).await)
+    };
+    if timeout(limit, rounds).await.is_ok() {
+        return Ok(Proved(ProofKind::Response, "each of them succeeded".into()));
     }
+    let what = "did not let clients acquire, renew and release a free lock";
+    Err(report_outage(case, what, began))
+}
 
-    async fn complete_cycle(&self, worker: usize) {
-        loop {
-            if let Attempt::Granted(held) = self.take(worker, "released", Lease::Ordinary).await {
-                let can_renew = self.lock.renews && self.lock.takes_renew_requests;
-                let is_renewed = !can_renew || self.remote.renew(&held, self.lock.ttl).await;
-                if self.remote.release(&held).await && is_renewed {
-                    return;
-                }
+async fn complete_cycle(case: &SharedCase, worker: usize) {
+    loop {
+        if let Attempt::Granted(held) = case.take(worker, "released", Lease::Ordinary).await {
+            let can_renew = case.lock.renews && case.lock.takes_renew_requests;
+            let is_renewed = !can_renew || case.clients.renew(&held, case.lock.ttl).await;
+            if case.clients.release(&held).await && is_renewed {
+                return;
             }
-            sleep(SLACK / 10).await;
+        }
+        sleep(SLACK / 10).await;
+    }
+}
+
+fn report_outage(case: &SharedCase, what: &str, since: Instant) -> Stop {
+    let error = commonest_error(&mut case.clients.recorder(), since);
+    let node = case.faults.lock().leader.unwrap_or(0);
+    let seconds = (now() - since).as_secs();
+    let what = format!("{what} within {seconds} s, although no fault was active; {error}");
+    recovery::give_up_on(case, node, what)
+}
+
+/// Returns only if the service has stopped for good while no fault was active.
+pub(super) async fn watch_for_outage(case: &Arc<SharedCase>) -> Stop {
+    loop {
+        let since = now();
+        sleep(SILENCE).await;
+
+        let is_silent = !has_served(&case.clients.recorder(), since);
+        if is_silent && let Err(outage) = confirm_service(case).await {
+            return outage;
         }
     }
+}
 
-    async fn report_outage(&self, what: &str, since: Instant) -> Stop {
-        let error = self
-            .remote
-            .with(move |driver| commonest_error(driver, since))
-            .await;
-        let node = self.faults.lock().leader.unwrap_or(0);
-        let seconds = (now() - since).as_secs();
-        let what = format!("{what} within {seconds} s, although no fault was active; {error}");
-        self.give_up_on(node, what).await
+/// Fails if no fault is active, and the service grants no lock within its time for recovery.
+pub(super) async fn confirm_service(case: &Arc<SharedCase>) -> Result<(), Stop> {
+    let faults_so_far = || {
+        let faults = case.faults.lock();
+        faults.active.is_empty().then_some(faults.orders)
+    };
+    let (began, Some(before)) = (now(), faults_so_far()) else {
+        return Ok(());
+    };
+    let workers = [RIVAL, HOLDER, KEEPER];
+    let granted = recovery::await_grant(
+        case,
+        &workers,
+        Lease::Ordinary,
+        recovery::recovery_limit(case),
+    )
+    .await;
+    if granted == Err(NoGrant::NotServed) && faults_so_far() == Some(before) {
+        return Err(report_outage(case, "granted no lock", began));
     }
+    Ok(())
+}
 
-    /// Returns only if the service has stopped for good while no fault was active.
-    pub(super) async fn watch_for_outage(self: &Arc<Self>) -> Stop {
-        loop {
-            let since = now();
-            sleep(SILENCE).await;
-            if !self
-                .remote
-                .with(move |driver| has_served(driver, since))
+/// Tries the hooks that a case relies on. Those that change something run only on servers that
+/// the test has started.
+pub(super) async fn check_hooks(case: &Arc<SharedCase>) -> Result<(), Unhealthy> {
+    let (service, servers) = (&case.env.service, &case.servers);
+    if let Some(hint) = service.leader_hint.as_ref().filter(|_| servers.has_leader) {
+        try_hook(case, "leader", async |_| {
+            let claims = hint.claims().await;
+            claims.leader.map(drop).ok_or_else(|| claims.why_none())
+        })
+        .await?;
+    }
+    let Some(system) = case
+        .cluster
+        .service
+        .as_ref()
+        .filter(|_| case.lock.owns_servers)
+    else {
+        return Ok(());
+    };
+    for name in system.maintenance() {
+        let run = async |node| system.maintain(&case.cluster.host, &name, node).await;
+        try_hook(case, &name, run).await?;
+    }
+    // An asynchronous service may refuse the next failover for a while, and that one is timed.
+    let may_transfer = servers.has_leader && servers.keeps_writes;
+    if let Some(hook) = service.transfer_leader.as_ref().filter(|_| may_transfer) {
+        let old = monitor::find_leader(case).await;
+        let to = servers.replicas.iter().find(|node| Some(**node) != old);
+        let to = to.map(|node| ProcId::Node(*node as u32));
+        try_hook(case, "transfer", async |_| {
+            let asked = hook.transfer(to).await;
+            sleep(SLACK / 2).await;
+            if monitor::await_leader(case, PATIENCE / 2)
                 .await
-                && let Err(outage) = self.confirm_service().await
+                .is_some_and(|new| Some(new) != old)
             {
-                return outage;
+                return Ok(());
             }
-        }
+            asked.and(Err(
+                "it reported success, but the leader did not change".into()
+            ))
+        })
+        .await?;
     }
+    Ok(())
+}
 
-    /// Fails if no fault is active, and the service grants no lock within its time for recovery.
-    pub(super) async fn confirm_service(self: &Arc<Self>) -> Result<(), Stop> {
-        let faults_so_far = || {
-            let faults = self.faults.lock();
-            faults.active.is_empty().then_some(faults.orders)
-        };
-        let (began, Some(before)) = (now(), faults_so_far()) else {
-            return Ok(());
-        };
-        let workers = [RIVAL, HOLDER, KEEPER];
-        let granted = self
-            .await_grant(&workers, Lease::Ordinary, self.recovery_limit())
-            .await;
-        if granted == Err(NoGrant::NotServed) && faults_so_far() == Some(before) {
-            return Err(self.report_outage("granted no lock", began).await);
+/// Runs a hook for one replica after another, until it succeeds.
+async fn try_hook(
+    case: &SharedCase,
+    name: &str,
+    run: impl AsyncFn(usize) -> Result<(), String>,
+) -> Result<(), Unhealthy> {
+    let (end, mut errors) = (now() + PATIENCE, BTreeMap::<String, usize>::new());
+    for node in case
+        .servers
+        .replicas
+        .iter()
+        .cycle()
+        .take_while(|_| now() < end)
+    {
+        match run(*node).await {
+            Ok(()) => return Ok(()),
+            Err(why) => *errors.entry(why).or_default() += 1,
         }
-        Ok(())
+        sleep(SLACK / 5).await;
     }
-
-    /// Tries the hooks that a case relies on. Those that change something run only on servers that
-    /// the test has started.
-    pub(super) async fn check_hooks(self: &Arc<Self>) -> Result<(), Unhealthy> {
-        let (service, servers) = (&self.env.service, &self.servers);
-        if let Some(hint) = service.leader_hint.as_ref().filter(|_| servers.has_leader) {
-            self.try_hook("leader", async |_| {
-                let claims = hint.claims().await;
-                claims.leader.map(drop).ok_or_else(|| claims.why_none())
-            })
-            .await?;
-        }
-        let Some(system) = self
-            .cluster
-            .service
-            .as_ref()
-            .filter(|_| self.lock.owns_servers)
-        else {
-            return Ok(());
-        };
-        for name in system.maintenance() {
-            let run = async |node| system.maintain(&self.cluster.host, &name, node).await;
-            self.try_hook(&name, run).await?;
-        }
-        // An asynchronous service may refuse the next failover for a while, and that one is timed.
-        let may_transfer = servers.has_leader && servers.keeps_writes;
-        if let Some(hook) = service.transfer_leader.as_ref().filter(|_| may_transfer) {
-            let old = self.find_leader().await;
-            let to = servers.replicas.iter().find(|node| Some(**node) != old);
-            let to = to.map(|node| ProcId::Node(*node as u32));
-            self.try_hook("transfer", async |_| {
-                let asked = hook.transfer(to).await;
-                sleep(SLACK / 2).await;
-                if self
-                    .await_leader(PATIENCE / 2)
-                    .await
-                    .is_some_and(|new| Some(new) != old)
-                {
-                    return Ok(());
-                }
-                asked.and(Err(
-                    "it reported success, but the leader did not change".into()
-                ))
-            })
-            .await?;
-        }
-        Ok(())
-    }
-
-    /// Runs a hook for one replica after another, until it succeeds.
-    async fn try_hook(
-        &self,
-        name: &str,
-        run: impl AsyncFn(usize) -> Result<(), String>,
-    ) -> Result<(), Unhealthy> {
-        let (end, mut errors) = (now() + PATIENCE, BTreeMap::<String, usize>::new());
-        for node in self
-            .servers
-            .replicas
-            .iter()
-            .cycle()
-            .take_while(|_| now() < end)
-        {
-            match run(*node).await {
-                Ok(()) => return Ok(()),
-                Err(why) => *errors.entry(why).or_default() += 1,
-            }
-            sleep(SLACK / 5).await;
-        }
-        let commonest = errors.into_iter().max_by_key(|(_, count)| *count);
-        let (why, _) = commonest.unwrap_or_default();
-        Err(Unhealthy::Hook(format!(
-            "the hook `{name}` never succeeded in {} s, although the service grants locks: {why}; correct it in the system file",
-            PATIENCE.as_secs()
-        )))
-    }
+    let commonest = errors.into_iter().max_by_key(|(_, count)| *count);
+    let (why, _) = commonest.unwrap_or_default();
+    Err(Unhealthy::Hook(format!(
+        "the hook `{name}` never succeeded in {} s, although the service grants locks: {why}; correct it in the system file",
+        PATIENCE.as_secs()
+    )))
 }

@@ -1,12 +1,12 @@
 //! Implements the actions of a server case.
 //!
 //! Such a case keeps dozens of locks busy while its faults are injected, so its clients act
-//! concurrently. Each lock is handled by a task on one [`shared::SharedCase`]. The tasks reach the
-//! [`Driver`](super::Driver) through [`remote::Remote`], so the driver alone still records the
-//! history and the evidence.
+//! concurrently. Each lock is handled by a task, and the tasks have one [`shared::SharedCase`] in
+//! common. Each action is a function of that state.
 //!
 //! | file | job |
 //! |---|---|
+//! | `clients` | sends the tasks' requests through the recorder |
 //! | `roles` | which worker plays which part |
 //! | `locks` | keeps locks in every state |
 //! | `walks` | has clients wait, give up and go silent |
@@ -20,6 +20,7 @@
 //! | `run`, `trace` | performs the actions in order, and builds the trace |
 
 mod audit;
+mod clients;
 mod crash_points;
 mod disks;
 mod faults;
@@ -29,7 +30,6 @@ mod measure;
 mod monitor;
 mod phases;
 mod recovery;
-mod remote;
 mod roles;
 mod run;
 mod shared;

@@ -9,9 +9,8 @@ use fencepost_testbed::record::events;
 use tokio::time::{sleep, timeout};
 
 use super::shared::SharedCase;
-use crate::driver::core::Driver;
-use crate::driver::meter::Waits;
-use crate::driver::process::now;
+use crate::driver::overload::Waits;
+use crate::driver::workers::now;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The pause between two queries for the leader, unless an action is waiting for a leader.
@@ -21,98 +20,99 @@ const WAITS_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the service may take to name its leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl SharedCase {
-    pub(super) fn start_monitor(self: &Arc<Self>) {
-        let shared = self.clone();
-        self.spawn(async move {
-            loop {
-                shared.env.logs.measure();
-                if let Some(node) = shared.env.dead_nodes().first() {
-                    let ended = shared.env.exit_of(*node, now()).await;
-                    shared.remote.record(events::node_exit(&ended)).await;
-                    let _ = shared
-                        .crash
-                        .set(format!("server {node} exited ({})", ended.how));
-                    return;
-                }
-                sleep(INTERVAL).await;
-            }
-        });
-        self.spawn(self.clone().measure_waits());
-        if !self.servers.has_leader {
-            return;
-        }
-        let shared = self.clone();
-        self.spawn(async move {
-            loop {
-                let asked = now();
-                shared.find_leader().await;
-                sleep(LEADER_INTERVAL.max(asked.elapsed())).await;
-            }
-        });
-    }
+pub(super) fn start_monitor(case: &Arc<SharedCase>) {
+    let shared = case.clone();
+    case.spawn(async move { shared.clients.record_reports().await });
 
-    /// Records how long the servers wait for a processor or a disk.
-    async fn measure_waits(self: Arc<Self>) {
+    let shared = case.clone();
+    case.spawn(async move {
         loop {
-            let waits = Waits::of(
-                self.env
-                    .nodes
-                    .iter()
-                    .filter_map(|node| node.pid())
-                    .collect(),
-            )
-            .with_disk();
-            let record = |driver: &mut Driver| {
-                let time = driver.state.time(now());
-                driver.state.meter.add_waits(waits, time);
-            };
-            self.remote.with(record).await;
-            sleep(WAITS_INTERVAL).await;
-        }
-    }
-
-    /// Whether `node` has logged the receipt of a snapshot after the time `since`.
-    pub(super) fn has_received_snapshot(&self, node: usize, since: Instant) -> bool {
-        let Some(message) = &self.servers.snapshot_message else {
-            return false;
-        };
-        let logs = self.env.logs.since(node, since);
-        logs.iter().any(|log| log.contains(message))
-    }
-
-    /// Asks the healthy replicas which of them leads, and records a change.
-    pub(super) async fn find_leader(&self) -> Option<usize> {
-        let hint = self.env.leader_hint().filter(|_| self.servers.has_leader)?;
-        let healthy = self.healthy_replicas();
-        let ids: Vec<ProcId> = healthy.iter().map(|n| ProcId::Node(*n as u32)).collect();
-        let answer = timeout(LEADER_TIMEOUT, hint.leader_among(&ids)).await;
-        let Ok(Some(id @ ProcId::Node(node))) = answer else {
-            return None;
-        };
-        // A fault may have begun while the servers were asked.
-        if self.healthy_replicas() != healthy {
-            return None;
-        }
-        let previous = self.faults.lock().leader.replace(node as usize);
-        if previous != Some(node as usize) {
-            self.announce(&[node as usize], "seen to lead");
-            let event = events::leader(Some(id.to_string().into()));
-            self.remote.record(event).await;
-        }
-        Some(node as usize)
-    }
-
-    /// Waits until a healthy replica leads.
-    pub(super) async fn await_leader(&self, within: Duration) -> Option<usize> {
-        let ask = async {
-            loop {
-                match self.find_leader().await {
-                    Some(leader) => return leader,
-                    None => sleep(INTERVAL).await,
-                }
+            shared.env.logs.measure();
+            if let Some(node) = shared.env.dead_nodes().first() {
+                let ended = shared.env.exit_of(*node, now()).await;
+                shared.clients.record(events::node_exit(&ended));
+                let _ = shared
+                    .crash
+                    .set(format!("server {node} exited ({})", ended.how));
+                return;
             }
-        };
-        timeout(within, ask).await.ok()
+            sleep(INTERVAL).await;
+        }
+    });
+    case.spawn(measure_waits(case.clone()));
+    if !case.servers.has_leader {
+        return;
     }
+    let shared = case.clone();
+    case.spawn(async move {
+        loop {
+            let asked = now();
+            find_leader(&shared).await;
+            sleep(LEADER_INTERVAL.max(asked.elapsed())).await;
+        }
+    });
+}
+
+/// Records how long the servers wait for a processor or a disk.
+async fn measure_waits(case: Arc<SharedCase>) {
+    loop {
+        let waits = Waits::of(
+            case.env
+                .nodes
+                .iter()
+                .filter_map(|node| node.pid())
+                .collect(),
+        )
+        .with_disk();
+        {
+            let mut recorder = case.clients.recorder();
+            let time = recorder.time();
+            recorder.meter.add_waits(waits, time);
+        }
+        sleep(WAITS_INTERVAL).await;
+    }
+}
+
+/// Whether `node` has logged the receipt of a snapshot after the time `since`.
+pub(super) fn has_received_snapshot(case: &SharedCase, node: usize, since: Instant) -> bool {
+    let Some(message) = &case.servers.snapshot_message else {
+        return false;
+    };
+    let logs = case.env.logs.since(node, since);
+    logs.iter().any(|log| log.contains(message))
+}
+
+/// Asks the healthy replicas which of them leads, and records a change.
+pub(super) async fn find_leader(case: &SharedCase) -> Option<usize> {
+    let hint = case.env.leader_hint().filter(|_| case.servers.has_leader)?;
+    let healthy = case.healthy_replicas();
+    let ids: Vec<ProcId> = healthy.iter().map(|n| ProcId::Node(*n as u32)).collect();
+    let answer = timeout(LEADER_TIMEOUT, hint.leader_among(&ids)).await;
+    let Ok(Some(id @ ProcId::Node(node))) = answer else {
+        return None;
+    };
+    // A fault may have begun while the servers were asked.
+    if case.healthy_replicas() != healthy {
+        return None;
+    }
+    let previous = case.faults.lock().leader.replace(node as usize);
+    if previous != Some(node as usize) {
+        case.announce(&[node as usize], "seen to lead");
+        let event = events::leader(Some(id.to_string().into()));
+        case.clients.record(event);
+    }
+    Some(node as usize)
+}
+
+/// Waits until a healthy replica leads.
+pub(super) async fn await_leader(case: &SharedCase, within: Duration) -> Option<usize> {
+    let ask = async {
+        loop {
+            match find_leader(case).await {
+                Some(leader) => return leader,
+                None => sleep(INTERVAL).await,
+            }
+        }
+    };
+    timeout(within, ask).await.ok()
 }

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use crate::cases::{Actor, Lock, Routing, Servers};
 use crate::driver::cluster::{Cluster, WorkerSpec};
-use crate::driver::core::Driver;
+use crate::driver::recorder::Recorder;
 
 pub(super) const HOLDER: usize = 0;
 pub(super) const RIVAL: usize = 1;
@@ -110,22 +110,23 @@ impl WorkerRoles {
         }
     }
 
-    /// Starts every worker, and adds its clients to `driver`. Logs go to the case's folder `dir`.
+    /// Starts every worker, and adds its clients to `recorder`. Logs go to the folder `dir`.
     pub(super) async fn start(
         &self,
-        driver: &mut Driver,
+        recorder: &mut Recorder,
+        lock: &Lock,
         cluster: &Cluster,
         dir: &Path,
     ) -> Result<(), String> {
-        let specs = (0..self.workers).map(|worker| self.spec(worker, &driver.lock, dir));
+        let specs = (0..self.workers).map(|worker| self.spec(worker, lock, dir));
         let started = try_join_all(specs.map(|spec| cluster.start_worker(spec))).await?;
         for (worker, (process, _)) in started.into_iter().enumerate() {
             let actors: Vec<Actor> = Actor::all_of(worker)
                 .take(self.clients_of(worker))
                 .collect();
-            driver.seat(&actors, process, 0, self.ttl(worker, Lease::Ordinary));
+            recorder.seat(&actors, process, 0, self.ttl(worker, Lease::Ordinary));
             let long = actors.rchunks(LONG_CLIENTS as usize).next();
-            driver.request_lease(long.unwrap_or_default(), self.ttl(worker, Lease::Long));
+            recorder.request_lease(long.unwrap_or_default(), self.ttl(worker, Lease::Long));
         }
         Ok(())
     }
@@ -169,39 +170,4 @@ impl WorkerRoles {
 
 pub(super) fn renews_on_request(lock: &Lock) -> bool {
     lock.renews && !lock.facts.self_renewing
-}
-
-impl Driver {
-    /// An idle client of this worker that holds no lock, and requests the lease `ttl`. The one that
-    /// last tried `key` comes first, because some locks expire only for a client that has watched
-    /// them for a whole lease.
-    pub(super) fn free_client(
-        &self,
-        worker: usize,
-        key: &str,
-        ttl: Option<Duration>,
-    ) -> Option<Actor> {
-        let grants = self.state.grants.iter().filter(|g| g.owes_release());
-        let holders = grants.map(|grant| grant.actor);
-        let holders: Vec<Actor> = holders.filter(|actor| actor.worker() == worker).collect();
-        let is_free = |actor: &Actor| {
-            let seat = self.seats[actor.slot()].as_ref();
-            seat.is_some_and(|seat| seat.ttl == ttl)
-                && self.is_idle(*actor)
-                && !holders.contains(actor)
-        };
-        let free = Actor::all_of(worker).filter(is_free);
-        free.min_by_key(|actor| !self.last_tried(*actor, key))
-    }
-
-    /// Whether a client of this worker has an open call on this lock.
-    pub(super) fn is_trying(&self, worker: usize, key: &str) -> bool {
-        let is_open = |actor: Actor| self.state.open_call(actor).is_some();
-        Actor::all_of(worker).any(|actor| is_open(actor) && self.last_tried(actor, key))
-    }
-
-    fn last_tried(&self, actor: Actor, key: &str) -> bool {
-        let last = self.state.last_call(actor);
-        last.is_some_and(|call| *self.state[call].key == *key)
-    }
 }

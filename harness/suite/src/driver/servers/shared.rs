@@ -12,16 +12,15 @@ use rand_chacha::ChaCha8Rng;
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard, SetOnce};
 use tokio_util::sync::CancellationToken;
 
-use super::remote::{Attempt, Held, Remote};
+use super::clients::{Attempt, Caller, Clients, Held};
 use super::roles::{Lease, RIVAL, WorkerRoles};
 use crate::cases::servers::{Capability, Phase};
 use crate::cases::{Lock, Role, Routing, ServerFault, Servers};
 use crate::driver::cluster::Cluster;
-use crate::driver::core::Driver;
-use crate::driver::process::now;
+use crate::driver::workers::now;
 
 pub(super) struct SharedCase {
-    pub remote: Remote,
+    pub clients: Clients,
     pub lock: Lock,
     pub servers: Servers,
     /// The routing of `servers`, until a measurement replaces it.
@@ -206,12 +205,8 @@ impl SharedCase {
     pub(super) async fn try_lock(&self, worker: usize, key: &Arc<str>, lease: Lease) -> Attempt {
         drop(self.tries.read().await);
         let ttl = self.roles.ttl(worker, lease);
-        // Calls that a fault blocks must not use up the worker's clients.
-        let choose = move |driver: &Driver, key: &str| {
-            let free = driver.free_client(worker, key, ttl);
-            free.filter(|_| !driver.is_trying(worker, key))
-        };
-        self.remote.acquire(choose, key, Duration::ZERO).await
+        let caller = Caller::Sole { worker, ttl };
+        self.clients.acquire(caller, key, Duration::ZERO).await
     }
 
     /// Has a free client of this worker take a new lock, whose name tells its `state`.
@@ -269,15 +264,6 @@ impl SharedCase {
     pub(super) fn announce(&self, nodes: &[usize], text: &str) {
         let event = (now(), nodes.to_vec(), text.to_owned());
         self.faults.lock().events.push(event);
-    }
-
-    pub(super) async fn note(&self, note: String) {
-        let add = |driver: &mut Driver| {
-            if !driver.notes.contains(&note) {
-                driver.notes.push(note);
-            }
-        };
-        self.remote.with(add).await;
     }
 
     pub(super) fn named(&self, nodes: &[usize]) -> String {

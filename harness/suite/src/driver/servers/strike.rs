@@ -16,10 +16,11 @@ use tokio::time::sleep;
 use super::disks::Disk;
 use super::shared::SharedCase;
 use super::writers::Burst;
+use super::{audit, disks, faults, monitor, recovery, writers};
 use crate::cases::servers::Parts;
 use crate::cases::{Role, SLACK, ServerFault};
-use crate::driver::core::Stop;
-use crate::driver::process::now;
+use crate::driver::proof::Stop;
+use crate::driver::workers::now;
 
 const POLL: Duration = Duration::from_millis(2);
 
@@ -35,107 +36,105 @@ fn is_stopping(pid: i32) -> bool {
     threads.any(|thread| thread.state.starts_with('T') || thread.shdpnd & stop_bit != 0)
 }
 
-impl SharedCase {
-    /// Injects a fault that lasts until `bring_back` ends it, unless `nodes` is empty.
-    pub(super) async fn take_out(
-        self: &Arc<Self>,
-        fault: ServerFault,
-        nodes: &[usize],
-    ) -> Result<(), Stop> {
-        let Some(role) = nodes.first().copied().map(Role::Node) else {
-            return Ok(());
-        };
-        if !fault.lasts() {
-            self.mark_active((ServerFault::Kill, role), nodes);
-        }
-        self.begin((fault, role), nodes).await.map(drop)
+/// Injects a fault that lasts until `bring_back` ends it, unless `nodes` is empty.
+pub(super) async fn take_out(
+    case: &Arc<SharedCase>,
+    fault: ServerFault,
+    nodes: &[usize],
+) -> Result<(), Stop> {
+    let Some(role) = nodes.first().copied().map(Role::Node) else {
+        return Ok(());
+    };
+    if !fault.lasts() {
+        faults::mark_active(case, (ServerFault::Kill, role), nodes);
     }
+    faults::begin(case, (fault, role), nodes).await.map(drop)
+}
 
-    /// Ends the faults, newest first, except for those on the servers in `staying_out`.
-    pub(super) async fn bring_back(self: &Arc<Self>, staying_out: &[usize]) -> Result<(), Stop> {
-        let active = self.faults.lock().active.clone();
-        for fault in active
-            .iter()
-            .rev()
-            .filter(|fault| !staying_out.contains(&fault.nodes[0]))
-        {
-            self.end_fault(fault.role).await?;
-        }
-        Ok(())
+/// Ends the faults, newest first, except for those on the servers in `staying_out`.
+pub(super) async fn bring_back(case: &Arc<SharedCase>, staying_out: &[usize]) -> Result<(), Stop> {
+    let active = case.faults.lock().active.clone();
+    for fault in active
+        .iter()
+        .rev()
+        .filter(|fault| !staying_out.contains(&fault.nodes[0]))
+    {
+        faults::end_fault(case, fault.role).await?;
     }
+    Ok(())
+}
 
-    /// Injects the fault into the victims, and returns the recording of `disk`, which is that of
-    /// `server`.
-    pub(super) async fn strike(
-        self: &Arc<Self>,
-        fault: ServerFault,
-        parts: &Parts,
-        server: usize,
-        disk: &Disk,
-    ) -> Result<Recording, Stop> {
-        let (last, first): (Vec<usize>, Vec<usize>) = parts
-            .victims
-            .iter()
-            .partition(|node| parts.returning_last.contains(node));
-        let inject = async {
-            self.take_out(fault, &first).await?;
-            self.take_out(fault, &last).await
-        };
-        let ((), recording) = if fault == ServerFault::Isolate || !parts.victims.contains(&server) {
-            (inject.await?, disk.ask(&Request::Resume)?)
-        } else {
-            tokio::try_join!(inject, self.thaw(fault, server, disk))?
-        };
-        if fault == ServerFault::PowerCut {
-            let seed = self.rng.lock().random();
-            self.cut_power(&parts.victims, Some(seed)).await?;
-        }
-        Ok(recording)
+/// Injects the fault into the victims, and returns the recording of `disk`, which is that of
+/// `server`.
+pub(super) async fn strike(
+    case: &Arc<SharedCase>,
+    fault: ServerFault,
+    parts: &Parts,
+    server: usize,
+    disk: &Disk,
+) -> Result<Recording, Stop> {
+    let (last, first): (Vec<usize>, Vec<usize>) = parts
+        .victims
+        .iter()
+        .partition(|node| parts.returning_last.contains(node));
+    let inject = async {
+        take_out(case, fault, &first).await?;
+        take_out(case, fault, &last).await
+    };
+    let ((), recording) = if fault == ServerFault::Isolate || !parts.victims.contains(&server) {
+        (inject.await?, disk.ask(&Request::Resume)?)
+    } else {
+        tokio::try_join!(inject, thaw(case, fault, server, disk))?
+    };
+    if fault == ServerFault::PowerCut {
+        let seed = case.rng.lock().random();
+        disks::cut_power(case, &parts.victims, Some(seed))?;
     }
+    Ok(recording)
+}
 
-    /// Thaws a disk as the fault strikes, because a process cannot exit or stop while it waits for
-    /// its disk.
-    async fn thaw(
-        &self,
-        fault: ServerFault,
-        server: usize,
-        disk: &Disk,
-    ) -> Result<Recording, Stop> {
-        let (began, pids) = (now(), || self.env.nodes[server].pids());
-        let is_due = || match fault {
-            // Any later, the pause would give up waiting and resume the server for a moment.
-            ServerFault::Pause => pids().into_iter().any(is_stopping) || began.elapsed() > SLACK,
-            _ => self.env.down.lock().contains(&(server as u32)),
-        };
-        while !is_due() {
-            sleep(POLL).await;
-        }
-        if !fault.kills() {
-            return disk.ask(&Request::Resume);
-        }
-        // The server must not see its operations fail, so the signal has to be pending first.
-        for pid in pids() {
-            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-        }
-        disk.ask(&Request::Discard)
+/// Thaws a disk as the fault strikes, because a process cannot exit or stop while it waits for
+/// its disk.
+async fn thaw(
+    case: &SharedCase,
+    fault: ServerFault,
+    server: usize,
+    disk: &Disk,
+) -> Result<Recording, Stop> {
+    let (began, pids) = (now(), || case.env.nodes[server].pids());
+    let is_due = || match fault {
+        // Any later, the pause would give up waiting and resume the server for a moment.
+        ServerFault::Pause => pids().into_iter().any(is_stopping) || began.elapsed() > SLACK,
+        _ => case.env.down.lock().contains(&(server as u32)),
+    };
+    while !is_due() {
+        sleep(POLL).await;
     }
+    if !fault.kills() {
+        return disk.ask(&Request::Resume);
+    }
+    // The server must not see its operations fail, so the signal has to be pending first.
+    for pid in pids() {
+        let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+    }
+    disk.ask(&Request::Discard)
+}
 
-    /// Lets the weakest majority serve alone, and tries the held locks there. A correct service
-    /// keeps every acknowledged grant in any majority.
-    pub(super) async fn audit_weakest(
-        self: &Arc<Self>,
-        parts: &Parts,
-        server: usize,
-        burst: &Burst,
-    ) -> Result<(), Stop> {
-        let mut running = self.healthy_replicas();
-        running.retain(|node| parts.returning_last.contains(node));
-        self.take_out(ServerFault::Kill, &running).await?;
-        self.bring_back(&parts.returning_last).await?;
-        self.await_recovery().await?;
-        self.find_leader().await;
-        self.probe_held(burst, server).await;
-        self.audit_held().await;
-        Ok(())
-    }
+/// Lets the weakest majority serve alone, and tries the held locks there. A correct service
+/// keeps every acknowledged grant in any majority.
+pub(super) async fn audit_weakest(
+    case: &Arc<SharedCase>,
+    parts: &Parts,
+    server: usize,
+    burst: &Burst,
+) -> Result<(), Stop> {
+    let mut running = case.healthy_replicas();
+    running.retain(|node| parts.returning_last.contains(node));
+    take_out(case, ServerFault::Kill, &running).await?;
+    bring_back(case, &parts.returning_last).await?;
+    recovery::await_recovery(case).await?;
+    monitor::find_leader(case).await;
+    writers::probe_held(case, burst, server).await;
+    audit::audit_held(case).await;
+    Ok(())
 }

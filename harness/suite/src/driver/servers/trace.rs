@@ -12,7 +12,7 @@ use fencepost_reports::suite::{LineKind, TraceLine};
 
 use super::shared::SharedCase;
 use crate::cases::Actor;
-use crate::driver::core::Driver;
+use crate::driver::recorder::Recorder;
 use crate::driver::trace::{of_exchange, result};
 
 /// The most log lines of one server that a trace keeps.
@@ -24,10 +24,10 @@ const REQUESTS: usize = 1000;
 /// A worker, and a lock that it was granted.
 type Holding = (usize, Option<std::sync::Arc<str>>);
 
-pub(super) fn lines(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
-    let mut lines = of_clients(driver, shared);
-    lines.extend(of_requests(driver, shared));
-    for point in &driver.evidence.crash_points {
+pub(super) fn lines(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
+    let mut lines = of_clients(recorder, shared);
+    lines.extend(of_requests(recorder, shared));
+    for point in &recorder.evidence.crash_points {
         let text = format!(
             "{} reaches the crash point before `{}`",
             shared.named(&[point.server]),
@@ -41,7 +41,7 @@ pub(super) fn lines(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
         let verb = if nodes.len() == 1 { "is" } else { "are" };
         let text = format!("{} {verb} {text}", shared.named(nodes));
         let mut line = TraceLine::new(
-            driver.state.time(*at),
+            recorder.history.time(*at),
             String::new(),
             LineKind::Server,
             text,
@@ -52,7 +52,7 @@ pub(super) fn lines(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
     for node in 0..shared.servers.nodes {
         for (path, growth) in shared.env.logs.of(node) {
             let log = std::fs::read(path).unwrap_or_default();
-            let all = of_log(driver, node, &log, &growth);
+            let all = of_log(recorder, node, &log, &growth);
             lines.extend(all.into_iter().rev().take(LOG_LINES).rev());
         }
     }
@@ -61,10 +61,10 @@ pub(super) fn lines(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
 }
 
 /// The last requests of each worker, with their responses.
-fn of_requests(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
+fn of_requests(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
     let mut lines = Vec::new();
     for actor in (0..shared.roles.workers()).map(|worker| Actor::numbered(worker, 0)) {
-        let Some(process) = driver.process(actor) else {
+        let Some(process) = recorder.process(actor) else {
             continue;
         };
         let capture = process.proxy().capture();
@@ -77,7 +77,7 @@ fn of_requests(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
             lines.push(TraceLine::new(0, actor.to_string(), LineKind::Event, text));
         }
         for exchange in &capture.exchanges[skipped..] {
-            for mut line in of_exchange(driver, actor, exchange, false) {
+            for mut line in of_exchange(recorder, actor, exchange, false) {
                 line.server = shared.cluster.node_of(exchange.server);
                 lines.push(line);
             }
@@ -88,13 +88,13 @@ fn of_requests(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
 
 /// A line for each lock that a worker had been granted when it was killed at `time`.
 fn of_death(
-    driver: &Driver,
+    recorder: &Recorder,
     worker: usize,
     time: i64,
     held: &HashMap<Holding, Actor>,
 ) -> Vec<TraceLine> {
     let own = held.iter().filter(|((holder, _), _)| *holder == worker);
-    let text = if driver.state.failure.is_some() {
+    let text = if recorder.failure.is_some() {
         "exits"
     } else {
         "is killed"
@@ -109,7 +109,12 @@ fn of_death(
 
 /// Turns a server's log into trace lines, each dated when the log was first seen to contain it.
 /// What the server wrote before the case is left out.
-fn of_log(driver: &Driver, node: usize, log: &[u8], sizes: &[(Instant, u64)]) -> Vec<TraceLine> {
+fn of_log(
+    recorder: &Recorder,
+    node: usize,
+    log: &[u8],
+    sizes: &[(Instant, u64)],
+) -> Vec<TraceLine> {
     let (mut lines, mut end) = (Vec::new(), 0);
     for bytes in log.split_inclusive(|byte| *byte == b'\n') {
         end += bytes.len() as u64;
@@ -120,8 +125,12 @@ fn of_log(driver: &Driver, node: usize, log: &[u8], sizes: &[(Instant, u64)]) ->
                 .chars()
                 .take(LOG_WIDTH)
                 .collect();
-            let mut line =
-                TraceLine::new(driver.state.time(*at), String::new(), LineKind::Log, text);
+            let mut line = TraceLine::new(
+                recorder.history.time(*at),
+                String::new(),
+                LineKind::Log,
+                text,
+            );
             line.server = Some(node);
             lines.push(line);
         }
@@ -129,11 +138,11 @@ fn of_log(driver: &Driver, node: usize, log: &[u8], sizes: &[(Instant, u64)]) ->
     lines
 }
 
-fn of_clients(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
+fn of_clients(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
     let (mut lines, mut leader) = (Vec::new(), None);
     let (mut invoked, mut holders, mut connections) =
         (HashMap::new(), HashMap::new(), HashMap::new());
-    for event in &driver.state.events {
+    for event in &recorder.history.events {
         let body = Body::decode(event);
         let (actor, kind, text, began) = match (&event.process, &body) {
             (_, Body::Leader { node }) => {
@@ -147,12 +156,12 @@ fn of_clients(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
                 continue;
             }
             (Process::Client(process), _) => {
-                let actor = driver.state.actor_of(*process);
+                let actor = recorder.actor_of(*process);
                 let (kind, mut text) = result(event, &body);
                 if let Body::Granted(granted) = &body {
                     holders.insert((actor.worker(), event.key.clone()), actor);
                     let seconds = granted.ttl_ms.flatten().unwrap_or_default() / 1e3;
-                    if seconds > 2.0 * driver.lock.lease.as_secs_f64() {
+                    if seconds > 2.0 * shared.lock.lease.as_secs_f64() {
                         text += &format!(", for {seconds:.0} s");
                     }
                 }
@@ -169,7 +178,7 @@ fn of_clients(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
             (Process::Named(name), _) => {
                 let worker = worker_named(name).map(|worker| worker as usize);
                 if let Some(worker) = worker.filter(|_| F::Exit.is(&event.f)) {
-                    lines.extend(of_death(driver, worker, event.time, &holders));
+                    lines.extend(of_death(recorder, worker, event.time, &holders));
                 }
                 let holder = worker.and_then(|worker| holders.get(&(worker, event.key.clone())));
                 match holder.zip(of_holder(&body)) {
@@ -183,7 +192,7 @@ fn of_clients(driver: &Driver, shared: &SharedCase) -> Vec<TraceLine> {
             (event.key.as_deref().map(Into::into), began, leader);
         line.server = began.and_then(|began| {
             let pinned = shared.roles.node_of(actor.worker());
-            pinned.or_else(|| responder(driver, shared, actor, (began, event), &mut connections))
+            pinned.or_else(|| responder(recorder, shared, actor, (began, event), &mut connections))
         });
         lines.push(line);
     }
@@ -220,21 +229,21 @@ fn of_holder(body: &Body) -> Option<(LineKind, String, Option<i64>)> {
 /// clients of a worker share its proxy, so a request counts if it names the lock, or else if it
 /// uses the connection on which this client last named a lock.
 fn responder(
-    driver: &Driver,
+    recorder: &Recorder,
     shared: &SharedCase,
     actor: Actor,
     (began, event): (i64, &Event),
     connections: &mut HashMap<Actor, u64>,
 ) -> Option<usize> {
-    let capture = driver.process(actor)?.proxy().capture();
+    let capture = recorder.process(actor)?.proxy().capture();
     let position = |time: i64| {
         capture
             .exchanges
-            .partition_point(|e| driver.state.time(e.seen) < time)
+            .partition_point(|e| recorder.history.time(e.seen) < time)
     };
     let is_answered = |e: &&Exchange| {
         e.responded
-            .is_some_and(|at| driver.state.time(at) <= event.time)
+            .is_some_and(|at| recorder.history.time(at) <= event.time)
     };
     let during = capture
         .exchanges

@@ -14,11 +14,11 @@ use rand_chacha::ChaCha8Rng;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::remote::{Attempt, Held};
+use super::clients::{Attempt, Caller, Held};
+use super::locks;
 use super::roles::{HOLDER, KEEPER, Lease};
 use super::shared::SharedCase;
 use crate::cases::{Actor, Move, Verb, walk};
-use crate::driver::core::Driver;
 
 /// How long a waiter waits. It is short, so that many waits end during one case.
 const WAIT: Duration = Duration::from_millis(600);
@@ -43,159 +43,153 @@ impl Walk {
     }
 }
 
-impl SharedCase {
-    pub(super) fn start_walks(self: &Arc<Self>) {
-        // A worker with few clients needs them for its other parts.
-        if self.roles.clients < Actor::CLIENTS {
-            return;
-        }
-        for first in [self.roles.visitor(), KEEPER] {
-            let rng = ChaCha8Rng::from_rng(&mut *self.rng.lock());
-            self.spawn_load(self.clone().keep_walking(first, rng));
-        }
+pub(super) fn start_walks(case: &Arc<SharedCase>) {
+    // A worker with few clients needs them for its other parts.
+    if case.roles.clients < Actor::CLIENTS {
+        return;
     }
-
-    /// Plays walks until the audit begins. The worker `first` plays the model's client A.
-    async fn keep_walking(self: Arc<Self>, first: usize, mut rng: ChaCha8Rng) {
-        let mut kept = Vec::<Held>::new();
-        while !self.locks.lock().is_audited {
-            if kept.len() >= KEPT {
-                let held = kept.swap_remove(rng.random_range(0..kept.len()));
-                self.locks.lock().held.retain(|other| other.key != held.key);
-                self.locks.lock().abandoned.retain(|key| *key != held.key);
-                self.remote.release(&held).await;
-            }
-            let mut workers = [self.served_workers(), vec![HOLDER, KEEPER]].concat();
-            workers.shuffle(&mut rng);
-            workers.retain(|worker| *worker != first);
-            workers.insert(0, first);
-            let mut walk = Walk {
-                key: self.new_key("shared"),
-                acquires: HashMap::new(),
-                is_certain: true,
-            };
-            for Move { who, verb, .. } in walk::draw(&self.lock, &mut rng) {
-                self.play(&mut walk, workers[who.slot()], verb, &mut rng)
-                    .await;
-            }
-            kept.extend(self.finish(walk, &workers, rng.random()).await);
-            // A fault that begins or ends starts the next walk at once.
-            let pause = self.lock.lease.mul_f64(rng.random_range(0.0..0.2));
-            let _ = timeout(pause, self.transition.notified()).await;
-            self.until_noisy().await;
-        }
+    for first in [case.roles.visitor(), KEEPER] {
+        let rng = ChaCha8Rng::from_rng(&mut *case.rng.lock());
+        case.spawn_load(keep_walking(case.clone(), first, rng));
     }
+}
 
-    async fn play(
-        self: &Arc<Self>,
-        walk: &mut Walk,
-        worker: usize,
-        verb: Verb,
-        rng: &mut ChaCha8Rng,
-    ) {
-        drop(self.tries.read().await);
-        let (is_visitor, delay) = (
-            worker == self.roles.visitor(),
-            WAIT.mul_f64(rng.random_range(0.1..0.5)),
-        );
-        if verb == Verb::Pause {
-            if is_visitor {
-                self.delay_visitor(self.lock.expiry() + self.lock.lease / 4)
-                    .await;
-            }
-            return;
+/// Plays walks until the audit begins. The worker `first` plays the model's client A.
+async fn keep_walking(case: Arc<SharedCase>, first: usize, mut rng: ChaCha8Rng) {
+    let mut kept = Vec::<Held>::new();
+    while !case.locks.lock().is_audited {
+        if kept.len() >= KEPT {
+            let held = kept.swap_remove(rng.random_range(0..kept.len()));
+            case.locks.lock().held.retain(|other| other.key != held.key);
+            case.locks.lock().abandoned.retain(|key| *key != held.key);
+            case.clients.release(&held).await;
         }
-        if let Some(held) = walk.grant_of(worker).await {
-            walk.is_certain &= self.remote.release(&held).await;
-        }
-        let wait = match verb {
-            Verb::Release => return,
-            Verb::Wait | Verb::Timeout => WAIT,
-            _ => Duration::ZERO,
+        let mut workers = [case.served_workers(), vec![HOLDER, KEEPER]].concat();
+        workers.shuffle(&mut rng);
+        workers.retain(|worker| *worker != first);
+        workers.insert(0, first);
+        let mut walk = Walk {
+            key: case.new_key("shared"),
+            acquires: HashMap::new(),
+            is_certain: true,
         };
-        let (shared, key, ttl) = (
-            self.clone(),
-            walk.key.clone(),
-            self.roles.ttl(worker, Lease::Ordinary),
-        );
-        let (answered, answer) = tokio::sync::oneshot::channel();
-        let acquire = tokio::spawn(async move {
-            sleep(delay / 4).await;
-            let choose = move |driver: &Driver, key: &str| driver.free_client(worker, key, ttl);
-            let attempt = shared.remote.acquire(choose, &key, wait).await;
-            let _ = answered.send(());
-            attempt
-        });
-        walk.acquires
-            .insert(worker, AbortOnDropHandle::new(acquire));
-        if is_visitor && rng.random() {
-            self.delay_visitor(delay).await;
+        for Move { who, verb, .. } in walk::draw(&case.lock, &mut rng) {
+            play(&case, &mut walk, workers[who.slot()], verb, &mut rng).await;
         }
-        let patience = if verb == Verb::Wait { delay } else { 2 * WAIT };
-        let _ = timeout(patience, answer).await;
+        kept.extend(finish(&case, walk, &workers, rng.random()).await);
+        // A fault that begins or ends starts the next walk at once.
+        let pause = case.lock.lease.mul_f64(rng.random_range(0.0..0.2));
+        let _ = timeout(pause, case.transition.notified()).await;
+        locks::until_noisy(&case).await;
     }
+}
 
-    /// Ends a walk. If `keeps` is set, its holder keeps the lock for the audit, and is returned.
-    /// Otherwise the lock is released, and a rival must get it.
-    async fn finish(&self, mut walk: Walk, workers: &[usize], keeps: bool) -> Option<Held> {
-        let (mut workers, mut last) = (workers.to_vec(), None);
-        // A waiter comes after the holder whose release it needs.
-        workers.retain(|worker| walk.acquires.contains_key(worker));
-        workers.sort_by_cached_key(|worker| !walk.acquires[worker].is_finished());
-        for worker in workers {
-            if let Some(held) = last.take() {
-                walk.is_certain &= self.remote.release(&held).await;
-            }
-            last = walk.grant_of(worker).await;
+async fn play(
+    case: &Arc<SharedCase>,
+    walk: &mut Walk,
+    worker: usize,
+    verb: Verb,
+    rng: &mut ChaCha8Rng,
+) {
+    drop(case.tries.read().await);
+    let (is_visitor, delay) = (
+        worker == case.roles.visitor(),
+        WAIT.mul_f64(rng.random_range(0.1..0.5)),
+    );
+    if verb == Verb::Pause {
+        if is_visitor {
+            delay_visitor(case, case.lock.expiry() + case.lock.lease / 4).await;
         }
-        if let Some(held) = last {
-            if keeps {
-                let is_doomed =
-                    held.actor.worker() == self.roles.visitor() && self.lock.can_expire();
-                if is_doomed {
-                    self.locks.lock().abandoned.push(held.key.clone());
-                } else {
-                    self.locks.lock().held.push(held.clone());
-                }
-                return Some(held);
-            }
-            walk.is_certain &= self.remote.release(&held).await;
-        }
-        if walk.is_certain {
-            match self.try_lock(HOLDER, &walk.key, Lease::Ordinary).await {
-                Attempt::Granted(held) => drop(self.remote.release(&held).await),
-                Attempt::Refused => self.locks.lock().released.insert(0, walk.key),
-                Attempt::Failed | Attempt::Skipped => {}
-            }
-        }
-        None
+        return;
     }
+    if let Some(held) = walk.grant_of(worker).await {
+        walk.is_certain &= case.clients.release(&held).await;
+    }
+    let wait = match verb {
+        Verb::Release => return,
+        Verb::Wait | Verb::Timeout => WAIT,
+        _ => Duration::ZERO,
+    };
+    let (shared, key, ttl) = (
+        case.clone(),
+        walk.key.clone(),
+        case.roles.ttl(worker, Lease::Ordinary),
+    );
+    let (answered, answer) = tokio::sync::oneshot::channel();
+    let acquire = tokio::spawn(async move {
+        sleep(delay / 4).await;
+        let caller = Caller::Free { worker, ttl };
+        let attempt = shared.clients.acquire(caller, &key, wait).await;
+        let _ = answered.send(());
+        attempt
+    });
+    walk.acquires
+        .insert(worker, AbortOnDropHandle::new(acquire));
+    if is_visitor && rng.random() {
+        delay_visitor(case, delay).await;
+    }
+    let patience = if verb == Verb::Wait { delay } else { 2 * WAIT };
+    let _ = timeout(patience, answer).await;
+}
 
-    /// Holds the visitor's requests back for this long, and records that as a fault.
-    async fn delay_visitor(self: &Arc<Self>, time: Duration) {
-        let (shared, worker) = (self.clone(), self.roles.visitor());
-        let actor = Actor::numbered(worker, 0);
-        let begin = move |driver: &mut Driver| {
-            let process = driver.process(actor)?.clone();
-            let (name, target) = (
-                format!("{}delay", names::PROXY),
-                ProcId::Worker(worker as u32),
-            );
-            let fault = Some(driver.begin_fault(name, FaultKind::Cut, vec![target]));
-            process.proxy().hold_requests();
-            driver.confirm(fault, Ok(String::new())).ok()?;
-            Some((fault, process))
-        };
-        // The fault must end even if the load is stopped meanwhile.
-        self.spawn(async move {
-            if let Some((fault, process)) = shared.remote.with(begin).await {
-                shared.settled.run_until_cancelled(sleep(time)).await;
-                shared
-                    .remote
-                    .with(move |driver| driver.heal(fault, |_| process.proxy().resume()))
-                    .await;
-            }
-        });
-        sleep(time).await;
+/// Ends a walk. If `keeps` is set, its holder keeps the lock for the audit, and is returned.
+/// Otherwise the lock is released, and a rival must get it.
+async fn finish(case: &SharedCase, mut walk: Walk, workers: &[usize], keeps: bool) -> Option<Held> {
+    let (mut workers, mut last) = (workers.to_vec(), None);
+    // A waiter comes after the holder whose release it needs.
+    workers.retain(|worker| walk.acquires.contains_key(worker));
+    workers.sort_by_cached_key(|worker| !walk.acquires[worker].is_finished());
+    for worker in workers {
+        if let Some(held) = last.take() {
+            walk.is_certain &= case.clients.release(&held).await;
+        }
+        last = walk.grant_of(worker).await;
     }
+    if let Some(held) = last {
+        if keeps {
+            let is_doomed = held.actor.worker() == case.roles.visitor() && case.lock.can_expire();
+            if is_doomed {
+                case.locks.lock().abandoned.push(held.key.clone());
+            } else {
+                case.locks.lock().held.push(held.clone());
+            }
+            return Some(held);
+        }
+        walk.is_certain &= case.clients.release(&held).await;
+    }
+    if walk.is_certain {
+        match case.try_lock(HOLDER, &walk.key, Lease::Ordinary).await {
+            Attempt::Granted(held) => drop(case.clients.release(&held).await),
+            Attempt::Refused => case.locks.lock().released.insert(0, walk.key),
+            Attempt::Failed | Attempt::Skipped => {}
+        }
+    }
+    None
+}
+
+/// Holds the visitor's requests back for this long, and records that as a fault.
+async fn delay_visitor(case: &Arc<SharedCase>, time: Duration) {
+    let worker = case.roles.visitor();
+    let visitor = Actor::numbered(worker, 0);
+    let Some(process) = case.clients.recorder().process(visitor).cloned() else {
+        return;
+    };
+
+    let fault = {
+        let mut recorder = case.clients.recorder();
+        let name = format!("{}delay", names::PROXY);
+        let targets = vec![ProcId::Worker(worker as u32)];
+        let fault = Some(recorder.begin_fault(name, FaultKind::Cut, targets));
+        process.proxy().hold_requests();
+        let _ = recorder.confirm_fault(fault, Ok(String::new()));
+        fault
+    };
+
+    // The fault must end even if the load is stopped meanwhile.
+    let shared = case.clone();
+    case.spawn(async move {
+        shared.settled.run_until_cancelled(sleep(time)).await;
+        (shared.clients.recorder()).heal_fault(fault, || process.proxy().resume());
+    });
+    sleep(time).await;
 }

@@ -13,12 +13,13 @@ use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::remote::{Attempt, Held};
+use super::clients::{Attempt, Caller, Held};
 use super::roles::{HOLDER, KEEPER, Lease, RIVAL};
 use super::shared::SharedCase;
+use super::{audit, locks, recovery};
 use crate::cases::servers::Phase;
-use crate::driver::core::{Driver, Proved, Stop};
-use crate::driver::process::now;
+use crate::driver::proof::{Proved, Stop};
+use crate::driver::workers::now;
 
 /// How many clients write at once.
 const LANES: usize = 8;
@@ -56,253 +57,251 @@ impl Burst {
     }
 }
 
-impl SharedCase {
-    /// For each of the clients that make these writes concurrently, the worker in which it runs.
-    fn lanes(&self, writes: usize) -> Vec<usize> {
-        let mut workers = self.served_workers();
-        if !self.roles.mixes_leases || workers.contains(&RIVAL) {
-            workers = vec![KEEPER];
+/// For each of the clients that make these writes concurrently, the worker in which it runs.
+fn lanes(case: &SharedCase, writes: usize) -> Vec<usize> {
+    let mut workers = case.served_workers();
+    if !case.roles.mixes_leases || workers.contains(&RIVAL) {
+        workers = vec![KEEPER];
+    }
+    let lanes = if writes >= MANY_WRITES && case.roles.mixes_leases {
+        2 * LANES
+    } else {
+        LANES.min(case.roles.clients as usize)
+    };
+    workers.into_iter().cycle().take(lanes).collect()
+}
+
+/// Writes until `count` more writes are acknowledged, the burst is stopped, or the service
+/// makes no progress. The writers finish their calls even if this future is dropped.
+pub(super) async fn write(
+    case: &Arc<SharedCase>,
+    burst: &Arc<Burst>,
+    count: usize,
+) -> Result<(), Stop> {
+    let goal = burst.written.load(Relaxed) + count;
+    start_writers(case, burst, lanes(case, count), goal);
+    await_writes(case, burst, goal).await
+}
+
+/// Like `write`, but the writers go on until the burst is stopped or has `MOST_WRITES`.
+pub(super) async fn keep_writing(
+    case: &Arc<SharedCase>,
+    burst: &Arc<Burst>,
+    count: usize,
+) -> Result<(), Stop> {
+    start_writers(case, burst, lanes(case, count), MOST_WRITES);
+    await_writes(case, burst, count).await
+}
+
+fn start_writers(case: &Arc<SharedCase>, burst: &Arc<Burst>, lanes: Vec<usize>, goal: usize) {
+    for worker in lanes {
+        let writer = write_in_turn(case.clone(), worker, burst.clone(), goal);
+        case.spawn(burst.tasks.track_future(writer));
+    }
+}
+
+async fn await_writes(case: &SharedCase, burst: &Burst, goal: usize) -> Result<(), Stop> {
+    let (mut written, mut progressed_at) = (0, now());
+    while written < goal {
+        sleep(Duration::from_millis(10)).await;
+        if burst.written.load(Relaxed) > written {
+            (written, progressed_at) = (burst.written.load(Relaxed), now());
+        } else if now() > progressed_at + recovery::failover_limit(case) + case.lock.timeout() {
+            burst.stop.cancel();
+            return Err(Stop::OtherPath(format!(
+                "only {written} of {goal} writes were acknowledged"
+            )));
         }
-        let lanes = if writes >= MANY_WRITES && self.roles.mixes_leases {
-            2 * LANES
+    }
+    Ok(())
+}
+
+async fn write_in_turn(case: Arc<SharedCase>, worker: usize, burst: Arc<Burst>, goal: usize) {
+    let (mut held, mut free) = (Vec::<Held>::new(), Vec::new());
+    let in_turn = case.rng.lock().random_range(2..=LOCKS_IN_TURN);
+    while burst.written.load(Relaxed) < goal && !burst.stop.is_cancelled() {
+        let is_written = if held.len() + 1 == in_turn {
+            let oldest = held.remove(0);
+            let is_free = case.clients.release(&oldest).await;
+            free.extend(is_free.then_some(oldest.key));
+            is_free
         } else {
-            LANES.min(self.roles.clients as usize)
+            let has_all = held.len() + free.len() == in_turn;
+            let oldest = has_all.then(|| free.remove(0));
+            let key = oldest
+                .filter(|_| !burst.has_new_names)
+                .unwrap_or_else(|| case.new_key("written"));
+            let granted = take_beside(&case, held.first(), worker, &key).await;
+            held.extend(granted.clone());
+            granted.is_some()
         };
-        workers.into_iter().cycle().take(lanes).collect()
-    }
-
-    /// Writes until `count` more writes are acknowledged, the burst is stopped, or the service
-    /// makes no progress. The writers finish their calls even if this future is dropped.
-    pub(super) async fn write(
-        self: &Arc<Self>,
-        burst: &Arc<Burst>,
-        count: usize,
-    ) -> Result<(), Stop> {
-        let goal = burst.written.load(Relaxed) + count;
-        self.start_writers(burst, self.lanes(count), goal);
-        self.await_writes(burst, goal).await
-    }
-
-    /// Like `write`, but the writers go on until the burst is stopped or has `MOST_WRITES`.
-    pub(super) async fn keep_writing(
-        self: &Arc<Self>,
-        burst: &Arc<Burst>,
-        count: usize,
-    ) -> Result<(), Stop> {
-        self.start_writers(burst, self.lanes(count), MOST_WRITES);
-        self.await_writes(burst, count).await
-    }
-
-    fn start_writers(self: &Arc<Self>, burst: &Arc<Burst>, lanes: Vec<usize>, goal: usize) {
-        for worker in lanes {
-            let writer = self.clone().write_in_turn(worker, burst.clone(), goal);
-            self.spawn(burst.tasks.track_future(writer));
-        }
-    }
-
-    async fn await_writes(&self, burst: &Burst, goal: usize) -> Result<(), Stop> {
-        let (mut written, mut progressed_at) = (0, now());
-        while written < goal {
-            sleep(Duration::from_millis(10)).await;
-            if burst.written.load(Relaxed) > written {
-                (written, progressed_at) = (burst.written.load(Relaxed), now());
-            } else if now() > progressed_at + self.failover_limit() + self.lock.timeout() {
-                burst.stop.cancel();
-                return Err(Stop::OtherPath(format!(
-                    "only {written} of {goal} writes were acknowledged"
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    async fn write_in_turn(self: Arc<Self>, worker: usize, burst: Arc<Burst>, goal: usize) {
-        let (mut held, mut free) = (Vec::<Held>::new(), Vec::new());
-        let in_turn = self.rng.lock().random_range(2..=LOCKS_IN_TURN);
-        while burst.written.load(Relaxed) < goal && !burst.stop.is_cancelled() {
-            let is_written = if held.len() + 1 == in_turn {
-                let oldest = held.remove(0);
-                let is_free = self.remote.release(&oldest).await;
-                free.extend(is_free.then_some(oldest.key));
-                is_free
-            } else {
-                let has_all = held.len() + free.len() == in_turn;
-                let oldest = has_all.then(|| free.remove(0));
-                let key = oldest
-                    .filter(|_| !burst.has_new_names)
-                    .unwrap_or_else(|| self.new_key("written"));
-                let granted = self.take_beside(held.first(), worker, &key).await;
-                held.extend(granted.clone());
-                granted.is_some()
-            };
-            if is_written {
-                burst.written.fetch_add(1, Relaxed);
-            } else {
-                sleep(self.lock.lease / 20).await;
-            }
-        }
-        burst.held.lock().extend(held);
-        burst.free.lock().extend(free);
-    }
-
-    /// Has the client that holds `other` take a lock, or else a free client.
-    pub(super) async fn take_beside(
-        &self,
-        other: Option<&Held>,
-        worker: usize,
-        key: &Arc<str>,
-    ) -> Option<Held> {
-        if let Some(actor) = other.map(|held| held.actor) {
-            return self
-                .remote
-                .acquire(move |_, _| Some(actor), key, Duration::ZERO)
-                .await
-                .held();
-        }
-        match self.try_lock(worker, key, Lease::Long).await {
-            Attempt::Skipped => self.try_lock(RIVAL, key, Lease::Ordinary).await.held(),
-            attempt => attempt.held(),
-        }
-    }
-
-    /// A worker that reaches only `node`, if that is possible.
-    fn rival_at(&self, node: usize) -> usize {
-        let mut served = self.steady_workers().into_iter();
-        served
-            .find(|w| self.roles.node_of(*w) == Some(node))
-            .unwrap_or(RIVAL)
-    }
-
-    /// Ends a burst, and tries its held locks through `node`. Returns whether a rival got one.
-    pub(super) async fn probe_held(&self, burst: &Burst, node: usize) -> bool {
-        burst.stop.cancel();
-        burst.tasks.close();
-        let _ = timeout(self.lock.timeout(), burst.tasks.wait()).await;
-        let (rival, held) = (self.rival_at(node), burst.held.lock().clone());
-        let probes = stream::iter(held).map(|held| async move {
-            // Two clients of one process may share a session.
-            let rival = if held.actor.worker() == rival {
-                HOLDER
-            } else {
-                rival
-            };
-            let was_held =
-                self.remote.is_held(&held).await && !self.lock.facts.ends_with_connection;
-            let attempt = timeout(self.refusal_limit(), self.probe(rival, &held)).await;
-            was_held && matches!(attempt, Ok(Attempt::Granted(_)))
-        });
-        let granted: Vec<bool> = probes.buffer_unordered(self.at_once()).collect().await;
-        granted.contains(&true)
-    }
-
-    /// The same, but it then also takes the burst's free locks, and releases its held ones.
-    pub(super) async fn probe_burst(&self, burst: &Burst, node: usize) -> Result<bool, Stop> {
-        let has_second_holder = self.probe_held(burst, node).await;
-        let (rival, held) = (self.rival_at(node), std::mem::take(&mut *burst.held.lock()));
-        if has_second_holder {
-            join_all(held.iter().map(|held| self.remote.release(held))).await;
-            return Ok(true);
-        }
-        let free = std::mem::take(&mut *burst.free.lock());
-        let retakes =
-            stream::iter(free).map(|key| async move { self.retake(rival, &key).await.map(drop) });
-        retakes
-            .buffer_unordered(self.at_once())
-            .try_collect::<()>()
-            .await?;
-        let released = join_all(held.iter().map(|held| self.remote.release(held))).await;
-        // The audit tries a few of them again while the server leads.
-        let released = held
-            .into_iter()
-            .zip(released)
-            .filter(|(_, is_free)| *is_free);
-        self.locks
-            .lock()
-            .released
-            .extend(released.take(LOCKS_IN_TURN).map(|(held, _)| held.key));
-        self.forget_released().await;
-        Ok(false)
-    }
-
-    /// Drops released grants from the driver's list, because it searches that list for each call.
-    async fn forget_released(&self) {
-        self.remote
-            .with(|driver: &mut Driver| driver.state.grants.retain(|g| g.owes_release()))
-            .await;
-    }
-
-    /// Writes until a server that has missed it all needs a snapshot, which is usually after two
-    /// snapshot intervals and the retained writes. The locks are released newest first, so that the
-    /// last snapshot is taken while the highest token is no longer held.
-    pub(super) async fn fill(self: &Arc<Self>) -> Result<Proved, Stop> {
-        self.locks.lock().is_quiet = true;
-        let has_absentee = self.healthy_replicas().len() < self.servers.replicas.len();
-        let retained = if has_absentee {
-            self.servers.retained_writes
+        if is_written {
+            burst.written.fetch_add(1, Relaxed);
         } else {
-            0
+            sleep(case.lock.lease / 20).await;
+        }
+    }
+    burst.held.lock().extend(held);
+    burst.free.lock().extend(free);
+}
+
+/// Has the client that holds `other` take a lock, or else a free client.
+pub(super) async fn take_beside(
+    case: &SharedCase,
+    other: Option<&Held>,
+    worker: usize,
+    key: &Arc<str>,
+) -> Option<Held> {
+    if let Some(actor) = other.map(|held| held.actor) {
+        return case
+            .clients
+            .acquire(Caller::This(actor), key, Duration::ZERO)
+            .await
+            .held();
+    }
+    match case.try_lock(worker, key, Lease::Long).await {
+        Attempt::Skipped => case.try_lock(RIVAL, key, Lease::Ordinary).await.held(),
+        attempt => attempt.held(),
+    }
+}
+
+/// A worker that reaches only `node`, if that is possible.
+fn rival_at(case: &SharedCase, node: usize) -> usize {
+    let mut served = case.steady_workers().into_iter();
+    served
+        .find(|w| case.roles.node_of(*w) == Some(node))
+        .unwrap_or(RIVAL)
+}
+
+/// Ends a burst, and tries its held locks through `node`. Returns whether a rival got one.
+pub(super) async fn probe_held(case: &SharedCase, burst: &Burst, node: usize) -> bool {
+    burst.stop.cancel();
+    burst.tasks.close();
+    let _ = timeout(case.lock.timeout(), burst.tasks.wait()).await;
+    let (rival, held) = (rival_at(case, node), burst.held.lock().clone());
+    let probes = stream::iter(held).map(|held| async move {
+        // Two clients of one process may share a session.
+        let rival = if held.actor.worker() == rival {
+            HOLDER
+        } else {
+            rival
         };
-        if retained > 0 {
-            let burst = Arc::default();
-            self.write(&burst, retained).await?;
-            self.probe_burst(
-                &burst,
-                self.healthy_replicas().first().copied().unwrap_or(0),
-            )
-            .await?;
-        }
-        let needed = self.servers.snapshot_writes * 5 / 2;
-        let (mut written, mut progressed_at) = (0, now());
-        while written < needed {
-            let lanes = self.lanes(needed);
-            let each = (needed - written)
-                .div_ceil(2 * lanes.len())
-                .min(LOCKS_PER_LANE);
-            let taken = join_all(lanes.iter().map(|worker| self.take_many(*worker, each))).await;
-            let released = join_all(taken.iter().map(|locks| self.release_many(locks))).await;
-            let writes: usize = taken.iter().map(Vec::len).chain(released).sum();
-            if writes > 0 {
-                (written, progressed_at) = (written + writes, now());
-            } else if now() > progressed_at + self.failover_limit() {
-                let why = format!("only {written} of {needed} writes were acknowledged");
-                return Err(Stop::OtherPath(why));
-            } else {
-                sleep(self.lock.lease / 10).await;
-            }
-        }
-        Ok(Proved(
-            ProofKind::Response,
-            format!("{} writes were acknowledged", retained + written),
-        ))
-    }
+        let was_held = case.clients.is_held(&held) && !case.lock.facts.ends_with_connection;
+        let attempt = timeout(audit::refusal_limit(case), locks::probe(case, rival, &held)).await;
+        was_held && matches!(attempt, Ok(Attempt::Granted(_)))
+    });
+    let granted: Vec<bool> = probes
+        .buffer_unordered(audit::at_once(case))
+        .collect()
+        .await;
+    granted.contains(&true)
+}
 
-    /// Has one client take up to `count` locks.
-    async fn take_many(&self, worker: usize, count: usize) -> Vec<Held> {
-        let mut locks = Vec::new();
-        while locks.len() < count {
-            match self
-                .take_beside(locks.first(), worker, &self.new_key("fill"))
-                .await
-            {
-                Some(held) => locks.push(held),
-                None => break,
-            }
-        }
-        locks
+/// The same, but it then also takes the burst's free locks, and releases its held ones.
+pub(super) async fn probe_burst(
+    case: &SharedCase,
+    burst: &Burst,
+    node: usize,
+) -> Result<bool, Stop> {
+    let has_second_holder = probe_held(case, burst, node).await;
+    let (rival, held) = (
+        rival_at(case, node),
+        std::mem::take(&mut *burst.held.lock()),
+    );
+    if has_second_holder {
+        join_all(held.iter().map(|held| case.clients.release(held))).await;
+        return Ok(true);
     }
+    let free = std::mem::take(&mut *burst.free.lock());
+    let retakes = stream::iter(free)
+        .map(|key| async move { audit::retake(case, rival, &key).await.map(drop) });
+    retakes
+        .buffer_unordered(audit::at_once(case))
+        .try_collect::<()>()
+        .await?;
+    let released = join_all(held.iter().map(|held| case.clients.release(held))).await;
+    // The audit tries a few of them again while the server leads.
+    let released = held
+        .into_iter()
+        .zip(released)
+        .filter(|(_, is_free)| *is_free);
+    case.locks
+        .lock()
+        .released
+        .extend(released.take(LOCKS_IN_TURN).map(|(held, _)| held.key));
+    case.clients.recorder().grants.forget_released();
+    Ok(false)
+}
 
-    /// Releases `locks`, newest first, and returns how many releases were acknowledged. The first
-    /// lock that is freed has the highest token, so it is saved for the audit.
-    async fn release_many(&self, locks: &[Held]) -> usize {
-        let mut released = 0;
-        for held in locks.iter().rev() {
-            if self.remote.release(held).await {
-                released += 1;
-                if released == 1 {
-                    self.locks.lock().released.push(held.key.clone());
-                }
+/// Writes until a server that has missed it all needs a snapshot, which is usually after two
+/// snapshot intervals and the retained writes. The locks are released newest first, so that the
+/// last snapshot is taken while the highest token is no longer held.
+pub(super) async fn fill(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
+    case.locks.lock().is_quiet = true;
+    let has_absentee = case.healthy_replicas().len() < case.servers.replicas.len();
+    let retained = if has_absentee {
+        case.servers.retained_writes
+    } else {
+        0
+    };
+    if retained > 0 {
+        let burst = Arc::default();
+        write(case, &burst, retained).await?;
+        probe_burst(
+            case,
+            &burst,
+            case.healthy_replicas().first().copied().unwrap_or(0),
+        )
+        .await?;
+    }
+    let needed = case.servers.snapshot_writes * 5 / 2;
+    let (mut written, mut progressed_at) = (0, now());
+    while written < needed {
+        let lanes = lanes(case, needed);
+        let each = (needed - written)
+            .div_ceil(2 * lanes.len())
+            .min(LOCKS_PER_LANE);
+        let taken = join_all(lanes.iter().map(|worker| take_many(case, *worker, each))).await;
+        let released = join_all(taken.iter().map(|locks| release_many(case, locks))).await;
+        let writes: usize = taken.iter().map(Vec::len).chain(released).sum();
+        if writes > 0 {
+            (written, progressed_at) = (written + writes, now());
+        } else if now() > progressed_at + recovery::failover_limit(case) {
+            let why = format!("only {written} of {needed} writes were acknowledged");
+            return Err(Stop::OtherPath(why));
+        } else {
+            sleep(case.lock.lease / 10).await;
+        }
+    }
+    Ok(Proved(
+        ProofKind::Response,
+        format!("{} writes were acknowledged", retained + written),
+    ))
+}
+
+/// Has one client take up to `count` locks.
+async fn take_many(case: &SharedCase, worker: usize, count: usize) -> Vec<Held> {
+    let mut locks = Vec::new();
+    while locks.len() < count {
+        match take_beside(case, locks.first(), worker, &case.new_key("fill")).await {
+            Some(held) => locks.push(held),
+            None => break,
+        }
+    }
+    locks
+}
+
+/// Releases `locks`, newest first, and returns how many releases were acknowledged. The first
+/// lock that is freed has the highest token, so it is saved for the audit.
+async fn release_many(case: &SharedCase, locks: &[Held]) -> usize {
+    let mut released = 0;
+    for held in locks.iter().rev() {
+        if case.clients.release(held).await {
+            released += 1;
+            if released == 1 {
+                case.locks.lock().released.push(held.key.clone());
             }
         }
-        released
     }
+    released
 }

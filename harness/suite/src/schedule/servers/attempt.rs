@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::deployment::{Deployment, Site};
 use super::survey::Survey;
 use crate::cases::ServerList;
-use crate::driver::{Driver, ServerCase};
+use crate::driver::ServerCase;
 use crate::findings::ledger::{Attempt, Ledger, Next, Setting};
 use crate::schedule::folder::{self, Folder};
 
@@ -151,18 +151,21 @@ async fn play(
         (&actions, job.seed),
         dir,
     );
-    let Some(mut case) = stop.run_until_cancelled(starting).await.transpose()? else {
+    let Some(case) = stop.run_until_cancelled(starting).await.transpose()? else {
         return Ok(None);
     };
     drop(turn);
     case.skip_tries(*tries);
     let folder =
         Folder::new(options, &deployment.cluster, lock, planned.clone(), dir).for_servers(lock);
-    folder.begin(&mut case.driver);
+    folder.begin(&mut case.recorder());
     // If findings are known, the whole case must run, so that it shows the same symptom each time.
     let may_end_early = options.fail_fast && options.known.entries.is_empty();
-    let is_decided = |driver: &Driver| {
-        may_end_early && tokio::task::block_in_place(|| folder.is_violated(driver))
+    let is_decided = || {
+        may_end_early && {
+            let recorded = case.recorder().snapshot();
+            tokio::task::block_in_place(|| folder.is_violated(&recorded))
+        }
     };
     let is_finished = tokio::select! {
         () = case.run(&actions, is_decided) => true,
@@ -174,7 +177,7 @@ async fn play(
         let _ = cx.wrong_case.set(format!("--case {}: {why}", job.list));
     }
     Ok(tokio::task::block_in_place(|| {
-        let trace = case.trace();
-        Some(folder.finish(case.driver, &trace, is_finished))
+        let (recorded, trace) = case.finish();
+        Some(folder.finish(recorded, &trace, is_finished))
     }))
 }

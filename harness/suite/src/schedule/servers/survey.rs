@@ -19,6 +19,7 @@ use super::deployment::{Deployment, Site};
 use crate::cases::selection::is_pattern;
 use crate::cases::servers::{Capability, Lack, Phase};
 use crate::cases::{Lock, Routing, SLACK, ServerFault, Servers};
+use crate::driver::client::trace;
 use crate::driver::{Cluster, ServerCase, Unhealthy, cores};
 use crate::findings::ledger::{Attempt, is_proof};
 use crate::options::Options;
@@ -72,8 +73,9 @@ async fn examine(
     };
     let mut lock = probe.driver.lock.clone();
     let folder = Folder::of_probe(options, cluster, &mut probe.driver, dir);
-    let trace = probe.driver.trace();
-    let mut attempts = Vec::from_iter(folder.finish_survey(probe.driver, &trace, false));
+    let trace = trace::lines(&probe.driver);
+    let recorded = probe.driver.recorder.finish();
+    let mut attempts = Vec::from_iter(folder.finish_survey(recorded, &trace, false));
     drop((probe.worker, rivals));
     let specs = deployment.system.nodes(env.host.site());
     let mut servers = describe(options, &lock, env, &specs)?;
@@ -150,7 +152,7 @@ async fn measure(
     test: &Path,
 ) -> Result<Option<Attempt>, RunError> {
     let case = ServerCase::start(cluster, (lock, servers), (&[], 0), test).await;
-    let mut case = case.map_err(RunError::Setup)?;
+    let case = case.map_err(RunError::Setup)?;
     let measuring = async {
         site.bar.set_message("checking that the service works");
         case.check_health().await?;
@@ -171,22 +173,22 @@ async fn measure(
     let mut planned = folder::planned_survey(&site.options, SERVICE);
     let dir = folder::assign(test, &mut planned);
     let folder = Folder::new(&site.options, cluster, lock, planned, &dir).for_servers(lock);
-    folder.begin(&mut case.driver);
-    let trace = case.trace();
+    folder.begin(&mut case.recorder());
+    let (recorded, trace) = case.finish();
     match health {
         Some(Err(Unhealthy::Service)) => {
-            let mut attempt = folder.finish(case.driver, &trace, true);
+            let mut attempt = folder.finish(recorded, &trace, true);
             // The other liveness checks need the timing that has not been measured.
             attempt
                 .violations
                 .retain(|found| is_proof(&found.result) || is_outage(&found.result));
             Ok(Some(attempt))
         }
-        Some(Err(Unhealthy::Hook(why))) => match folder.finish_survey(case.driver, &trace, false) {
+        Some(Err(Unhealthy::Hook(why))) => match folder.finish_survey(recorded, &trace, false) {
             None => Err(RunError::Wrong(why)),
             violation => Ok(violation),
         },
-        Some(Ok(())) | None => Ok(folder.finish_survey(case.driver, &trace, false)),
+        Some(Ok(())) | None => Ok(folder.finish_survey(recorded, &trace, false)),
     }
 }
 

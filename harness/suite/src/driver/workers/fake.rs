@@ -18,14 +18,15 @@ use fencepost_workloads::protocol::{Acquire, Answer, Granted, Hold, Op, WorkerEv
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::process::{Call, Process, Report, Subscriber, now};
+use super::process::{Process, Report, Subscriber, now};
+use crate::driver::recorder::Call;
 
 /// The owner and the expiry of each key.
-pub(super) type Server = Arc<Mutex<HashMap<Arc<str>, (Arc<str>, Instant)>>>;
+pub(crate) type Server = Arc<Mutex<HashMap<Arc<str>, (Arc<str>, Instant)>>>;
 
 /// The ways in which a fake worker is slow or faulty.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Quirks {
+pub(crate) struct Quirks {
     /// The time before each acquire's request.
     pub thinking: Duration,
     /// The time between the server's response and the worker's.
@@ -48,7 +49,7 @@ pub(super) struct Quirks {
 }
 
 #[derive(Clone)]
-pub(super) struct Fake {
+pub(crate) struct Fake {
     proxy: Arc<Proxy>,
     server: Server,
     quirks: Quirks,
@@ -57,7 +58,7 @@ pub(super) struct Fake {
 }
 
 impl Fake {
-    pub(super) fn new(server: &Server, proxy: Proxy, quirks: Quirks) -> Arc<Fake> {
+    pub(crate) fn new(server: &Server, proxy: Proxy, quirks: Quirks) -> Arc<Fake> {
         Arc::new(Fake {
             proxy: Arc::new(proxy),
             server: server.clone(),

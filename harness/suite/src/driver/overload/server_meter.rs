@@ -16,14 +16,14 @@ use super::meter::{Waits, cores};
 const INTERVAL: Duration = Duration::from_millis(400);
 
 /// A period, and for how many nanoseconds of it the servers were kept waiting.
-pub(super) type Reading = (Range<Instant>, u64);
+pub(crate) type Reading = (Range<Instant>, u64);
 
 /// The readings so far. They are shared by all cases, and end when the last clone is dropped.
 #[derive(Clone, Default)]
-pub(super) struct ServerMeter(Arc<Mutex<Vec<Reading>>>);
+pub(crate) struct ServerMeter(Arc<Mutex<Vec<Reading>>>);
 
 impl ServerMeter {
-    pub(super) fn start(servers: &[Arc<Unit>]) -> ServerMeter {
+    pub(crate) fn start(servers: &[Arc<Unit>]) -> ServerMeter {
         // A server must not outlive its test because this thread still refers to it.
         let servers = Vec::from_iter(servers.iter().map(Arc::downgrade));
         let meter = ServerMeter::default();
@@ -33,7 +33,7 @@ impl ServerMeter {
     }
 
     /// The readings whose periods end after `start`.
-    pub(super) fn since(&self, start: Instant) -> Vec<Reading> {
+    pub(crate) fn since(&self, start: Instant) -> Vec<Reading> {
         let readings = self.0.lock();
         let first = readings.partition_point(|(period, _)| period.end <= start);
         readings[first..].to_vec()

@@ -6,26 +6,32 @@ use std::time::Duration;
 use fencepost_reports::suite::{Frame, Hang};
 use fencepost_testbed::worker::stack::Stack;
 
+use super::call_site;
 use super::call_site::is_driver;
-use super::core::Driver;
-use super::process::{Call, now};
+use super::case::ClientCase;
 use crate::cases::SLACK;
+use crate::driver::recorder::Call;
+use crate::driver::workers::now;
 
 const SAMPLES: usize = 12;
 const INTERVAL: Duration = Duration::from_millis(7);
 
-impl Driver {
-    pub(super) async fn locate_hang(&mut self, call: Call) -> Option<Hang> {
-        let process = self.process(self.state[call].actor)?.clone();
-        let mut samples = Vec::new();
-        while samples.len() < SAMPLES && process.ask_stacks() {
-            self.sleep_until(now() + INTERVAL).await.ok()?;
-            let stacks = self.wait(now() + SLACK, "the stacks come", |_| process.stacks());
-            let (stacks, call) = (stacks.await.ok()?, &self.state[call]);
-            samples.push(self.without_helpers(frames_of(stacks, call.client, call.f.name())));
-        }
-        common_place(samples)
+pub(super) async fn locate_hang(case: &mut ClientCase, call: Call) -> Option<Hang> {
+    let process = case
+        .recorder
+        .process(case.recorder.calls[call].actor)?
+        .clone();
+    let mut samples = Vec::new();
+    while samples.len() < SAMPLES && process.ask_stacks() {
+        case.sleep_until(now() + INTERVAL).await.ok()?;
+        let stacks = case.wait(now() + SLACK, "the stacks come", |_| process.stacks());
+        let (stacks, call) = (stacks.await.ok()?, &case.recorder.calls[call]);
+        samples.push(call_site::without_helpers(
+            case,
+            frames_of(stacks, call.client, call.f.name()),
+        ));
     }
+    common_place(samples)
 }
 
 /// The frames of this client's thread. A call may also run on a task or thread that no client

@@ -7,18 +7,20 @@ use std::time::Duration;
 use fencepost_proxy::StopAt;
 use fencepost_reports::suite::Frame;
 use fencepost_testbed::worker::stack::Stack;
-use fencepost_workloads::protocol::Op;
 
-use super::core::{Driver, Stop};
-use super::process::now;
+use super::case::ClientCase;
+use super::{calls, operation};
 use crate::cases::Actor::A;
 use crate::cases::{Operation, Terms};
+use crate::driver::proof::Stop;
+use crate::driver::recorder::Request;
+use crate::driver::workers::now;
 
 /// Parts of the paths of database drivers and HTTP clients.
 const DRIVERS: &str = "redis/ valkey/ aioredis/ coredis/ psycopg/ psycopg2/ psycopg_pool/ asyncpg/ \
     sqlalchemy/ django/db/ pymysql/ MySQLdb/ pymongo/ kazoo/ aiozk/ etcd3/ etcd3gw/ grpc/ consul/ \
     requests/ urllib3/ httpx/ httpcore/ aiohttp/ botocore/ boto3/ kubernetes/ pydantic/ \
-    go-redis/ gomodule/ jackc/ lib/pq go-sql-driver/ go-zookeeper/ go.etcd.io/ google.golang.org/ \
+    go-redis/ gomodule/ jackc/ lib/pq go-sql-case/ go-zookeeper/ go.etcd.io/ google.golang.org/ \
     golang.org/x/ grpc-ecosystem/ hashicorp/ k8s.io/ aws/ \
     org/apache/zookeeper/ org/apache/curator/ org/postgresql/ io/lettuce/ io/netty/ io/grpc/ io/etcd/ \
     com/mysql/ com/mongodb/ com/zaxxer/ okhttp3/ okio/ redis/clients/ org/mariadb/ reactor/ \
@@ -104,65 +106,70 @@ fn align_helper(frames: &mut [Frame], other: &[Frame]) {
     }
 }
 
-impl Driver {
-    /// The call stack that sent the request which the proxy is holding, innermost frame first.
-    pub(super) async fn call_site(&mut self, operation: Operation) -> Result<Vec<Frame>, Stop> {
-        if !self.victim().ask_stacks() {
-            return Ok(Vec::new());
-        }
-        // The response to the ping follows the stacks, and ends the wait at once.
-        self.victim().ping();
-        let end = now() + self.lock.leases(PATIENCE);
-        self.observe(end, |driver| driver.victim().stacks().is_some())
-            .await?;
-        let stacks = self.victim().stacks().unwrap_or_default();
-        let mut frames = sender(stacks, operation.method());
-        align_helper(&mut frames, &self.lock.helpers);
-        Ok(self.without_helpers(frames))
+/// The call stack that sent the request which the proxy is holding, innermost frame first.
+pub(super) async fn call_site(
+    case: &mut ClientCase,
+    operation: Operation,
+) -> Result<Vec<Frame>, Stop> {
+    if !case.process_of_a().ask_stacks() {
+        return Ok(Vec::new());
     }
+    // The response to the ping follows the stacks, and ends the wait at once.
+    case.process_of_a().ping();
+    let end = now() + case.lock.leases(PATIENCE);
+    case.observe(end, |case| case.process_of_a().stacks().is_some())
+        .await?;
+    let stacks = case.process_of_a().stacks().unwrap_or_default();
+    let mut frames = sender(stacks, operation.method());
+    align_helper(&mut frames, &case.lock.helpers);
+    Ok(without_helpers(case, frames))
+}
 
-    pub(super) fn without_helpers(&self, mut frames: Vec<Frame>) -> Vec<Frame> {
-        let helpers = frames
-            .iter()
-            .take_while(|f| self.lock.helpers.contains(f))
-            .count();
-        frames.drain(..helpers.min(frames.len().saturating_sub(1)));
-        frames
+pub(super) fn without_helpers(case: &ClientCase, mut frames: Vec<Frame>) -> Vec<Frame> {
+    let helpers = frames
+        .iter()
+        .take_while(|f| case.lock.helpers.contains(f))
+        .count();
+    frames.drain(..helpers.min(frames.len().saturating_sub(1)));
+    frames
+}
+
+/// Returns the innermost frames that an acquire and a release share. Such helpers send every
+/// request, so they do not identify a call site. Stores the acquire's frames in `sent_from`.
+pub(crate) async fn find_helpers(case: &mut ClientCase) -> Result<Vec<Frame>, Stop> {
+    let (key, mut sites) = (case.name.clone(), Vec::new());
+    if case.lock.endpoints == 0 || !case.process_of_a().ask_stacks() {
+        return Ok(Vec::new());
     }
-
-    /// Returns the innermost frames that an acquire and a release share. Such helpers send every
-    /// request, so they do not identify a call site. Stores the acquire's frames in `sent_from`.
-    pub(crate) async fn find_helpers(&mut self) -> Result<Vec<Frame>, Stop> {
-        let (key, mut sites) = (self.name.clone(), Vec::new());
-        if self.lock.endpoints == 0 || !self.victim().ask_stacks() {
-            return Ok(Vec::new());
-        }
-        for operation in [Operation::Acquire, Operation::Release] {
-            self.proxy().trap_next(StopAt::Request);
-            let call = match operation {
-                Operation::Acquire => self.start_acquire(A, &key, Terms::USUAL, Duration::ZERO)?,
-                _ => self.start_under_grant(A, &key, Op::Release)?,
-            };
-            let has_stopped = |d: &Driver| d.is_trapped() || d.state.answer(call).is_some();
-            self.observe(now() + self.lock.lease, has_stopped).await?;
-            if self.is_trapped() {
-                sites.push(self.call_site(operation).await?);
+    for operation in [Operation::Acquire, Operation::Release] {
+        case.proxy().trap_next(StopAt::Request);
+        let call = match operation {
+            Operation::Acquire => {
+                calls::start_acquire(case, A, &key, Terms::USUAL, Duration::ZERO)?
             }
-            self.proxy().set_trap(None);
-            self.proxy().resume();
-            self.response(call).await?;
-            if !self.holds(A) {
-                break;
-            }
-        }
-        let [acquire, release] = &mut sites[..] else {
-            return Ok(Vec::new());
+            _ => case.recorder.send(A, &key, Request::Release)?,
         };
-        align_helper(acquire, release);
-        self.sent_from.clone_from(acquire);
-        let shared = acquire.iter().zip(release).take_while(|(a, b)| a == b);
-        Ok(shared.map(|(frame, _)| frame.clone()).collect())
+        let has_stopped = |case: &ClientCase| {
+            operation::is_trapped(case) || case.recorder.calls.answer(call).is_some()
+        };
+        case.observe(now() + case.lock.lease, has_stopped).await?;
+        if operation::is_trapped(case) {
+            sites.push(call_site(case, operation).await?);
+        }
+        case.proxy().set_trap(None);
+        case.proxy().resume();
+        calls::response(case, call).await?;
+        if !case.holds(A) {
+            break;
+        }
     }
+    let [acquire, release] = &mut sites[..] else {
+        return Ok(Vec::new());
+    };
+    align_helper(acquire, release);
+    case.seen.sent_from.clone_from(acquire);
+    let shared = acquire.iter().zip(release).take_while(|(a, b)| a == b);
+    Ok(shared.map(|(frame, _)| frame.clone()).collect())
 }
 
 #[cfg(test)]

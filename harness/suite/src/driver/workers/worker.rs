@@ -26,10 +26,11 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::descendants::Descendants;
-use super::process::{Call, Process, Report, Subscriber, names_connection_limit};
+use super::process::{Process, Report, Subscriber, names_connection_limit};
+use crate::driver::recorder::Call;
 
 /// How often a worker is asked which locks it holds.
-pub(super) const PING: Duration = Duration::from_millis(100);
+pub(crate) const PING: Duration = Duration::from_millis(100);
 
 /// A worker counts as frozen if it ignores a ping for this long plus four call timeouts. The
 /// timeouts are added because a single-threaded worker cannot respond during a call.
@@ -40,7 +41,7 @@ const FROZEN: Duration = Duration::from_secs(8);
 const LOG_LIMIT: u64 = 2 << 20;
 
 /// How long a worker whose calls have this timeout may ignore a ping.
-pub(super) fn patience(timeout: Duration) -> Duration {
+pub(crate) fn patience(timeout: Duration) -> Duration {
     FROZEN + 4 * timeout
 }
 
@@ -85,7 +86,7 @@ impl Worker {
     ///
     /// # Errors
     /// A sentence that says why the worker did not start.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         mut child: Child,
         proxy: Proxy,
         init: Init,

@@ -12,14 +12,12 @@ use fencepost_testbed::worker::stack::Stack;
 use fencepost_workloads::protocol::{Answer, Claim, Op, WorkerEvent};
 use tokio::sync::mpsc::UnboundedSender;
 
+use crate::driver::recorder::Call;
+
 /// The time on tokio's clock, which a test can pause.
 pub(crate) fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
-
-/// The handle of one call to a client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Call(pub(super) usize);
 
 /// A message from a worker to a case: a response, an event, or the worker's exit.
 pub(crate) enum Report {
@@ -49,21 +47,21 @@ pub(crate) enum Report {
 }
 
 /// A report with the number of its worker, and the time at which it was read.
-pub(super) type Envelope = (usize, Instant, Report);
+pub(crate) type Envelope = (usize, Instant, Report);
 
 /// Where a worker sends the reports for one case.
 #[derive(Clone)]
 pub(crate) struct Subscriber {
-    pub(super) channel: UnboundedSender<Envelope>,
+    pub(crate) channel: UnboundedSender<Envelope>,
     /// The worker's number in the subscribing case.
-    pub(super) worker: usize,
+    pub(crate) worker: usize,
     /// The prefix of the names of the case's locks.
-    pub(super) prefix: Arc<str>,
+    pub(crate) prefix: Arc<str>,
 }
 
 impl Subscriber {
     /// Sends a report to the case. The report is dropped if the case has ended.
-    pub(super) fn send(&self, report: Report) {
+    pub(crate) fn send(&self, report: Report) {
         let _ = self.channel.send((self.worker, now(), report));
     }
 }
@@ -120,7 +118,7 @@ pub(crate) trait Process: Send + Sync {
 }
 
 /// Whether an error says that a server has reached its limit of connections.
-pub(super) fn names_connection_limit(error: &str) -> bool {
+pub(crate) fn names_connection_limit(error: &str) -> bool {
     let phrases = [
         "too many clients",
         "many connections",
@@ -128,4 +126,12 @@ pub(super) fn names_connection_limit(error: &str) -> bool {
         "number of clients",
     ];
     phrases.iter().any(|phrase| error.contains(phrase))
+}
+
+/// The evidence that a worker's processes are in a `state` such as "stopped".
+pub(crate) fn describe_processes(count: usize, state: &str) -> String {
+    match count {
+        1 => format!("the worker's only process is {state}"),
+        _ => format!("all {count} processes of the worker are {state}"),
+    }
 }

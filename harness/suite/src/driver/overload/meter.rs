@@ -15,7 +15,7 @@ const LEAST_STEP: Duration = Duration::from_millis(250);
 /// The shortest delay that is recorded, in nanoseconds. Shorter ones are normal.
 const LEAST_DELAY: i64 = 20_000_000;
 
-pub(super) struct Meter {
+pub(crate) struct Meter {
     pub noise: Noise,
     /// The last reading of the wall clock and of the monotonic clock.
     clocks: (SystemTime, Instant),
@@ -24,7 +24,7 @@ pub(super) struct Meter {
 }
 
 /// The kernel's counters of waiting time, in nanoseconds. A kernel without them reports none.
-pub(super) struct Waits {
+pub(crate) struct Waits {
     threads: HashMap<i32, ThreadTimes>,
     /// How long every active process of the machine has waited for a disk.
     disk: u64,
@@ -58,7 +58,7 @@ fn disk_pressure_file() -> &'static str {
 
 impl Waits {
     /// The counters of these processes, and of those that their main threads have started.
-    pub(super) fn of(mut pids: Vec<i32>) -> Waits {
+    pub(crate) fn of(mut pids: Vec<i32>) -> Waits {
         let mut threads = HashMap::new();
         while let Some(pid) = pids.pop() {
             let tasks = Process::new(pid).and_then(|process| process.tasks());
@@ -75,7 +75,7 @@ impl Waits {
         Waits { threads, disk: 0 }
     }
 
-    pub(super) fn with_disk(self) -> Waits {
+    pub(crate) fn with_disk(self) -> Waits {
         let disk = IoPressure::from_file(disk_pressure_file())
             .map_or(0, |pressure| pressure.full.total * 1000);
         Waits { disk, ..self }
@@ -84,7 +84,7 @@ impl Waits {
     /// The longest processor wait of any thread since `earlier`, plus the wait for the disk. The
     /// time for which the other measured threads kept the processors busy does not count,
     /// because a livelock would otherwise excuse itself.
-    pub(super) fn since(&self, earlier: &Waits, cores: usize) -> u64 {
+    pub(crate) fn since(&self, earlier: &Waits, cores: usize) -> u64 {
         let growth = |(thread, total): (&i32, &ThreadTimes)| {
             let before = earlier.threads.get(thread).copied().unwrap_or_default();
             ThreadTimes {
@@ -122,7 +122,7 @@ pub fn probe_overload() -> Option<Delay> {
 }
 
 impl Meter {
-    pub(super) fn new() -> Meter {
+    pub(crate) fn new() -> Meter {
         Meter {
             noise: Noise::default(),
             clocks: (SystemTime::now(), Instant::now()),
@@ -131,7 +131,7 @@ impl Meter {
     }
 
     /// Records a step of the wall clock since the last call, if there was one.
-    pub(super) fn compare_clocks(&mut self, time: i64) {
+    pub(crate) fn compare_clocks(&mut self, time: i64) {
         let before = Instant::now();
         let (wall, monotonic) = (SystemTime::now(), Instant::now());
         // If this thread was suspended between the readings, they cannot be compared.
@@ -151,13 +151,13 @@ impl Meter {
     }
 
     /// Records that a process did not respond throughout `period`.
-    pub(super) fn add_silence(&mut self, period: Range<i64>) {
+    pub(crate) fn add_silence(&mut self, period: Range<i64>) {
         let length = period.end - period.start;
         self.add(Delay::new(period, length));
     }
 
     /// Records how much the kernel's counters have grown since the last call.
-    pub(super) fn add_waits(&mut self, waits: Waits, time: i64) {
+    pub(crate) fn add_waits(&mut self, waits: Waits, time: i64) {
         if let Some((earlier, start)) = self.waits.take() {
             self.add(Delay::new(
                 start..time,
@@ -167,7 +167,7 @@ impl Meter {
         self.waits = Some((waits, time));
     }
 
-    pub(super) fn add(&mut self, delay: Delay) {
+    pub(crate) fn add(&mut self, delay: Delay) {
         if delay.waited >= LEAST_DELAY {
             self.noise.delays.push(delay);
         }

@@ -5,18 +5,20 @@
 use fencepost_reports::suite::Trigger;
 use fencepost_workloads::protocol::Answer;
 
-use super::core::{Driver, Round, Stop};
-use super::process::now;
-use super::tests::{case, millis, only, with_driver};
+use super::case::ClientCase;
+use super::tests::{actions_of, millis, only, with_case};
+use super::{calls, noise, run};
 use crate::cases::Action::{self, *};
 use crate::cases::Actor::A;
 use crate::cases::{Operation, Target, Terms};
+use crate::driver::proof::{Round, Stop};
+use crate::driver::workers::now;
 
 const LOCK: Target = Target::LOCK;
 
 /// The actions of a request case, until the proxy holds its request.
-fn until_held(driver: &Driver, id: &str) -> Vec<Action> {
-    let mut actions = case(driver, id);
+fn until_held(case: &ClientCase, id: &str) -> Vec<Action> {
+    let mut actions = actions_of(case, id);
     let hold = actions.iter().position(|action| matches!(action, Hold(_)));
     actions.truncate(hold.unwrap() + 1);
     actions
@@ -25,48 +27,45 @@ fn until_held(driver: &Driver, id: &str) -> Vec<Action> {
 #[test]
 fn a_slow_response_to_a_client_is_no_overload() {
     let quirks = only(A, |a| a.server_delay = millis(300));
-    with_driver(quirks, async |mut driver| {
+    with_case(quirks, async |mut case| {
         let actions = [Sleep(millis(1)), Acquire(A, LOCK)];
-        driver.run(&actions).await.unwrap();
-        driver.record_noise();
-        assert_eq!(driver.evidence.noise.delays, []);
+        run::run(&mut case, &actions).await.unwrap();
+        noise::record_noise(&mut case);
+        assert_eq!(case.recorder.evidence.noise.delays, []);
     });
 }
 
 #[test]
 fn a_refused_connection_is_recorded_as_the_servers_limit() {
-    with_driver(Default::default(), async |mut driver| {
-        let call = driver.start_acquire(A, &"lock".into(), Terms::USUAL, millis(0));
-        assert!(!driver.has_met_connection_limit());
+    with_case(Default::default(), async |mut case| {
+        let call = calls::start_acquire(&mut case, A, "lock", Terms::USUAL, millis(0));
+        assert!(!noise::has_met_connection_limit(&case));
         let error = Answer::Info("FATAL: sorry, too many clients already".into());
-        driver.state.complete(call.unwrap(), error, None, now());
-        assert!(driver.has_met_connection_limit());
+        case.recorder.complete(call.unwrap(), error, None, now());
+        assert!(noise::has_met_connection_limit(&case));
     });
 }
 
 #[test]
 fn slow_servers_prove_nothing_unless_the_client_accepts_their_responses() {
-    with_driver(
-        only(A, |a| a.lateness = millis(3000)),
-        async |mut driver| {
-            let actions = case(&driver, "acquire/1/slow-servers");
-            let result = driver.run(&actions).await;
-            assert!(matches!(result, Err(Stop::OtherPath(_))), "{result:?}");
-        },
-    );
+    with_case(only(A, |a| a.lateness = millis(3000)), async |mut case| {
+        let actions = actions_of(&case, "acquire/1/slow-servers");
+        let result = run::run(&mut case, &actions).await;
+        assert!(matches!(result, Err(Stop::OtherPath(_))), "{result:?}");
+    });
 }
 
 #[test]
 fn a_late_error_reply_to_a_librarys_own_renewal_needs_another_attempt() {
     for (delay, is_doubted) in [(10, false), (100, true)] {
-        with_driver(Default::default(), async |mut driver| {
-            let actions = until_held(&driver, "acquire/1/error-reply");
-            driver.run(&actions).await.unwrap();
+        with_case(Default::default(), async |mut case| {
+            let actions = until_held(&case, "acquire/1/error-reply");
+            run::run(&mut case, &actions).await.unwrap();
             // The fake worker does not renew, so its acquire stands for the renewal.
-            driver.running.as_mut().unwrap().operation = Operation::Renew;
-            driver.lock.facts.self_renewing = true;
+            case.running.as_mut().unwrap().operation = Operation::Renew;
+            case.lock.facts.self_renewing = true;
             let refuse = [Sleep(millis(delay)), Refuse { is_lasting: false }];
-            let result = driver.run(&refuse).await;
+            let result = run::run(&mut case, &refuse).await;
             let is_doubt = matches!(result, Err(Stop::Doubt(Round::Quiet, _)));
             assert_eq!(is_doubt, is_doubted, "{result:?}");
         });
@@ -76,18 +75,18 @@ fn a_late_error_reply_to_a_librarys_own_renewal_needs_another_attempt() {
 #[test]
 fn a_cancelled_acquire_that_ends_late_in_a_delay_needs_a_longer_lease() {
     for (ended_after, is_doubted) in [(Some(250), true), (None, false), (Some(10), false)] {
-        with_driver(Default::default(), async |mut driver| {
-            driver.round = Round::Quiet;
-            let mut actions = until_held(&driver, "acquire/1/cancel");
+        with_case(Default::default(), async |mut case| {
+            case.attempt.round = Round::Quiet;
+            let mut actions = until_held(&case, "acquire/1/cancel");
             actions.extend([Cancel, Sleep(millis(300))]);
-            driver.run(&actions).await.unwrap();
+            run::run(&mut case, &actions).await.unwrap();
             if let Some(ms) = ended_after {
-                let call = driver.state.open_call(A).unwrap();
+                let call = case.recorder.calls.open_of(A).unwrap();
                 let error = Answer::Info("timed out".into());
-                let ended = driver.held.unwrap().since + millis(ms);
-                driver.state.complete(call, error, None, ended);
+                let ended = case.traffic.held.unwrap().since + millis(ms);
+                case.recorder.complete(call, error, None, ended);
             }
-            let result = driver.run(&[Deliver]).await;
+            let result = run::run(&mut case, &[Deliver]).await;
             let is_doubt = matches!(result, Err(Stop::Doubt(Round::LongerLease, _)));
             assert_eq!(is_doubt, is_doubted, "{result:?}");
         });
@@ -97,11 +96,11 @@ fn a_cancelled_acquire_that_ends_late_in_a_delay_needs_a_longer_lease() {
 #[test]
 fn a_release_that_is_held_for_a_lease_has_the_trigger_of_an_expiry() {
     for (delay, has_expired) in [(100, false), (950, true)] {
-        with_driver(Default::default(), async |mut driver| {
-            let mut actions = until_held(&driver, "release/2/drop-request");
+        with_case(Default::default(), async |mut case| {
+            let mut actions = until_held(&case, "release/2/drop-request");
             actions.extend([Sleep(millis(delay)), Deliver]);
-            driver.run(&actions).await.unwrap();
-            let trigger = driver.evidence.trigger_at(i64::MAX);
+            run::run(&mut case, &actions).await.unwrap();
+            let trigger = case.recorder.evidence.trigger_at(i64::MAX);
             assert_eq!(trigger == Trigger::ExpiredLease, has_expired);
         });
     }
@@ -110,13 +109,13 @@ fn a_release_that_is_held_for_a_lease_has_the_trigger_of_an_expiry() {
 #[test]
 fn a_loss_during_an_overload_does_not_show_that_the_holder_noticed() {
     for (stall, is_doubted) in [(0, false), (400, true)] {
-        with_driver(Default::default(), async |mut driver| {
+        with_case(Default::default(), async |mut case| {
             let actions = [Acquire(A, LOCK), Sleep(millis(500))];
-            driver.run(&actions).await.unwrap();
-            driver.state.meter.add_silence(0..stall * 1_000_000);
-            driver.state.grants[0].is_lost = true;
+            run::run(&mut case, &actions).await.unwrap();
+            case.recorder.meter.add_silence(0..stall * 1_000_000);
+            case.recorder.grants.get_mut(A, "lock").unwrap().is_lost = true;
 
-            let result = driver.run(&[AwaitRenewal]).await;
+            let result = run::run(&mut case, &[AwaitRenewal]).await;
             assert_eq!(matches!(result, Err(Stop::Doubt(..))), is_doubted);
         });
     }

@@ -1,0 +1,220 @@
+//! Sends a lock call, such as an acquire, to one client of a test case, and finds out whether the
+//! call has returned or is blocked. A blocked client often reports nothing, so blocking is also
+//! inferred from how long the client has sent no new command.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use fencepost_history::{F, Mode};
+use fencepost_proxy::{Exchange, Purpose, RequestId};
+use fencepost_reports::suite::ProofKind;
+use fencepost_workloads::protocol::Answer;
+
+use super::case::ClientCase;
+use crate::cases::{Actor, LONG_LEASE, SLACK, Terms};
+use crate::driver::proof::{Proved, Stop};
+use crate::driver::recorder::{Call, Outcome, Request};
+use crate::driver::workers::{now, patience};
+
+/// Turns the outcome of a client's call into the evidence for an action.
+pub(super) fn proved(actor: Actor, outcome: &Outcome) -> Proved {
+    let kind = match outcome {
+        Outcome::Returned(_) => ProofKind::Response,
+        Outcome::Waiting(_) => ProofKind::Waiting,
+    };
+    Proved(kind, format!("{actor} {outcome}"))
+}
+
+/// Starts an acquire. In a shared case, the rivals request the exclusive mode unless `terms`
+/// names one.
+pub(crate) fn start_acquire(
+    case: &mut ClientCase,
+    actor: Actor,
+    key: &str,
+    terms: Terms,
+    wait: Duration,
+) -> Result<Call, Stop> {
+    let writes = case.mode == Mode::Shared && !actor.is_under_test();
+    let mode = terms
+        .mode
+        .unwrap_or(if writes { Mode::Exclusive } else { case.mode });
+    let leases = if terms.is_long { LONG_LEASE } else { 1 };
+    let wait = if case.lock.cannot_wait {
+        Duration::ZERO
+    } else {
+        wait.max(least_wait(case, key))
+    };
+
+    case.recorder
+        .send(actor, key, Request::Acquire { mode, leases, wait })
+}
+
+/// The shortest wait in which an acquire can get this lock, if no client holds it.
+fn least_wait(case: &ClientCase, key: &str) -> Duration {
+    let follows_fault = !case.recorder.faults.is_empty() && !case.has_active_fault();
+    let may_be_abandoned = follows_fault && case.recorder.grants.holders(key).next().is_none();
+    let watching = case.lock.watching().filter(|_| may_be_abandoned);
+    watching.unwrap_or(case.lock.least_wait)
+}
+
+/// The time after which a call counts as hung. It allows for the call's wait, its retries after
+/// timeouts, and the lease of the last holder that blocked it.
+pub(super) fn deadline(case: &ClientCase, call: Call) -> Instant {
+    let (record, lock) = (&case.recorder.calls[call], &case.lock);
+    let free_to_end = (record.invoked + record.wait).max(case.recorder.changed_at);
+    free_to_end + 3 * lock.timeout() + lock.expiry() + SLACK
+}
+
+fn returns(case: &ClientCase, call: Call) -> String {
+    format!(
+        "{}() of {} returns",
+        case.recorder.calls[call].f, case.recorder.calls[call].actor
+    )
+}
+
+pub(crate) async fn response(case: &mut ClientCase, call: Call) -> Result<Answer, Stop> {
+    let answer = |case: &ClientCase| case.recorder.calls.answer(call).cloned();
+    case.wait(deadline(case, call), returns(case, call), answer)
+        .await
+}
+
+/// The call's response, or the evidence that it has been waiting for `window`.
+pub(crate) async fn outcome(
+    case: &mut ClientCase,
+    call: Call,
+    window: Duration,
+) -> Result<Outcome, Stop> {
+    let outcome = |case: &ClientCase| outcome_so_far(case, call, window);
+    case.wait(deadline(case, call) + window, returns(case, call), outcome)
+        .await
+}
+
+pub(super) fn outcome_so_far(case: &ClientCase, call: Call, window: Duration) -> Option<Outcome> {
+    match case.recorder.calls.answer(call) {
+        Some(answer) => Some(Outcome::Returned(answer.clone())),
+        None => waiting(case, call, window).map(Outcome::Waiting),
+    }
+}
+
+/// How long the client must send no new request before its call counts as waiting. The time is
+/// longer for a call that should not block, so that a busy machine is not mistaken for a wait.
+pub(super) fn window(case: &ClientCase, call: Call) -> Duration {
+    let (record, lock) = (&case.recorder.calls[call], &case.lock);
+    match lock.refusal {
+        _ if record.wait > lock.lease => lock.silence(),
+        None if record.f == F::Acquire => record.wait + lock.silence(),
+        refusal => record.wait + lock.lease / 2 + refusal.unwrap_or(lock.latency),
+    }
+}
+
+/// The evidence that an open call waits for something, if there is any yet.
+fn waiting(case: &ClientCase, call: Call, window: Duration) -> Option<&'static str> {
+    let record = &case.recorder.calls[call];
+    if record.f != F::Acquire && !case.has_active_fault() {
+        return None;
+    }
+    let is_undisturbed = record.invoked >= case.recorder.changed_at;
+    if record.is_queued && is_undisturbed && !record.actor.is_under_test() {
+        return Some("reported that it is queued");
+    }
+    let since = record.invoked.max(case.recorder.changed_at);
+    if let Some(last_command) = last_new_command(case, record.actor, record.mark, &record.key) {
+        let is_silent = now() >= since.max(last_command) + window;
+        return is_silent.then_some("sent its requests, and has not returned");
+    }
+    // A worker with one thread cannot respond to pings during a call.
+    let has_read = case.recorder.has_read(record.actor, record.invoked);
+    let silence = match (may_wait_locally(case, call), has_read) {
+        (true, true) => window + case.lock.silence(),
+        (true, false) => 4 * window,
+        // After a reset, a waiter may have nothing to send again.
+        (false, _) if record.actor.is_under_test() && !case.recorder.faults.is_empty() => {
+            case.lock.timeout()
+        }
+        (false, _) => return None,
+    };
+    (now() >= since + silence).then_some("has not returned, and sent no request")
+}
+
+/// Whether the call may have to wait before the proxy sees a request of it.
+fn may_wait_locally(case: &ClientCase, call: Call) -> bool {
+    let record = &case.recorder.calls[call];
+    let is_neighbour = |a: Actor| a != record.actor && a.worker() == record.actor.worker();
+    let mut holders = case.recorder.grants.holders(&record.key);
+    let mut open = case.recorder.calls.open();
+    case.lock.endpoints == 0
+        || (record.actor.is_under_test() && case.traffic.fault.is_some())
+        || holders.any(|grant| is_neighbour(grant.actor))
+        || open.any(|other| is_neighbour(case.recorder.calls[other].actor))
+}
+
+/// When the actor last sent a command for the first time since `mark`, or got its response.
+/// Repetitions do not count, because a waiter may poll.
+pub(super) fn last_new_command(
+    case: &ClientCase,
+    actor: Actor,
+    mark: usize,
+    key: &str,
+) -> Option<Instant> {
+    let process = case.recorder.process(actor)?;
+    // A rival's process also sends the requests of other cases.
+    let needs_name = case.lock.shows_name && !actor.is_under_test() && !process.is_private();
+    let capture = process.proxy().capture();
+    let mut commands = HashSet::new();
+    let mut is_new = |exchange: &&Exchange| {
+        exchange.request.as_ref().is_some_and(|request| {
+            request.purpose == Purpose::Operation
+                && (!needs_name || request.text.contains(key))
+                && commands.insert((exchange.server, request.command.clone()))
+        })
+    };
+    let new = capture.exchanges[mark..].iter().filter(|e| is_new(e));
+    new.map(|exchange| exchange.delivered.unwrap_or(exchange.seen))
+        .max()
+}
+
+/// Client A's distinct requests, except keepalives, from index `mark` of its proxy's capture.
+pub(crate) fn requests_since(case: &ClientCase, mark: usize) -> Vec<RequestId> {
+    case.proxy().capture().requests(mark, false)
+}
+
+/// Describes a worker's failure, if any. If client A is stuck in a call, this first pings its
+/// worker to learn whether only the call hangs or the whole process does.
+pub(crate) async fn await_hung_worker(case: &mut ClientCase) -> Option<String> {
+    if case.recorder.calls.open_of(Actor::A).is_some() {
+        return synchronise(case, Actor::A, now())
+            .await
+            .err()
+            .map(|stop| stop.to_string());
+    }
+    case.recorder.failure.clone()
+}
+
+/// Waits until every open call has either returned or is known to be blocked.
+pub(super) async fn settle(case: &mut ClientCase) -> Result<(), Stop> {
+    loop {
+        let is_open = |call: &Call| waiting(case, *call, window(case, *call)).is_none();
+        let Some(call) = case.recorder.calls.open().find(is_open) else {
+            return Ok(());
+        };
+        outcome(case, call, window(case, call)).await?;
+    }
+}
+
+/// Waits until the actor's worker has read everything that was sent to it before `time`, and
+/// has since reported which locks it holds.
+pub(crate) async fn synchronise(
+    case: &mut ClientCase,
+    actor: Actor,
+    time: Instant,
+) -> Result<(), Stop> {
+    case.recorder.absorb();
+    if let Some(process) = case.recorder.process(actor) {
+        process.ping();
+    }
+    // By then a worker that ignores pings has been ended as frozen.
+    let deadline = now() + patience(case.lock.timeout()) + SLACK;
+    let has_read = |case: &ClientCase| case.recorder.has_read(actor, time).then_some(());
+    case.wait(deadline, format!("{actor} responds to pings"), has_read)
+        .await
+}

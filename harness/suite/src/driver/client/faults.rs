@@ -1,0 +1,214 @@
+//! Records a case's faults in its history, and implements the actions that pause or kill a worker,
+//! skew its clock, or restart the servers.
+
+use std::time::Duration;
+
+use fencepost_history::body::FaultStatus;
+use fencepost_history::{FaultKind, names};
+use fencepost_nemesis::registry::build_fault;
+use fencepost_nemesis::{Env, Installed, Order, Proc, ProcId};
+use fencepost_reports::suite::ProofKind;
+use fencepost_systems::host::DataFate;
+use futures_util::future::try_join_all;
+
+use super::case::ClientCase;
+use super::{calls, probes};
+use crate::cases::Actor::{self, A, A2};
+use crate::cases::SLACK;
+use crate::driver::proof::{Proved, Stop};
+use crate::driver::recorder::Grant;
+use crate::driver::workers::{describe_processes, now};
+
+/// How long the servers may take to become ready after a restart.
+const RECOVERY: Duration = Duration::from_secs(60);
+
+fn target(actor: Actor) -> ProcId {
+    ProcId::Worker(actor.worker() as u32)
+}
+
+pub(super) fn begin_proxy_fault(case: &mut ClientCase, name: &str) {
+    let name = format!("{}{name}", names::PROXY);
+    case.traffic.fault = Some(case.begin_fault(name, FaultKind::Cut, vec![target(A)]));
+}
+
+/// The length of the longest fault so far. A client that backs off may need as long to
+/// reconnect.
+pub(super) fn longest_fault(case: &ClientCase) -> Duration {
+    let lengths = case
+        .recorder
+        .faults
+        .iter()
+        .filter_map(|f| Some(f.ended? - f.began));
+    lengths.max().unwrap_or_default()
+}
+
+/// Whether a fault on its holder or on the servers may have ended this grant. If the lock
+/// relies on synchronised clocks, a skewed client may also have taken it.
+pub(super) fn is_disturbed(case: &ClientCase, grant: &Grant) -> bool {
+    let takes_it = |other: &Grant| {
+        other.actor.is_under_test()
+            && other.hold.key == grant.hold.key
+            && other.granted > grant.granted
+    };
+    let is_skewed = case.lock.synchronised_clocks && case.victim.skew.lock().is_some();
+    if is_skewed && case.recorder.grants.iter().any(takes_it) {
+        return true;
+    }
+    let hits_holder = |id: &ProcId| matches!(id, ProcId::Node(_)) || *id == target(grant.actor);
+    case.recorder.faults.iter().any(|fault| {
+        let is_recent = |end| grant.granted < end + case.lock.expiry();
+        fault.report.targets.iter().any(hits_holder) && fault.ended.is_none_or(is_recent)
+    })
+}
+
+pub(super) async fn pause(case: &mut ClientCase) -> Result<Proved, Stop> {
+    case.victim.pause = Some(case.begin_fault("pause".into(), FaultKind::Pause, vec![target(A)]));
+    let stopped = case.process_of_a().pause().await.map_err(Stop::Missing);
+    case.recorder.confirm_fault(
+        case.victim.pause,
+        stopped.map(|count| describe_processes(count, "stopped")),
+    )
+}
+
+pub(super) fn end_pause(case: &mut ClientCase, pause: Option<usize>) {
+    let process = case.process_of_a().clone();
+    case.recorder.resume(A.worker());
+    case.recorder.heal_fault(pause, || process.resume());
+}
+
+pub(super) async fn resume(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let pause = case.victim.pause.take();
+    end_pause(case, pause);
+    // A worker with one thread cannot respond to pings during a call.
+    if case.recorder.calls.open_of(A).is_some() {
+        let text = "its processes were told to continue";
+        return Ok(Proved(ProofKind::Heal, text.into()));
+    }
+    calls::synchronise(case, A, now()).await?;
+    Ok(Proved(ProofKind::Heal, "A responds again".into()))
+}
+
+/// Kills an actor's process, and discards whatever its proxy was holding.
+pub(crate) async fn kill(case: &mut ClientCase, actor: Actor) -> Result<Proved, Stop> {
+    let process = case.recorder.process(actor).cloned();
+    let process = process.ok_or_else(|| Stop::Missing(format!("{actor} was not started")))?;
+    let fault = case.begin_fault("kill".into(), FaultKind::Kill, vec![target(actor)]);
+    let mut gone = process.kill().await.map_err(Stop::Missing);
+    process.proxy().reset(Vec::new());
+    if actor.is_under_test() {
+        case.traffic.held = None;
+    }
+    if let Ok(count) = gone {
+        let exited = |case: &ClientCase| case.recorder.has_exited(actor).then_some(count);
+        gone = case
+            .wait(now() + 5 * SLACK, "the worker exits", exited)
+            .await;
+    }
+    case.recorder.confirm_fault(
+        Some(fault),
+        gone.map(|count| describe_processes(count, "gone")),
+    )
+}
+
+/// Starts a new process for the killed client A. The process gets the same `init`, apart from
+/// its seed and the addresses of its proxy.
+pub(super) async fn respawn(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let (cluster, spec) = (case.servers.clone().zip(case.victim.spec.clone()))
+        .ok_or_else(|| Stop::NotApplicable("A cannot be started again".into()))?;
+    let actors = &[A, A2][..spec.clients as usize];
+    let ttl = case.recorder.client(A).and_then(|client| client.ttl);
+    probes::let_lapse(case, Duration::MAX);
+    let (worker, _) = cluster.start_worker(spec).await.map_err(Stop::Missing)?;
+    case.recorder.absorb();
+    case.victim.predecessors.push(case.process_of_a().clone());
+    case.recorder.revive(A.worker());
+    case.recorder.seat(actors, worker, 0, ttl);
+    let kill = case
+        .recorder
+        .faults
+        .iter()
+        .rposition(|fault| fault.ended.is_none());
+    case.recorder.heal_fault(kill, || {});
+    let text = "a new process has responded to `init`";
+    Ok(Proved(ProofKind::Heal, text.into()))
+}
+
+/// Shifts client A's wall clock for the rest of the case. The skew is never healed, because a
+/// timer that was set under it could stay wrong afterwards.
+pub(super) async fn skew(case: &mut ClientCase, seconds: f64) -> Result<Proved, Stop> {
+    let impossible = |why: &dyn std::fmt::Display| {
+        Stop::Unsupported(format!(
+            "this machine cannot skew the worker's clock: {why}"
+        ))
+    };
+    let params = [("jump_s".to_owned(), seconds.into())]
+        .into_iter()
+        .collect();
+    let clock = build_fault("clock", &params).map_err(|e| impossible(&e))?;
+    let (order, targets) = (Order::default(), [case.process_of_a().proc(A.worker())]);
+    clock
+        .available(&NoRun, &order, &targets)
+        .map_err(|e| impossible(&e))?;
+    let fault = case.begin_fault(names::WALL_CLOCK.into(), clock.kind(), Proc::ids(&targets));
+    let Installed {
+        receipt, handle, ..
+    } = clock.install(&NoRun, &order, &targets).await;
+    *case.victim.skew.lock() = handle;
+    let evidence = match (receipt.status, receipt.reason) {
+        (FaultStatus::Installed, _) => Ok("A's process reads the skewed time".into()),
+        (_, Some(why)) => Err(impossible(&why)),
+        (_, None) => Err(Stop::Missing("the skew did not take effect".into())),
+    };
+    case.recorder.confirm_fault(Some(fault), evidence)
+}
+
+pub(super) async fn restart(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let cluster = case.servers.clone();
+    let cluster = cluster.ok_or_else(|| Stop::NotApplicable("there are no servers".into()))?;
+    let (host, nodes) = (&cluster.host, 0..cluster.own_nodes);
+    // A holder without a lease learns of its loss only at its next request.
+    if !case.lock.facts.lease {
+        begin_proxy_fault(case, "reset");
+    }
+    let targets = nodes.clone().map(|node| ProcId::Node(node as u32));
+    let fault = case.begin_fault("restart".into(), FaultKind::Kill, targets.collect());
+    let killed = try_join_all(nodes.clone().map(|node| host.kill_node(node))).await;
+    let evidence = || match &killed {
+        Ok(_) => Ok("every server exited, and all are ready again".to_owned()),
+        Err(e) => Err(Stop::Missing(format!("a server was not killed: {e}"))),
+    };
+    let is_cut = case.recorder.confirm_fault(case.traffic.fault, evidence());
+    let evidence = is_cut.and(case.recorder.confirm_fault(Some(fault), evidence()));
+    let started = try_join_all(nodes.map(|node| host.restart_node(node, DataFate::Kept))).await;
+    if let Err(e) = started {
+        case.recorder.failure = Some(format!("the servers did not restart: {e}"));
+    }
+    // A new client would be no proof of readiness: it could repair the service for the old
+    // ones, for example by loading their scripts.
+    if let Some(system) = &cluster.service {
+        let ready = system.join(host, RECOVERY).await;
+        ready.map_err(|e| Stop::Missing(e.to_string()))?;
+    }
+    let cut = case.traffic.fault.take();
+    for fault in [Some(fault), cut] {
+        case.recorder.heal_fault(fault, || {});
+    }
+    evidence
+}
+
+/// An empty environment for the clock fault, which needs no information about a run.
+struct NoRun;
+
+impl Env for NoRun {
+    fn run_id(&self) -> &str {
+        ""
+    }
+
+    fn procs(&self) -> Vec<Proc> {
+        Vec::new()
+    }
+
+    fn ttl(&self) -> Duration {
+        Duration::ZERO
+    }
+}

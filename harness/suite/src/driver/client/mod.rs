@@ -1,0 +1,46 @@
+//! Performs the actions of a client case, one at a time.
+//!
+//! A [`ClientCase`] has the state of one case, and each action is a function of that state. There
+//! is one way to wait, [`ClientCase::wait`], whose timeout is an error. An action therefore either
+//! ends with its evidence, or stops its case.
+//!
+//! | file | job |
+//! |---|---|
+//! | `run` | passes each action to its function, and records the evidence |
+//! | `calls` | sends a call, and finds out whether it has returned or is blocked |
+//! | `acquires`, `nested`, `releases`, `writes` | acquire, wait, release and write |
+//! | `probes` | other clients try for a held lock or take it over, and leases run out |
+//! | `operation`, `traffic` | the operation under test, and what the proxy does to its requests |
+//! | `faults` | kills, pauses, clocks and restarts |
+//! | `operator` | a hold that is ended from outside, and maintenance |
+//! | `races` | loops whose order is left to chance |
+//! | `call_site`, `hang` | the line of the client's code that sent a request, or is stuck |
+//! | `noise`, `trace`, `sender` | what is saved with the history |
+
+mod acquires;
+pub(crate) mod call_site;
+pub(crate) mod calls;
+mod case;
+mod faults;
+mod hang;
+mod nested;
+pub(crate) mod noise;
+mod operation;
+mod operator;
+#[cfg(test)]
+mod overload_tests;
+mod probes;
+mod races;
+pub(crate) mod releases;
+pub(crate) mod run;
+mod sender;
+#[cfg(test)]
+pub(super) mod tests;
+pub(crate) mod trace;
+mod traffic;
+#[cfg(test)]
+mod trigger_tests;
+mod writes;
+
+pub(crate) use self::acquires::request_renewal;
+pub(crate) use self::case::ClientCase;

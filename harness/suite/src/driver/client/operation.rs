@@ -1,0 +1,375 @@
+//! Implements the actions that start the lock operation that a case tests, such as a release, and
+//! wait for it to end. What the proxy does to its requests in between is in `traffic.rs`.
+
+use std::time::Duration;
+
+use fencepost_proxy::{RequestId, Scope};
+use fencepost_reports::suite::ProofKind;
+
+use super::calls::proved;
+use super::case::{ClientCase, Running};
+use super::{acquires, calls, probes, releases, traffic};
+use crate::cases::Actor::{A, B, C};
+use crate::cases::{Operation, SLACK, Target, Terms};
+use crate::driver::proof::{Proved, Round, Stop, already};
+use crate::driver::recorder::{Call, Outcome, Request};
+use crate::driver::workers::now;
+
+/// The time after a grant, in leases, during which a request does not count as a renewal. A library
+/// that renews automatically may first send other requests, such as a watch on its key.
+const AFTER_GRANT: f64 = 0.08;
+
+/// The time without a new command, in leases, after which a background operation counts as ended.
+const AFTER_LAST_REQUEST: f64 = 0.1;
+
+/// The pause, in leases, between repeated attempts to acquire the lock.
+const BETWEEN_TRIES: f64 = 0.05;
+
+const RELEASE_FAILS: &str = "release() ends in an error although nothing disturbs it.";
+
+pub(super) async fn start_operation(
+    case: &mut ClientCase,
+    operation: Operation,
+) -> Result<Proved, Stop> {
+    let is_known = case
+        .traffic
+        .next_trap
+        .as_ref()
+        .is_some_and(|t| t.request.is_some());
+    if operation == Operation::Renew && case.lock.facts.self_renewing && !is_known {
+        case.sleep_until(now() + case.lock.leases(AFTER_GRANT))
+            .await?;
+    }
+    let (mark, closed) = {
+        let mut capture = case.proxy().capture();
+        capture.scope = scope(case, operation);
+        (capture.exchanges.len(), capture.closed)
+    };
+    // A client may connect again as soon as the outage ends, which also sets the trap.
+    match operation {
+        Operation::Connect => drop(traffic::restore_traffic(case)),
+        _ => arm(case),
+    }
+    let key = case.name.clone();
+    let call = match operation {
+        Operation::Renew => None,
+        Operation::Release => Some(case.recorder.send(A, &key, Request::Release)?),
+        _ => Some(calls::start_acquire(
+            case,
+            A,
+            &key,
+            Terms::USUAL,
+            operation.wait(&case.lock),
+        )?),
+    };
+    case.running = Some(Running {
+        operation,
+        call,
+        mark,
+        renewals: case.recorder.grants.renewals,
+        closed,
+        was_prolonged: false,
+    });
+    Ok(already(match call {
+        Some(_) => "the call was sent to A",
+        None => "A's own timer starts the renewal",
+    }))
+}
+
+/// Decides which requests belong to the operation. Polls of `is_held` are excluded while client
+/// A holds the lock, unless a release sends the same request and so looks the same.
+pub(super) fn scope(case: &ClientCase, operation: Operation) -> Scope {
+    let is_in_release = |poll: &String| case.lock.release.iter().any(|r| r.signature == *poll);
+    let mut polls = case.lock.polls.clone();
+    polls.retain(|poll| match operation {
+        Operation::Renew | Operation::Reacquire => true,
+        Operation::Release => !is_in_release(poll),
+        _ => false,
+    });
+    // The names of the locks of one test differ only in the number after their last hyphen.
+    let test = case
+        .recorder
+        .prefix
+        .rsplit_once('-')
+        .map(|(test, _)| test.into());
+    Scope {
+        is_handshake: operation == Operation::Connect,
+        polls,
+        prefixes: test.map(|test| (test, case.recorder.prefix.to_string())),
+    }
+}
+
+/// Repeats client A's call until it no longer fails. A call on a reset connection may fail
+/// without opening a new one.
+pub(super) async fn reconnect(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let (key, end) = (case.name.clone(), now() + case.lock.timeout());
+    while let Some(call) = running(case)?.call {
+        let outcome =
+            |case: &ClientCase| calls::outcome_so_far(case, call, calls::window(case, call));
+        let has_stopped = |case: &ClientCase| is_trapped(case) || outcome(case).is_some();
+        case.observe(calls::deadline(case, call), has_stopped)
+            .await?;
+        let has_failed = outcome(case).is_some_and(|outcome| outcome.is_error());
+        if !has_failed || case.lock.refuses_with_error || now() >= end {
+            break;
+        }
+        let next_try = now() + case.lock.leases(BETWEEN_TRIES);
+        case.observe(next_try, is_trapped).await?;
+        let call = calls::start_acquire(case, A, &key, Terms::USUAL, Duration::ZERO)?;
+        case.running.iter_mut().for_each(|r| r.call = Some(call));
+        if is_trapped(case) {
+            break;
+        }
+    }
+    let accepted = case.proxy().capture().accepted;
+    Ok(already(format!("A has opened {accepted} connections")))
+}
+
+/// Tells the proxy at which request to stop for the next `Hold` action, if there is one.
+pub(super) fn arm(case: &mut ClientCase) {
+    match case.traffic.next_trap.take() {
+        Some(trap) => match trap.request {
+            Some((_, request)) => case.proxy().set_trap(Some((request, trap.stop_at))),
+            None => case.proxy().trap_next(trap.stop_at),
+        },
+        None => case.proxy().set_trap(None),
+    }
+}
+
+pub(super) fn running(case: &ClientCase) -> Result<&Running, Stop> {
+    let running = case.running.as_ref();
+    running.ok_or_else(|| Stop::Missing("no operation has been started".into()))
+}
+
+pub(super) fn is_trapped(case: &ClientCase) -> bool {
+    case.proxy().capture().trapped.is_some()
+}
+
+/// The distinct requests of the operation since its last disturbance.
+fn requests_so_far(case: &ClientCase) -> Vec<RequestId> {
+    case.running.as_ref().map_or(Vec::new(), |running| {
+        let renews = running.operation == Operation::Renew;
+        case.proxy().capture().requests(running.mark, renews)
+    })
+}
+
+pub(super) async fn hand_off(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let key = case.name.clone();
+    let is_unreleased = case
+        .recorder
+        .grants
+        .get(B, &key)
+        .is_some_and(|g| !g.is_released);
+    let Some(call) = running(case)?.call.filter(|_| is_unreleased) else {
+        return Ok(already("B had released the lock"));
+    };
+    let silence = case.lock.silence();
+    let outcome = |case: &ClientCase| {
+        if is_trapped(case) {
+            return Some(None);
+        }
+        calls::outcome_so_far(case, call, silence).map(Some)
+    };
+    match case
+        .wait(calls::deadline(case, call), "A waits", outcome)
+        .await?
+    {
+        None => Ok(already("the proxy stopped A before it waited")),
+        Some(waiting @ Outcome::Waiting(_)) if case.holds(B) => {
+            let Proved(_, released) = releases::release(case, B, &key).await?;
+            let text = format!("A {waiting}, and then {released}");
+            Ok(Proved(ProofKind::Waiting, text))
+        }
+        Some(outcome @ Outcome::Returned(_)) if !outcome.is_grant() => {
+            let stop = if case.lock.cannot_wait {
+                Stop::OtherPath
+            } else {
+                Stop::Suspect
+            };
+            Err(stop("the client does not wait for a lock".into()))
+        }
+        Some(_) => Err(Stop::Missing("B's hold ended before A waited".into())),
+    }
+}
+
+pub(super) async fn release_or_try(case: &mut ClientCase) -> Result<Proved, Stop> {
+    if case.holds(B) {
+        releases::release(case, B, &case.name.clone()).await
+    } else {
+        acquires::try_lock(case, C, Target::LOCK, Duration::ZERO).await
+    }
+}
+
+/// The outcome of client A's call so far. Waiting counts as an outcome only while another
+/// client holds the lock or a fault is active. Otherwise the call must return.
+pub(super) fn end_of(case: &ClientCase, call: Call, window: Duration) -> Option<Outcome> {
+    let is_kept_out = case
+        .recorder
+        .grants
+        .holders(&case.name)
+        .any(|g| g.actor != A);
+    let may_wait = is_kept_out || case.has_active_fault();
+    let outcome = calls::outcome_so_far(case, call, window);
+    outcome.filter(|outcome| may_wait || matches!(outcome, Outcome::Returned(_)))
+}
+
+pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let (evidence, has_succeeded) = match running(case)?.call {
+        Some(call) => {
+            let window = calls::window(case, call);
+            let outcome = |case: &ClientCase| end_of(case, call, window);
+            let ending = case.wait(calls::deadline(case, call), "A's operation ends", outcome);
+            let outcome = ending.await?;
+            if outcome.is_grant() {
+                require_usable_grant(case)?;
+            }
+            let is_release = running(case)?.operation == Operation::Release;
+            if is_release && case.recorder.faults.is_empty() && outcome.is_error() {
+                case.seen.requests = requests_so_far(case);
+                // Only a longer lease can show whether the failed release freed the lock.
+                let why = format!("A {outcome} in an undisturbed release");
+                case.doubt(Round::LongerLease, why)?;
+                case.recorder.notes.push(RELEASE_FAILS.into());
+            }
+            (proved(A, &outcome), !outcome.is_error())
+        }
+        None => (finish_renewal(case).await?, true),
+    };
+    case.seen.requests = requests_so_far(case);
+    if has_succeeded && case.recorder.faults.is_empty() && case.lock.endpoints > 0 {
+        complete_recording(case).await?;
+    }
+    Ok(evidence)
+}
+
+/// Adds the requests that an undisturbed release sends after it has returned. Adds a note if
+/// the operation sent no request.
+async fn complete_recording(case: &mut ClientCase) -> Result<(), Stop> {
+    let operation = running(case)?.operation;
+    if case.seen.requests.is_empty() {
+        case.seen.was_silent = !has_traffic(case).await?;
+    }
+    if operation == Operation::Release {
+        await_silence(case).await?;
+        case.seen.requests = requests_so_far(case);
+    }
+    if case.seen.requests.is_empty() {
+        let note = format!("`{operation}` sent no request, so none could be disturbed.");
+        case.recorder.notes.push(note);
+    }
+    Ok(())
+}
+
+/// Requires that A has some of its lease left after a disturbed acquire. Otherwise A cannot
+/// hold and release the lock, which is what reveals the state on the server. A slow client may
+/// need a longer lease for that.
+fn require_usable_grant(case: &mut ClientCase) -> Result<(), Stop> {
+    let running = running(case)?;
+    let is_brief = running.operation == Operation::Acquire && !running.was_prolonged;
+    let grant = case.recorder.grants.get(A, &case.name);
+    let is_spent = grant.is_some_and(|grant| grant.left(now()) <= case.lock.latency);
+    if is_brief && is_spent && !case.recorder.faults.is_empty() {
+        let why = "A's lease had run out when its acquire returned";
+        return case.doubt(Round::LongerLease, why);
+    }
+    Ok(())
+}
+
+/// Whether an operation without requests relies on other traffic. A release may finish in the
+/// background or close the connection that has the lock, and a renewal may rest on keepalives.
+async fn has_traffic(case: &mut ClientCase) -> Result<bool, Stop> {
+    let running = running(case)?;
+    let (mark, closed) = (running.mark, running.closed);
+    if running.operation.acquires() {
+        return Ok(false);
+    }
+    let may_close = case.lock.facts.ends_with_connection || !case.lock.facts.lease;
+    let has_traffic = |case: &ClientCase| {
+        let capture = case.proxy().capture();
+        (may_close && capture.closed > closed) || !capture.requests(mark, true).is_empty()
+    };
+    probes::let_lapse(case, case.lock.lease);
+    case.observe(now() + case.lock.lease, has_traffic).await
+}
+
+async fn finish_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let (earlier, lock) = (running(case)?.renewals, &case.lock);
+    let text = if !lock.facts.self_renewing {
+        let has_ended = |case: &ClientCase| {
+            (case.recorder.grants.renewals > earlier || !case.holds(A)).then_some(())
+        };
+        let deadline = now() + lock.timeout() + SLACK;
+        // While A recovers from a fault, it may free the lock before it gives up its claim.
+        while !case.recorder.faults.is_empty() && now() < deadline && !case.holds(B) {
+            let next_try = now() + case.lock.leases(BETWEEN_TRIES);
+            if case
+                .observe(next_try, |case| has_ended(case).is_some())
+                .await?
+            {
+                break;
+            }
+            acquires::try_once(case, B, Target::LOCK, Duration::ZERO).await?;
+        }
+        case.wait(deadline, "A's renewal ends", has_ended).await?;
+        "A reported the result of its renewal"
+    } else if lock.endpoints == 0 {
+        return probes::renews(case).await;
+    } else {
+        await_own_renewal(case).await?;
+        "A has sent no new command since"
+    };
+    match (case.holds(A), case.recorder.faults.is_empty()) {
+        (true, _) => Ok(Proved(ProofKind::Response, text.into())),
+        (false, false) => Ok(Proved(ProofKind::Response, "A gave up the lock".into())),
+        (false, true) => Err(Stop::Missing("A lost the lock before it renewed".into())),
+    }
+}
+
+/// Waits for a library's automatic renewal. Nothing reports its end, so this waits until the
+/// client stops sending requests.
+async fn await_own_renewal(case: &mut ClientCase) -> Result<(), Stop> {
+    if case.recorder.faults.is_empty() {
+        let has_begun = |case: &ClientCase| !case.holds(A) || !requests_so_far(case).is_empty();
+        case.observe(now() + case.lock.leases(1.2), has_begun)
+            .await?;
+    }
+    await_silence(case).await
+}
+
+async fn await_silence(case: &mut ClientCase) -> Result<(), Stop> {
+    let (since, mark) = (now(), running(case)?.mark);
+    let window = case.lock.leases(AFTER_LAST_REQUEST) + case.lock.latency / 2;
+    let is_silent = |case: &ClientCase| {
+        let last = calls::last_new_command(case, A, mark, &case.name);
+        (now() >= last.map_or(since, |last| last.max(since)) + window).then_some(())
+    };
+    let deadline = since + case.lock.timeout() + SLACK;
+    case.wait(deadline, "A's requests end", is_silent).await
+}
+
+/// Keeps the fault active until the operation has ended, but for no longer than `time`.
+pub(super) async fn endure(
+    case: &mut ClientCase,
+    time: Duration,
+    note: Option<&String>,
+) -> Result<Proved, Stop> {
+    let (call, earlier) = (running(case)?.call, running(case)?.renewals);
+    let has_ended = |case: &ClientCase| match call {
+        Some(call) => case.recorder.calls.answer(call).is_some(),
+        None => case.recorder.grants.renewals > earlier || !case.holds(A),
+    };
+    let end = now() + time;
+    let was_over = has_ended(case);
+    if !was_over {
+        probes::let_lapse(case, time);
+    }
+    if !case.observe(end, has_ended).await? {
+        case.recorder.notes.extend(note.cloned());
+        return Ok(Proved(ProofKind::Time, "A reported no result".into()));
+    }
+    let answer = call.and_then(|call| case.recorder.calls.answer(call).cloned());
+    Ok(match answer {
+        Some(answer) => proved(A, &Outcome::Returned(answer)),
+        None => Proved(ProofKind::Response, "A reported a renewal or a loss".into()),
+    })
+}

@@ -1,0 +1,130 @@
+//! Implements the actions of an operator, who ends a client's hold or runs the servers'
+//! maintenance.
+
+use fencepost_history::FaultKind;
+use fencepost_nemesis::ProcId;
+use fencepost_reports::suite::{LineKind, ProofKind, TraceLine};
+use fencepost_systems::system::Intervention;
+
+use super::case::ClientCase;
+use super::{noise, probes};
+use crate::cases::Actor::A;
+use crate::cases::INTERVENTION;
+use crate::driver::proof::{Proved, Round, Stop};
+use crate::driver::workers::now;
+
+pub(super) async fn intervene(
+    case: &mut ClientCase,
+    intervention: Intervention,
+) -> Result<Proved, Stop> {
+    probes::still_holds(case, A, &case.name.clone()).await?;
+
+    // The fault names only the holder. A fault of the servers would excuse its later claims.
+    let holder = ProcId::Worker(A.worker() as u32);
+    let fault = case.begin_fault(INTERVENTION.into(), FaultKind::Cut, vec![holder]);
+    let removed = remove_hold(case, intervention).await;
+
+    if let Ok(removed) = &removed {
+        add_trace_event(
+            case,
+            format!("has its hold ended by an operator, who removes {removed}"),
+        );
+    }
+    let evidence = removed.map(|removed| format!("the operator removed {removed}"));
+    let evidence = case.recorder.confirm_fault(Some(fault), evidence);
+    case.recorder.heal_fault(Some(fault), || {});
+    evidence
+}
+
+/// Ends client A's hold, and describes what was removed.
+async fn remove_hold(case: &mut ClientCase, intervention: Intervention) -> Result<String, Stop> {
+    let operator = case.lock.operator;
+    if !operator.offers(intervention) {
+        return close_connections(case).await;
+    }
+
+    let cluster = case.servers.as_ref();
+    let Some((cluster, service)) = cluster.and_then(|c| Some((c, c.service.as_ref()?))) else {
+        return Err(Stop::NotApplicable("there are no servers".into()));
+    };
+    let removed = service.intervene(&cluster.host, intervention, &case.name);
+
+    // A built-in operator does not fit every client's keys, or every server's login.
+    removed.await.map_err(|why| {
+        if operator.has_hook(intervention) && !operator.has_built_in_hooks {
+            Stop::Missing(format!("the hook failed: {why}"))
+        } else {
+            Stop::OtherPath(format!("the built-in operator cannot end the hold: {why}"))
+        }
+    })
+}
+
+/// Ends the sessions of a lock that lasts as long as its connection.
+async fn close_connections(case: &mut ClientCase) -> Result<String, Stop> {
+    let open: Vec<u64> = case.proxy().capture().open.keys().copied().collect();
+    case.proxy().reset(Vec::new());
+
+    let are_closed = |case: &ClientCase| {
+        let capture = case.proxy().capture();
+        let is_open = |connection| capture.open.contains_key(connection);
+        (!open.iter().any(is_open)).then(|| "its connections".to_owned())
+    };
+    let deadline = now() + case.lock.timeout();
+    case.wait(deadline, "A's connections close", are_closed)
+        .await
+}
+
+/// Waits until client A has reported its loss, or every lease from before the loss has ended.
+pub(super) async fn await_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let time = if case.lock.facts.lease {
+        case.lock.leases(1.3)
+    } else {
+        case.lock.silence()
+    };
+
+    let has_noticed = case.observe(now() + time, |case| !case.holds(A)).await?;
+    if has_noticed {
+        // A holder that is held up reaches its own deadline, whatever the operator has done.
+        let lease = case.lock.lease;
+        if noise::recent_overload(case, lease) > lease / 4 {
+            case.doubt(
+                Round::LongerLease,
+                "an overload may have made A give up its lock",
+            )?;
+        }
+        return Ok(Proved(ProofKind::Response, "A reported the loss".into()));
+    }
+    let text = format!("A reported no loss in {:.2} s", time.as_secs_f64());
+    Ok(Proved(ProofKind::Time, text))
+}
+
+/// Runs each maintenance task on the first server.
+pub(super) async fn maintain(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let cluster = case.servers.clone();
+    let Some((cluster, service)) = cluster.and_then(|c| Some((c.clone(), c.service.clone()?)))
+    else {
+        return Err(Stop::NotApplicable("there are no servers".into()));
+    };
+
+    let (tasks, began) = (service.maintenance(), now());
+    for task in &tasks {
+        let done = service.maintain(&cluster.host, task, 0).await;
+        done.map_err(|why| Stop::Missing(format!("the maintenance `{task}` failed: {why}")))?;
+    }
+
+    // A server may answer no client during its maintenance.
+    let period = case.recorder.history.time(began)..case.recorder.time();
+    case.recorder.meter.add_silence(period);
+
+    let tasks = tasks.join(", ");
+    add_trace_event(case, format!("has its servers maintained ({tasks})"));
+    Ok(Proved(
+        ProofKind::Response,
+        format!("these tasks succeeded: {tasks}"),
+    ))
+}
+
+fn add_trace_event(case: &mut ClientCase, text: String) {
+    let line = TraceLine::new(case.recorder.time(), A.to_string(), LineKind::Event, text);
+    case.seen.extra_lines.push(line);
+}

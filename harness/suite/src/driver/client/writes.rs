@@ -1,0 +1,56 @@
+//! Implements the actions of a test case in which a lock holder writes to the reference store.
+
+use fencepost_reports::suite::ProofKind;
+use fencepost_workloads::protocol::Item;
+
+use super::calls;
+use super::calls::proved;
+use super::case::ClientCase;
+use crate::cases::Actor::{self, A};
+use crate::driver::proof::{Proved, Stop};
+use crate::driver::recorder::{Call, Outcome, Request};
+
+fn start_write(case: &mut ClientCase, actor: Actor, is_slow: bool) -> Result<Call, Stop> {
+    let request = Request::Write {
+        value: Item::str(&actor.to_string()),
+        prev: None,
+        is_slow,
+    };
+    case.recorder.send(actor, &case.name, request)
+}
+
+pub(super) async fn begin_write(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let call = start_write(case, A, true)?;
+    let is_at_point = |case: &ClientCase| {
+        let record = &case.recorder.calls[call];
+        (record.is_at_point || record.result.is_some()).then_some(record.result.is_none())
+    };
+    let stops = "A stops before its write";
+    if case
+        .wait(calls::deadline(case, call), stops, is_at_point)
+        .await?
+    {
+        let text = "A reported that it has stopped";
+        Ok(Proved(ProofKind::Response, text.into()))
+    } else {
+        Err(Stop::Missing("A did not stop before its write".into()))
+    }
+}
+
+pub(super) async fn write(case: &mut ClientCase, actor: Actor) -> Result<Proved, Stop> {
+    let call = start_write(case, actor, false)?;
+    let outcome = Outcome::Returned(calls::response(case, call).await?);
+    if outcome.is_error() {
+        return Err(Stop::Missing(format!("{actor} {outcome} from its write")));
+    }
+    Ok(proved(actor, &outcome))
+}
+
+pub(super) async fn finish_write(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let call = case.recorder.continue_write(A);
+    let call = call.ok_or_else(|| Stop::Missing("A's write has ended already".into()))?;
+    Ok(proved(
+        A,
+        &Outcome::Returned(calls::response(case, call).await?),
+    ))
+}

@@ -1,0 +1,249 @@
+//! Tracks which client believes that it holds which lock, and until when its lease provably lasts.
+//! The actions read this to decide what to do next. The verdict does not depend on it.
+
+use std::time::{Duration, Instant};
+
+use fencepost_workloads::protocol::{Claim, Granted, Hold};
+
+use super::calls::CallRecord;
+use crate::cases::Actor;
+
+/// How many times a rival tries a failing release. Client A tries once, as applications do.
+pub(crate) const RELEASE_ATTEMPTS: u32 = 3;
+
+/// A client's last grant of one lock, even if that has ended.
+#[derive(Clone, Debug)]
+pub(crate) struct Grant {
+    pub actor: Actor,
+    pub hold: Hold,
+    pub granted: Instant,
+    /// The earliest possible expiry of the lease, or `None` for a lock without one.
+    pub earliest_expiry: Option<Instant>,
+    /// The longest lease that this hold was granted.
+    pub ttl: Option<Duration>,
+    /// When the process under test failed to release this grant. It is cleared once a rival tests
+    /// whether the lock becomes free.
+    pub failed_release: Option<Instant>,
+    /// The send time of the last ping in whose response the worker claimed this lock.
+    pub claimed: Option<Instant>,
+    /// Whether the client has reported losing the lock, or has died.
+    pub is_lost: bool,
+    /// Whether the client has invoked the release that ends its outermost hold.
+    pub is_released: bool,
+    /// Whether the case lets this lease expire on purpose.
+    pub is_lapsing: bool,
+    /// How many more releases must succeed. It exceeds 1 if the lock was re-entered.
+    depth: u32,
+    /// Releases that were attempted since the last one succeeded.
+    releases: u32,
+}
+
+impl Grant {
+    /// Whether the client believes that it still holds the lock.
+    pub(crate) fn is_held(&self) -> bool {
+        !self.is_lost && !self.is_released
+    }
+
+    pub(crate) fn owes_release(&self) -> bool {
+        self.depth > 0 && self.releases < RELEASE_ATTEMPTS
+    }
+
+    /// How much of the lease is provably left at `time`.
+    pub(crate) fn left(&self, time: Instant) -> Duration {
+        self.earliest_expiry
+            .map_or(Duration::MAX, |end| end.saturating_duration_since(time))
+    }
+}
+
+/// A grant as a worker names it when it reports a renewal or a loss.
+#[derive(Clone, Copy)]
+pub(super) struct Reported<'a> {
+    pub worker: usize,
+    pub key: &'a str,
+    pub owner: &'a str,
+}
+
+impl Reported<'_> {
+    fn is(self, grant: &Grant) -> bool {
+        grant.actor.worker() == self.worker
+            && *grant.hold.key == *self.key
+            && *grant.hold.owner == *self.owner
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Grants {
+    all: Vec<Grant>,
+    /// By how much the service may end a lease early.
+    pub granularity: Duration,
+    /// How many renewals client A has reported.
+    pub renewals: u32,
+    /// How many of client A's renewals succeeded.
+    pub good_renewals: u32,
+}
+
+impl Grants {
+    pub(crate) fn iter(&self) -> std::slice::Iter<'_, Grant> {
+        self.all.iter()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> std::slice::IterMut<'_, Grant> {
+        self.all.iter_mut()
+    }
+
+    pub(crate) fn get(&self, actor: Actor, key: &str) -> Option<&Grant> {
+        self.iter()
+            .find(|grant| grant.actor == actor && *grant.hold.key == *key)
+    }
+
+    pub(crate) fn get_mut(&mut self, actor: Actor, key: &str) -> Option<&mut Grant> {
+        self.iter_mut()
+            .find(|grant| grant.actor == actor && *grant.hold.key == *key)
+    }
+
+    /// The grants of this lock whose clients believe that they hold it.
+    pub(crate) fn holders(&self, key: &str) -> impl Iterator<Item = &Grant> {
+        self.iter()
+            .filter(move |grant| grant.is_held() && *grant.hold.key == *key)
+    }
+
+    pub(crate) fn owes_release(&self, actor: Actor, key: &str) -> bool {
+        self.get(actor, key).is_some_and(Grant::owes_release)
+    }
+
+    /// Drops the grants that need no further release, because each call searches the whole list.
+    pub(crate) fn forget_released(&mut self) {
+        self.all.retain(Grant::owes_release);
+    }
+
+    /// Whether a client of this worker has a grant that it has not released.
+    pub(super) fn has_unreleased(&self, worker: usize) -> bool {
+        self.iter()
+            .any(|grant| grant.actor.worker() == worker && grant.depth > 0)
+    }
+
+    /// Adds the grant that `acquire` returned at the time `at`. Its successful request was not sent
+    /// before `sent`.
+    pub(super) fn add(
+        &mut self,
+        acquire: &CallRecord,
+        granted: &Granted,
+        sent: Instant,
+        at: Instant,
+    ) {
+        let mut grant = Grant {
+            actor: acquire.actor,
+            hold: Hold {
+                client: acquire.client,
+                key: acquire.key.clone(),
+                owner: granted.owner.clone(),
+                fence: granted.fence,
+            },
+            granted: at,
+            earliest_expiry: self.earliest_expiry(sent, granted.ttl_ms),
+            ttl: granted.ttl_ms.map(Duration::from_millis),
+            failed_release: None,
+            claimed: None,
+            is_lost: false,
+            is_released: false,
+            is_lapsing: false,
+            depth: 1,
+            releases: 0,
+        };
+
+        let Some(last) = self.get_mut(acquire.actor, &acquire.key) else {
+            self.all.push(grant);
+            return;
+        };
+
+        // A client that re-enters its lock keeps the lease of the outer hold, if that is longer.
+        let is_unreleased = !last.is_released && last.hold.owner == granted.owner;
+        if last.is_held() || is_unreleased {
+            grant.earliest_expiry = grant.earliest_expiry.max(last.earliest_expiry);
+            grant.ttl = grant.ttl.max(last.ttl);
+            grant.depth = last.depth + 1;
+        }
+        *last = grant;
+    }
+
+    /// The earliest possible expiry of a lease requested at `sent`, as the checker computes it.
+    /// Returns `None` if there is no lease, or if it is too long to represent.
+    fn earliest_expiry(&self, sent: Instant, ttl_ms: Option<u64>) -> Option<Instant> {
+        let ttl = Duration::from_millis(ttl_ms?);
+        let margin = ttl / 100 + Duration::from_millis(5) + self.granularity;
+        sent.checked_add(ttl.saturating_sub(margin))
+    }
+
+    pub(super) fn begin_release(&mut self, actor: Actor, key: &str) {
+        if let Some(grant) = self.get_mut(actor, key) {
+            grant.is_released |= grant.depth <= 1;
+            grant.releases += 1;
+        }
+    }
+
+    /// Records that a release has returned at the time `at`.
+    pub(super) fn end_release(&mut self, release: &CallRecord, has_succeeded: bool, at: Instant) {
+        // A rival still owes a release that has failed, but the client under test gives up.
+        if !has_succeeded && !release.actor.is_under_test() {
+            return;
+        }
+        let Some(grant) = self.get_mut(release.actor, &release.key) else {
+            return;
+        };
+
+        if !has_succeeded && grant.depth > 0 {
+            grant.failed_release = Some(at);
+        }
+        grant.depth = grant.depth.saturating_sub(1);
+        grant.releases = 0;
+    }
+
+    /// Records a renewal that a worker has made by itself, and has not sent before `sent`.
+    pub(super) fn renew(
+        &mut self,
+        reported: Reported<'_>,
+        has_succeeded: bool,
+        sent: Instant,
+        ttl_ms: Option<u64>,
+    ) {
+        let expiry = self.earliest_expiry(sent, ttl_ms);
+        for grant in self.all.iter_mut().filter(|grant| reported.is(grant)) {
+            if has_succeeded {
+                grant.earliest_expiry = grant.earliest_expiry.max(expiry);
+            }
+            if grant.actor == Actor::A {
+                self.renewals += 1;
+                self.good_renewals += u32::from(has_succeeded);
+            }
+        }
+    }
+
+    pub(super) fn lose(&mut self, reported: Reported<'_>) {
+        for grant in self.iter_mut().filter(|grant| reported.is(grant)) {
+            grant.is_lost = true;
+        }
+    }
+
+    /// Records a worker's response to the ping that was sent at `pinged`.
+    pub(super) fn claim(&mut self, worker: usize, claims: &[Claim], pinged: Instant) {
+        for grant in self.of_worker(worker) {
+            if claims.iter().any(|claim| claim.key == grant.hold.key) {
+                grant.claimed = Some(pinged);
+            }
+        }
+    }
+
+    /// Ends the grants of a worker that has exited.
+    pub(super) fn lose_all(&mut self, worker: usize) {
+        for grant in self.of_worker(worker) {
+            grant.is_lost = true;
+            grant.depth = 0;
+            grant.failed_release = None;
+        }
+    }
+
+    fn of_worker(&mut self, worker: usize) -> impl Iterator<Item = &mut Grant> {
+        self.iter_mut()
+            .filter(move |grant| grant.actor.worker() == worker)
+    }
+}

@@ -1,0 +1,14 @@
+//! Runs the worker processes of a test, each behind a proxy of its own.
+
+mod descendants;
+#[cfg(test)]
+pub(super) mod fake;
+mod process;
+mod worker;
+
+pub(super) use self::process::{
+    Envelope, Report, Subscriber, describe_processes, names_connection_limit,
+};
+pub(crate) use self::process::{Process, now};
+pub(crate) use self::worker::Worker;
+pub(super) use self::worker::{PING, patience};
