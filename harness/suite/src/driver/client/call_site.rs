@@ -20,7 +20,7 @@ use crate::driver::workers::now;
 const DRIVERS: &str = "redis/ valkey/ aioredis/ coredis/ psycopg/ psycopg2/ psycopg_pool/ asyncpg/ \
     sqlalchemy/ django/db/ pymysql/ MySQLdb/ pymongo/ kazoo/ aiozk/ etcd3/ etcd3gw/ grpc/ consul/ \
     requests/ urllib3/ httpx/ httpcore/ aiohttp/ botocore/ boto3/ kubernetes/ pydantic/ \
-    go-redis/ gomodule/ jackc/ lib/pq go-sql-case/ go-zookeeper/ go.etcd.io/ google.golang.org/ \
+    go-redis/ gomodule/ jackc/ lib/pq go-sql-driver/ go-zookeeper/ go.etcd.io/ google.golang.org/ \
     golang.org/x/ grpc-ecosystem/ hashicorp/ k8s.io/ aws/ \
     org/apache/zookeeper/ org/apache/curator/ org/postgresql/ io/lettuce/ io/netty/ io/grpc/ io/etcd/ \
     com/mysql/ com/mongodb/ com/zaxxer/ okhttp3/ okio/ redis/clients/ org/mariadb/ reactor/ \
@@ -39,21 +39,25 @@ const STREAM_SENDER: &str = "sendKeepAliveLoop";
 /// The longest time, in leases, for which a request is held while its worker reports stacks.
 const PATIENCE: f64 = 0.2;
 
+/// Whether the frame is in a database driver or an HTTP client, and not in a lock that it includes.
 pub(super) fn is_driver(frame: &Frame) -> bool {
     let path = format!("/{}", frame.file);
     let name = path.rsplit('/').next().unwrap_or_default().to_lowercase();
     let name = OTHER_WORDS
         .iter()
         .fold(name, |name, word| name.replace(word, " "));
+
     // The user's own code may well be in a folder such as `locks/redis/`.
     let is_installed = ["-packages/", "/pkg/mod/", "/gocode/", "/vendor/"]
         .iter()
-        .any(|p| path.contains(p));
+        .any(|folder| path.contains(folder));
     let mut drivers = DRIVERS.split(' ');
-    let is_driver = match path.ends_with(".java") {
-        true => drivers.any(|driver| frame.file.starts_with(driver)),
-        false => is_installed && drivers.any(|driver| path.contains(&format!("/{driver}"))),
+    let is_driver = if path.ends_with(".java") {
+        drivers.any(|driver| frame.file.starts_with(driver))
+    } else {
+        is_installed && drivers.any(|driver| path.contains(&format!("/{driver}")))
     };
+
     is_driver && !LOCK_WORDS.iter().any(|word| name.contains(word))
 }
 
@@ -62,23 +66,31 @@ pub(super) fn is_driver(frame: &Frame) -> bool {
 /// waiting for a pool. If equally likely threads are in different places, there is no result.
 fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
     let mut frames = stacks.iter().flat_map(|stack| &stack.frames);
-    if let Some(frame) = frames.find(|f| method == "renew" && f.function == STREAM_SENDER) {
+    if let Some(frame) = frames.find(|frame| method == "renew" && frame.function == STREAM_SENDER) {
         return vec![frame.clone()];
     }
+
+    // A rating is a pair: whether the thread waits in network code, and whether it is in `method`.
     let rate = |stack: Stack| {
         let waits = stack.io || stack.frames.first().is_some_and(is_driver);
-        let frames: Vec<Frame> = stack.frames.into_iter().filter(|f| !is_driver(f)).collect();
+        let frames: Vec<Frame> = stack
+            .frames
+            .into_iter()
+            .filter(|frame| !is_driver(frame))
+            .collect();
         let is_method = |frame: &Frame| frame.function.to_lowercase().contains(method);
+
         // The main thread of a worker only reads its requests.
         let is_main = frames
             .iter()
-            .all(|f| ["<module>", "main"].contains(&&*f.function));
+            .all(|frame| ["<module>", "main"].contains(&&*frame.function));
         // The kit's own polls are no part of an operation.
-        let is_poll = |f: &Frame| ["is_held", "isHeld", "IsHeld"].contains(&&*f.function);
+        let is_poll = |frame: &Frame| ["is_held", "isHeld", "IsHeld"].contains(&&*frame.function);
         (!is_main && !frames.iter().any(is_poll))
             .then(|| ((waits, frames.iter().any(is_method)), frames))
     };
     let rated: Vec<_> = stacks.into_iter().filter_map(rate).collect();
+
     let best = rated
         .iter()
         .map(|(rating, _)| *rating)
@@ -86,7 +98,9 @@ fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
         .unwrap_or_default();
     let mut likely = rated.into_iter().filter(|(rating, _)| *rating == best);
     match likely.next() {
-        Some((_, frames)) if best != (false, false) && likely.all(|(_, f)| f[0] == frames[0]) => {
+        Some((_, frames))
+            if best != (false, false) && likely.all(|(_, other)| other[0] == frames[0]) =>
+        {
             frames
         }
         _ => Vec::new(),
@@ -114,21 +128,24 @@ pub(super) async fn call_site(
     if !case.process_of_a().ask_stacks() {
         return Ok(Vec::new());
     }
+
     // The response to the ping follows the stacks, and ends the wait at once.
     case.process_of_a().ping();
     let end = now() + case.lock.leases(PATIENCE);
     case.observe(end, |case| case.process_of_a().stacks().is_some())
         .await?;
+
     let stacks = case.process_of_a().stacks().unwrap_or_default();
     let mut frames = sender(stacks, operation.method());
     align_helper(&mut frames, &case.lock.helpers);
     Ok(without_helpers(case, frames))
 }
 
+/// Removes the innermost frames that are helpers (see [`find_helpers`]), but never the last frame.
 pub(super) fn without_helpers(case: &ClientCase, mut frames: Vec<Frame>) -> Vec<Frame> {
     let helpers = frames
         .iter()
-        .take_while(|f| case.lock.helpers.contains(f))
+        .take_while(|frame| case.lock.helpers.contains(frame))
         .count();
     frames.drain(..helpers.min(frames.len().saturating_sub(1)));
     frames
@@ -137,10 +154,12 @@ pub(super) fn without_helpers(case: &ClientCase, mut frames: Vec<Frame>) -> Vec<
 /// Returns the innermost frames that an acquire and a release share. Such helpers send every
 /// request, so they do not identify a call site. Stores the acquire's frames in `sent_from`.
 pub(crate) async fn find_helpers(case: &mut ClientCase) -> Result<Vec<Frame>, Stop> {
-    let (key, mut sites) = (case.name.clone(), Vec::new());
     if case.lock.endpoints == 0 || !case.process_of_a().ask_stacks() {
         return Ok(Vec::new());
     }
+
+    let key = case.name.clone();
+    let mut sites = Vec::new();
     for operation in [Operation::Acquire, Operation::Release] {
         case.proxy().trap_next(StopAt::Request);
         let call = match operation {
@@ -149,6 +168,7 @@ pub(crate) async fn find_helpers(case: &mut ClientCase) -> Result<Vec<Frame>, St
             }
             _ => case.recorder.send(A, &key, Request::Release)?,
         };
+
         let has_stopped = |case: &ClientCase| {
             operation::is_trapped(case) || case.recorder.calls.answer(call).is_some()
         };
@@ -156,6 +176,7 @@ pub(crate) async fn find_helpers(case: &mut ClientCase) -> Result<Vec<Frame>, St
         if operation::is_trapped(case) {
             sites.push(call_site(case, operation).await?);
         }
+
         case.proxy().set_trap(None);
         case.proxy().resume();
         calls::response(case, call).await?;
@@ -163,12 +184,17 @@ pub(crate) async fn find_helpers(case: &mut ClientCase) -> Result<Vec<Frame>, St
             break;
         }
     }
+
     let [acquire, release] = &mut sites[..] else {
         return Ok(Vec::new());
     };
     align_helper(acquire, release);
     case.seen.sent_from.clone_from(acquire);
-    let shared = acquire.iter().zip(release).take_while(|(a, b)| a == b);
+
+    let shared = acquire
+        .iter()
+        .zip(release)
+        .take_while(|(in_acquire, in_release)| in_acquire == in_release);
     Ok(shared.map(|(frame, _)| frame.clone()).collect())
 }
 

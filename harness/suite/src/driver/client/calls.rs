@@ -34,10 +34,14 @@ pub(crate) fn start_acquire(
     terms: Terms,
     wait: Duration,
 ) -> Result<Call, Stop> {
-    let writes = case.mode == Mode::Shared && !actor.is_under_test();
-    let mode = terms
-        .mode
-        .unwrap_or(if writes { Mode::Exclusive } else { case.mode });
+    let is_writer = case.mode == Mode::Shared && !actor.is_under_test();
+    let default_mode = if is_writer {
+        Mode::Exclusive
+    } else {
+        case.mode
+    };
+    let mode = terms.mode.unwrap_or(default_mode);
+
     let leases = if terms.is_long { LONG_LEASE } else { 1 };
     let wait = if case.lock.cannot_wait {
         Duration::ZERO
@@ -60,18 +64,19 @@ fn least_wait(case: &ClientCase, key: &str) -> Duration {
 /// The time after which a call counts as hung. It allows for the call's wait, its retries after
 /// timeouts, and the lease of the last holder that blocked it.
 pub(super) fn deadline(case: &ClientCase, call: Call) -> Instant {
-    let (record, lock) = (&case.recorder.calls[call], &case.lock);
+    let record = &case.recorder.calls[call];
+    let lock = &case.lock;
     let free_to_end = (record.invoked + record.wait).max(case.recorder.changed_at);
     free_to_end + 3 * lock.timeout() + lock.expiry() + SLACK
 }
 
+/// Describes the return of a call, for the error message of a wait.
 fn returns(case: &ClientCase, call: Call) -> String {
-    format!(
-        "{}() of {} returns",
-        case.recorder.calls[call].f, case.recorder.calls[call].actor
-    )
+    let record = &case.recorder.calls[call];
+    format!("{}() of {} returns", record.f, record.actor)
 }
 
+/// Waits for the call's response until its [`deadline`].
 pub(crate) async fn response(case: &mut ClientCase, call: Call) -> Result<Answer, Stop> {
     let answer = |case: &ClientCase| case.recorder.calls.answer(call).cloned();
     case.wait(deadline(case, call), returns(case, call), answer)
@@ -89,6 +94,7 @@ pub(crate) async fn outcome(
         .await
 }
 
+/// Like [`outcome`], but returns `None` instead of waiting.
 pub(super) fn outcome_so_far(case: &ClientCase, call: Call, window: Duration) -> Option<Outcome> {
     match case.recorder.calls.answer(call) {
         Some(answer) => Some(Outcome::Returned(answer.clone())),
@@ -99,7 +105,8 @@ pub(super) fn outcome_so_far(case: &ClientCase, call: Call, window: Duration) ->
 /// How long the client must send no new request before its call counts as waiting. The time is
 /// longer for a call that should not block, so that a busy machine is not mistaken for a wait.
 pub(super) fn window(case: &ClientCase, call: Call) -> Duration {
-    let (record, lock) = (&case.recorder.calls[call], &case.lock);
+    let record = &case.recorder.calls[call];
+    let lock = &case.lock;
     match lock.refusal {
         _ if record.wait > lock.lease => lock.silence(),
         None if record.f == F::Acquire => record.wait + lock.silence(),
@@ -113,15 +120,18 @@ fn waiting(case: &ClientCase, call: Call, window: Duration) -> Option<&'static s
     if record.f != F::Acquire && !case.has_active_fault() {
         return None;
     }
+
     let is_undisturbed = record.invoked >= case.recorder.changed_at;
     if record.is_queued && is_undisturbed && !record.actor.is_under_test() {
         return Some("reported that it is queued");
     }
+
     let since = record.invoked.max(case.recorder.changed_at);
     if let Some(last_command) = last_new_command(case, record.actor, record.mark, &record.key) {
         let is_silent = now() >= since.max(last_command) + window;
         return is_silent.then_some("sent its requests, and has not returned");
     }
+
     // A worker with one thread cannot respond to pings during a call.
     let has_read = case.recorder.has_read(record.actor, record.invoked);
     let silence = match (may_wait_locally(case, call), has_read) {
@@ -139,9 +149,11 @@ fn waiting(case: &ClientCase, call: Call, window: Duration) -> Option<&'static s
 /// Whether the call may have to wait before the proxy sees a request of it.
 fn may_wait_locally(case: &ClientCase, call: Call) -> bool {
     let record = &case.recorder.calls[call];
-    let is_neighbour = |a: Actor| a != record.actor && a.worker() == record.actor.worker();
+    let is_neighbour =
+        |actor: Actor| actor != record.actor && actor.worker() == record.actor.worker();
     let mut holders = case.recorder.grants.holders(&record.key);
     let mut open = case.recorder.calls.open();
+
     case.lock.endpoints == 0
         || (record.actor.is_under_test() && case.traffic.fault.is_some())
         || holders.any(|grant| is_neighbour(grant.actor))
@@ -159,6 +171,7 @@ pub(super) fn last_new_command(
     let process = case.recorder.process(actor)?;
     // A rival's process also sends the requests of other cases.
     let needs_name = case.lock.shows_name && !actor.is_under_test() && !process.is_private();
+
     let capture = process.proxy().capture();
     let mut commands = HashSet::new();
     let mut is_new = |exchange: &&Exchange| {
@@ -168,7 +181,9 @@ pub(super) fn last_new_command(
                 && commands.insert((exchange.server, request.command.clone()))
         })
     };
-    let new = capture.exchanges[mark..].iter().filter(|e| is_new(e));
+    let new = capture.exchanges[mark..]
+        .iter()
+        .filter(|exchange| is_new(exchange));
     new.map(|exchange| exchange.delivered.unwrap_or(exchange.seen))
         .max()
 }
@@ -193,8 +208,8 @@ pub(crate) async fn await_hung_worker(case: &mut ClientCase) -> Option<String> {
 /// Waits until every open call has either returned or is known to be blocked.
 pub(super) async fn settle(case: &mut ClientCase) -> Result<(), Stop> {
     loop {
-        let is_open = |call: &Call| waiting(case, *call, window(case, *call)).is_none();
-        let Some(call) = case.recorder.calls.open().find(is_open) else {
+        let is_unsettled = |call: &Call| waiting(case, *call, window(case, *call)).is_none();
+        let Some(call) = case.recorder.calls.open().find(is_unsettled) else {
             return Ok(());
         };
         outcome(case, call, window(case, call)).await?;
@@ -212,6 +227,7 @@ pub(crate) async fn synchronise(
     if let Some(process) = case.recorder.process(actor) {
         process.ping();
     }
+
     // By then a worker that ignores pings has been ended as frozen.
     let deadline = now() + patience(case.lock.timeout()) + SLACK;
     let has_read = |case: &ClientCase| case.recorder.has_read(actor, time).then_some(());

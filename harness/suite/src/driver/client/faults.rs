@@ -22,10 +22,12 @@ use crate::driver::workers::{describe_processes, now};
 /// How long the servers may take to become ready after a restart.
 const RECOVERY: Duration = Duration::from_secs(60);
 
+/// The actor's worker, as the target of a fault.
 fn target(actor: Actor) -> ProcId {
     ProcId::Worker(actor.worker() as u32)
 }
 
+/// Records the start of a fault in client A's traffic. It does not change what the proxy does.
 pub(super) fn begin_proxy_fault(case: &mut ClientCase, name: &str) {
     let name = format!("{}{name}", names::PROXY);
     case.traffic.fault = Some(case.begin_fault(name, FaultKind::Cut, vec![target(A)]));
@@ -34,11 +36,8 @@ pub(super) fn begin_proxy_fault(case: &mut ClientCase, name: &str) {
 /// The length of the longest fault so far. A client that backs off may need as long to
 /// reconnect.
 pub(super) fn longest_fault(case: &ClientCase) -> Duration {
-    let lengths = case
-        .recorder
-        .faults
-        .iter()
-        .filter_map(|f| Some(f.ended? - f.began));
+    let faults = case.recorder.faults.iter();
+    let lengths = faults.filter_map(|fault| Some(fault.ended? - fault.began));
     lengths.max().unwrap_or_default()
 }
 
@@ -54,6 +53,7 @@ pub(super) fn is_disturbed(case: &ClientCase, grant: &Grant) -> bool {
     if is_skewed && case.recorder.grants.iter().any(takes_it) {
         return true;
     }
+
     let hits_holder = |id: &ProcId| matches!(id, ProcId::Node(_)) || *id == target(grant.actor);
     case.recorder.faults.iter().any(|fault| {
         let is_recent = |end| grant.granted < end + case.lock.expiry();
@@ -61,29 +61,33 @@ pub(super) fn is_disturbed(case: &ClientCase, grant: &Grant) -> bool {
     })
 }
 
+/// Suspends client A's worker and every process that the worker has started.
 pub(super) async fn pause(case: &mut ClientCase) -> Result<Proved, Stop> {
     case.victim.pause = Some(case.begin_fault("pause".into(), FaultKind::Pause, vec![target(A)]));
+
     let stopped = case.process_of_a().pause().await.map_err(Stop::Missing);
-    case.recorder.confirm_fault(
-        case.victim.pause,
-        stopped.map(|count| describe_processes(count, "stopped")),
-    )
+    let evidence = stopped.map(|count| describe_processes(count, "stopped"));
+    case.recorder.confirm_fault(case.victim.pause, evidence)
 }
 
+/// Lets client A's processes continue, and records that the fault `pause` has been healed.
 pub(super) fn end_pause(case: &mut ClientCase, pause: Option<usize>) {
     let process = case.process_of_a().clone();
     case.recorder.resume(A.worker());
     case.recorder.heal_fault(pause, || process.resume());
 }
 
+/// Ends client A's pause. Unless A is in a call, this waits until its worker responds again.
 pub(super) async fn resume(case: &mut ClientCase) -> Result<Proved, Stop> {
     let pause = case.victim.pause.take();
     end_pause(case, pause);
+
     // A worker with one thread cannot respond to pings during a call.
     if case.recorder.calls.open_of(A).is_some() {
         let text = "its processes were told to continue";
         return Ok(Proved(ProofKind::Heal, text.into()));
     }
+
     calls::synchronise(case, A, now()).await?;
     Ok(Proved(ProofKind::Heal, "A responds again".into()))
 }
@@ -92,22 +96,23 @@ pub(super) async fn resume(case: &mut ClientCase) -> Result<Proved, Stop> {
 pub(crate) async fn kill(case: &mut ClientCase, actor: Actor) -> Result<Proved, Stop> {
     let process = case.recorder.process(actor).cloned();
     let process = process.ok_or_else(|| Stop::Missing(format!("{actor} was not started")))?;
+
     let fault = case.begin_fault("kill".into(), FaultKind::Kill, vec![target(actor)]);
     let mut gone = process.kill().await.map_err(Stop::Missing);
     process.proxy().reset(Vec::new());
     if actor.is_under_test() {
         case.traffic.held = None;
     }
+
     if let Ok(count) = gone {
         let exited = |case: &ClientCase| case.recorder.has_exited(actor).then_some(count);
         gone = case
             .wait(now() + 5 * SLACK, "the worker exits", exited)
             .await;
     }
-    case.recorder.confirm_fault(
-        Some(fault),
-        gone.map(|count| describe_processes(count, "gone")),
-    )
+
+    let evidence = gone.map(|count| describe_processes(count, "gone"));
+    case.recorder.confirm_fault(Some(fault), evidence)
 }
 
 /// Starts a new process for the killed client A. The process gets the same `init`, apart from
@@ -117,18 +122,19 @@ pub(super) async fn respawn(case: &mut ClientCase) -> Result<Proved, Stop> {
         .ok_or_else(|| Stop::NotApplicable("A cannot be started again".into()))?;
     let actors = &[A, A2][..spec.clients as usize];
     let ttl = case.recorder.client(A).and_then(|client| client.ttl);
+
     probes::let_lapse(case, Duration::MAX);
     let (worker, _) = cluster.start_worker(spec).await.map_err(Stop::Missing)?;
+
     case.recorder.absorb();
     case.victim.predecessors.push(case.process_of_a().clone());
     case.recorder.revive(A.worker());
     case.recorder.seat(actors, worker, 0, ttl);
-    let kill = case
-        .recorder
-        .faults
-        .iter()
-        .rposition(|fault| fault.ended.is_none());
+
+    let faults = &case.recorder.faults;
+    let kill = faults.iter().rposition(|fault| fault.ended.is_none());
     case.recorder.heal_fault(kill, || {});
+
     let text = "a new process has responded to `init`";
     Ok(Proved(ProofKind::Heal, text.into()))
 }
@@ -141,19 +147,23 @@ pub(super) async fn skew(case: &mut ClientCase, seconds: f64) -> Result<Proved, 
             "this machine cannot skew the worker's clock: {why}"
         ))
     };
+
     let params = [("jump_s".to_owned(), seconds.into())]
         .into_iter()
         .collect();
-    let clock = build_fault("clock", &params).map_err(|e| impossible(&e))?;
-    let (order, targets) = (Order::default(), [case.process_of_a().proc(A.worker())]);
+    let clock = build_fault("clock", &params).map_err(|error| impossible(&error))?;
+    let order = Order::default();
+    let targets = [case.process_of_a().proc(A.worker())];
     clock
         .available(&NoRun, &order, &targets)
-        .map_err(|e| impossible(&e))?;
+        .map_err(|error| impossible(&error))?;
+
     let fault = case.begin_fault(names::WALL_CLOCK.into(), clock.kind(), Proc::ids(&targets));
     let Installed {
         receipt, handle, ..
     } = clock.install(&NoRun, &order, &targets).await;
     *case.victim.skew.lock() = handle;
+
     let evidence = match (receipt.status, receipt.reason) {
         (FaultStatus::Installed, _) => Ok("A's process reads the skewed time".into()),
         (_, Some(why)) => Err(impossible(&why)),
@@ -162,33 +172,40 @@ pub(super) async fn skew(case: &mut ClientCase, seconds: f64) -> Result<Proved, 
     case.recorder.confirm_fault(Some(fault), evidence)
 }
 
+/// Kills all servers, restarts them with their data, and waits until they are ready.
 pub(super) async fn restart(case: &mut ClientCase) -> Result<Proved, Stop> {
     let cluster = case.servers.clone();
     let cluster = cluster.ok_or_else(|| Stop::NotApplicable("there are no servers".into()))?;
-    let (host, nodes) = (&cluster.host, 0..cluster.own_nodes);
+    let host = &cluster.host;
+    let nodes = 0..cluster.own_nodes;
+
     // A holder without a lease learns of its loss only at its next request.
     if !case.lock.facts.lease {
         begin_proxy_fault(case, "reset");
     }
     let targets = nodes.clone().map(|node| ProcId::Node(node as u32));
     let fault = case.begin_fault("restart".into(), FaultKind::Kill, targets.collect());
+
     let killed = try_join_all(nodes.clone().map(|node| host.kill_node(node))).await;
     let evidence = || match &killed {
         Ok(_) => Ok("every server exited, and all are ready again".to_owned()),
-        Err(e) => Err(Stop::Missing(format!("a server was not killed: {e}"))),
+        Err(error) => Err(Stop::Missing(format!("a server was not killed: {error}"))),
     };
-    let is_cut = case.recorder.confirm_fault(case.traffic.fault, evidence());
-    let evidence = is_cut.and(case.recorder.confirm_fault(Some(fault), evidence()));
+    let cut_evidence = case.recorder.confirm_fault(case.traffic.fault, evidence());
+    let evidence = cut_evidence.and(case.recorder.confirm_fault(Some(fault), evidence()));
+
     let started = try_join_all(nodes.map(|node| host.restart_node(node, DataFate::Kept))).await;
-    if let Err(e) = started {
-        case.recorder.failure = Some(format!("the servers did not restart: {e}"));
+    if let Err(error) = started {
+        case.recorder.failure = Some(format!("the servers did not restart: {error}"));
     }
+
     // A new client would be no proof of readiness: it could repair the service for the old
     // ones, for example by loading their scripts.
     if let Some(system) = &cluster.service {
         let ready = system.join(host, RECOVERY).await;
-        ready.map_err(|e| Stop::Missing(e.to_string()))?;
+        ready.map_err(|error| Stop::Missing(error.to_string()))?;
     }
+
     let cut = case.traffic.fault.take();
     for fault in [Some(fault), cut] {
         case.recorder.heal_fault(fault, || {});

@@ -16,21 +16,22 @@ use crate::driver::workers::now;
 const SAMPLES: usize = 12;
 const INTERVAL: Duration = Duration::from_millis(7);
 
+/// Samples the stacks of the call's worker, and returns the place at which the call is stuck.
 pub(super) async fn locate_hang(case: &mut ClientCase, call: Call) -> Option<Hang> {
-    let process = case
-        .recorder
-        .process(case.recorder.calls[call].actor)?
-        .clone();
+    let actor = case.recorder.calls[call].actor;
+    let process = case.recorder.process(actor)?.clone();
+
     let mut samples = Vec::new();
     while samples.len() < SAMPLES && process.ask_stacks() {
         case.sleep_until(now() + INTERVAL).await.ok()?;
         let stacks = case.wait(now() + SLACK, "the stacks come", |_| process.stacks());
-        let (stacks, call) = (stacks.await.ok()?, &case.recorder.calls[call]);
-        samples.push(call_site::without_helpers(
-            case,
-            frames_of(stacks, call.client, call.f.name()),
-        ));
+        let stacks = stacks.await.ok()?;
+
+        let record = &case.recorder.calls[call];
+        let frames = frames_of(stacks, record.client, record.f.name());
+        samples.push(call_site::without_helpers(case, frames));
     }
+
     common_place(samples)
 }
 
@@ -48,10 +49,12 @@ fn frames_of(stacks: Vec<Stack>, client: u32, method: &str) -> Vec<Frame> {
         others.retain(|stack| stack.client.is_none() && stack.frames.iter().any(is_entry));
         candidates = others;
     }
+
     for stack in &mut candidates {
         stack.frames.retain(|frame| !is_driver(frame));
     }
-    candidates.dedup_by(|a, b| a.frames == b.frames);
+    candidates.dedup_by(|stack, previous| stack.frames == previous.frames);
+
     match &candidates[..] {
         [only] => only.frames.clone(),
         _ => Vec::new(),
@@ -61,13 +64,18 @@ fn frames_of(stacks: Vec<Stack>, client: u32, method: &str) -> Vec<Frame> {
 /// Locates a hung call: keeps the outer frames that all samples share, and the first that differs.
 fn common_place(samples: Vec<Vec<Frame>>) -> Option<Hang> {
     let mut samples = samples.into_iter().filter(|frames| !frames.is_empty());
-    let (mut hang, mut frames) = (Hang::default(), samples.next()?);
+    let mut hang = Hang::default();
+    let mut frames = samples.next()?;
+
     for sample in samples {
         let callers = frames.iter().rev().zip(sample.iter().rev());
-        let shared = callers.take_while(|(a, b)| a == b).count();
+        let shared = callers
+            .take_while(|(kept, sampled)| kept == sampled)
+            .count();
         hang.is_loop |= sample != frames;
         frames.drain(..frames.len().saturating_sub(shared + 1));
     }
+
     hang.source.frames = frames;
     Some(hang)
 }

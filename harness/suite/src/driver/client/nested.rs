@@ -27,13 +27,13 @@ const NEW_OBJECT: &str = "A nested acquire used a new connection, so the worker 
 const LOST_OUTER_GRANT: &str = "The worker could not release the outer hold after a nested acquire, \
     so the test did not see whether the lock becomes free.";
 
+/// Has client A acquire the lock that it already holds. If that succeeds, A releases the inner
+/// hold.
 pub(super) async fn nest(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let outer = case
-        .recorder
-        .grants
-        .get(A, &case.name)
-        .map(|grant| grant.hold.clone());
+    let grant = case.recorder.grants.get(A, &case.name);
+    let outer = grant.map(|grant| grant.hold.clone());
     let outer = outer.ok_or_else(|| Stop::Missing("A was never granted the lock".into()))?;
+
     // A library that watches its lock may report the loss before a rival can probe the hold.
     for grant in case.recorder.grants.iter_mut() {
         grant.is_lapsing |= case.lock.facts.self_renewing;
@@ -47,7 +47,8 @@ pub(super) async fn nest(case: &mut ClientCase) -> Result<Proved, Stop> {
         wait_ms: case.lock.least_wait.as_millis() as u64,
         permits: None,
     });
-    let (began, connections) = (now(), case.proxy().capture().accepted);
+    let began = now();
+    let connections = case.proxy().capture().accepted;
     let outcome = call_nested(case, F::Acquire, outer.client, acquire).await?;
     let Outcome::Returned(Answer::Granted(inner)) = outcome else {
         let has_connected = case.proxy().capture().accepted > connections;
@@ -76,7 +77,10 @@ pub(super) async fn nest(case: &mut ClientCase) -> Result<Proved, Stop> {
 
 /// Whether the worker could promise `reusable`, and the lock's connection shows its object.
 fn may_keep_objects(case: &ClientCase) -> bool {
-    let is_foreign = case.servers.as_ref().is_some_and(|c| c.foreign_worker);
+    let is_foreign = case
+        .servers
+        .as_ref()
+        .is_some_and(|cluster| cluster.foreign_worker);
     let lock = &case.lock;
     is_foreign && lock.is_bound_to_connection() && !lock.is_reusable && !lock.is_command
 }
@@ -103,10 +107,14 @@ pub(super) async fn unnest(case: &mut ClientCase) -> Result<Proved, Stop> {
     faults::respawn(case).await
 }
 
+/// Sends `op` to client A, and waits for the response on a separate channel, so that the recorder
+/// does not see it. A call that does not return in time is added to the history, and is an error.
 async fn call_nested(case: &mut ClientCase, f: F, client: u32, op: Op) -> Result<Outcome, Stop> {
-    let (mut subscriber, invoked) = (case.recorder.subscriber(A), now());
+    let mut subscriber = case.recorder.subscriber(A);
+    let invoked = now();
     let (sender, mut reports) = unbounded_channel();
     subscriber.channel = sender;
+
     let unrecorded = case.recorder.calls.next_handle();
     let id = case
         .process_of_a()
@@ -118,12 +126,8 @@ async fn call_nested(case: &mut ClientCase, f: F, client: u32, op: Op) -> Result
     if let Some((at, answer)) = next_answer(&mut reports, invoked + patience).await {
         let outcome = Outcome::Returned(answer);
         let text = format!("{outcome} in a nested {f}()");
-        let mut line = TraceLine::new(
-            case.recorder.history.time(at),
-            A.to_string(),
-            LineKind::Result,
-            text,
-        );
+        let time = case.recorder.history.time(at);
+        let mut line = TraceLine::new(time, A.to_string(), LineKind::Result, text);
         line.invoked = Some(case.recorder.history.time(invoked));
         case.seen.extra_lines.push(line);
         return Ok(outcome);
@@ -136,16 +140,16 @@ async fn call_nested(case: &mut ClientCase, f: F, client: u32, op: Op) -> Result
     }
     let call = case.recorder.invoke(A, client, &op).ok_or_else(missing)?;
     case.recorder.calls[call].id = id;
-    if next_answer(&mut reports, calls::deadline(case, call))
-        .await
-        .is_some()
-    {
+
+    let deadline = calls::deadline(case, call);
+    if next_answer(&mut reports, deadline).await.is_some() {
         // The history cannot show what the call did, so the kill leaves its outcome unknown.
         faults::kill(case, A).await?;
         return Err(Stop::Suspect(format!(
             "a nested {f}() blocks for a long time"
         )));
     }
+
     case.recorder.absorb();
     Err(missing())
 }

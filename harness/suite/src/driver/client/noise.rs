@@ -32,6 +32,7 @@ pub(crate) fn record_noise(case: &mut ClientCase) {
         .max();
     let least_ms = (case.lock.lease / NOTABLE_DELAYS_PER_LEASE).as_millis() as u64;
     case.recorder.evidence.stall_ms = longest_ms.filter(|ms| *ms > least_ms);
+
     case.recorder.evidence.noise = noise;
     case.recorder.evidence.noise.connection_limit = has_met_connection_limit(case);
     case.recorder.evidence.noise.stale_connections = has_stale_connections(case);
@@ -43,12 +44,12 @@ fn waits_of_servers(case: &ClientCase) -> Vec<Delay> {
         return Vec::new();
     };
 
+    let history = &case.recorder.history;
     let mut delays = Vec::new();
-    for (period, waited) in cluster.server_meter.since(case.recorder.history.origin) {
+    for (period, waited) in cluster.server_meter.since(history.origin) {
         let share = waited as f64 / (period.end - period.start).as_nanos() as f64;
         // A reading may have begun before the case did.
-        let period =
-            case.recorder.history.time(period.start)..case.recorder.history.time(period.end);
+        let period = history.time(period.start)..history.time(period.end);
         let waited = share.min(1.0) * (period.end - period.start) as f64;
         delays.push(Delay::new(period, waited as i64));
     }
@@ -68,12 +69,8 @@ pub(super) fn recent_overload(case: &ClientCase, period: Duration) -> Duration {
 /// Whether a call has failed because the server had no connection left. The other cases'
 /// clients count towards that limit.
 pub(crate) fn has_met_connection_limit(case: &ClientCase) -> bool {
-    let mut errors = case
-        .recorder
-        .history
-        .events
-        .iter()
-        .filter_map(|e| e.error.as_deref());
+    let events = &case.recorder.history.events;
+    let mut errors = events.iter().filter_map(|event| event.error.as_deref());
     errors.any(names_connection_limit)
 }
 

@@ -27,40 +27,38 @@ const BETWEEN_TRIES: f64 = 0.05;
 
 const RELEASE_FAILS: &str = "release() ends in an error although nothing disturbs it.";
 
+/// Has client A begin the operation under test, with the proxy's trap set for the next `Hold`.
 pub(super) async fn start_operation(
     case: &mut ClientCase,
     operation: Operation,
 ) -> Result<Proved, Stop> {
-    let is_known = case
-        .traffic
-        .next_trap
-        .as_ref()
-        .is_some_and(|t| t.request.is_some());
-    if operation == Operation::Renew && case.lock.facts.self_renewing && !is_known {
+    let next_trap = case.traffic.next_trap.as_ref();
+    let is_request_known = next_trap.is_some_and(|trap| trap.request.is_some());
+    if operation == Operation::Renew && case.lock.facts.self_renewing && !is_request_known {
         case.sleep_until(now() + case.lock.leases(AFTER_GRANT))
             .await?;
     }
+
     let (mark, closed) = {
         let mut capture = case.proxy().capture();
         capture.scope = scope(case, operation);
         (capture.exchanges.len(), capture.closed)
     };
+
     // A client may connect again as soon as the outage ends, which also sets the trap.
     match operation {
         Operation::Connect => drop(traffic::restore_traffic(case)),
         _ => arm(case),
     }
+
     let key = case.name.clone();
     let call = match operation {
         Operation::Renew => None,
         Operation::Release => Some(case.recorder.send(A, &key, Request::Release)?),
-        _ => Some(calls::start_acquire(
-            case,
-            A,
-            &key,
-            Terms::USUAL,
-            operation.wait(&case.lock),
-        )?),
+        _ => {
+            let wait = operation.wait(&case.lock);
+            Some(calls::start_acquire(case, A, &key, Terms::USUAL, wait)?)
+        }
     };
     case.running = Some(Running {
         operation,
@@ -70,6 +68,7 @@ pub(super) async fn start_operation(
         closed,
         was_prolonged: false,
     });
+
     Ok(already(match call {
         Some(_) => "the call was sent to A",
         None => "A's own timer starts the renewal",
@@ -79,19 +78,26 @@ pub(super) async fn start_operation(
 /// Decides which requests belong to the operation. Polls of `is_held` are excluded while client
 /// A holds the lock, unless a release sends the same request and so looks the same.
 pub(super) fn scope(case: &ClientCase, operation: Operation) -> Scope {
-    let is_in_release = |poll: &String| case.lock.release.iter().any(|r| r.signature == *poll);
+    let is_in_release = |poll: &String| {
+        case.lock
+            .release
+            .iter()
+            .any(|request| request.signature == *poll)
+    };
     let mut polls = case.lock.polls.clone();
     polls.retain(|poll| match operation {
         Operation::Renew | Operation::Reacquire => true,
         Operation::Release => !is_in_release(poll),
         _ => false,
     });
+
     // The names of the locks of one test differ only in the number after their last hyphen.
     let test = case
         .recorder
         .prefix
         .rsplit_once('-')
         .map(|(test, _)| test.into());
+
     Scope {
         is_handshake: operation == Operation::Connect,
         polls,
@@ -102,25 +108,32 @@ pub(super) fn scope(case: &ClientCase, operation: Operation) -> Scope {
 /// Repeats client A's call until it no longer fails. A call on a reset connection may fail
 /// without opening a new one.
 pub(super) async fn reconnect(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let (key, end) = (case.name.clone(), now() + case.lock.timeout());
+    let key = case.name.clone();
+    let end = now() + case.lock.timeout();
+
     while let Some(call) = running(case)?.call {
         let outcome =
             |case: &ClientCase| calls::outcome_so_far(case, call, calls::window(case, call));
         let has_stopped = |case: &ClientCase| is_trapped(case) || outcome(case).is_some();
         case.observe(calls::deadline(case, call), has_stopped)
             .await?;
+
         let has_failed = outcome(case).is_some_and(|outcome| outcome.is_error());
         if !has_failed || case.lock.refuses_with_error || now() >= end {
             break;
         }
+
         let next_try = now() + case.lock.leases(BETWEEN_TRIES);
         case.observe(next_try, is_trapped).await?;
         let call = calls::start_acquire(case, A, &key, Terms::USUAL, Duration::ZERO)?;
-        case.running.iter_mut().for_each(|r| r.call = Some(call));
+        if let Some(running) = &mut case.running {
+            running.call = Some(call);
+        }
         if is_trapped(case) {
             break;
         }
     }
+
     let accepted = case.proxy().capture().accepted;
     Ok(already(format!("A has opened {accepted} connections")))
 }
@@ -136,11 +149,13 @@ pub(super) fn arm(case: &mut ClientCase) {
     }
 }
 
+/// The state of the operation under test. It is an error if no operation has been started.
 pub(super) fn running(case: &ClientCase) -> Result<&Running, Stop> {
     let running = case.running.as_ref();
     running.ok_or_else(|| Stop::Missing("no operation has been started".into()))
 }
 
+/// Whether the proxy has stopped client A's traffic at its trap.
 pub(super) fn is_trapped(case: &ClientCase) -> bool {
     case.proxy().capture().trapped.is_some()
 }
@@ -153,16 +168,16 @@ fn requests_so_far(case: &ClientCase) -> Vec<RequestId> {
     })
 }
 
+/// Has client B release the lock once client A waits for it, unless the proxy stops A first.
 pub(super) async fn hand_off(case: &mut ClientCase) -> Result<Proved, Stop> {
     let key = case.name.clone();
-    let is_unreleased = case
-        .recorder
-        .grants
-        .get(B, &key)
-        .is_some_and(|g| !g.is_released);
+    let grant = case.recorder.grants.get(B, &key);
+    let is_unreleased = grant.is_some_and(|grant| !grant.is_released);
     let Some(call) = running(case)?.call.filter(|_| is_unreleased) else {
         return Ok(already("B had released the lock"));
     };
+
+    // The result is `Some(None)` if the proxy has stopped A.
     let silence = case.lock.silence();
     let outcome = |case: &ClientCase| {
         if is_trapped(case) {
@@ -170,10 +185,10 @@ pub(super) async fn hand_off(case: &mut ClientCase) -> Result<Proved, Stop> {
         }
         calls::outcome_so_far(case, call, silence).map(Some)
     };
-    match case
-        .wait(calls::deadline(case, call), "A waits", outcome)
-        .await?
-    {
+    let deadline = calls::deadline(case, call);
+    let outcome = case.wait(deadline, "A waits", outcome).await?;
+
+    match outcome {
         None => Ok(already("the proxy stopped A before it waited")),
         Some(waiting @ Outcome::Waiting(_)) if case.holds(B) => {
             let Proved(_, released) = releases::release(case, B, &key).await?;
@@ -181,17 +196,18 @@ pub(super) async fn hand_off(case: &mut ClientCase) -> Result<Proved, Stop> {
             Ok(Proved(ProofKind::Waiting, text))
         }
         Some(outcome @ Outcome::Returned(_)) if !outcome.is_grant() => {
-            let stop = if case.lock.cannot_wait {
-                Stop::OtherPath
+            let why = "the client does not wait for a lock";
+            if case.lock.cannot_wait {
+                Err(Stop::OtherPath(why.into()))
             } else {
-                Stop::Suspect
-            };
-            Err(stop("the client does not wait for a lock".into()))
+                Err(Stop::Suspect(why.into()))
+            }
         }
         Some(_) => Err(Stop::Missing("B's hold ended before A waited".into())),
     }
 }
 
+/// If client B holds the lock, B releases it. Otherwise client C tries to acquire it.
 pub(super) async fn release_or_try(case: &mut ClientCase) -> Result<Proved, Stop> {
     if case.holds(B) {
         releases::release(case, B, &case.name.clone()).await
@@ -203,16 +219,15 @@ pub(super) async fn release_or_try(case: &mut ClientCase) -> Result<Proved, Stop
 /// The outcome of client A's call so far. Waiting counts as an outcome only while another
 /// client holds the lock or a fault is active. Otherwise the call must return.
 pub(super) fn end_of(case: &ClientCase, call: Call, window: Duration) -> Option<Outcome> {
-    let is_kept_out = case
-        .recorder
-        .grants
-        .holders(&case.name)
-        .any(|g| g.actor != A);
+    let mut holders = case.recorder.grants.holders(&case.name);
+    let is_kept_out = holders.any(|grant| grant.actor != A);
     let may_wait = is_kept_out || case.has_active_fault();
+
     let outcome = calls::outcome_so_far(case, call, window);
     outcome.filter(|outcome| may_wait || matches!(outcome, Outcome::Returned(_)))
 }
 
+/// Waits until client A's operation returns or is waiting, and records the requests that it made.
 pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
     let (evidence, has_succeeded) = match running(case)?.call {
         Some(call) => {
@@ -223,6 +238,7 @@ pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
             if outcome.is_grant() {
                 require_usable_grant(case)?;
             }
+
             let is_release = running(case)?.operation == Operation::Release;
             if is_release && case.recorder.faults.is_empty() && outcome.is_error() {
                 case.seen.requests = requests_so_far(case);
@@ -231,10 +247,12 @@ pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
                 case.doubt(Round::LongerLease, why)?;
                 case.recorder.notes.push(RELEASE_FAILS.into());
             }
+
             (proved(A, &outcome), !outcome.is_error())
         }
         None => (finish_renewal(case).await?, true),
     };
+
     case.seen.requests = requests_so_far(case);
     if has_succeeded && case.recorder.faults.is_empty() && case.lock.endpoints > 0 {
         complete_recording(case).await?;
@@ -249,10 +267,12 @@ async fn complete_recording(case: &mut ClientCase) -> Result<(), Stop> {
     if case.seen.requests.is_empty() {
         case.seen.was_silent = !has_traffic(case).await?;
     }
+
     if operation == Operation::Release {
         await_silence(case).await?;
         case.seen.requests = requests_so_far(case);
     }
+
     if case.seen.requests.is_empty() {
         let note = format!("`{operation}` sent no request, so none could be disturbed.");
         case.recorder.notes.push(note);
@@ -268,6 +288,7 @@ fn require_usable_grant(case: &mut ClientCase) -> Result<(), Stop> {
     let is_brief = running.operation == Operation::Acquire && !running.was_prolonged;
     let grant = case.recorder.grants.get(A, &case.name);
     let is_spent = grant.is_some_and(|grant| grant.left(now()) <= case.lock.latency);
+
     if is_brief && is_spent && !case.recorder.faults.is_empty() {
         let why = "A's lease had run out when its acquire returned";
         return case.doubt(Round::LongerLease, why);
@@ -279,10 +300,12 @@ fn require_usable_grant(case: &mut ClientCase) -> Result<(), Stop> {
 /// background or close the connection that has the lock, and a renewal may rest on keepalives.
 async fn has_traffic(case: &mut ClientCase) -> Result<bool, Stop> {
     let running = running(case)?;
-    let (mark, closed) = (running.mark, running.closed);
+    let mark = running.mark;
+    let closed = running.closed;
     if running.operation.acquires() {
         return Ok(false);
     }
+
     let may_close = case.lock.facts.ends_with_connection || !case.lock.facts.lease;
     let has_traffic = |case: &ClientCase| {
         let capture = case.proxy().capture();
@@ -292,13 +315,17 @@ async fn has_traffic(case: &mut ClientCase) -> Result<bool, Stop> {
     case.observe(now() + case.lock.lease, has_traffic).await
 }
 
+/// Waits for the end of a renewal, which has no call because client A's own timer starts it.
 async fn finish_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let (earlier, lock) = (running(case)?.renewals, &case.lock);
+    let earlier_renewals = running(case)?.renewals;
+    let lock = &case.lock;
+
     let text = if !lock.facts.self_renewing {
         let has_ended = |case: &ClientCase| {
-            (case.recorder.grants.renewals > earlier || !case.holds(A)).then_some(())
+            (case.recorder.grants.renewals > earlier_renewals || !case.holds(A)).then_some(())
         };
         let deadline = now() + lock.timeout() + SLACK;
+
         // While A recovers from a fault, it may free the lock before it gives up its claim.
         while !case.recorder.faults.is_empty() && now() < deadline && !case.holds(B) {
             let next_try = now() + case.lock.leases(BETWEEN_TRIES);
@@ -310,6 +337,7 @@ async fn finish_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
             }
             acquires::try_once(case, B, Target::LOCK, Duration::ZERO).await?;
         }
+
         case.wait(deadline, "A's renewal ends", has_ended).await?;
         "A reported the result of its renewal"
     } else if lock.endpoints == 0 {
@@ -318,10 +346,13 @@ async fn finish_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
         await_own_renewal(case).await?;
         "A has sent no new command since"
     };
-    match (case.holds(A), case.recorder.faults.is_empty()) {
-        (true, _) => Ok(Proved(ProofKind::Response, text.into())),
-        (false, false) => Ok(Proved(ProofKind::Response, "A gave up the lock".into())),
-        (false, true) => Err(Stop::Missing("A lost the lock before it renewed".into())),
+
+    if case.holds(A) {
+        Ok(Proved(ProofKind::Response, text.into()))
+    } else if case.recorder.faults.is_empty() {
+        Err(Stop::Missing("A lost the lock before it renewed".into()))
+    } else {
+        Ok(Proved(ProofKind::Response, "A gave up the lock".into()))
     }
 }
 
@@ -336,9 +367,12 @@ async fn await_own_renewal(case: &mut ClientCase) -> Result<(), Stop> {
     await_silence(case).await
 }
 
+/// Waits until client A's operation has sent no new command for a while.
 async fn await_silence(case: &mut ClientCase) -> Result<(), Stop> {
-    let (since, mark) = (now(), running(case)?.mark);
+    let since = now();
+    let mark = running(case)?.mark;
     let window = case.lock.leases(AFTER_LAST_REQUEST) + case.lock.latency / 2;
+
     let is_silent = |case: &ClientCase| {
         let last = calls::last_new_command(case, A, mark, &case.name);
         (now() >= last.map_or(since, |last| last.max(since)) + window).then_some(())
@@ -353,11 +387,13 @@ pub(super) async fn endure(
     time: Duration,
     note: Option<&String>,
 ) -> Result<Proved, Stop> {
-    let (call, earlier) = (running(case)?.call, running(case)?.renewals);
+    let call = running(case)?.call;
+    let earlier_renewals = running(case)?.renewals;
     let has_ended = |case: &ClientCase| match call {
         Some(call) => case.recorder.calls.answer(call).is_some(),
-        None => case.recorder.grants.renewals > earlier || !case.holds(A),
+        None => case.recorder.grants.renewals > earlier_renewals || !case.holds(A),
     };
+
     let end = now() + time;
     let was_over = has_ended(case);
     if !was_over {
@@ -367,6 +403,7 @@ pub(super) async fn endure(
         case.recorder.notes.extend(note.cloned());
         return Ok(Proved(ProofKind::Time, "A reported no result".into()));
     }
+
     let answer = call.and_then(|call| case.recorder.calls.answer(call).cloned());
     Ok(match answer {
         Some(answer) => proved(A, &Outcome::Returned(answer)),

@@ -13,6 +13,7 @@ use crate::cases::INTERVENTION;
 use crate::driver::proof::{Proved, Round, Stop};
 use crate::driver::workers::now;
 
+/// Has an operator end client A's hold, and records that as a fault that is healed at once.
 pub(super) async fn intervene(
     case: &mut ClientCase,
     intervention: Intervention,
@@ -25,11 +26,10 @@ pub(super) async fn intervene(
     let removed = remove_hold(case, intervention).await;
 
     if let Ok(removed) = &removed {
-        add_trace_event(
-            case,
-            format!("has its hold ended by an operator, who removes {removed}"),
-        );
+        let text = format!("has its hold ended by an operator, who removes {removed}");
+        add_trace_event(case, text);
     }
+
     let evidence = removed.map(|removed| format!("the operator removed {removed}"));
     let evidence = case.recorder.confirm_fault(Some(fault), evidence);
     case.recorder.heal_fault(Some(fault), || {});
@@ -44,7 +44,9 @@ async fn remove_hold(case: &mut ClientCase, intervention: Intervention) -> Resul
     }
 
     let cluster = case.servers.as_ref();
-    let Some((cluster, service)) = cluster.and_then(|c| Some((c, c.service.as_ref()?))) else {
+    let Some((cluster, service)) =
+        cluster.and_then(|cluster| Some((cluster, cluster.service.as_ref()?)))
+    else {
         return Err(Stop::NotApplicable("there are no servers".into()));
     };
     let removed = service.intervene(&cluster.host, intervention, &case.name);
@@ -94,6 +96,7 @@ pub(super) async fn await_renewal(case: &mut ClientCase) -> Result<Proved, Stop>
         }
         return Ok(Proved(ProofKind::Response, "A reported the loss".into()));
     }
+
     let text = format!("A reported no loss in {:.2} s", time.as_secs_f64());
     Ok(Proved(ProofKind::Time, text))
 }
@@ -101,12 +104,14 @@ pub(super) async fn await_renewal(case: &mut ClientCase) -> Result<Proved, Stop>
 /// Runs each maintenance task on the first server.
 pub(super) async fn maintain(case: &mut ClientCase) -> Result<Proved, Stop> {
     let cluster = case.servers.clone();
-    let Some((cluster, service)) = cluster.and_then(|c| Some((c.clone(), c.service.clone()?)))
+    let Some((cluster, service)) =
+        cluster.and_then(|cluster| Some((cluster.clone(), cluster.service.clone()?)))
     else {
         return Err(Stop::NotApplicable("there are no servers".into()));
     };
 
-    let (tasks, began) = (service.maintenance(), now());
+    let tasks = service.maintenance();
+    let began = now();
     for task in &tasks {
         let done = service.maintain(&cluster.host, task, 0).await;
         done.map_err(|why| Stop::Missing(format!("the maintenance `{task}` failed: {why}")))?;
@@ -124,6 +129,7 @@ pub(super) async fn maintain(case: &mut ClientCase) -> Result<Proved, Stop> {
     ))
 }
 
+/// Adds a line about client A to the trace, at the current time.
 fn add_trace_event(case: &mut ClientCase, text: String) {
     let line = TraceLine::new(case.recorder.time(), A.to_string(), LineKind::Event, text);
     case.seen.extra_lines.push(line);

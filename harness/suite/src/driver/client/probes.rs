@@ -20,6 +20,7 @@ use crate::driver::workers::now;
 /// How many of A's other locks one probe tries.
 const PROBED_OTHERS: usize = 4;
 
+/// The evidence for an action that only lets time pass.
 fn waited(since: Instant) -> Proved {
     let text = format!("{:.2} s passed", (now() - since).as_secs_f64());
     Proved(ProofKind::Time, text)
@@ -28,17 +29,19 @@ fn waited(since: Instant) -> Proved {
 /// Probes the lock, and the other locks that A's process holds.
 pub(super) async fn probe(case: &mut ClientCase) -> Result<Proved, Stop> {
     calls::settle(case).await?;
+
     let mut others = acquires::other_keys(case);
     others.retain(|key| {
         case.recorder
             .grants
             .holders(key)
-            .any(|g| g.actor.is_under_test())
+            .any(|grant| grant.actor.is_under_test())
     });
     // Half of the probes go to the newest locks, because the oldest may be about to expire.
     let newest = others.len().min(PROBED_OTHERS / 2);
     others.rotate_right(newest);
     others.truncate(PROBED_OTHERS);
+
     let mut evidence = probe_one(case, &case.name.clone()).await?;
     for key in &others {
         let Proved(kind, text) = probe_one(case, key).await?;
@@ -53,12 +56,18 @@ pub(super) async fn probe(case: &mut ClientCase) -> Result<Proved, Stop> {
 /// Probes one lock. If it is free, the first rival takes it, and the next one probes that
 /// rival's hold.
 async fn probe_one(case: &mut ClientCase, key: &Arc<str>) -> Result<Proved, Stop> {
-    let grants = case.recorder.grants.iter().filter(|g| g.hold.key == *key);
+    let grants = case
+        .recorder
+        .grants
+        .iter()
+        .filter(|grant| grant.hold.key == *key);
     let expected = grants.filter(|grant| must_hold(case, grant));
     let mut holders: Vec<Actor> = expected.map(|grant| grant.actor).collect();
+
     loop {
         let rival = prober(case, key)?;
         let (outcome, answered) = answer_to_probe(case, rival, key).await?;
+
         // An earlier holder must claim the lock or report its loss before it is told to
         // release, or the history would show neither two holders nor a lost lock.
         if outcome.is_grant() && case.lock.renews {
@@ -68,9 +77,11 @@ async fn probe_one(case: &mut ClientCase, key: &Arc<str>) -> Result<Proved, Stop
                 calls::synchronise(case, holder, answered).await?;
             }
         }
+
         for holder in &holders {
             prove_hold(case, *holder, key, answered).await?;
         }
+
         let has_room = match case.mode {
             Mode::Semaphore => case.recorder.grants.holders(key).count() <= PERMITS as usize,
             _ => holders.is_empty(),
@@ -93,21 +104,20 @@ async fn probe_one(case: &mut ClientCase, key: &Arc<str>) -> Result<Proved, Stop
 fn must_hold(case: &ClientCase, grant: &Grant) -> bool {
     let is_kept_permit = !grant.actor.is_under_test() && !case.rivals().contains(&grant.actor);
     let is_fresh = grant.is_held() && grant.left(now()) >= case.lock.lease / 2;
+
     if grant.is_released || case.recorder.has_exited(grant.actor) {
         false
     } else if case.lock.facts.lease && !case.lock.renews && is_fresh {
         true
     } else {
         let lapses = grant.is_lapsing || (is_kept_permit && !case.lock.can_hold());
+
         // A fault that blocks a rival, as an open transaction of A does, can use up its lease.
         let follows = |end: Instant| (end..end + case.lock.lease).contains(&grant.granted);
-        let was_blocked = grant.left(grant.granted) < case.lock.lease / 2
-            && case
-                .recorder
-                .faults
-                .iter()
-                .filter_map(|f| f.ended)
-                .any(follows);
+        let mut fault_ends = case.recorder.faults.iter().filter_map(|fault| fault.ended);
+        let was_blocked =
+            grant.left(grant.granted) < case.lock.lease / 2 && fault_ends.any(follows);
+
         !lapses && !was_blocked && !faults::is_disturbed(case, grant)
     }
 }
@@ -115,7 +125,12 @@ fn must_hold(case: &ClientCase, grant: &Grant) -> bool {
 /// Chooses the rival that tries the held lock next, if possible outside a holder's process. If
 /// clients block on a held lock, one that is already blocked is preferred to an idle one.
 pub(super) fn prober(case: &ClientCase, key: &Arc<str>) -> Result<Actor, Stop> {
-    let holders: Vec<Actor> = case.recorder.grants.holders(key).map(|g| g.actor).collect();
+    let holders: Vec<Actor> = case
+        .recorder
+        .grants
+        .holders(key)
+        .map(|grant| grant.actor)
+        .collect();
     let is_blocked = |rival: Actor| {
         let open = case.recorder.calls.open_of(rival);
         open.is_some_and(|call| case.recorder.calls[call].key == *key)
@@ -123,8 +138,12 @@ pub(super) fn prober(case: &ClientCase, key: &Arc<str>) -> Result<Actor, Stop> {
     let candidates = case.rivals().iter().copied().filter(|rival| {
         !holders.contains(rival) && (case.recorder.is_idle(*rival) || is_blocked(*rival))
     });
+
+    // The lowest value wins, and `false` is lower than `true`.
     let preference = |rival: &Actor| {
-        let is_beside_holder = holders.iter().any(|h| h.worker() == rival.worker());
+        let is_beside_holder = holders
+            .iter()
+            .any(|holder| holder.worker() == rival.worker());
         let would_block = case.lock.refusal.is_none();
         (is_beside_holder, is_blocked(*rival) != would_block)
     };
@@ -146,11 +165,13 @@ async fn answer_to_probe(
         }
         let call = acquires::acquiring(case, rival, key, Terms::USUAL, Duration::ZERO).await?;
         let outcome = calls::outcome(case, call, calls::window(case, call)).await?;
+
         let record = &case.recorder.calls[call];
         if !outcome.is_error() || case.lock.refuses_with_error {
             let answered = record.result.as_ref().map_or_else(now, |(at, _)| *at);
             return Ok((outcome, answered));
         }
+
         if now() >= deadline {
             return Err(Stop::Missing(format!("{rival} {outcome} in every probe")));
         }
@@ -167,23 +188,22 @@ async fn prove_hold(
     key: &str,
     time: Instant,
 ) -> Result<(), Stop> {
-    let is_within_lease = |case: &ClientCase| {
-        let grant = case.recorder.grants.get(holder, key);
-        grant.is_some_and(|grant| grant.is_held() && !grant.left(time).is_zero())
-    };
-    if is_within_lease(case) {
+    let grant = case.recorder.grants.get(holder, key);
+    let is_within_lease = grant.is_some_and(|grant| grant.is_held() && !grant.left(time).is_zero());
+    if is_within_lease {
         return Ok(());
     }
+
     if case.lock.renews {
         calls::synchronise(case, holder, time).await?;
+
         // A worker leaves out a claim for which its library is too slow to vouch.
         let is_claimed = |case: &ClientCase| {
-            let grant = case
-                .recorder
-                .grants
-                .get(holder, key)
-                .filter(|g| g.is_held());
-            grant.map_or(Some(false), |g| (g.claimed >= Some(time)).then_some(true))
+            let grant = case.recorder.grants.get(holder, key);
+            match grant.filter(|grant| grant.is_held()) {
+                Some(grant) => (grant.claimed >= Some(time)).then_some(true),
+                None => Some(false),
+            }
         };
         let missing = format!("{holder} claims the lock, or reports its loss");
         let deadline = now() + case.lock.timeout();
@@ -191,11 +211,13 @@ async fn prove_hold(
             return Ok(());
         }
     }
+
     Err(Stop::Missing(format!(
         "the hold of {holder} ended before a rival's probe was answered"
     )))
 }
 
+/// Requires that `holder` provably holds the lock now.
 pub(super) async fn still_holds(
     case: &mut ClientCase,
     holder: Actor,
@@ -225,16 +247,20 @@ pub(super) async fn pursue(
             return Ok(blocked);
         }
     }
+
     loop {
-        let (began, wait) = (now(), case.lock.watching().unwrap_or_default());
+        let began = now();
+        let wait = case.lock.watching().unwrap_or_default();
         let call = acquires::acquiring(case, rival, &key, Terms::USUAL, wait).await?;
         let has_returned = |case: &ClientCase| case.recorder.calls.answer(call).is_some();
         case.observe(end, has_returned).await?;
+
         let outcome = calls::outcome(case, call, calls::window(case, call)).await?;
         let is_blocked = matches!(outcome, Outcome::Waiting(_));
         if outcome.is_grant() || is_blocked || began >= end {
             return Ok(outcome);
         }
+
         case.sleep_until(next_attempt(case, began).min(end)).await?;
     }
 }
@@ -250,44 +276,46 @@ fn next_attempt(case: &ClientCase, last: Instant) -> Instant {
     aimed.map_or(regular, |aimed| aimed.min(regular))
 }
 
+/// Has client B keep trying to acquire the lock for `time`.
 pub(super) async fn contest(case: &mut ClientCase, time: Duration) -> Result<Proved, Stop> {
     let_lapse(case, time);
     if case.holds(B) {
         return Ok(already("B held the lock"));
     }
-    Ok(proved(
-        B,
-        &pursue(case, B, case.name.clone(), now() + time).await?,
-    ))
+
+    let outcome = pursue(case, B, case.name.clone(), now() + time).await?;
+    Ok(proved(B, &outcome))
 }
 
+/// Has a rival keep trying until it holds the lock with most of its lease left, or until long after
+/// the latest possible expiry.
 pub(crate) async fn take_over(case: &mut ClientCase, rival: Actor) -> Result<Proved, Stop> {
     if case.holds(rival) && acquires::has_most_of_lease(case, rival) {
         return Ok(already(format!("{rival} held the lock")));
     }
-    let (key, began) = (case.name.clone(), now());
+
+    let key = case.name.clone();
+    let began = now();
     for other in case.rivals() {
         if case.holds(*other) {
             releases::release(case, *other, &key).await?;
         }
     }
+
     let end = long_after_expiry(case);
     let mut outcome = pursue(case, rival, key.clone(), end).await?;
     case.seen.has_outlasted |= outcome.is_grant() && now() - began > case.lock.lease / 2;
+
     // A grant after a long wait may have no provable lease left.
     if outcome.is_grant() && !acquires::has_most_of_lease(case, rival) {
         releases::release_fully(case, rival, &key).await?;
-        outcome = pursue(
-            case,
-            rival,
-            key.clone(),
-            end.max(now() + case.lock.lease / 2),
-        )
-        .await?;
+        let end = end.max(now() + case.lock.lease / 2);
+        outcome = pursue(case, rival, key.clone(), end).await?;
     }
     if outcome.is_grant() {
         return Ok(proved(rival, &outcome));
     }
+
     // A refusal may only mean that a busy server is late with the expiry. An open transaction
     // of A can block a rival for good, but a slow rival looks the same.
     let is_blocked = case.lock.refusal.is_some() && matches!(outcome, Outcome::Waiting(_));
@@ -298,6 +326,7 @@ pub(crate) async fn take_over(case: &mut ClientCase, rival: Actor) -> Result<Pro
         Round::Quiet
     };
     case.doubt(settled_in, &text)?;
+
     if let Some(held) = &mut case.traffic.held {
         held.must_be_brief = false;
     }
@@ -307,12 +336,10 @@ pub(crate) async fn take_over(case: &mut ClientCase, rival: Actor) -> Result<Pro
 /// The time at which a takeover is given up. If A's request is held, that is before A's call
 /// times out.
 fn long_after_expiry(case: &ClientCase) -> Instant {
-    let since = case
-        .recorder
-        .faults
-        .last()
-        .map_or_else(now, |fault| fault.began);
+    let last_fault = case.recorder.faults.last();
+    let since = last_fault.map_or_else(now, |fault| fault.began);
     let expiry = case.lock.expiry();
+
     match case.traffic.held {
         Some(held) if held.must_be_brief => since + expiry.mul_f64(1.7).max(longest_lease(case)),
         _ => since + 3 * expiry + SLACK,
@@ -326,18 +353,17 @@ pub(super) fn longest_lease(case: &ClientCase) -> Duration {
     case.lock.leases((measured.unwrap_or(0.0) * 1.15).max(1.3))
 }
 
+/// Waits until every lease that began before the last fault has expired.
 pub(super) async fn outlast(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let since = case
-        .recorder
-        .faults
-        .last()
-        .map_or_else(now, |fault| fault.began);
+    let last_fault = case.recorder.faults.last();
+    let since = last_fault.map_or_else(now, |fault| fault.began);
     let time = match case.traffic.held {
         _ if !case.lock.facts.lease => case.lock.silence(),
         Some(_) if case.seen.has_outlasted => case.lock.leases(1.3),
         Some(_) => longest_lease(case),
         None => longest_lease(case).max(case.lock.expiry().mul_f64(1.3)),
     };
+
     let_lapse(case, time);
     case.sleep_until(since + time).await?;
     Ok(waited(since))
@@ -347,12 +373,9 @@ pub(super) async fn outlast(case: &mut ClientCase) -> Result<Proved, Stop> {
 /// holder, so a rival needs to try each of its locks only once.
 pub(super) async fn expire(case: &mut ClientCase) -> Result<Proved, Stop> {
     let is_kill = |fault: &&Fault| fault.report.kind == Some(FaultKind::Kill);
-    let killed = case
-        .recorder
-        .faults
-        .iter()
-        .rfind(is_kill)
-        .map_or_else(now, |f| f.began);
+    let last_kill = case.recorder.faults.iter().rfind(is_kill);
+    let killed = last_kill.map_or_else(now, |fault| fault.began);
+
     let is_dead_holder =
         |grant: &&Grant| case.recorder.has_exited(grant.actor) && !grant.is_released;
     let dead = case.recorder.grants.iter().filter(is_dead_holder);
@@ -360,6 +383,7 @@ pub(super) async fn expire(case: &mut ClientCase) -> Result<Proved, Stop> {
     let Some(lease) = dead.filter_map(|grant| grant.ttl).max() else {
         return Ok(already("the killed client held no lease"));
     };
+
     // This is the rival that the ending gives the locks to.
     let rival = case
         .rivals()
@@ -375,6 +399,7 @@ pub(super) async fn expire(case: &mut ClientCase) -> Result<Proved, Stop> {
             releases::release_fully(case, rival, key).await?;
         }
     }
+
     let_lapse(case, lease);
     case.sleep_until(killed + lease).await?;
     Ok(waited(killed))
@@ -395,6 +420,7 @@ pub(super) fn let_lapse(case: &mut ClientCase, time: Duration) {
     if case.lock.can_hold() {
         return;
     }
+
     let needed = time.saturating_add(case.lock.lease / 2);
     for grant in case.recorder.grants.iter_mut() {
         grant.is_lapsing |= grant.left(now()) < needed;
@@ -404,25 +430,24 @@ pub(super) fn let_lapse(case: &mut ClientCase, time: Duration) {
 /// Waits for a lease after the last fault, because the checks excuse the loss of a lock that
 /// was requested sooner.
 pub(super) async fn recover(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let healed = case
-        .recorder
-        .faults
-        .iter()
-        .filter_map(|fault| fault.ended)
-        .max();
+    let faults = case.recorder.faults.iter();
+    let healed = faults.filter_map(|fault| fault.ended).max();
     let Some(healed) = healed.filter(|_| case.lock.renews) else {
         return Ok(already("no fault can affect a renewal"));
     };
+
     case.sleep_until(healed + case.lock.expiry()).await?;
     Ok(waited(healed))
 }
 
+/// Waits until client A reports losing the lock, or still claims it half a lease later.
 pub(super) async fn notice(case: &mut ClientCase) -> Result<Proved, Stop> {
     let end = now() + case.lock.lease / 2;
     if !case.observe(end, |case| !case.holds(A)).await? {
         let_lapse(case, Duration::ZERO);
         calls::synchronise(case, A, end).await?;
     }
+
     let text = if case.holds(A) {
         "A still claims the lock"
     } else {
@@ -439,20 +464,26 @@ pub(super) async fn keep(case: &mut ClientCase) -> Result<Proved, Stop> {
         grants.any(|grant| grant.actor.is_under_test() && grant.is_held())
     };
     let has_rival = case.rivals().iter().any(|rival| case.holds(*rival));
+
     if !claims(case) {
         return Ok(already("A's process holds no lock"));
     }
     if !case.lock.renews && !has_rival {
         return Ok(already("the lock is not renewed"));
     }
+
     let time = case.lock.leases(1.2);
     let_lapse(case, time);
     case.observe(now() + time, |case| !claims(case)).await?;
     probe(case).await
 }
 
+/// Waits until client A renews its lease without being told to. For a library that renews
+/// automatically, the evidence is that A still holds the lock after its first lease.
 pub(super) async fn renews(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let (since, lease) = (now(), case.lock.lease);
+    let since = now();
+    let lease = case.lock.lease;
+
     if case.lock.facts.self_renewing {
         let after_first_lease = since + lease.mul_f64(1.1);
         case.sleep_until(after_first_lease).await?;
@@ -460,6 +491,7 @@ pub(super) async fn renews(case: &mut ClientCase) -> Result<Proved, Stop> {
         let text = "A claims the lock after its first lease";
         return Ok(Proved(ProofKind::Response, text.into()));
     }
+
     let earlier = case.recorder.grants.good_renewals;
     let renewed = |case: &ClientCase| (case.recorder.grants.good_renewals > earlier).then_some(());
     case.wait(since + lease + SLACK, "A renews its lease", renewed)
@@ -467,10 +499,13 @@ pub(super) async fn renews(case: &mut ClientCase) -> Result<Proved, Stop> {
     Ok(Proved(ProofKind::Response, "A reported a renewal".into()))
 }
 
+/// Has the actor try for the lock of a holder that has just died. Some locks, such as Kubernetes
+/// Leases, expire only for a client that has seen them unchanged for a whole lease.
 pub(super) async fn inspect(case: &mut ClientCase, actor: Actor) -> Result<Proved, Stop> {
     if !case.lock.may_need_inspection() {
         return Ok(already("this lock does not need to be seen to expire"));
     }
+
     let outcome = acquires::try_once(case, actor, Target::LOCK, Duration::ZERO).await?;
     if outcome.is_grant() {
         let why = format!("{actor} got the lock of the crashed holder before the takeover");

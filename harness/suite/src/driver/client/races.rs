@@ -67,12 +67,15 @@ impl Aim {
         }
     }
 
+    /// Moves the offset by one step, which is forwards if `later` is true.
     fn adjust(&mut self, later: bool) {
         if self.rising.replace(later) == Some(!later) {
-            (self.step, self.has_turned) = ((self.step / 2.0).max(Aim::FINEST), true);
+            self.step = (self.step / 2.0).max(Aim::FINEST);
+            self.has_turned = true;
         } else if !self.has_turned {
             self.step = (self.step * 2.0).min(self.limit);
         }
+
         let step = if later { self.step } else { -self.step };
         self.offset = (self.offset + step).clamp(-self.limit, self.limit);
     }
@@ -98,6 +101,7 @@ impl Score {
         *self.outcomes.entry(outcome).or_default() += 1;
     }
 
+    /// Counts a round. A round without a winner adds no outcome.
     fn add_winner(&mut self, winner: Option<Actor>) {
         match winner {
             Some(winner) => self.add(format!("{winner} won")),
@@ -109,6 +113,8 @@ impl Score {
         self.outcomes.len() < 2
     }
 
+    /// Whether the race should stop. It lasts for `least` if it has the wanted rounds and more than
+    /// one outcome, and otherwise for [`LONGEST_RACING`].
     fn is_over(&self, wanted_rounds: u32, least: Duration) -> bool {
         let has_enough = self.rounds >= wanted_rounds && !self.is_one_sided();
         let time = if has_enough { least } else { LONGEST_RACING };
@@ -116,6 +122,7 @@ impl Score {
     }
 }
 
+/// Repeats a race, and requires that it had more than one outcome.
 pub(super) async fn race(case: &mut ClientCase, race: Race) -> Result<Proved, Stop> {
     let mut score = Score {
         started: now(),
@@ -128,9 +135,13 @@ pub(super) async fn race(case: &mut ClientCase, race: Race) -> Result<Proved, St
         Race::Contention => contend(case, &mut score).await?,
         Race::StaleLocks => race_for_stale_locks(case, &mut score).await?,
     }
+
     let outcomes = score.outcomes.iter();
-    let outcomes: Vec<_> = outcomes.map(|(text, n)| format!("{text} {n}")).collect();
+    let outcomes: Vec<_> = outcomes
+        .map(|(text, count)| format!("{text} {count}"))
+        .collect();
     let text = format!("{} rounds: {}", score.rounds, outcomes.join(", "));
+
     if score.is_one_sided() {
         let why = format!("the race had only one outcome in {text}");
         return Err(Stop::Suspect(why));
@@ -149,12 +160,14 @@ async fn race_at_handoff(
     cancels: bool,
     score: &mut Score,
 ) -> Result<(), Stop> {
-    let (key, lease) = (case.name.clone(), case.lock.lease);
-    let mut aim = Aim::new(WAIT, lease / 3);
+    let key = case.name.clone();
+    let mut aim = Aim::new(WAIT, case.lock.lease / 3);
+
     while !score.is_over(HANDOFFS, 2 * RACING) {
         if score.rounds >= AIMING_ROUNDS && score.is_one_sided() {
             break;
         }
+
         acquires::take(case, B, Target::LOCK).await?;
         let (acquire, release) = if cancels {
             cancel_at_release(case, aim.offset).await?
@@ -163,6 +176,9 @@ async fn race_at_handoff(
         };
         calls::response(case, release).await?;
         calls::response(case, acquire).await?;
+
+        // A larger offset delays the release, which makes A lose, or the cancellation, which lets A
+        // win.
         let is_granted = case.recorder.calls.is_granted(acquire);
         aim.adjust(is_granted != cancels);
         releases::release_fully(case, A, &key).await?;
@@ -173,14 +189,17 @@ async fn race_at_handoff(
 
 /// Has rival B release `offset` seconds after A starts a short wait. Returns both calls.
 async fn time_out_at_release(case: &mut ClientCase, offset: f64) -> Result<(Call, Call), Stop> {
-    let (key, mut early) = (case.name.clone(), None);
+    let key = case.name.clone();
+    let mut early_release = None;
     if offset < 0.0 {
-        early = Some(case.recorder.send(B, &key, Request::Release)?);
+        early_release = Some(case.recorder.send(B, &key, Request::Release)?);
         delay(-offset).await;
     }
+
     let acquire = acquires::acquiring(case, A, &key, Terms::USUAL, WAIT).await?;
     delay(offset).await;
-    match early {
+
+    match early_release {
         Some(release) => Ok((acquire, release)),
         None => Ok((acquire, case.recorder.send(B, &key, Request::Release)?)),
     }
@@ -188,9 +207,11 @@ async fn time_out_at_release(case: &mut ClientCase, offset: f64) -> Result<(Call
 
 /// Cancels A's wait `offset` seconds after rival B starts to release. Returns both calls.
 async fn cancel_at_release(case: &mut ClientCase, offset: f64) -> Result<(Call, Call), Stop> {
-    let (key, lease) = (case.name.clone(), case.lock.lease);
+    let key = case.name.clone();
+    let lease = case.lock.lease;
     let acquire = acquires::acquiring(case, A, &key, Terms::USUAL, lease).await?;
     delay(WAIT.as_secs_f64()).await;
+
     if offset < 0.0 {
         case.process_of_a().cancel(case.recorder.calls[acquire].id);
         delay(-offset).await;
@@ -200,31 +221,37 @@ async fn cancel_at_release(case: &mut ClientCase, offset: f64) -> Result<(Call, 
         delay(offset).await;
         case.process_of_a().cancel(case.recorder.calls[acquire].id);
     }
+
     Ok((acquire, release))
 }
 
 /// Alternates between two races: all clients try for the free lock, and then the winner
 /// releases it while the others try again. A winner keeps the lock until all have a response.
 async fn contend(case: &mut ClientCase, score: &mut Score) -> Result<(), Stop> {
-    let (mut racers, mut streak) = ([A, B, C], None);
+    let mut racers = [A, B, C];
+    let mut streak = None;
+
     while !score.is_over(CONTENTIONS, RACING) {
         racers.rotate_left(1);
         // C has no proxy of its own to hold it back, so it would always reach a server first.
         let are_even = |racer: &Actor| *racer != C || case.lock.endpoints == 0;
         let even: Vec<Actor> = racers.into_iter().filter(are_even).collect();
         act_together(case, &even, streak).await?;
+
         let winner = case
             .recorder
             .grants
             .holders(&case.name)
             .next()
-            .map(|g| g.actor);
+            .map(|grant| grant.actor);
         score.add_winner(winner);
+
         // A loser may need more requests than the winner, for example for a new session.
         streak = match streak {
             Some((last, wins)) if Some(last) == winner => Some((last, wins + 1)),
             _ => winner.map(|winner| (winner, 0)),
         };
+
         act_together(case, &racers, None).await?;
         releases::release_all(case, None).await?;
     }
@@ -245,25 +272,31 @@ async fn act_together(
         .iter()
         .filter_map(|actor| case.recorder.process(*actor));
     let processes: Vec<_> = processes.cloned().collect();
+
     for process in &processes {
         process.proxy().capture().scope = operation::scope(case, Operation::Acquire);
         process.proxy().trap_next(StopAt::Request);
     }
-    let is_held = |at: usize| processes[at].proxy().capture().trapped.is_some();
+
+    let is_held = |index: usize| processes[index].proxy().capture().trapped.is_some();
+    // The steps are in a block of their own, so that the traps are removed even after an error.
     let stepping = async {
         acquire_or_release(case, &aligned)?;
         for step in 0..ALIGNED_REQUESTS {
             let are_ready = |case: &ClientCase| {
-                (0..aligned.len()).all(|at| is_held(at) || case.recorder.is_idle(aligned[at]))
+                (0..aligned.len())
+                    .all(|index| is_held(index) || case.recorder.is_idle(aligned[index]))
             };
             case.observe(now() + ALIGNING + case.lock.latency, are_ready)
                 .await?;
+
             if step == 0 {
                 acquire_or_release(case, &others)?;
             }
             if !(0..aligned.len()).any(is_held) {
                 break;
             }
+
             for (racer, process) in aligned.iter().zip(&processes) {
                 if handicap.is_none_or(|(held, steps)| held != *racer || step >= steps) {
                     process.proxy().trap_next(StopAt::Request);
@@ -274,14 +307,17 @@ async fn act_together(
         Ok(())
     };
     let stepped: Result<(), Stop> = stepping.await;
+
     for process in &processes {
         process.proxy().set_trap(None);
         process.proxy().resume();
     }
+
     stepped?;
     calls::settle(case).await
 }
 
+/// Has each idle racer release the lock if it owes a release, and otherwise try to acquire it.
 fn acquire_or_release(case: &mut ClientCase, racers: &[Actor]) -> Result<(), Stop> {
     let key: Arc<str> = case.name.clone();
     for racer in racers.iter().copied() {
@@ -304,15 +340,11 @@ async fn race_for_stale_locks(case: &mut ClientCase, score: &mut Score) -> Resul
         rivals.rotate_left(1);
         for rival in &rivals {
             if case.recorder.is_idle(*rival) {
-                calls.push(calls::start_acquire(
-                    case,
-                    *rival,
-                    &key,
-                    Terms::USUAL,
-                    Duration::ZERO,
-                )?);
+                let call = calls::start_acquire(case, *rival, &key, Terms::USUAL, Duration::ZERO)?;
+                calls.push(call);
             }
         }
+
         let winner = |case: &ClientCase| {
             calls
                 .iter()
@@ -327,9 +359,11 @@ async fn race_for_stale_locks(case: &mut ClientCase, score: &mut Score) -> Resul
             |case: &ClientCase| (have_returned(case) || winner(case).is_some()).then_some(());
         case.wait(deadline, "a rival's attempt ends", is_decided)
             .await?;
+
         // A client that blocks has this long to become a second holder.
         let end = now() + case.lock.lease / 10;
         case.observe(end, have_returned).await?;
+
         score.add_winner(winner(case).map(|call| case.recorder.calls[call].actor));
         releases::release_all(case, Some(key)).await?;
     }

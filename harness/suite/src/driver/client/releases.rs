@@ -30,15 +30,18 @@ pub(crate) async fn release(
             return Ok(proved(actor, &outcome));
         }
     }
+
     let mut evidence = already(format!("{actor} had nothing to release"));
     while case.recorder.grants.owes_release(actor, key) {
         let call = case.recorder.send(actor, key, Request::Release)?;
+
         // A release that waits for its client's held renewal must not use up the lease.
         let window = match case.traffic.held {
             Some(_) if actor.is_under_test() => Duration::ZERO,
             _ => calls::window(case, call),
         };
         let outcome = calls::outcome(case, call, window).await?;
+
         evidence = proved(actor, &outcome);
         if !outcome.is_error() || actor.is_under_test() {
             break;
@@ -47,6 +50,7 @@ pub(crate) async fn release(
     Ok(evidence)
 }
 
+/// Releases all of the actor's holds of this lock, unless the actor is in a call or is gone.
 pub(crate) async fn release_fully(
     case: &mut ClientCase,
     actor: Actor,
@@ -59,6 +63,7 @@ pub(crate) async fn release_fully(
     Ok(())
 }
 
+/// Makes the callback that client A runs under the lock throw, and waits for its call to end.
 pub(super) async fn throw(case: &mut ClientCase) -> Result<Proved, Stop> {
     if let Some(client) = case.recorder.client(A) {
         client.process.throw(client.number);
@@ -66,6 +71,7 @@ pub(super) async fn throw(case: &mut ClientCase) -> Result<Proved, Stop> {
     release(case, A, &case.name.clone()).await
 }
 
+/// Has the actor release a grant that it has released before.
 pub(super) async fn release_again(case: &mut ClientCase, actor: Actor) -> Result<Proved, Stop> {
     let call = case
         .recorder
@@ -83,6 +89,7 @@ pub(crate) async fn release_all(
     let actors: Vec<Actor> = case.rivals().iter().chain(&[D, A2, A]).copied().collect();
     loop {
         case.recorder.absorb();
+
         let is_owed = |grant: &&Grant| {
             let is_meant = only.as_ref().is_none_or(|key| *key == grant.hold.key);
             is_meant && grant.owes_release() && case.recorder.is_idle(grant.actor)
@@ -97,12 +104,15 @@ pub(crate) async fn release_all(
             calls::response(case, call).await?;
             continue;
         }
+
         let failed = (case.recorder.grants.iter())
             .find(|grant| grant.failed_release.is_some() && case.recorder.is_idle(grant.actor));
         if let Some(failed) = failed.cloned() {
             outlive_failed_release(case, failed).await?;
             continue;
         }
+
+        // An open acquire may still be granted, so the loop starts again when any call returns.
         let open: Vec<Call> = case.recorder.calls.open().collect();
         let Some(deadline) = open.iter().map(|call| calls::deadline(case, *call)).max() else {
             let text = "every call has returned, and nobody has a grant left";
@@ -110,7 +120,7 @@ pub(crate) async fn release_all(
         };
         let returned = |case: &ClientCase| {
             open.iter()
-                .find_map(|c| case.recorder.calls.answer(*c).map(drop))
+                .find_map(|call| case.recorder.calls.answer(*call).map(drop))
         };
         case.wait(deadline, "every call returns", returned).await?;
     }
@@ -119,7 +129,8 @@ pub(crate) async fn release_all(
 /// Tests whether a lock becomes free after its release failed. Applications do not retry a
 /// release, so a rival first tries for as long as the checks allow. Only then is it retried.
 async fn outlive_failed_release(case: &mut ClientCase, failed: Grant) -> Result<(), Stop> {
-    let (actor, key) = (failed.actor, failed.hold.key);
+    let actor = failed.actor;
+    let key = failed.hold.key;
     let since = failed.failed_release.unwrap_or_else(now);
     if let Some(grant) = case.recorder.grants.get_mut(actor, &key) {
         grant.failed_release = None;
@@ -131,21 +142,18 @@ async fn outlive_failed_release(case: &mut ClientCase, failed: Grant) -> Result<
     if case.mode == Mode::Exclusive && case.recorder.grants.iter().any(is_successor) {
         return Ok(());
     }
-    let healed = case
-        .recorder
-        .faults
-        .iter()
-        .filter_map(|fault| fault.ended)
-        .max();
+
+    let faults = case.recorder.faults.iter();
+    let healed = faults.filter_map(|fault| fault.ended).max();
     let allowed = probes::longest_lease(case).max(case.lock.expiry() * 2) + SLACK / 2;
     let end = healed.map_or(since, |healed| healed.max(since)) + allowed;
+
     let rival = probes::prober(case, &key)?;
-    if probes::pursue(case, rival, key.clone(), end)
-        .await?
-        .is_grant()
-    {
+    let outcome = probes::pursue(case, rival, key.clone(), end).await?;
+    if outcome.is_grant() {
         return Ok(());
     }
+
     for _ in 1..RELEASE_ATTEMPTS {
         let call = case.recorder.send(actor, &key, Request::Release)?;
         if !Outcome::Returned(calls::response(case, call).await?).is_error() {

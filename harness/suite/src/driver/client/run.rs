@@ -1,4 +1,4 @@
-//! The main loop of a test case. It passes each action to the method that implements it, and
+//! The main loop of a test case. It passes each action to the function that implements it, and
 //! records the evidence that the action took place. It also warms up the client's connections
 //! before the case, and releases the remaining locks afterwards.
 
@@ -29,6 +29,7 @@ pub(crate) async fn warm_up(case: &mut ClientCase, actor: Actor) -> Result<(), S
     let step = case
         .recorder
         .plan([format!("{actor} acquires and releases another lock")]);
+
     let wait = case.lock.leases(2.0);
     case.seen.trace_from = 0;
     let mut result = acquires::acquire(case, actor, &key, Terms::USUAL, wait).await;
@@ -36,12 +37,10 @@ pub(crate) async fn warm_up(case: &mut ClientCase, actor: Actor) -> Result<(), S
         result = releases::release_fully(case, actor, &key).await.and(result);
     }
     conclude(case, step, result)?;
+
     // A warm-up that did not go well belongs in the trace.
-    let released = case
-        .recorder
-        .calls
-        .last_of(actor)
-        .and_then(|call| case.recorder.calls.answer(call));
+    let last_call = case.recorder.calls.last_of(actor);
+    let released = last_call.and_then(|call| case.recorder.calls.answer(call));
     if matches!(released, Some(Answer::Released { held }) if *held != Some(false)) {
         case.seen.trace_from = case.recorder.time();
     }
@@ -53,14 +52,17 @@ pub(crate) async fn run(case: &mut ClientCase, actions: &[Action]) -> Result<(),
     if case.lock.may_need_watching && actions.iter().any(|action| action.trigger().is_some()) {
         case.lock.measured.needs_watching.wait().await;
     }
+
     let first = case.recorder.plan(actions.iter().map(Action::to_string));
     for (nth, action) in actions.iter().enumerate() {
+        // The trap of a `Hold` must be set before the action that lets client A send its request.
         let mut later = actions[nth + 1..].iter();
-        let next = later.find(|a| matches!(a, Action::Hold(_) | Action::Start(_)));
+        let next = later.find(|action| matches!(action, Action::Hold(_) | Action::Start(_)));
         case.traffic.next_trap = match next {
             Some(Action::Hold(trap)) => Some(trap.clone()),
             _ => None,
         };
+
         if let Err(stop) = step(case, first + nth, action).await {
             end_faults(case);
             return Err(stop);
@@ -74,6 +76,7 @@ pub(crate) async fn run(case: &mut ClientCase, actions: &[Action]) -> Result<(),
 pub(crate) async fn run_ending(case: &mut ClientCase, actions: &[Action]) {
     let first = case.recorder.plan(actions.iter().map(Action::to_string));
     case.recorder.evidence.ending.get_or_insert(first);
+
     for (nth, action) in actions.iter().enumerate() {
         let result = step(case, first + nth, action).await;
         if matches!(result, Err(Stop::Stuck(_))) || has_hung_call(case) {
@@ -82,11 +85,13 @@ pub(crate) async fn run_ending(case: &mut ClientCase, actions: &[Action]) {
     }
 }
 
+/// Whether any open call is past its deadline.
 pub(crate) fn has_hung_call(case: &ClientCase) -> bool {
     let mut calls = case.recorder.calls.open();
     calls.any(|call| now() >= calls::deadline(case, call))
 }
 
+/// Performs an action, and records it in the evidence at the position `step`.
 async fn step(case: &mut ClientCase, step: usize, action: &Action) -> Result<(), Stop> {
     case.recorder.absorb();
     let expiry = traffic::holds_release_past_lease(case).then_some(Trigger::ExpiredLease);
@@ -97,6 +102,7 @@ async fn step(case: &mut ClientCase, step: usize, action: &Action) -> Result<(),
     conclude(case, step, result)
 }
 
+/// Records the proof of a step, or the gap that it leaves. The error of a failed step is passed on.
 pub(super) fn conclude(
     case: &mut ClientCase,
     step: usize,
@@ -109,6 +115,7 @@ pub(super) fn conclude(
         }
         Err(stop) => stop,
     };
+
     let kind = match stop {
         Stop::NotApplicable(_) => GapKind::Impossible,
         Stop::Unsupported(_) => GapKind::Unsupported,
@@ -125,10 +132,12 @@ pub(super) fn conclude(
         Stop::Suspect(_) | Stop::OtherPath(_) | Stop::Missing(_) => GapKind::Missing,
         Stop::Stuck(_) => GapKind::Stuck,
     };
+
     case.recorder.add_gap(kind, &stop);
     Err(stop)
 }
 
+/// Passes an action to the function that implements it.
 async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop> {
     match action {
         Action::Acquire(actor, target) => acquires::take(case, *actor, *target).await,
@@ -208,11 +217,14 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
     }
 }
 
+/// Gives the lock a new name for the following actions.
 pub(super) fn rename(case: &mut ClientCase) -> Proved {
     case.name = format!("{}-again", case.name).into();
     already("nobody has used this name")
 }
 
+/// Requires that the actor holds the lock if `holds` is true, and that it does not if it is false.
+/// `otherwise` is the reason for stopping the case.
 fn require(case: &ClientCase, actor: Actor, holds: bool, otherwise: &str) -> Result<Proved, Stop> {
     if case.holds(actor) == holds {
         Ok(already("its last reports show that"))
@@ -244,6 +256,7 @@ fn end_faults(case: &mut ClientCase) {
 pub(crate) async fn close(case: &mut ClientCase) {
     // This also releases the other permit of a semaphore.
     case.mode = Mode::Exclusive;
+
     while releases::release_all(case, None).await.is_err() {
         let open: Vec<Call> = case.recorder.calls.open().collect();
         let mut has_abandoned = false;
@@ -253,10 +266,12 @@ pub(crate) async fn close(case: &mut ClientCase) {
                 has_abandoned = true;
             }
         }
+
         if !has_abandoned || case.recorder.failure.is_some() {
             break;
         }
     }
+
     end_history(case);
 }
 
@@ -266,30 +281,25 @@ pub(crate) fn abort(case: &mut ClientCase) {
     end_history(case);
 }
 
+/// Ends the history, and adds a crash of client A's process to the evidence.
 fn end_history(case: &mut ClientCase) {
     case.recorder.end_history();
-    if let Some(((at, output), how)) = case
-        .recorder
-        .crash
-        .clone()
-        .zip(case.recorder.failure.clone())
-    {
+
+    let crash = case.recorder.crash.clone();
+    let failure = case.recorder.failure.clone();
+    if let Some(((at, output), how)) = crash.zip(failure) {
+        let time = case.recorder.history.time(at);
         case.recorder.evidence.crash_output = output;
-        case.recorder.evidence.crash = Some(Proof::new(
-            ProofKind::State,
-            case.recorder.history.time(at),
-            how,
-        ));
+        case.recorder.evidence.crash = Some(Proof::new(ProofKind::State, time, how));
     }
 }
 
 /// Stops waiting for a call, and records its outcome as unknown. A ping shows whether only the
 /// call hangs or its whole worker does, in which case the worker counts as failed.
 async fn abandon(case: &mut ClientCase, call: Call) {
-    let (actor, invoked) = (
-        case.recorder.calls[call].actor,
-        case.recorder.calls[call].invoked,
-    );
+    let actor = case.recorder.calls[call].actor;
+    let invoked = case.recorder.calls[call].invoked;
+
     let is_responsive = calls::synchronise(case, actor, now()).await.is_ok();
     let mut hang = None;
     let why = if is_responsive && case.recorder.failure.is_none() {

@@ -14,6 +14,7 @@ use crate::cases::Actor;
 
 type Active = [bool; Actor::ALL.len()];
 
+/// Names the second client of a process on each line at whose time only that client was active.
 pub(super) fn name_second_clients(lines: &mut [TraceLine], events: &[Event]) {
     let timeline = timeline(events);
     let is_of_process = |line: &&mut TraceLine| {
@@ -22,11 +23,13 @@ pub(super) fn name_second_clients(lines: &mut [TraceLine], events: &[Event]) {
             LineKind::Request | LineKind::Renewal | LineKind::Claim
         )
     };
+
     for line in lines.iter_mut().filter(is_of_process) {
         let earlier = &timeline[..timeline.partition_point(|(time, _)| *time <= line.time)];
         let Some((_, active)) = earlier.last() else {
             continue;
         };
+
         for [first, second] in Actor::ALL.as_chunks::<2>().0 {
             let is_alone = active[second.slot()] && !active[first.slot()];
             if is_alone && line.actor == first.to_string() {
@@ -39,17 +42,21 @@ pub(super) fn name_second_clients(lines: &mut [TraceLine], events: &[Event]) {
 /// The clients that are in a call or hold a lock, after each event of a client.
 fn timeline(events: &[Event]) -> Vec<(i64, Active)> {
     let mut held: [BTreeSet<_>; Actor::ALL.len()] = Default::default();
-    let (mut active, mut timeline) = (Active::default(), Vec::new());
+    let mut active = Active::default();
+    let mut timeline = Vec::new();
+
     for event in events {
         let Process::Client(process) = event.process else {
             continue;
         };
+
         let client = Actor::of_process(process).slot();
         if let Body::Granted(_) = Body::decode(event) {
             held[client].insert(&event.key);
         } else if F::Release.is(&event.f) {
             held[client].remove(&event.key);
         }
+
         active[client] = event.kind == EventType::Invoke || !held[client].is_empty();
         timeline.push((event.time, active));
     }

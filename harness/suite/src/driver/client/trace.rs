@@ -17,9 +17,12 @@ use crate::driver::trace::{lock, of_exchange, result};
 /// The maximum number of requests per process in a trace. The history is never truncated.
 const MAX_REQUESTS: usize = 5000;
 
+/// All lines of the case's trace, in the order of their times.
 pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
     let events = &case.recorder.history.events;
     let mut lines = of_history(events);
+
+    // A hang belongs to the last result of its client, which is that of the overdue call.
     for (actor, hang) in &case.seen.hangs {
         let is_result =
             |line: &&mut TraceLine| line.invoked.is_some() && line.actor == actor.to_string();
@@ -32,8 +35,10 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
             .iter_mut()
             .filter_map(|line| Some(&mut line.hang.as_mut()?.source)),
     );
+
     lines.extend(stale_claims(events));
     lines.extend(case.seen.extra_lines.iter().cloned());
+
     let current = [Actor::A, Actor::B, Actor::C, Actor::D].into_iter();
     let current = current.filter_map(|actor| Some((actor, case.recorder.process(actor)?)));
     let predecessors = case
@@ -42,10 +47,12 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
         .iter()
         .map(|worker| (Actor::A, worker));
     let running = case.running.as_ref();
-    let is_about_handshake = running.is_some_and(|r| r.operation == Operation::Connect);
+    let is_about_handshake = running.is_some_and(|running| running.operation == Operation::Connect);
+
     for (actor, worker) in current.chain(predecessors) {
         let is_private = worker.is_private();
         let capture = worker.proxy().capture();
+
         // A rival's process may serve other cases too. Then only requests that name the lock count.
         let concerns_case = |exchange: &&Exchange| match &exchange.request {
             _ if case.recorder.history.time(exchange.seen) == 0 => false,
@@ -62,12 +69,14 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
         };
         let mut exchanges: Vec<&Exchange> =
             capture.exchanges.iter().filter(concerns_case).collect();
+
         let excess = exchanges.len().saturating_sub(MAX_REQUESTS);
         if excess > 0 {
             // The requests before a busy loop show its cause.
             exchanges.drain(MAX_REQUESTS / 2..MAX_REQUESTS / 2 + excess);
         }
         let omitted = capture.omitted + excess;
+
         let numbered = worker.proxy().addresses().len() > 1;
         for exchange in exchanges {
             lines.extend(of_exchange(&case.recorder, actor, exchange, numbered));
@@ -82,6 +91,7 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
             ));
         }
     }
+
     lines.retain(|line| line.time >= case.seen.trace_from);
     lines.sort_by_key(|line| line.time);
     name_second_clients(&mut lines, events);
@@ -96,14 +106,19 @@ fn is_of_other_case(exchange: &Exchange, case: &str) -> bool {
     exchange.request.is_none() && text.contains(test) && !text.contains(case)
 }
 
+/// The lines for the results of calls, for faults, and for the renewals and losses that workers
+/// report.
 fn of_history(events: &[Event]) -> Vec<TraceLine> {
     let mut invoked: HashMap<u64, i64> = HashMap::new();
-    let (mut lines, mut owners) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut owners = Vec::new();
+
     for event in events {
         let line = |actor: Actor, kind, text: String| {
             TraceLine::new(event.time, actor.to_string(), kind, text)
         };
         let of_worker = |name: &str| Actor::ALL.get(2 * name.parse::<usize>().ok()?).copied();
+
         match (&event.process, Body::decode(event)) {
             (Process::Client(process), Body::Call(_)) => drop(invoked.insert(*process, event.time)),
             (Process::Client(process), body) => {
@@ -111,6 +126,7 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                     let actor = Actor::of_process(*process);
                     owners.push((actor, &event.key, granted.owner.clone()));
                 }
+
                 let (kind, text) = result(event, &body);
                 let mut line = line(Actor::of_process(*process), kind, text);
                 line.invoked = invoked.remove(process);
@@ -122,26 +138,32 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                 else {
                     continue;
                 };
+
                 let target = fault
                     .targets
                     .first()
-                    .and_then(|t| of_worker(t.strip_prefix("worker:")?));
+                    .and_then(|target| of_worker(target.strip_prefix("worker:")?));
                 let mut line = line(target.unwrap_or(Actor::A), LineKind::Event, text.into());
                 line.effect = effect;
                 lines.push(line);
             }
             (Process::Named(name), body) => {
-                let worker = worker_named(name).and_then(|n| Actor::ALL.get(2 * n as usize));
+                let worker =
+                    worker_named(name).and_then(|number| Actor::ALL.get(2 * number as usize));
                 let Some(mut actor) = worker.copied() else {
                     continue;
                 };
+
                 // Two clients can share the worker that reports a loss.
                 if let Body::Lost { grant, .. } = &body {
-                    let mut own = owners.iter().filter(|(a, ..)| a.worker() == actor.worker());
+                    let mut own = owners
+                        .iter()
+                        .filter(|(holder, ..)| holder.worker() == actor.worker());
                     let lost =
                         own.rfind(|(_, key, owner)| **key == event.key && *owner == grant.owner);
                     actor = lost.map_or(actor, |(holder, ..)| *holder);
                 }
+
                 let (kind, text) = match body {
                     Body::Lost { reason, .. } => (
                         LineKind::Event,
@@ -178,6 +200,7 @@ fn of_fault(
             _ => None,
         };
     }
+
     status.filter(|status| *status == FaultStatus::Installed)?;
     Some(match name {
         "pause" => ("is paused", Some(Effect::Stops)),
@@ -195,7 +218,9 @@ fn of_fault(
 
 /// A line for each claim of a lock that has since been granted to another worker.
 fn stale_claims(events: &[Event]) -> Vec<TraceLine> {
-    let (mut lines, mut holders) = (Vec::new(), HashMap::new());
+    let mut lines = Vec::new();
+    let mut holders = HashMap::new();
+
     for event in events {
         match (&event.process, Body::decode(event)) {
             (Process::Client(process), Body::Granted(_)) => {
@@ -208,9 +233,10 @@ fn stale_claims(events: &[Event]) -> Vec<TraceLine> {
                 let actor = Actor::ALL
                     .get(2 * worker)
                     .filter(|_| grants.iter().any(is_stale));
+
                 let text = "still claims to hold the lock";
-                lines.extend(actor.map(|a| {
-                    TraceLine::new(event.time, a.to_string(), LineKind::Claim, text.into())
+                lines.extend(actor.map(|actor| {
+                    TraceLine::new(event.time, actor.to_string(), LineKind::Claim, text.into())
                 }));
             }
             _ => {}

@@ -19,6 +19,7 @@ use crate::driver::workers::now;
 /// A delay of less than the lease divided by this is assumed to be within any library's timeout.
 const BRIEF_DELAYS_PER_LEASE: u32 = 10;
 
+/// A copy of the exchange with this index in the capture of client A's proxy.
 fn captured(case: &ClientCase, position: usize) -> Exchange {
     case.proxy().capture().exchanges[position].clone()
 }
@@ -35,10 +36,13 @@ fn soon(case: &ClientCase) -> Instant {
     now() + case.lock.timeout() + SLACK
 }
 
+/// Waits until the proxy has stopped at `trap`, and then holds back all of client A's traffic.
 pub(super) async fn hold(case: &mut ClientCase, trap: &Trap) -> Result<Proved, Stop> {
     let trapped = trapped(case, trap).await;
     case.proxy().set_trap(None);
-    let (exchange, stop_at) = (trapped?, trap.stop_at);
+    let exchange = trapped?;
+    let stop_at = trap.stop_at;
+
     case.traffic.held = Some(Held {
         exchange,
         stop_at,
@@ -50,14 +54,16 @@ pub(super) async fn hold(case: &mut ClientCase, trap: &Trap) -> Result<Proved, S
     if let Some(running) = &mut case.running {
         running.renewals = renewals;
     }
+
     if let Some(name) = trap.fault {
         faults::begin_proxy_fault(case, name);
     }
     let evidence = match stop_at {
-        StopAt::Request => await_hold(case, exchange),
+        StopAt::Request => require_held(case, exchange),
         StopAt::Response => await_response(case, exchange).await,
     };
     let evidence = case.recorder.confirm_fault(case.traffic.fault, evidence)?;
+
     case.proxy().hold();
     case.seen.sent_from = call_site::call_site(case, operation::running(case)?.operation).await?;
     Ok(evidence)
@@ -74,6 +80,7 @@ async fn trapped(case: &mut ClientCase, trap: &Trap) -> Result<usize, Stop> {
         Some(call) => calls::deadline(case, call),
         None => now() + case.lock.leases(1.5),
     };
+
     case.observe(end, |case| operation::is_trapped(case) || has_ended(case))
         .await?;
     if operation::running(case)?.operation == Operation::Release {
@@ -81,6 +88,7 @@ async fn trapped(case: &mut ClientCase, trap: &Trap) -> Result<usize, Stop> {
         case.observe(now() + case.lock.lease / 2, operation::is_trapped)
             .await?;
     }
+
     let request = Trap {
         stop_at: StopAt::Request,
         ..trap.clone()
@@ -96,9 +104,13 @@ async fn trapped(case: &mut ClientCase, trap: &Trap) -> Result<usize, Stop> {
     }
 }
 
-fn await_hold(case: &ClientCase, exchange: usize) -> Result<String, Stop> {
+/// Requires that the proxy has not forwarded the request, and returns the text of that evidence.
+fn require_held(case: &ClientCase, exchange: usize) -> Result<String, Stop> {
     let exchange = captured(case, exchange);
-    let request = exchange.request.map(|r| r.text).unwrap_or_default();
+    let request = exchange
+        .request
+        .map(|request| request.text)
+        .unwrap_or_default();
     match exchange.forwarded {
         None => Ok(format!("the proxy has not forwarded {request}")),
         Some(_) => Err(Stop::Missing("the proxy failed to hold the request".into())),
@@ -115,23 +127,26 @@ async fn await_response(case: &mut ClientCase, exchange: usize) -> Result<String
             releases::release(case, B, &case.name.clone()).await?;
         }
     }
+
     // A's other responses are held meanwhile, so a long wait is a fault in any case.
-    let is_slow = !case
-        .observe(now() + case.lock.silence(), has_responded)
-        .await?;
+    let end = now() + case.lock.silence();
+    let is_slow = !case.observe(end, has_responded).await?;
     let is_own_fault = is_slow && case.traffic.fault.is_none();
     if is_own_fault {
         faults::begin_proxy_fault(case, "hold");
     }
+
     if !case.observe(now() + case.lock.lease, has_responded).await? {
         let why = "the server does not respond to this request";
         return Err(Stop::OtherPath(why.into()));
     }
+
     if is_own_fault {
         let fault = case.traffic.fault.take();
         case.recorder.confirm_fault(fault, Ok(String::new()))?;
         case.recorder.heal_fault(fault, || {});
     }
+
     match captured(case, exchange).delivered {
         None => Ok("the server has responded, and the proxy has the response".into()),
         Some(_) => Err(Stop::Missing(
@@ -140,6 +155,7 @@ async fn await_response(case: &mut ClientCase, exchange: usize) -> Result<String
     }
 }
 
+/// Lets the given part of client A's traffic pass, and holds back the rest.
 pub(super) async fn admit(case: &mut ClientCase, passage: Passage) -> Result<Proved, Stop> {
     let held = held_request(case)?;
     case.traffic.held = Some(Held {
@@ -147,6 +163,7 @@ pub(super) async fn admit(case: &mut ClientCase, passage: Passage) -> Result<Pro
         ..held
     });
     case.recorder.changed_at = now();
+
     let proxy = case.proxy();
     match passage {
         Passage::OtherConnections => proxy.hold_only(held.exchange),
@@ -158,6 +175,7 @@ pub(super) async fn admit(case: &mut ClientCase, passage: Passage) -> Result<Pro
         Passage::Responses => proxy.hold_requests(),
         Passage::Slowly(delay) => proxy.slow_down(delay),
     }
+
     let text = "the proxy has changed what it holds";
     Ok(Proved(ProofKind::State, text.into()))
 }
@@ -172,13 +190,16 @@ pub(super) async fn await_timeout(case: &mut ClientCase, time: Duration) -> Resu
     let has_given_up = |case: &ClientCase| {
         let capture = case.proxy().capture();
         let mut later = capture.exchanges[held.exchange..].iter();
-        later.any(|e| e.connection == connection && e.request.is_some() && e.seen > after)
-            || case.recorder.calls.open_of(A).is_none()
+        later.any(|exchange| {
+            exchange.connection == connection && exchange.request.is_some() && exchange.seen > after
+        }) || case.recorder.calls.open_of(A).is_none()
     };
-    Ok(match case.observe(held.since + time, has_given_up).await? {
-        true => Proved(ProofKind::Response, "A went on without it".into()),
-        false => Proved(ProofKind::Time, "A still waits for it".into()),
-    })
+
+    if case.observe(held.since + time, has_given_up).await? {
+        Ok(Proved(ProofKind::Response, "A went on without it".into()))
+    } else {
+        Ok(Proved(ProofKind::Time, "A still waits for it".into()))
+    }
 }
 
 /// Ends the proxy's fault by calling `undo`, and records the operation's requests from here on.
@@ -188,6 +209,7 @@ fn end_proxy_fault(case: &mut ClientCase, undo: impl FnOnce(&Proxy)) {
     if let Some(running) = &mut case.running {
         running.mark = mark;
     }
+
     case.traffic.held = None;
     let fault = case.traffic.fault.take();
     let process = case.process_of_a().clone();
@@ -202,11 +224,14 @@ fn forget_requests(case: &mut ClientCase) {
     }
 }
 
+/// Delivers the traffic that the proxy has held back, and waits until it has passed.
 pub(super) async fn deliver(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let (held, timeout) = (held_request(case)?, case.lock.timeout());
+    let held = held_request(case)?;
+    let timeout = case.lock.timeout();
     let delay = now() - held.since;
     let pending = held.exchange..case.proxy().capture().exchanges.len();
     end_proxy_fault(case, Proxy::resume);
+
     // A call that has timed out never acts on the late message.
     let is_too_late = held.must_be_brief && delay >= timeout;
     let can_be_brief = probes::longest_lease(case) < timeout * 4 / 5;
@@ -218,15 +243,17 @@ pub(super) async fn deliver(case: &mut ClientCase) -> Result<Proved, Stop> {
     if is_too_late && operation::running(case)?.operation == Operation::Release {
         case.doubt(Round::Quiet, why)?;
     }
+
     // A library's own timeout is often a fraction of the lease. If that timeout has ended the
     // call, the library never sees a grant after the cancellation.
     let brief_until = held.since + case.lock.lease / BRIEF_DELAYS_PER_LEASE;
-    let result =
-        (case.recorder.calls.last_of(A)).and_then(|call| case.recorder.calls[call].result.as_ref());
+    let last_call = case.recorder.calls.last_of(A);
+    let result = last_call.and_then(|call| case.recorder.calls[call].result.as_ref());
     if held.is_cancelled && result.is_some_and(|(ended, _)| *ended > brief_until) {
         let why = "A's cancelled acquire may have timed out";
         case.doubt(Round::LongerLease, why)?;
     }
+
     let delay = delay.as_secs_f64();
     if held.stop_at == StopAt::Response {
         let has_passed = |case: &ClientCase| captured(case, held.exchange).delivered.is_some();
@@ -237,6 +264,7 @@ pub(super) async fn deliver(case: &mut ClientCase) -> Result<Proved, Stop> {
         let text = format!("the proxy let the response go after {delay:.2} s");
         return Ok(Proved(ProofKind::Heal, text));
     }
+
     let forwarded = |case: &ClientCase| captured(case, held.exchange).forwarded;
     case.wait(soon(case), "the request is forwarded", forwarded)
         .await?;
@@ -255,6 +283,7 @@ async fn late_response(case: &mut ClientCase, late: Range<usize>) -> Result<Stri
     };
     let may_wait = operation::running(case)?.operation.acquires();
     case.observe(now() + case.lock.silence(), are_done).await?;
+
     let is_done = |case: &ClientCase| {
         let capture = case.proxy().capture();
         capture.is_done(&capture.exchanges[late.start])
@@ -263,6 +292,7 @@ async fn late_response(case: &mut ClientCase, late: Range<usize>) -> Result<Stri
         let why = "the server does not respond to this request";
         return Err(Stop::OtherPath(why.into()));
     }
+
     Ok(match captured(case, late.start).response {
         Some(response) => format!("responded with {response}"),
         None if is_done(case) => "its connection was closed".into(),
@@ -270,12 +300,15 @@ async fn late_response(case: &mut ClientCase, late: Range<usize>) -> Result<Stri
     })
 }
 
+/// Discards the traffic that the proxy has held back, and resets client A's connections.
 pub(super) async fn discard(case: &mut ClientCase) -> Result<Proved, Stop> {
     let held = held_request(case)?;
     let accepted = case.proxy().capture().accepted;
+
     end_proxy_fault(case, |proxy| proxy.reset(Vec::new()));
     forget_requests(case);
     await_reset(case, accepted, 0).await?;
+
     let exchange = captured(case, held.exchange);
     let text = match (exchange.forwarded, exchange.delivered) {
         (None, _) => "the connections are closed, and the request never reached the server",
@@ -316,11 +349,13 @@ fn require_time_to_retry(case: &mut ClientCase) -> Result<(), Stop> {
 
 /// Whether the proxy has held back client A's release for about a whole lease.
 pub(super) fn holds_release_past_lease(case: &ClientCase) -> bool {
-    let is_release = (case.running.as_ref()).is_some_and(|r| r.operation == Operation::Release);
+    let running = case.running.as_ref();
+    let is_release = running.is_some_and(|running| running.operation == Operation::Release);
     let is_long = |held: Held| now() - held.since > case.lock.leases(0.9);
     case.lock.facts.lease && is_release && case.traffic.held.is_some_and(is_long)
 }
 
+/// Gives the held request an error reply. With `is_lasting`, every later request gets one too.
 pub(super) async fn refuse(case: &mut ClientCase, is_lasting: bool) -> Result<Proved, Stop> {
     let exchange = held_request(case)?.exchange;
     if is_lasting {
@@ -330,33 +365,40 @@ pub(super) async fn refuse(case: &mut ClientCase, is_lasting: bool) -> Result<Pr
         require_time_to_retry(case)?;
         end_proxy_fault(case, |proxy| proxy.refuse(Refused::One(exchange)));
     }
+
     let forwarded = |case: &ClientCase| captured(case, exchange).forwarded;
     case.wait(soon(case), "the request goes on", forwarded)
         .await?;
     let has_reply = |case: &ClientCase| captured(case, exchange).response.is_some();
     case.observe(soon(case), has_reply).await?;
+
     if !captured(case, exchange).is_refused {
         let why = "the request arrives in pieces, so the proxy cannot refuse it";
         return Err(Stop::OtherPath(why.into()));
     }
+
     let why = "A abandons the request before the error reply can arrive";
     let response = captured(case, exchange).response;
     let response = response.ok_or_else(|| Stop::OtherPath(why.into()))?;
     Ok(Proved(ProofKind::Heal, format!("A got {response}")))
 }
 
+/// Gives the held request an error reply, or a reset if its protocol has none. A held response is
+/// lost in a reset.
 pub(super) async fn fail(case: &mut ClientCase) -> Result<Proved, Stop> {
     let held = held_request(case)?;
     let request = captured(case, held.exchange).request;
     let has_reply = held.stop_at == StopAt::Request
         && request.is_some_and(|request| request.error_reply.is_some());
-    let (fault, is_held) = match held.stop_at {
-        StopAt::Request if has_reply => ("error-reply", await_hold(case, held.exchange)),
-        StopAt::Request => ("drop-request", await_hold(case, held.exchange)),
+
+    let (fault, evidence) = match held.stop_at {
+        StopAt::Request if has_reply => ("error-reply", require_held(case, held.exchange)),
+        StopAt::Request => ("drop-request", require_held(case, held.exchange)),
         StopAt::Response => ("drop-response", await_response(case, held.exchange).await),
     };
     faults::begin_proxy_fault(case, fault);
-    case.recorder.confirm_fault(case.traffic.fault, is_held)?;
+    case.recorder.confirm_fault(case.traffic.fault, evidence)?;
+
     let Proved(_, text) = if has_reply {
         refuse(case, false).await?
     } else {
@@ -365,20 +407,24 @@ pub(super) async fn fail(case: &mut ClientCase) -> Result<Proved, Stop> {
     Ok(Proved(ProofKind::Fault, text))
 }
 
+/// Cancels client A's acquire, and waits until its worker has read the cancellation.
 pub(super) async fn cancel(case: &mut ClientCase) -> Result<Proved, Stop> {
     let Some(call) = case.recorder.calls.open_of(A) else {
         let why = "A's acquire returns without waiting for the server's response";
         return Err(Stop::OtherPath(why.into()));
     };
+
     case.process_of_a().cancel(case.recorder.calls[call].id);
     if let Some(held) = &mut case.traffic.held {
         held.is_cancelled = true;
     }
+
     calls::synchronise(case, A, now()).await?;
     let text = "A's worker has read the cancellation";
     Ok(Proved(ProofKind::Response, text.into()))
 }
 
+/// Closes client A's connections to the servers that it must not reach, and refuses new ones.
 pub(super) async fn disconnect(case: &mut ClientCase, reach: Reach) -> Result<Proved, Stop> {
     let servers = case.lock.endpoints;
     let (name, reachable) = match reach {
@@ -388,12 +434,15 @@ pub(super) async fn disconnect(case: &mut ClientCase, reach: Reach) -> Result<Pr
     };
     faults::begin_proxy_fault(case, name);
     case.traffic.held = None;
-    let (proxy, accepted) = (case.proxy(), case.proxy().capture().accepted);
+
+    let proxy = case.proxy();
+    let accepted = proxy.capture().accepted;
     match reach {
         // This includes servers that are no endpoints, such as Sentinel's primary.
         Reach::Nothing => proxy.reset((0..proxy.addresses().len().max(servers)).collect()),
         _ => proxy.disconnect((reachable..servers).collect()),
     }
+
     let closed = await_reset(case, accepted, reachable).await;
     let text = format!(
         "A has no connection to {} of {servers} servers",
@@ -403,11 +452,11 @@ pub(super) async fn disconnect(case: &mut ClientCase, reach: Reach) -> Result<Pr
         .confirm_fault(case.traffic.fault, closed.map(|()| text))
 }
 
+/// Lets all of client A's traffic pass again.
 pub(super) fn restore_traffic(case: &mut ClientCase) -> Proved {
     end_proxy_fault(case, Proxy::resume);
     forget_requests(case);
-    Proved(
-        ProofKind::Heal,
-        "the proxy holds and refuses nothing".into(),
-    )
+
+    let text = "the proxy holds and refuses nothing";
+    Proved(ProofKind::Heal, text.into())
 }

@@ -10,6 +10,7 @@ use crate::cases::Actor::{self, A};
 use crate::driver::proof::{Proved, Stop};
 use crate::driver::recorder::{Call, Outcome, Request};
 
+/// Has the actor write its own name. With `is_slow`, the write stops just before the store.
 fn start_write(case: &mut ClientCase, actor: Actor, is_slow: bool) -> Result<Call, Stop> {
     let request = Request::Write {
         value: Item::str(&actor.to_string()),
@@ -19,17 +20,20 @@ fn start_write(case: &mut ClientCase, actor: Actor, is_slow: bool) -> Result<Cal
     case.recorder.send(actor, &case.name, request)
 }
 
+/// Has client A begin a write, and waits until it has stopped just before the reference store.
 pub(super) async fn begin_write(case: &mut ClientCase) -> Result<Proved, Stop> {
     let call = start_write(case, A, true)?;
+
     let is_at_point = |case: &ClientCase| {
         let record = &case.recorder.calls[call];
         (record.is_at_point || record.result.is_some()).then_some(record.result.is_none())
     };
-    let stops = "A stops before its write";
-    if case
-        .wait(calls::deadline(case, call), stops, is_at_point)
-        .await?
-    {
+    let deadline = calls::deadline(case, call);
+    let has_stopped = case
+        .wait(deadline, "A stops before its write", is_at_point)
+        .await?;
+
+    if has_stopped {
         let text = "A reported that it has stopped";
         Ok(Proved(ProofKind::Response, text.into()))
     } else {
@@ -46,11 +50,11 @@ pub(super) async fn write(case: &mut ClientCase, actor: Actor) -> Result<Proved,
     Ok(proved(actor, &outcome))
 }
 
+/// Has client A complete the write that [`begin_write`] stopped.
 pub(super) async fn finish_write(case: &mut ClientCase) -> Result<Proved, Stop> {
     let call = case.recorder.continue_write(A);
     let call = call.ok_or_else(|| Stop::Missing("A's write has ended already".into()))?;
-    Ok(proved(
-        A,
-        &Outcome::Returned(calls::response(case, call).await?),
-    ))
+
+    let outcome = Outcome::Returned(calls::response(case, call).await?);
+    Ok(proved(A, &outcome))
 }
