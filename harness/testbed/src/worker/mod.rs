@@ -5,6 +5,7 @@ pub mod command_lock;
 mod error;
 pub mod launch;
 mod link;
+mod negative_token;
 pub mod promises;
 mod session;
 #[cfg(test)]

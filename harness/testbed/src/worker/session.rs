@@ -18,6 +18,7 @@ use foldhash::HashMap;
 
 use super::error::{WorkerError, greeting, shown};
 use super::link::{Link, Reading};
+use super::negative_token;
 use super::promises::TestPromises;
 use super::stack::{self, STACK, Stack};
 
@@ -317,7 +318,15 @@ impl Session {
             if let Some((_, promised)) = &stripped {
                 self.test_promises = promised.clone();
             }
-            match FromWorker::parse(stripped.as_ref().map_or(line, |(rest, _)| rest), op_of) {
+            let line = stripped.as_ref().map_or(line, |(rest, _)| rest);
+            let parsed =
+                FromWorker::parse(line, op_of).or_else(|e| {
+                    match negative_token::replace(line, self.worker) {
+                        Some(line) => FromWorker::parse(&line, op_of),
+                        None => Err(e),
+                    }
+                });
+            match parsed {
                 Ok(said) => each(self.take(said)?),
                 Err(e) => return Err(self.rubbish(e.to_string())),
             }
