@@ -4,7 +4,7 @@
 use fencepost_checker::checks;
 use fencepost_checker::verdict::CheckResult;
 use fencepost_history::body::{Body, NodeExit, worker_named};
-use fencepost_history::{Event, Process};
+use fencepost_history::{Event, F, Process};
 
 use crate::failure::Failure;
 
@@ -39,12 +39,35 @@ pub fn of(
     let has_ended = match failure.key().symptom {
         checks::DOUBLE_HOLDER_CLIENT => {
             let holder = check.details.grants.first()?.who.worker;
-            later.any(|event| reports_loss(event, holder))
+            let has_ended = later.any(|event| reports_loss(event, holder));
+            if !has_ended && is_released_early(events, failure.time, lock, holder) {
+                return None;
+            }
+            has_ended
         }
         "stays-taken" => later.any(|event| matches!(Body::decode(event), Body::Granted(_))),
         _ => return None,
     };
     Some(if has_ended { ENDS } else { LASTS }.into())
+}
+
+/// Whether `worker` was told to release `lock` within a third of a lease after `time`. A client
+/// that notices a loss at its next renewal then looks like one that never does.
+fn is_released_early(events: &[Event], time: i64, lock: Option<&str>, worker: Option<u32>) -> bool {
+    let mut lease_ms = None;
+    for event in events.iter().filter(|event| event.key.as_deref() == lock) {
+        match Body::decode(event) {
+            Body::Granted(granted) if event.time <= time => lease_ms = granted.ttl_ms.flatten(),
+            Body::Call(call)
+                if event.time >= time && F::Release.is(&event.f) && call.worker == worker =>
+            {
+                let waited_ms = (event.time - time) as f64 / 1e6;
+                return lease_ms.is_some_and(|lease_ms| waited_ms < lease_ms / 3.0);
+            }
+            _ => {}
+        }
+    }
+    false
 }
 
 fn reports_loss(event: &Event, worker: Option<u32>) -> bool {
@@ -117,7 +140,24 @@ fn masked(line: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn a_hold_that_the_case_ends_at_once_does_not_show_whether_it_lasts() {
+        for (released_ms, is_early) in [(30, true), (600, false)] {
+            let history = [
+                r#"{"time":0,"process":0,"type":"ok","f":"acquire","key":"a","value":{"owner":"o","ttl_ms":1000}}"#.to_owned(),
+                format!(r#"{{"time":{released_ms}000000,"process":0,"type":"invoke","f":"release","key":"a","value":{{"worker":0,"owner":"o"}}}}"#),
+            ];
+            let file = tempfile::NamedTempFile::with_suffix(".jsonl").unwrap();
+            std::fs::write(&file, history.join("\n")).unwrap();
+            let records = fencepost_history::Reader::open(file.path()).unwrap();
+            let events = Vec::from_iter(records.map(|record| record.unwrap().event));
+
+            assert_eq!(is_released_early(&events, 1, Some("a"), Some(0)), is_early);
+        }
+    }
 
     #[test]
     fn a_crash_is_known_by_its_cause_without_the_parts_that_vary() {
