@@ -41,6 +41,23 @@ fn a_crash_of_the_client_is_a_finding_that_can_be_accepted() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_known_bug_of_a_basic_case_is_known_in_the_survey() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let out = test(dir, "--case release --out out", "RepeatsToken");
+    assert_fails(&out, &["fencing token"]);
+    assert_eq!(code(&fencepost(dir, "accept out")), 0);
+
+    let known = "--case contention release/1/drop-response --known known-findings.toml --out gate";
+    let out = test(dir, known, "RepeatsToken");
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    // The accepted failure of `release` must not keep its requests from being disturbed.
+    assert!(dir.join("gate/cases/release-1-drop-response").exists());
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn a_failure_in_a_reused_process_is_confirmed_by_a_replay() {
     let cases = "release-twice reuse wait-times-out --jobs 1 --fail-fast";
     let note = "fails only in a process that has served other cases";

@@ -53,6 +53,12 @@ class Correct(Lock):
         return bool(self.call("EVAL", RELEASE, 1, held.key, held.owner))
 
 
+class RepeatsToken(Correct):
+    def acquire(self, ask):
+        held = super().acquire(ask)
+        return held and Held(held.owner, fence=1, ttl=ask.ttl)
+
+
 class CrashesOnError(Correct):
     def release(self, held):
         try:

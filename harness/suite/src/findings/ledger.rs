@@ -154,7 +154,7 @@ impl Ledger {
         self.attempts.iter().filter(is_own).collect()
     }
 
-    fn is_accepted(&self, result: &CaseResult) -> bool {
+    pub(crate) fn is_accepted(&self, result: &CaseResult) -> bool {
         self.known.of(&self.system, result).is_some()
     }
 

@@ -75,12 +75,14 @@ const LONGEST_NAME: usize = 200;
 
 /// Chooses an unused folder under `test` for an attempt at `planned`, and returns its path.
 pub(super) fn assign(test: &Path, planned: &mut CaseResult) -> PathBuf {
-    let name: String = planned
-        .id
-        .replace(['/', ':'], "-")
-        .chars()
-        .take(LONGEST_NAME)
-        .collect();
+    let name = planned.id.clone();
+    assign_named(test, &name, planned)
+}
+
+/// The same, but the folder is not named after the case.
+pub(super) fn assign_named(test: &Path, name: &str, planned: &mut CaseResult) -> PathBuf {
+    let name = name.replace(['/', ':'], "-");
+    let name: String = name.chars().take(LONGEST_NAME).collect();
     let later = (2..).map(|number| format!("cases/{name}-attempt-{number}"));
     let mut names = std::iter::once(format!("cases/{name}")).chain(later);
     let folder = names
@@ -297,6 +299,8 @@ impl<'a> Folder<'a> {
         test: &Path,
     ) -> Folder<'a> {
         let mut planned = planned_survey(options, "acquire");
+        // A known bug of a basic case fails the survey too, and not by chance.
+        planned.includes = ["acquire", "renew", "release"].map(String::from).into();
         let dir = assign(test, &mut planned);
         let mut folder = Folder::new(options, cluster, &probe.lock, planned, &dir);
         // A client case does not check this either.

@@ -390,6 +390,12 @@ impl Schedule {
         self.is_hopeless |= is_fatal && case.is_basic() && self.repeat(&id).is_none();
         if result.is_new_failure() {
             self.skip_larger_than(&case);
+        } else if let Some(operation) = case
+            .records()
+            .filter(|_| observed.reached && result.known.is_some())
+        {
+            // An accepted bug must not hide what the disturbances of this operation would show.
+            self.record((operation, observed.requests.clone()));
         }
         let earlier = self.tried.extract_if(.., |t| t.result.id == id).next();
         let had_passed = earlier
