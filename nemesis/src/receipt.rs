@@ -7,6 +7,10 @@ use fencepost_history::body::FaultStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+/// The field of a receipt that lists for how many milliseconds each target was stopped by the
+/// injection itself.
+pub(crate) const STALLED_MS: &str = "stalled_ms";
+
 /// Explains why something cannot be done, in one lower-case line with a hint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason(pub String);

@@ -16,7 +16,7 @@ use crate::fault::{Fault, Handle};
 use crate::faults::elsewhere;
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
-use crate::receipt::{Reason, Receipt};
+use crate::receipt::{Reason, Receipt, STALLED_MS};
 use crate::{registry, resolve};
 
 /// Longest time that one install or heal may take before it is called indeterminate.
@@ -71,6 +71,19 @@ impl Report {
             reason: self.reason.as_ref().map(|why| why.0.as_str().into()),
             receipt: (&Value::Object(self.receipt.clone())).into(),
         }))
+    }
+
+    /// The targets that this step has stopped for a notable time, although the fault is no pause.
+    pub fn stalls(&self) -> Vec<(ProcId, Duration)> {
+        let stall_of = |id: &ProcId| {
+            let ms = self
+                .receipt
+                .get(STALLED_MS)?
+                .get(id.to_string())?
+                .as_u64()?;
+            Some((*id, Duration::from_millis(ms)))
+        };
+        self.targets.iter().filter_map(stall_of).collect()
     }
 
     /// Whether this reports an install rather than a heal.

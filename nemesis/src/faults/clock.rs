@@ -5,6 +5,7 @@
 //! ([`crate::vdso`]), and healing restores the original bytes. It is verified by making each
 //! process read its own clock. If the service can report its server's time, that is checked too.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -16,7 +17,7 @@ use crate::env::Env;
 use crate::fault::{Fault, Handle, Installed};
 use crate::order::Order;
 use crate::process::{Proc, ProcId, Stat};
-use crate::receipt::{Reason, Receipt};
+use crate::receipt::{Reason, Receipt, STALLED_MS};
 use crate::vdso::bend::{self, Bend, Bends};
 use crate::vdso::patch::{self, Patched};
 use crate::vdso::readback;
@@ -26,6 +27,8 @@ pub(crate) const ABOUT: &str = "skew a process's clocks with a jump, a drift or 
 /// The tolerance for a clock reading, in nanoseconds.
 const SLACK: i64 = 2_000_000;
 const WAIT: Duration = Duration::from_secs(3);
+/// Patching or reading a process stops it. If that takes longer than this, the receipt says so.
+const NOTABLE_STALL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -155,6 +158,7 @@ async fn bend(env: &dyn Env, targets: &[Proc], bends: Bends, install: Install) -
             procs,
             patched: Vec::new(),
             bends,
+            stalls: Stalls::default(),
         };
         match bent.put_in(install) {
             Ok(evidence) => (bent, Ok(evidence)),
@@ -190,6 +194,7 @@ async fn bend(env: &dyn Env, targets: &[Proc], bends: Bends, install: Install) -
     } else {
         receipt.proof("server_offset_ms", said)
     };
+    let receipt = bent.stalls.add_to(receipt);
     if bent.patched.is_empty() {
         return Installed::nothing(receipt);
     }
@@ -217,11 +222,39 @@ fn millis(nanos: i64) -> f64 {
     (nanos as f64 / 1e4).round() / 100.0
 }
 
+/// The longest time for which each target was stopped, if that was notable. A busy machine can
+/// stretch a stop of a millisecond into a pause that the target's peers notice.
+#[derive(Default)]
+struct Stalls(BTreeMap<ProcId, Duration>);
+
+impl Stalls {
+    /// Runs `work`, which stops a process of `target`.
+    fn measure<T>(&mut self, target: ProcId, work: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let result = work();
+
+        if began.elapsed() > NOTABLE_STALL {
+            let longest = self.0.entry(target).or_default();
+            *longest = began.elapsed().max(*longest);
+        }
+        result
+    }
+
+    fn add_to(&self, receipt: Receipt) -> Receipt {
+        if self.0.is_empty() {
+            return receipt;
+        }
+        let stalls = (self.0.iter()).map(|(id, time)| (id.to_string(), json!(time.as_millis())));
+        receipt.proof(STALLED_MS, Map::from_iter(stalls))
+    }
+}
+
 /// Processes whose clocks are skewed.
 struct Bent {
     procs: Vec<Proc>,
     patched: Vec<Patched>,
     bends: Bends,
+    stalls: Stalls,
 }
 
 impl Bent {
@@ -230,7 +263,7 @@ impl Bent {
         for p in self.procs.clone() {
             let mut seen = Map::new();
             for pid in p.pids()? {
-                match self.put_into(pid, install) {
+                match self.put_into(p.id, pid, install) {
                     Ok(shown) => seen.insert(pid.to_string(), shown),
                     // Ignore a short-lived child that has exited in the meantime.
                     Err(_) if pid != p.root && Stat::of(pid).is_none_or(|s| !s.is_alive()) => None,
@@ -242,20 +275,21 @@ impl Bent {
         Ok(evidence)
     }
 
-    fn put_into(&mut self, pid: i32, install: Install) -> Result<Value, Reason> {
-        true_before(pid)?;
-        self.patched.push(install(pid, &self.bends)?);
-        self.shows(pid)
+    fn put_into(&mut self, target: ProcId, pid: i32, install: Install) -> Result<Value, Reason> {
+        self.stalls.measure(target, || true_before(pid))?;
+        let patched = self.stalls.measure(target, || install(pid, &self.bends))?;
+        self.patched.push(patched);
+        self.shows(target, pid)
     }
 
     /// Reads a process's clocks until they show the requested skew, or the wait times out.
-    fn shows(&self, pid: i32) -> Result<Value, Reason> {
+    fn shows(&mut self, target: ProcId, pid: i32) -> Result<Value, Reason> {
         let deadline = Instant::now() + WAIT;
         let asked = [self.bends.wall, self.bends.monotonic];
         // For each clock, whether it has been seen provably skewed, and provably unskewed.
         let mut seen = [(false, false); 2];
         loop {
-            let readings = read_both(pid)?;
+            let readings = self.stalls.measure(target, || read_both(pid))?;
             let mut fits = true;
             for ((bend, r), seen) in asked.iter().zip(&readings).zip(&mut seen) {
                 let (bent, straight) = r.could_be(bend);
@@ -331,14 +365,19 @@ impl Bent {
                 // A stopped process cannot read its clock, but its original bytes are verified.
                 json!({ "bytes_identical": true, "stopped": true })
             } else {
-                if let Err(r) = true_before(pid) {
+                let mut targets = self.procs.iter();
+                let read = match targets.find(|p| p.pids().is_ok_and(|pids| pids.contains(&pid))) {
+                    Some(target) => self.stalls.measure(target.id, || true_before(pid)),
+                    None => true_before(pid),
+                };
+                if let Err(r) = read {
                     return Receipt::indeterminate(r);
                 }
                 json!({ "bytes_identical": true, "offset_ms": 0 })
             };
             seen.insert(pid.to_string(), told);
         }
-        Receipt::healed().evidence(seen)
+        self.stalls.add_to(Receipt::healed().evidence(seen))
     }
 }
 
@@ -400,6 +439,7 @@ impl Handle for Bent {
             procs: std::mem::take(&mut self.procs),
             patched: std::mem::take(&mut self.patched),
             bends: self.bends,
+            stalls: Stalls::default(),
         };
         let work = move || {
             let mut here = here;

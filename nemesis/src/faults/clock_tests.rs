@@ -214,3 +214,16 @@ fn what_is_refused() {
     }
     assert!(serde_json::from_value::<Clock>(json!({"jump": 1})).is_err());
 }
+
+#[test]
+fn a_long_stop_of_a_target_is_in_the_receipt() {
+    let mut stalls = Stalls::default();
+    assert!(stalls.add_to(Receipt::installed()).evidence.is_empty());
+
+    stalls.measure(ProcId::Node(1), || {
+        std::thread::sleep(NOTABLE_STALL + Duration::from_millis(10))
+    });
+    let evidence = stalls.add_to(Receipt::installed()).evidence;
+
+    assert!(evidence[STALLED_MS]["node:1"].as_u64().unwrap() >= 260);
+}
