@@ -1,6 +1,7 @@
 //! Defines and reads `evidence.json`, which `fencepost test` writes for each case. It lists the
 //! case's actions, each with the record that proves it happened, such as a client's response.
 
+use std::ops::Range;
 use std::path::Path;
 
 use fencepost_history::words;
@@ -173,9 +174,26 @@ pub struct Evidence {
     /// What an action did not exercise, although it took place and the case went on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortfall: Option<Gap>,
-    /// The time and the kind of each fault with which the audit changed the leader.
+    /// The time and the kind of each fault that is no step of the case, such as one with which the
+    /// audit changed the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub audit_faults: Vec<(i64, String)>,
+    /// The server cases that ran one after another in this attempt, if there were several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<Link>,
+}
+
+/// One server case in a chain of cases that share a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Link {
+    /// The name of the case.
+    pub case: String,
+    /// The positions of its actions in [`Evidence::steps`].
+    pub steps: Range<usize>,
+    /// The notes that were made during those actions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// How much evidence a case has.
@@ -272,8 +290,33 @@ impl Evidence {
         kinds
     }
 
+    /// The position of the link that was running at this time.
+    pub fn link_at(&self, time: i64) -> usize {
+        let begun = self.begun_by(time).count();
+        let position = self.links.iter().rposition(|link| link.steps.start < begun);
+        position.unwrap_or(0)
+    }
+
+    /// Whether a note of this attempt was made in another link than that of `case`.
+    pub fn is_note_of_other_link(&self, case: &str, note: &String) -> bool {
+        (self.links.iter()).any(|link| link.case != case && link.notes.contains(note))
+    }
+
     pub fn tally(&self) -> Tally {
-        let proofs = self.steps.iter().filter_map(|step| step.proof.as_ref());
+        Tally::of(&self.steps)
+    }
+
+    /// The tally of the case with this name. In a chain, only its own actions count.
+    pub fn tally_of(&self, case: &str) -> Tally {
+        let link = self.links.iter().find(|link| link.case == case);
+        let steps = link.and_then(|link| self.steps.get(link.steps.clone()));
+        Tally::of(steps.unwrap_or(&self.steps))
+    }
+}
+
+impl Tally {
+    fn of(steps: &[Step]) -> Tally {
+        let proofs = steps.iter().filter_map(|step| step.proof.as_ref());
         let count = |kind| proofs.clone().filter(|proof| proof.kind == kind).count();
         Tally {
             actions: proofs.clone().count(),

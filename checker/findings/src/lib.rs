@@ -29,7 +29,7 @@ pub mod symptoms;
 pub use self::crash_points::{CrashPoint, Reached};
 pub use self::error::ReportError;
 pub use self::evidence::{
-    EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Proof, ProofKind, Step, Tally, Trigger,
+    EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Link, Proof, ProofKind, Step, Tally, Trigger,
 };
 pub use self::failure::{
     ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, STALE_RESPONSE, name_servers,

@@ -21,6 +21,7 @@ pub use fencepost_reports::row::{Planned, Row, exit_code};
 pub(crate) use self::execute::output_of;
 pub(crate) use self::plan::{fits, found_by, lasting, scenario_of};
 pub use self::plan::{named, planned};
+pub(crate) use self::pool::carry_out_until;
 pub use self::pool::{Pool, carry_out};
 pub(crate) use self::results::output_folder;
 pub use self::results::{Results, clear};

@@ -45,11 +45,20 @@ impl Pool {
 pub async fn carry_out(
     results: &mut Results,
     pool: Pool,
+    told: impl FnMut(&Row),
+) -> Result<bool, String> {
+    carry_out_until(results, pool, told, interrupted()).await
+}
+
+/// The same, but it stops when `interrupted` completes, and not on Ctrl-C.
+pub(crate) async fn carry_out_until(
+    results: &mut Results,
+    pool: Pool,
     mut told: impl FnMut(&Row),
+    interrupted: impl Future<Output = ()>,
 ) -> Result<bool, String> {
     results.check_run_folders()?;
     let (stop, stopped) = watch::channel(false);
-    let interrupted = interrupted();
     tokio::pin!(interrupted);
     let mut left = results.left().into_iter();
     let mut running = FuturesUnordered::new();

@@ -88,6 +88,9 @@ pub(crate) struct Args {
     /// Run only the cases, and print their results for the parent process
     #[arg(long, hide = true)]
     first_stage: bool,
+    /// The folder in which the first stage meets the run under all faults
+    #[arg(long, hide = true, value_name = "DIR")]
+    rendezvous: Option<PathBuf>,
     /// The most cases that run at once; each needs one process of the worker [default: usually 48,
     /// or fewer if processor time or memory is short]
     #[arg(long, value_name = "N", value_parser = arguments::jobs)]
@@ -387,6 +390,10 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         known: known_file::of_options(args.known.as_deref(), args.strict_known)?,
         thorough: args.thorough,
         out: args.out.clone(),
+        rendezvous: args
+            .rendezvous
+            .as_deref()
+            .map(fencepost_suite::Rendezvous::at),
         flags: flags(args),
     };
     Ok((options, system))

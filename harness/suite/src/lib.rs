@@ -24,6 +24,7 @@ mod cases;
 mod driver;
 mod findings;
 mod options;
+mod rendezvous;
 mod schedule;
 
 use std::path::{Path, PathBuf};
@@ -45,6 +46,7 @@ pub use self::findings::known_file;
 pub use self::findings::salvage::salvage;
 use self::findings::{gaps, verdict};
 pub use self::options::Options;
+pub use self::rendezvous::Rendezvous;
 pub use self::schedule::SURVEY;
 
 /// Runs a test, and returns its folder and its results. The caller must save the results.

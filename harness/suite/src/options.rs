@@ -10,6 +10,7 @@ use fencepost_systems::host::HostKind;
 use fencepost_systems::system::{Params, Which};
 
 use super::cases::selection::Selection;
+use super::rendezvous::Rendezvous;
 
 pub struct Options {
     /// The lock service, or `None` for a lock that needs no server.
@@ -38,6 +39,8 @@ pub struct Options {
     /// Also run the cases that combine two faults or sequences, and longer generated cases.
     pub thorough: bool,
     pub out: Option<PathBuf>,
+    /// Where the cases meet the run under all faults, if there is one.
+    pub rendezvous: Option<Rendezvous>,
     /// The words between `fencepost test` and `--` that select the lock.
     pub flags: Vec<String>,
 }

@@ -95,6 +95,9 @@ impl Breakpoint {
 pub enum Request {
     /// Starts a new recording, which ends at the breakpoint if there is one.
     Arm(Option<Breakpoint>),
+    /// The same, but the operation at the breakpoint fails with an I/O error, and the disk does not
+    /// freeze. With `repeats`, that operation goes on failing until the recording ends.
+    Fail { point: Breakpoint, repeats: bool },
     /// Asks only whether the disk is frozen, and how many operations it has seen.
     Poll,
     /// Ends the recording and returns it. The held operations take effect.
@@ -119,6 +122,9 @@ pub struct Recording {
     pub operations: Vec<Operation>,
     /// The operation before which the disk is frozen.
     pub frozen_at: Option<Operation>,
+    /// The operation that a `Fail` request has made fail.
+    #[serde(default)]
+    pub failed_at: Option<Operation>,
     /// How many operations took effect, including those beyond the length of a recording.
     pub count: usize,
     /// What a power cut has lost, such as `512 bytes of wal`.
@@ -129,10 +135,20 @@ pub struct Recording {
     pub has_writes: bool,
 }
 
+/// What happens to the operation at the breakpoint.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Reaction {
+    #[default]
+    Freeze,
+    FailOnce,
+    FailAlways,
+}
+
 #[derive(Default)]
 struct State {
     recording: Option<Recording>,
     breakpoint: Option<Breakpoint>,
+    reaction: Reaction,
     held: usize,
     discards: bool,
     keeps_power: bool,
@@ -143,22 +159,41 @@ impl State {
         self.recording.as_ref()?.frozen_at.as_ref()
     }
 
-    fn record(&mut self, operation: impl FnOnce() -> Operation) {
+    fn arm(&mut self, breakpoint: Option<Breakpoint>, reaction: Reaction) {
+        self.recording = Some(Recording::default());
+        self.breakpoint = breakpoint;
+        self.reaction = reaction;
+    }
+
+    /// Adds an operation to the recording, and returns an error if it must fail.
+    fn record(&mut self, operation: impl FnOnce() -> Operation) -> io::Result<()> {
         let Some(recording) = self.recording.as_mut().filter(|r| r.frozen_at.is_none()) else {
-            return;
+            return Ok(());
         };
+
         let operation = operation();
-        if let Some(point) = self.breakpoint.as_mut().filter(|p| p.matches(&operation)) {
-            if point.skip == 0 {
+        match self.breakpoint.as_mut().filter(|p| p.matches(&operation)) {
+            None => {}
+            Some(point) if point.skip > 0 => point.skip -= 1,
+            Some(_) if self.reaction == Reaction::Freeze => {
                 recording.frozen_at = Some(operation);
-                return;
+                return Ok(());
             }
-            point.skip -= 1;
+            Some(_) => {
+                recording.failed_at = Some(operation);
+                if self.reaction == Reaction::FailOnce {
+                    self.breakpoint = None;
+                }
+                return Err(io::Error::from_raw_os_error(libc::EIO));
+            }
         }
+
+        // As after a freeze, the list has only the operations before the breakpoint.
         recording.count += 1;
-        if recording.operations.len() < MOST_RECORDED {
+        if recording.operations.len() < MOST_RECORDED && recording.failed_at.is_none() {
             recording.operations.push(operation);
         }
+        Ok(())
     }
 }
 
@@ -179,9 +214,11 @@ impl Freezer {
             }
             Request::KeepPower => state.keeps_power = true,
             Request::CutPower { .. } | Request::CutPowerAsPosixAllows | Request::SyncAll => {}
-            Request::Arm(breakpoint) => {
-                (state.recording, state.breakpoint) = (Some(Recording::default()), breakpoint);
+            Request::Arm(breakpoint) => state.arm(breakpoint, Reaction::Freeze),
+            Request::Fail { point, repeats } if repeats => {
+                state.arm(Some(point), Reaction::FailAlways)
             }
+            Request::Fail { point, .. } => state.arm(Some(point), Reaction::FailOnce),
             Request::Resume | Request::Discard => {
                 if let Some(recording) = state.recording.take() {
                     (response, state.discards) = (recording, matches!(request, Request::Discard));
@@ -199,10 +236,10 @@ impl Freezer {
     /// Returns when an operation may take effect.
     ///
     /// # Errors
-    /// If it was held, and then discarded.
+    /// If it was set to fail, or was held and then discarded.
     pub(super) fn admit(&self, operation: impl FnOnce() -> Operation) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.record(operation);
+        state.record(operation)?;
         if state.frozen_at().is_none() || state.held == MOST_HELD {
             return Ok(());
         }
@@ -221,5 +258,31 @@ impl Freezer {
             return Err(io::Error::from_raw_os_error(libc::EIO));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_chosen_operation_fails_once_or_until_the_end() {
+        let write = |file| Operation::new(Mutation::Write, file);
+        for (repeats, expected) in [
+            (false, [true, true, false, true, true]),
+            (true, [true, true, false, true, false]),
+        ] {
+            let freezer = Freezer::default();
+            let point = Breakpoint::new(write("state"), 1);
+            freezer.handle(Request::Fail { point, repeats });
+
+            let files = ["state", "log", "state", "log", "state"];
+            let outcomes = files.map(|file| freezer.admit(|| write(file)).is_ok());
+            assert_eq!(outcomes, expected);
+
+            let recording = freezer.handle(Request::Resume);
+            assert_eq!(recording.failed_at, Some(write("state")));
+            assert!(freezer.admit(|| write("state")).is_ok());
+        }
     }
 }

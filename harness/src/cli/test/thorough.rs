@@ -1,6 +1,7 @@
 //! `fencepost test --thorough`: runs the usual test cases, in which a proxy disturbs the client's
 //! requests, and then scenarios that fault the servers, such as a crash or a partition. The
-//! cases of `--servers` are followed by one run under all faults in the same way.
+//! cases of `--servers` have one run under all faults as their second stage, which runs beside them
+//! if the service can have several clusters at once.
 //!
 //! Both stages run in child processes. The first stage enters a private network namespace, and a
 //! scenario started from there could not reach external servers.
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::Instant;
 
-use fencepost_checker::checks::{DOUBLE_HOLDER_SERVICE, told};
+use fencepost_checker::checks::{AVAILABLE, DOUBLE_HOLDER_SERVICE, FAIR, told};
 use fencepost_checker::exit;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Expected, Outcome, VerdictFile};
@@ -22,12 +23,13 @@ use fencepost_reports::suite::{
     TraceLine,
 };
 use fencepost_secrets::out::raw;
-use fencepost_suite::Options;
+use fencepost_suite::{Options, Rendezvous};
 use fencepost_systems::host::{HostKind, Site};
 use fencepost_systems::scenario::{self, Scenario};
 use fencepost_systems::system::System;
 use fencepost_testbed::signals;
 use indicatif::ProgressBar;
+use tokio::sync::Notify;
 
 use crate::batch::{self, Planned, Pool, Row, summary};
 use crate::cli::process::{block_on, fail};
@@ -44,9 +46,16 @@ const SCENARIOS: [&str; 4] = [
     "wall-clock-jumps",
 ];
 
-/// The run that follows the server cases.
+/// The checks that a machine which is busy with the server cases can make a run fail.
+const CHECKS_OF_SPEED: [&str; 2] = [AVAILABLE, FAIR];
+/// The folder in which such a run is kept while it is repeated alone.
+const DISTURBED_RUN: &str = "server-beside-cases";
+
+/// The run that accompanies the server cases.
 const FAULT_LIST: &str = "--faults=all";
 const FAULT_LIST_DURATION: &str = "30s";
+/// Its cycles per second. The usual rate would take a quarter of the whole test's processor time.
+const FAULT_LIST_RATE: f64 = 40.0;
 
 /// The command-line settings that the scenarios need in addition to [`Options`].
 pub(super) struct Request<'a> {
@@ -65,36 +74,232 @@ pub(super) fn run(
     options: &Options,
     system: Option<&dyn System>,
 ) -> Result<(PathBuf, Results), ExitCode> {
+    let stages = Stages {
+        request,
+        options,
+        system,
+    };
     block_on(async {
         let started = Instant::now();
-        let (dir, mut results) = first_stage().await?;
-        if !options.servers {
-            results.command.insert(2, "--thorough".into());
-        } else if results.interrupted || results.stopped_early {
-            return Ok((dir, results));
-        }
-        if options.fail_fast && results.exit_code() == exit::VIOLATED {
-            results.stopped_early = true;
-            return Ok((dir, results));
-        }
-        match scenario_stage(request, options, system, &dir, results.interrupted).await {
-            Ok(interrupted) => results.interrupted = interrupted,
-            Err(e) => results.failure = Some(e),
-        }
+        let (dir, mut results) = if options.servers {
+            stages.test_servers().await?
+        } else {
+            stages.test_client().await?
+        };
         results.seconds = started.elapsed().as_secs_f64();
-        let results = with_scenario_cases(&dir, results.clone()).unwrap_or_else(|e| {
-            results.failure.get_or_insert(e);
-            results
-        });
         Ok((dir, results))
     })?
 }
 
-/// Runs this command again with `--first-stage`.
-async fn first_stage() -> Result<(PathBuf, Results), ExitCode> {
+struct Stages<'a> {
+    request: &'a Request<'a>,
+    options: &'a Options,
+    system: Option<&'a dyn System>,
+}
+
+impl Stages<'_> {
+    async fn test_client(&self) -> Result<(PathBuf, Results), ExitCode> {
+        let (dir, mut results) = first_stage(&[]).await?;
+        results.command.insert(2, "--thorough".into());
+        self.run_scenarios_last(&dir, &mut results).await;
+        Ok((dir, results))
+    }
+
+    /// Runs the server cases, and the run under all faults beside them. That run finds the most
+    /// bugs per minute, so it starts as soon as the survey has ended.
+    async fn test_servers(&self) -> Result<(PathBuf, Results), ExitCode> {
+        let place = tempfile::tempdir();
+        let place = place.map_err(|e| fail(exit::HARNESS, format!("a temporary folder: {e}")))?;
+        let rendezvous = Rendezvous::at(place.path());
+        let cases_ended = Notify::new();
+
+        let cases = async {
+            let tested = first_stage(&["--rendezvous".into(), place.path().into()]).await;
+            cases_ended.notify_one();
+            if tested.is_err() {
+                rendezvous.announce_finding();
+            }
+            tested
+        };
+        let run = async {
+            tokio::select! {
+                dir = rendezvous.started() => Some(self.run_beside_cases(&dir, &rendezvous).await),
+                () = cases_ended.notified() => None,
+            }
+        };
+        let (tested, beside) = tokio::join!(cases, run);
+        let (dir, mut results) = tested?;
+
+        match beside {
+            Some(Ok(Beside::Decided)) => add_scenario_cases(&dir, &mut results),
+            Some(Ok(Beside::Stopped)) => {
+                let _ = std::fs::remove_dir_all(dir.join(PREFIX));
+                results.interrupted |= !rendezvous.has_finding();
+                results.stopped_early |= !results.interrupted;
+            }
+            Some(Err(e)) => results.failure = Some(e),
+            Some(Ok(Beside::Disturbed)) | None if results.interrupted || results.stopped_early => {}
+            Some(Ok(Beside::Disturbed)) => {
+                eprintln!(
+                    "note: {ALL_FAULTS} is repeated alone, because the other cases may have delayed it"
+                );
+                self.run_scenarios_last(&dir, &mut results).await;
+            }
+            None => self.run_scenarios_last(&dir, &mut results).await,
+        }
+        Ok((dir, results))
+    }
+
+    /// Makes the run under all faults while the cases run.
+    async fn run_beside_cases(
+        &self,
+        dir: &Path,
+        rendezvous: &Rendezvous,
+    ) -> Result<Beside, String> {
+        let stop = async {
+            tokio::select! {
+                () = signals::interrupted() => {}
+                () = rendezvous.finding() => {}
+            }
+        };
+        // The cases have the progress bar.
+        let was_stopped = self
+            .scenario_stage(dir, &ProgressBar::hidden(), Some(stop))
+            .await?;
+
+        let rows = batch::Results::rows_of(&dir.join(PREFIX).join(BATCH_FILE))?;
+        let Some(row) = rows.into_iter().next() else {
+            return Ok(Beside::Stopped);
+        };
+        let run = case(dir, row)?;
+        let mut findings = run.with_further().filter(|result| {
+            let failure = result.failure.as_ref();
+            failure.is_some_and(|failure| !CHECKS_OF_SPEED.contains(&&*failure.check))
+        });
+
+        if findings.clone().next().is_some() {
+            let system = self
+                .system
+                .map(|system| system.facts().name)
+                .unwrap_or_default();
+            let new = findings.find(|result| self.options.known.of(&system, result).is_none());
+            if let Some(failure) = new.and_then(|result| result.failure.as_ref()) {
+                eprintln!("found in {ALL_FAULTS}: {}", failure.headline());
+                if self.options.fail_fast {
+                    rendezvous.announce_finding();
+                }
+            }
+            return Ok(Beside::Decided);
+        }
+        if was_stopped {
+            return Ok(Beside::Stopped);
+        }
+        if run.status == CaseStatus::Passed {
+            return Ok(Beside::Decided);
+        }
+
+        let kept = dir.join(DISTURBED_RUN);
+        std::fs::rename(dir.join(PREFIX), &kept).map_err(|e| format!("{}: {e}", kept.display()))?;
+        Ok(Beside::Disturbed)
+    }
+
+    /// Runs the scenarios after the cases, and adds them to `results`.
+    async fn run_scenarios_last(&self, dir: &Path, results: &mut Results) {
+        if self.options.fail_fast && results.exit_code() == exit::VIOLATED {
+            results.stopped_early = true;
+            return;
+        }
+
+        let bar = (self.request.progress_bar)();
+        let stop = (!results.interrupted).then(signals::interrupted);
+        match self.scenario_stage(dir, &bar, stop).await {
+            Ok(interrupted) => results.interrupted = interrupted,
+            Err(e) => results.failure = Some(e),
+        }
+        add_scenario_cases(dir, results);
+    }
+
+    /// Runs the scenarios as a batch, and returns whether `stop` has ended it. Without `stop`, they
+    /// are only listed as not run.
+    async fn scenario_stage(
+        &self,
+        dir: &Path,
+        bar: &ProgressBar,
+        stop: Option<impl Future<Output = ()>>,
+    ) -> Result<bool, String> {
+        let Stages {
+            request,
+            options,
+            system,
+        } = *self;
+        let (mut planned, mut skipped) = (Vec::new(), Vec::new());
+        if options.servers {
+            planned.push(Planned {
+                run: ALL_FAULTS.trim_start_matches(PREFIX).into(),
+                found_by: FAULT_LIST.into(),
+                duration: Some(FAULT_LIST_DURATION.into()),
+                rate: Some(FAULT_LIST_RATE),
+                seed: options.seed,
+                params: request.params.to_vec(),
+                ..plan(&batch::scenario_of(FAULT_LIST)?, request, options, system)
+            });
+        }
+        for name in SCENARIOS.into_iter().filter(|_| !options.servers) {
+            let scenario = scenario::find(name).map_err(|e| e.to_string())?;
+            let run = plan(&scenario, request, options, system);
+            let why = why_not_applicable(&scenario, system);
+            skipped.extend(why.map(|why| Row::new(&run, Came::UNFIT, why)));
+            planned.push(run);
+        }
+        let mut runs =
+            batch::Results::create(&dir.join(PREFIX), BATCH_FILE, "server faults", planned)?;
+        skipped.into_iter().try_for_each(|row| runs.keep(row))?;
+
+        let mut interrupted = true;
+        if let Some(stop) = stop {
+            // One at a time, because the scenarios share the servers of an external system.
+            let pool = Pool::retrying_once(1);
+            bar.set_length(runs.left().len() as u64);
+            bar.set_message("server faults");
+            let ended = batch::carry_out_until(&mut runs, pool, |_| bar.inc(1), stop).await;
+            bar.finish_and_clear();
+            interrupted = ended?;
+        }
+        runs.leave_out(interrupted);
+        runs.write()?;
+        Ok(interrupted)
+    }
+}
+
+/// How the run under all faults has ended beside the cases.
+enum Beside {
+    /// It has passed, or has a finding that a busy machine cannot explain.
+    Decided,
+    /// An interrupt or a finding of the cases has ended it before it showed anything.
+    Stopped,
+    /// It has not passed, and the load of the cases may be the reason.
+    Disturbed,
+}
+
+fn add_scenario_cases(dir: &Path, results: &mut Results) {
+    match with_scenario_cases(dir, results.clone()) {
+        Ok(complete) => *results = complete,
+        Err(e) => drop(results.failure.get_or_insert(e)),
+    }
+}
+
+/// Runs this command again with `--first-stage` and these further `options`.
+async fn first_stage(options: &[OsString]) -> Result<(PathBuf, Results), ExitCode> {
     let mut args: Vec<OsString> = std::env::args_os().skip(1).collect();
-    let worker = args.iter().position(|arg| arg == "--");
-    args.insert(worker.unwrap_or(args.len()), "--first-stage".into());
+    let worker = args
+        .iter()
+        .position(|arg| arg == "--")
+        .unwrap_or(args.len());
+    args.splice(
+        worker..worker,
+        [&["--first-stage".into()], options].concat(),
+    );
+
     let output = batch::output_of(&args, Stdio::inherit(), signals::interrupted()).await;
     let output = output.map_err(|e| fail(exit::HARNESS, e))?;
     if let Ok((dir, results)) = serde_json::from_slice(&output.stdout) {
@@ -115,49 +320,6 @@ async fn first_stage() -> Result<(PathBuf, Results), ExitCode> {
 pub(super) fn print_first_stage((dir, results): (PathBuf, Results)) -> ExitCode {
     raw(serde_json::json!([dir.as_os_str().as_bytes(), results]));
     ExitCode::SUCCESS
-}
-
-/// Runs the scenarios as a batch, and returns whether the test has been interrupted.
-async fn scenario_stage(
-    request: &Request<'_>,
-    options: &Options,
-    system: Option<&dyn System>,
-    dir: &Path,
-    mut interrupted: bool,
-) -> Result<bool, String> {
-    let (mut planned, mut skipped) = (Vec::new(), Vec::new());
-    if options.servers {
-        planned.push(Planned {
-            run: ALL_FAULTS.trim_start_matches(PREFIX).into(),
-            found_by: FAULT_LIST.into(),
-            duration: Some(FAULT_LIST_DURATION.into()),
-            seed: options.seed,
-            params: request.params.to_vec(),
-            ..plan(&batch::scenario_of(FAULT_LIST)?, request, options, system)
-        });
-    }
-    for name in SCENARIOS.into_iter().filter(|_| !options.servers) {
-        let scenario = scenario::find(name).map_err(|e| e.to_string())?;
-        let run = plan(&scenario, request, options, system);
-        let why = why_not_applicable(&scenario, system);
-        skipped.extend(why.map(|why| Row::new(&run, Came::UNFIT, why)));
-        planned.push(run);
-    }
-    let mut runs = batch::Results::create(&dir.join(PREFIX), BATCH_FILE, "server faults", planned)?;
-    skipped.into_iter().try_for_each(|row| runs.keep(row))?;
-    if !interrupted {
-        // One at a time, because the scenarios share the servers of an external system.
-        let pool = Pool::retrying_once(1);
-        let bar = (request.progress_bar)();
-        bar.set_length(runs.left().len() as u64);
-        bar.set_message("server faults");
-        let ended = batch::carry_out(&mut runs, pool, |_| bar.inc(1)).await;
-        bar.finish_and_clear();
-        interrupted = ended?;
-    }
-    runs.leave_out(interrupted);
-    runs.write()?;
-    Ok(interrupted)
 }
 
 fn plan(

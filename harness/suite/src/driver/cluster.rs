@@ -23,7 +23,7 @@ use tokio::process::Child;
 use tokio::sync::{Notify, Semaphore};
 
 use super::overload::{ServerMeter, cores};
-use super::workers::Worker;
+use super::workers::{PING, Worker};
 use crate::cases::{NO_SYSTEM, SLACK};
 use crate::options::Options;
 
@@ -35,6 +35,8 @@ pub(crate) struct WorkerSpec {
     pub ttl: Option<Duration>,
     /// The timeout of one call to the service.
     pub timeout: Duration,
+    /// How often the worker is asked which locks it holds, if not at the usual interval.
+    pub ping_interval: Option<Duration>,
     pub log: PathBuf,
     pub activity: Arc<Notify>,
     /// Parameters that override the system's parameters of the same names.
@@ -227,7 +229,16 @@ impl Cluster {
             Vec::from_iter(pairs.map(|(server, proxy)| (server.address.ip(), proxy.ip())));
         let child = spawn::beside_controller(id, &self.run_id, &words, &spec.log, &proxies).await;
         let child = child.map_err(|e| e.to_string())?;
-        Worker::start(child, proxy, init, spec.log, self.start_timeout).await
+        let ping_interval = spec.ping_interval.unwrap_or(PING);
+        Worker::start(
+            child,
+            proxy,
+            init,
+            spec.log,
+            ping_interval,
+            self.start_timeout,
+        )
+        .await
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn examine(
     waiver: Option<Waiver>,
 ) -> Result<Attempt, String> {
     let evidence = Evidence::read(dir).map_err(|e| e.to_string())?;
-    planned.evidence = Some(evidence.tally());
+    planned.evidence = Some(evidence.tally_of(&planned.id));
     planned.gap_cause = match evidence.first_gap().map(|gap| gap.kind) {
         Some(GapKind::Unsupported) => Some(GapCause::Machine),
         Some(GapKind::Undeclared) => planned.gap_cause.or(Some(GapCause::Setup)),

@@ -6,8 +6,8 @@ pub(crate) mod trace;
 
 pub use fencepost_findings::{
     ALL_FAULTS, CLIENT_CRASH, CaseResult, CaseStatus, ClockStep, CrashPoint, Delay, EVIDENCE_FILE,
-    Evidence, Failure, Frame, Gap, GapCause, GapKind, Hang, Key, Known, MANY_CALLS, Noise, Proof,
-    ProofKind, RESULTS_FILE, Reached, Recorded, Repeats, Results, SERVICE, STALE_RESPONSE,
+    Evidence, Failure, Frame, Gap, GapCause, GapKind, Hang, Key, Known, Link, MANY_CALLS, Noise,
+    Proof, ProofKind, RESULTS_FILE, Reached, Recorded, Repeats, Results, SERVICE, STALE_RESPONSE,
     ServerSummary, Source, Step, Tally, Trigger, name_servers,
 };
 

@@ -17,6 +17,8 @@ words! {
         Restart = "restart",
         PowerCut = "power-cut",
         Replace = "replace",
+        FailWrite = "fail-write",
+        Damage = "damage",
     }
 }
 
@@ -154,6 +156,24 @@ const REPLACE: About = About {
     needs: Capability::Membership,
     order: ("member-replace", "{}"),
 };
+/// The driver injects this fault by itself, so the order only names it.
+const FAIL_WRITE: About = About {
+    kind: "disk-error",
+    participle: "hit by a failed disk operation",
+    leaves: State::Recovering,
+    is_aimable: true,
+    needs: Capability::Disk,
+    order: ("disk-error", "{}"),
+};
+/// The driver adds the files to the order.
+const DAMAGE: About = About {
+    kind: "damaged-file",
+    participle: "killed and left with a damaged file",
+    leaves: State::Down,
+    is_aimable: true,
+    needs: Capability::Disk,
+    order: ("disk-corrupt", "{}"),
+};
 
 impl ServerFault {
     pub(crate) fn about(self) -> About {
@@ -170,6 +190,8 @@ impl ServerFault {
             ServerFault::Restart => RESTART,
             ServerFault::PowerCut => POWER_CUT,
             ServerFault::Replace => REPLACE,
+            ServerFault::FailWrite => FAIL_WRITE,
+            ServerFault::Damage => DAMAGE,
         }
     }
 
@@ -188,6 +210,11 @@ impl ServerFault {
 
     pub(crate) fn kills(self) -> bool {
         self.about().order == KILL.order
+    }
+
+    /// Whether the fault harms a server's data, so that even a correct server may stop for good.
+    pub(crate) fn harms_storage(self) -> bool {
+        matches!(self, ServerFault::FailWrite | ServerFault::Damage)
     }
 
     pub(crate) fn is_of_clock(self) -> bool {

@@ -6,13 +6,15 @@ use std::str::FromStr;
 
 use rand::{Rng, RngExt};
 
-use super::choices::{Peers, Victims};
+use super::choices::{Choices, Peers, Victims};
 use super::fault::{Capability, ServerFault};
 use super::moment::Phase;
 use super::step::{Role, ServerStep};
 
-/// The most steps in a list. Each fault needs a worker process, and a trace names workers A to Z.
+/// The most steps in a list, or in one link of a chain.
 const LONGEST: usize = 16;
+/// The most holders that a case kills. Each is a worker process, and a trace names workers A to Z.
+const MOST_DEAD_HOLDERS: usize = LONGEST + 1;
 
 /// The name of the empty list.
 const NO_FAULT: &str = fencepost_findings::known::NO_FAULT_CASE;
@@ -39,6 +41,9 @@ pub(crate) enum ServerAction {
     AuditOtherLeaders,
     /// Waits until the waiters get their lock, and the locks of dead holders are granted again.
     AuditExpiry,
+    /// Ends a link of a chain. The locks whose leases have been outlasted must be granted again,
+    /// and most other locks are released.
+    EndLink,
 }
 
 impl fmt::Display for ServerAction {
@@ -54,6 +59,7 @@ impl fmt::Display for ServerAction {
                 "Rivals try the locks again while each faulted server leads"
             }
             ServerAction::AuditExpiry => "The waiters are served, and dead holders' locks expire",
+            ServerAction::EndLink => "Rivals take the expired locks, and the next case begins",
         })
     }
 }
@@ -70,6 +76,12 @@ pub(crate) enum Timing {
 }
 
 impl ServerAction {
+    /// Those of these actions that belong to the same link as the first.
+    pub(crate) fn rest_of_link(remaining: &[ServerAction]) -> &[ServerAction] {
+        let mut links = remaining.split(|action| *action == ServerAction::EndLink);
+        links.next().unwrap_or_default()
+    }
+
     pub(crate) fn needs_snapshot(self) -> bool {
         matches!(self, ServerAction::Step(step) if step.phase() == Some(super::moment::Phase::Snapshot))
     }
@@ -91,6 +103,22 @@ impl Timing {
 }
 
 impl ServerList {
+    /// The list that runs these lists one after another.
+    pub(crate) fn chain<'a>(links: impl IntoIterator<Item = &'a ServerList>) -> ServerList {
+        let links: Vec<&[ServerStep]> = links.into_iter().map(|link| &link.0[..]).collect();
+        ServerList(links.join(&ServerStep::Audit))
+    }
+
+    /// The lists that this one chains, or only itself if it is no chain.
+    pub(crate) fn links(&self) -> Vec<ServerList> {
+        let links = self.0.split(|step| *step == ServerStep::Audit);
+        links.map(|steps| ServerList(steps.into())).collect()
+    }
+
+    pub(crate) fn is_chain(&self) -> bool {
+        self.0.contains(&ServerStep::Audit)
+    }
+
     pub(crate) fn describe(&self) -> String {
         if self.0.is_empty() {
             return "Clients come and go, and no server has a fault.".into();
@@ -145,7 +173,14 @@ impl ServerList {
     }
 
     /// The empty list, and this list without each of its steps and whatever depends on that step.
+    /// A chain loses whole links instead.
     pub(crate) fn shorter(&self) -> Vec<ServerList> {
+        if self.is_chain() {
+            let links = self.links();
+            let without = |nth| ServerList::chain(links[..nth].iter().chain(&links[nth + 1..]));
+            return (0..links.len()).map(without).collect();
+        }
+
         let mut lists = Vec::from_iter((!self.0.is_empty()).then(ServerList::default));
         for omitted in 0..self.0.len() {
             let (mut steps, mut list) = (self.0.clone(), ServerList::default());
@@ -161,11 +196,32 @@ impl ServerList {
 
     /// The case's actions in order. `can_expire` is false if a dead holder's lock is never freed.
     pub(crate) fn actions(&self, can_expire: bool) -> Vec<ServerAction> {
+        let mut actions = vec![ServerAction::Populate];
+        for (nth, link) in self.links().iter().enumerate() {
+            if nth > 0 {
+                actions.extend([ServerAction::AuditOtherLeaders, ServerAction::EndLink]);
+            }
+            link.add_steps(&mut actions, can_expire);
+            actions.push(ServerAction::Audit);
+        }
+
+        actions.extend(can_expire.then_some(ServerAction::KillVisitor));
+        actions.push(ServerAction::AuditOtherLeaders);
+        // The last leader must also expire a lock that it has granted itself.
+        if can_expire {
+            actions.push(ServerAction::KillHolder(dead_holders(&actions)));
+        }
+        actions.push(ServerAction::AuditExpiry);
+        actions
+    }
+
+    /// Appends the steps of one link, each after the locks that it is to meet.
+    fn add_steps(&self, actions: &mut Vec<ServerAction>, can_expire: bool) {
         let mut steps = self.0.clone();
         if !self.active().is_empty() {
             steps.push(ServerStep::Heal);
         }
-        let (mut actions, mut dead_holders) = (vec![ServerAction::Populate], 0);
+
         let mut previous = None;
         for step in steps {
             // The step after `lapse` must begin before that lease ends.
@@ -181,41 +237,60 @@ impl ServerList {
                 | ServerStep::Lapse => true,
                 // The end of a skew is a jump in the other direction.
                 ServerStep::Heal => self.has(ServerFault::is_of_clock),
-                ServerStep::Outlast | ServerStep::Fill | ServerStep::HealOne(_) => false,
+                ServerStep::Outlast
+                | ServerStep::Fill
+                | ServerStep::HealOne(_)
+                | ServerStep::Audit => false,
             };
             // Writes between a heal and a restart could repair what the restart is to reveal.
             if !matches!(step, ServerStep::Fault(_, Role::Same)) {
                 actions.push(ServerAction::AddLocks);
             }
             if meets_dead_holder && can_expire {
-                actions.push(ServerAction::KillHolder(dead_holders));
-                dead_holders += 1;
+                actions.push(ServerAction::KillHolder(dead_holders(actions)));
             }
             actions.push(ServerAction::Step(step));
         }
-        actions.push(ServerAction::Audit);
-        actions.extend(can_expire.then_some(ServerAction::KillVisitor));
-        actions.push(ServerAction::AuditOtherLeaders);
-        // The last leader must also expire a lock that it has granted itself.
-        actions.extend(can_expire.then_some(ServerAction::KillHolder(dead_holders)));
-        actions.push(ServerAction::AuditExpiry);
-        actions
     }
 
     /// Why `step` cannot follow this list, as a phrase such as "must follow a fault".
     pub(super) fn objection(&self, step: ServerStep) -> Option<&'static str> {
+        let longer = ServerList([&self.0[..], &[step]].concat());
+        if !self.0.is_empty() && longer.0.iter().any(|step| step.stands_alone()) {
+            return Some(
+                "cannot follow, because `tries`, `fail-write` and `damage` must each be the only action of their list",
+            );
+        }
+
+        let link = self.links().pop().unwrap_or_default();
+        if step == ServerStep::Audit {
+            return link.0.is_empty().then_some("must follow another action");
+        }
+        link.objection_in_link(step).or_else(|| {
+            let is_too_long = dead_holders(&longer.actions(true)) > MOST_DEAD_HOLDERS;
+            is_too_long.then_some("gives the list more than 16 faults")
+        })
+    }
+
+    fn objection_in_link(&self, step: ServerStep) -> Option<&'static str> {
         let active = self.active();
         let lacks_majority = (active.iter()).any(|(f, role)| f.takes_down() && role.is_most());
         let has_fault = self.0.iter().any(|step| step.kind().is_some());
         Some(match step {
             _ if self.0.len() == LONGEST => "makes the list longer than 16 actions",
-            _ if self
-                .0
-                .iter()
-                .flat_map(|other| [*other, step])
-                .any(|one| matches!(one, ServerStep::Tries(_))) =>
+            ServerStep::Fault(fault, _) if fault.harms_storage() => {
+                "needs the phase load or snapshot, as in fail-write.follower@load"
+            }
+            ServerStep::At(fault, _, moment)
+                if fault.harms_storage()
+                    && !matches!(moment.phase, Phase::Load | Phase::Snapshot) =>
             {
-                "cannot follow, because `tries` must be the only action of its list"
+                "can strike only in the phase load or snapshot"
+            }
+            ServerStep::At(fault, _, moment)
+                if fault.harms_storage() && moment.choices != Choices::default() =>
+            {
+                "can strike only one server, and only while the others are healthy"
             }
             // A partition would not cover a peer that is down, and cannot cut a link twice.
             ServerStep::At(ServerFault::Isolate, _, moment)
@@ -265,6 +340,12 @@ impl ServerList {
             _ => return None,
         })
     }
+}
+
+/// How many holders these actions kill.
+fn dead_holders(actions: &[ServerAction]) -> usize {
+    let is_kill = |action: &&ServerAction| matches!(action, ServerAction::KillHolder(_));
+    actions.iter().filter(is_kill).count()
 }
 
 impl FromStr for ServerList {

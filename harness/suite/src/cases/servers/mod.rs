@@ -2,8 +2,9 @@
 //!
 //! A case keeps locks in every state, applies a short [`ServerList`] of [`ServerStep`]s such as
 //! `isolate.leader+outlast+heal`, and then audits the locks. The [`plan`] generates the lists from
-//! what the [`Servers`] offer.
+//! what the [`Servers`] offer, and [`chain`] joins them.
 
+pub(crate) mod chain;
 mod choices;
 mod fault;
 mod list;

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use fencepost_nemesis::fuse_disk::breakpoint::{Breakpoint, Mutation, Operation};
 
 use super::choices::Choices;
+use super::fault::ServerFault;
 
 /// The most crash points that are chosen among the repeats of one disk operation. Syncs get more
 /// (`POINTS_PER_SYNC`), because each one ends a durable state.
@@ -110,6 +111,35 @@ impl Moment {
             self.phase.words().1,
             self.choices.describe()
         )
+    }
+
+    /// The positions of the points at which to try this fault.
+    pub(crate) fn choose_for(
+        self,
+        fault: ServerFault,
+        points: &[Breakpoint],
+        seed: u64,
+    ) -> Vec<usize> {
+        const FAILED_OPERATIONS: usize = 4;
+        const DAMAGED_FILES: usize = 2;
+
+        let mut chosen = self.choose(points, seed);
+        match fault {
+            _ if self.points != Points::Several => {}
+            // It matters more which operation fails than when.
+            ServerFault::FailWrite => {
+                let (first, later): (Vec<_>, Vec<_>) =
+                    (0..points.len()).partition(|at| points[*at].skip == 0);
+                chosen = [
+                    spread(&first, FAILED_OPERATIONS, seed),
+                    spread(&later, 1, seed),
+                ]
+                .concat();
+            }
+            ServerFault::Damage => chosen.truncate(DAMAGED_FILES),
+            _ => {}
+        }
+        chosen
     }
 
     /// The positions of the points to try. The first point, those on a rarely written file and

@@ -56,6 +56,7 @@ pub(crate) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerList> {
     }
     lists.insert(1, Vec::new());
     if thorough {
+        lists.extend(slow(servers).into_iter().map(|list| list.0));
         lists.extend(with_second_fault(servers));
     }
     let mut distinct = Vec::new();
@@ -109,7 +110,7 @@ pub(super) fn single_roles(servers: &Servers) -> [Role; 3] {
     [0, 1, 2].map(|nth| Role::Node(servers.replicas[nth % servers.replicas.len()]))
 }
 
-/// The lists that try many points with one fault, and then the tries of each phase. There are none
+/// The tries of each phase, and then the lists that try many points with one fault. There are none
 /// if the service may lose writes, which every list would only repeat.
 fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
     if !servers.keeps_writes || servers.is_quorum {
@@ -120,9 +121,9 @@ fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
         Vec::from([Phase::Load, Phase::Start, Phase::Snapshot].map(|phase| (Kill, leader, phase)));
     if servers.has_peers() {
         aims = vec![
-            (Kill, follower, Phase::Install),
             (Kill, follower, Phase::CatchUp),
-            (Pause, follower, Phase::Takeover),
+            (FailWrite, follower, Phase::Load),
+            (Damage, follower, Phase::Snapshot),
         ];
     }
     aims.push((PowerCut, follower, Phase::Snapshot));
@@ -138,7 +139,20 @@ fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
     let tries = phases
         .into_iter()
         .map(|phase| vec![ServerStep::Tries(phase)]);
-    aims.into_iter().map(list).chain(tries).collect()
+    tries.chain(aims.into_iter().map(list)).collect()
+}
+
+/// The lists that try many points of a slow phase with one fault. The tries of those phases find
+/// most of the same bugs in less time, so only a thorough test or a search runs these.
+pub(crate) fn slow(servers: &Servers) -> Vec<ServerList> {
+    if !servers.keeps_writes || !servers.has_peers() {
+        return Vec::new();
+    }
+
+    let [_, follower, _] = single_roles(servers);
+    [(Kill, Phase::Install), (Pause, Phase::Takeover)]
+        .map(|(fault, phase)| ServerList(vec![At(fault, follower, Moment::of(phase))]))
+        .into()
 }
 
 /// The lists in which two servers miss different writes, and return in either order. The first to

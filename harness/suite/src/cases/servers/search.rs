@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::choices::Choices;
-use super::fault::ServerFault::{Isolate, Kill, Pause, PowerCut, Stop};
+use super::fault::ServerFault::{Damage, FailWrite, Isolate, Kill, Pause, PowerCut, Stop};
 use super::list::ServerList;
 use super::moment::Moment;
 use super::plan;
@@ -94,7 +94,9 @@ impl Search {
     fn aimed(&mut self) -> ServerList {
         let fault = pick(
             &mut self.rng,
-            &[Kill, Kill, Kill, PowerCut, PowerCut, Stop, Pause, Isolate],
+            &[
+                Kill, Kill, Kill, PowerCut, PowerCut, Stop, Pause, Isolate, FailWrite, Damage,
+            ],
         );
         let role = pick(&mut self.rng, &plan::single_roles(&self.servers));
         let mut moment = Moment::of(pick(&mut self.rng, &self.servers.phases()));

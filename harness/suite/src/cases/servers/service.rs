@@ -151,8 +151,9 @@ impl Servers {
             ServerStep::Tries(_) => {
                 return Some(of_fault(ServerFault::PowerCut)?.about("a crash point"));
             }
-            ServerStep::At(.., moment)
-                if moment.choices != Choices::default() && !self.has_peers() =>
+            ServerStep::At(fault, _, moment)
+                if (fault.harms_storage() || moment.choices != Choices::default())
+                    && !self.has_peers() =>
             {
                 NO_PEERS
             }

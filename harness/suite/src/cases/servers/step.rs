@@ -105,9 +105,11 @@ pub(crate) enum ServerStep {
     Fill,
     Lapse,
     Heal,
+    /// Ends one link of a chain: heals its faults, and audits the locks.
+    Audit,
 }
 
-const PLAIN_STEPS: [(ServerStep, &str, &str); 5] = [
+const PLAIN_STEPS: [(ServerStep, &str, &str); 6] = [
     (
         ServerStep::Failover,
         FAILOVER,
@@ -121,6 +123,7 @@ const PLAIN_STEPS: [(ServerStep, &str, &str); 5] = [
         "A dead holder's lease almost runs out",
     ),
     (ServerStep::Heal, "heal", "The faults end"),
+    (ServerStep::Audit, "audit", "The locks are audited"),
 ];
 
 impl ServerStep {
@@ -136,6 +139,15 @@ impl ServerStep {
         match self {
             ServerStep::At(.., Moment { phase, .. }) | ServerStep::Tries(phase) => Some(phase),
             _ => None,
+        }
+    }
+
+    /// Whether the step must be the only one of its list. The tries fill a case by themselves, and
+    /// after harm to one server's storage, a fault of another could end the majority.
+    pub(super) fn stands_alone(self) -> bool {
+        match self {
+            ServerStep::At(fault, ..) => fault.harms_storage(),
+            step => matches!(step, ServerStep::Tries(_)),
         }
     }
 
@@ -211,7 +223,7 @@ impl fmt::Display for ServerStep {
     }
 }
 
-const NOT_AIMABLE: &str = "cannot have a phase; only kill, stop, power-cut, pause and isolate can have one, as in kill.leader@load";
+const NOT_AIMABLE: &str = "cannot have a phase; only kill, stop, power-cut, pause, isolate, fail-write and damage can have one, as in kill.leader@load";
 const UNKNOWN_ROLE: &str = "has an unknown role; use leader or follower, or a server such as node0";
 const NOT_SINGLE: &str = "has a phase, so it must hit a single server; use the role leader or follower, or a server such as node0";
 

@@ -406,3 +406,129 @@ fn a_point_on_a_temporary_file_matches_its_next_random_name() {
     assert_eq!(matches(2), [true, true, false, false]);
     assert_eq!(matches(0), [false, false, true, false]);
 }
+
+fn list(name: &str) -> ServerList {
+    name.parse().unwrap()
+}
+
+#[test]
+fn chains_have_every_list_once_and_their_names_spell_them() {
+    for servers in [servers(1, false), servers(3, true), servers(5, false)] {
+        let lists = plan::lists(&servers, true);
+        let chains = chain::chained(&lists, &servers);
+        assert!(chains.len() < lists.len());
+
+        let mut links = Vec::from_iter(chains.iter().flat_map(ServerList::links));
+        links.sort_by_key(|link| lists.iter().position(|list| list == link));
+        assert_eq!(links, lists);
+
+        for chain in chains.iter().filter(|chain| chain.is_chain()) {
+            assert_eq!(&list(&chain.to_string()), chain);
+            for link in chain.links() {
+                assert_eq!(link.needs_fuse(), chain.needs_fuse());
+                assert_eq!(link.replays_log(), chain.replays_log());
+                assert!(link.0.iter().all(|step| step.phase().is_none()));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_service_that_may_lose_writes_gets_no_chains() {
+    let mut servers = servers(3, true);
+    servers.keeps_writes = false;
+    let lists = plan::lists(&servers, false);
+
+    assert_eq!(chain::chained(&lists, &servers), lists);
+}
+
+#[test]
+fn no_link_follows_a_snapshot_that_a_restart_could_repair() {
+    let servers = servers(3, true);
+    let received = list("isolate.follower+fill+heal");
+    let chains = chain::chained(&plan::lists(&servers, false), &servers);
+
+    assert!(
+        chains
+            .iter()
+            .any(|chain| chain.links().last() == Some(&received))
+    );
+}
+
+#[test]
+fn a_chain_has_one_warm_up_and_one_last_expiry() {
+    use ServerAction::{Audit, AuditExpiry, EndLink, Populate, Step};
+    let actions = list("pause.leader+audit+restart.all").actions(true);
+    let count = |wanted| actions.iter().filter(|action| **action == wanted).count();
+
+    assert_eq!(
+        [Populate, Audit, EndLink, AuditExpiry].map(count),
+        [1, 2, 1, 1]
+    );
+    assert!(ServerAction::rest_of_link(&actions).contains(&Step(ServerStep::Heal)));
+}
+
+#[test]
+fn a_chain_is_shrunk_by_whole_links() {
+    let shorter = list("fill+audit+pause.leader+heal+audit+failover").shorter();
+
+    assert_eq!(
+        shorter,
+        [
+            "pause.leader+heal+audit+failover",
+            "fill+audit+failover",
+            "fill+audit+pause.leader+heal"
+        ]
+        .map(list)
+    );
+}
+
+#[test]
+fn invalid_chains_and_storage_faults_are_explained() {
+    let too_long = vec!["restart.all"; 17].join("+audit+");
+    for (name, expected) in [
+        ("audit", "must follow another action"),
+        ("kill.leader+audit+restart.same", "must follow a fault"),
+        (&too_long, "more than 16 faults"),
+        ("damage.follower", "needs the phase load or snapshot"),
+        (
+            "fail-write.follower@start",
+            "only in the phase load or snapshot",
+        ),
+        ("damage.follower@load.both", "only one server"),
+        ("damage.follower@load+kill.leader", "the only action"),
+    ] {
+        let error = name.parse::<ServerList>().unwrap_err();
+        assert!(error.contains(expected), "{name}: {error}");
+    }
+
+    assert!(
+        servers(1, false)
+            .lacks(&list("damage.node0@load"))
+            .is_some()
+    );
+}
+
+#[test]
+fn each_kind_of_operation_is_made_to_fail() {
+    let operations = [
+        (Mutation::Sync, "log"),
+        (Mutation::Write, "log"),
+        (Mutation::Write, "state"),
+    ]
+    .map(|(kind, file)| Operation::new(kind, file));
+    let repeated = Vec::from_iter(operations.iter().cycle().take(60).cloned());
+    let points = crash_points(&repeated, &[]);
+    let moment: Moment = "load".parse().unwrap();
+
+    for seed in 0..5 {
+        let chosen = moment.choose_for(ServerFault::FailWrite, &points, seed);
+        for operation in &operations {
+            assert!(
+                chosen
+                    .iter()
+                    .any(|at| points[*at] == Breakpoint::new(operation.clone(), 0))
+            );
+        }
+    }
+}

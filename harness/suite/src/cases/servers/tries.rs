@@ -28,7 +28,7 @@ pub(super) fn valid(servers: &Servers) -> Vec<ServerStep> {
     for phase in servers.phases() {
         for fault in ServerFault::ALL
             .iter()
-            .filter(|fault| fault.about().is_aimable)
+            .filter(|fault| fault.about().is_aimable && !fault.harms_storage())
         {
             for choices in Choices::all() {
                 tries.push(ServerStep::At(

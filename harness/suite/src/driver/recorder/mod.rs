@@ -31,7 +31,7 @@ pub(super) use self::grants::{Grant, Grants, RELEASE_ATTEMPTS};
 pub(super) use self::history::History;
 use super::overload::Meter;
 use super::proof::{Proved, Stop};
-use super::workers::{Envelope, PING, Process, Report, Subscriber, now};
+use super::workers::{Envelope, Process, Report, Subscriber, now};
 use crate::cases::{Actor, PERMITS};
 
 /// The client of a worker process that plays one actor.
@@ -53,6 +53,7 @@ struct WorkerStatus {
     read_up_to: Option<Instant>,
     /// When it last answered a ping, or was resumed.
     heard_at: Option<Instant>,
+    ping_interval: Duration,
     has_exited: bool,
 }
 
@@ -149,6 +150,7 @@ impl Recorder {
         ttl: Option<Duration>,
     ) {
         process.join(self.subscriber(actors[0]));
+        self.workers[actors[0].worker()].ping_interval = process.ping_interval();
         for (actor, number) in actors.iter().zip(first_client..) {
             self.clients[actor.slot()] = Some(Client {
                 process: process.clone(),
@@ -497,7 +499,7 @@ impl Recorder {
         let status = &mut self.workers[worker];
         status.read_up_to = Some(pinged);
         if let Some(heard) = status.heard_at.replace(at) {
-            let overdue = self.history.time(heard + PING)..self.history.time(at);
+            let overdue = self.history.time(heard + status.ping_interval)..self.history.time(at);
             self.meter.add_silence(overdue);
         }
         self.grants.claim(worker, claims, pinged);
@@ -605,6 +607,13 @@ impl Recorder {
         undo();
         self.report_fault(fault, Action::Heal, FaultStatus::Healed);
         self.changed_at = now();
+    }
+
+    /// Records a fault that nobody has ordered, and that is already over.
+    pub(super) fn record_past_fault(&mut self, name: &str, kind: FaultKind, target: ProcId) {
+        let fault = self.begin_fault(name.into(), kind, vec![target]);
+        self.report_fault(fault, Action::Install, FaultStatus::Installed);
+        self.heal_fault(Some(fault), || {});
     }
 
     fn report_fault(&mut self, fault: usize, action: Action, status: FaultStatus) {

@@ -4,6 +4,7 @@
 //!
 //! A follower's damaged state shows only when it leads, so each faulted server is made the leader.
 
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,18 +27,42 @@ const AT_ONCE: usize = 6;
 /// How often a server is given the chance to become the leader.
 const ELECTIONS: usize = 4;
 
+/// Through which servers an audit tries each lock.
+#[derive(Clone, Copy)]
+pub(super) enum Through {
+    /// Each of them, because a server may answer from its own state.
+    EveryServer,
+    /// Only the leader. That is enough if each server has been asked, and the leader has changed.
+    Leader,
+}
+
+impl Through {
+    /// The workers that try a lock, unless the worker `holder` has it.
+    fn rivals(self, case: &SharedCase, holder: Option<usize>) -> Vec<usize> {
+        let mut rivals = case.served_workers();
+        rivals.retain(|rival| Some(*rival) != holder);
+
+        if matches!(self, Through::Leader) && case.servers.has_leader {
+            let leader = case.faults.lock().leader;
+            rivals.sort_by_key(|rival| case.roles.node_of(*rival) != leader);
+            rivals.truncate(1);
+        }
+        rivals
+    }
+}
+
 /// Checks every lock under the current leader.
-pub(super) async fn audit(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
+pub(super) async fn audit(case: &Arc<SharedCase>, through: Through) -> Result<Proved, Stop> {
     case.locks.lock().is_audited = true;
     monitor::find_leader(case).await;
-    let freed = audit_free(case).await;
+    let freed = audit_free(case, through).await;
     // A stuck lock must not hide a second holder, so the held locks are tried in either case.
-    let mut refusals = audit_held(case).await;
+    let mut refusals = audit_held(case, through).await;
     let freed = freed?;
     // A lock that ends with its connection may not have survived the faults.
     if refusals == 0 {
         locks::add_locks(case).await;
-        refusals = audit_held(case).await;
+        refusals = audit_held(case, through).await;
     }
     if refusals == 0 {
         return Err(Stop::Missing("no rival was refused a held lock".into()));
@@ -49,10 +74,18 @@ pub(super) async fn audit(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
 }
 
 /// Checks the locks that nobody should hold, and returns how many released ones were granted.
-async fn audit_free(case: &SharedCase) -> Result<usize, Stop> {
+async fn audit_free(case: &SharedCase, through: Through) -> Result<usize, Stop> {
     let freed = audit_released(case).await?;
-    let abandoned = case.locks.lock().abandoned.clone();
-    try_join_all(abandoned.iter().map(|key| compare_servers(case, key))).await?;
+    let abandoned = {
+        let locks = case.locks.lock();
+        [&locks.abandoned[..], &locks.of_visitor[..]].concat()
+    };
+    try_join_all(
+        abandoned
+            .iter()
+            .map(|key| compare_servers(case, key, through)),
+    )
+    .await?;
     case.locks.lock().is_quiet = false;
     Ok(freed)
 }
@@ -64,7 +97,7 @@ pub(super) fn at_once(case: &SharedCase) -> usize {
 /// Acquires each released lock again. The newest comes first, because every grant brings a
 /// token counter that was reset closer to its old value.
 async fn audit_released(case: &SharedCase) -> Result<usize, Stop> {
-    let keys = std::mem::take(&mut case.locks.lock().released);
+    let keys = take(&mut case.locks.lock().released);
     let tries = keys
         .into_iter()
         .rev()
@@ -88,12 +121,12 @@ async fn audit_released(case: &SharedCase) -> Result<usize, Stop> {
 /// Tries a possibly expired lock through each server. If one grants it, all must. This cannot
 /// wait for the last audit, because a server that has missed an expiry may catch up once it
 /// leads.
-async fn compare_servers(case: &SharedCase, key: &Arc<str>) -> Result<(), Stop> {
+async fn compare_servers(case: &SharedCase, key: &Arc<str>, through: Through) -> Result<(), Stop> {
     if !case.serves_anywhere() || case.lock.refusal.is_none() {
         return Ok(());
     }
     let (mut refused, mut is_free) = (Vec::new(), false);
-    for worker in case.served_workers() {
+    for worker in through.rivals(case, None) {
         match timeout(
             refusal_limit(case),
             case.try_lock(worker, key, Lease::Ordinary),
@@ -145,12 +178,12 @@ fn expiry_limit(case: &SharedCase) -> Duration {
 }
 
 /// Has rivals try every held lock, and counts the refusals while the lock was provably held.
-pub(super) async fn audit_held(case: &SharedCase) -> usize {
+pub(super) async fn audit_held(case: &SharedCase, through: Through) -> usize {
     let locks = {
         let locks = case.locks.lock();
         [&locks.held[..], &locks.to_release[..]].concat()
     };
-    let each = stream::iter(locks).map(|held| audit_one(case, held));
+    let each = stream::iter(locks).map(|held| audit_one(case, held, through));
     let counts: Vec<usize> = each.buffer_unordered(at_once(case)).collect().await;
     counts.into_iter().sum()
 }
@@ -160,7 +193,7 @@ pub(super) async fn audit_held(case: &SharedCase) -> usize {
 pub(super) async fn audit_oldest(case: &SharedCase) {
     let oldest = case.locks.lock().held.first().cloned();
     if let Some(held) = oldest {
-        audit_one(case, held).await;
+        audit_one(case, held, Through::EveryServer).await;
     }
 }
 
@@ -172,9 +205,8 @@ pub(super) fn refusal_limit(case: &SharedCase) -> Duration {
     }
 }
 
-async fn audit_one(case: &SharedCase, held: Held) -> usize {
-    let mut rivals = case.served_workers();
-    rivals.retain(|rival| *rival != held.actor.worker());
+async fn audit_one(case: &SharedCase, held: Held, through: Through) -> usize {
+    let rivals = through.rivals(case, Some(held.actor.worker()));
     if !case.clients.is_held(&held) {
         return 0;
     }
@@ -218,7 +250,7 @@ pub(super) async fn audit_other_leaders(case: &Arc<SharedCase>) -> Result<Proved
     }
     for node in nodes {
         if make_leader(case, node).await? {
-            audit(case).await?;
+            audit(case, Through::Leader).await?;
             audited.push(node);
         } else {
             let note = "A faulted server could not be made the leader, so damage to its state may have gone unseen. A `transfer` hook can choose the leader.";
@@ -235,10 +267,17 @@ pub(super) async fn audit_other_leaders(case: &Arc<SharedCase>) -> Result<Proved
 }
 
 /// Tries to make `node` the leader and lets all servers recover. Returns whether `node` leads.
-async fn make_leader(case: &Arc<SharedCase>, node: usize) -> Result<bool, Stop> {
+pub(super) async fn make_leader(case: &Arc<SharedCase>, node: usize) -> Result<bool, Stop> {
     let servers = &case.servers;
     let can_partition = servers.allows(ServerFault::CutLink) && servers.failover.is_some();
-    for attempt in 0..ELECTIONS {
+    // An unreliable server may be unable to lead, and each attempt then takes long.
+    let is_unreliable = case.faults.lock().is_unreliable(node);
+    let elections = if is_unreliable { 2 } else { ELECTIONS };
+
+    for attempt in 0..elections {
+        if case.faults.lock().is_down(node) {
+            return Ok(false);
+        }
         match monitor::await_leader(case, servers.recovery).await {
             Some(leader) if leader == node => return Ok(true),
             // A hook may ignore which server it is asked for, so the other way gets its turn.
@@ -298,6 +337,7 @@ async fn force_election(case: &Arc<SharedCase>, leader: usize, node: usize) -> R
         .await
         .is_none()
         && case.servers.keeps_writes
+        && !case.faults.lock().is_unreliable(node)
         && recovery::await_majority(case, limit).await.is_none()
     {
         let seconds = limit.as_secs();
@@ -312,6 +352,24 @@ async fn force_election(case: &Arc<SharedCase>, leader: usize, node: usize) -> R
     Ok(())
 }
 
+/// Checks that the locks are free whose leases a link has outlasted. This cannot wait for the end
+/// of the chain, because the next leader may repeat an expiry that this one has lost.
+pub(super) async fn audit_outlasted(case: &SharedCase) -> Result<Proved, Stop> {
+    let outlasted = {
+        let mut locks = case.locks.lock();
+        let outlasted = take(&mut locks.outlasted);
+        locks.abandoned.retain(|key| !outlasted.contains(key));
+        outlasted
+    };
+
+    let workers = case.steady_workers().into_iter().cycle();
+    let retakes = (outlasted.iter().zip(workers)).map(|(key, worker)| retake(case, worker, key));
+    try_join_all(retakes).await?;
+
+    let text = format!("{} of those locks were granted again", outlasted.len());
+    Ok(Proved(ProofKind::Response, text))
+}
+
 /// Checks that the waiters are served and that dead holders' locks expire. It first stops the
 /// load, because each error of the load would extend the time that the checks allow for an
 /// expiry.
@@ -319,7 +377,8 @@ pub(super) async fn audit_expiry(case: &SharedCase) -> Result<Proved, Stop> {
     case.settled.cancel();
     let (dead, awaited) = {
         let mut locks = case.locks.lock();
-        (std::mem::take(&mut locks.abandoned), locks.awaited.take())
+        let dead = [take(&mut locks.abandoned), take(&mut locks.of_visitor)].concat();
+        (dead, locks.awaited.take())
     };
     let waiters = async {
         if let Some(held) = &awaited {
@@ -341,7 +400,7 @@ pub(super) async fn audit_expiry(case: &SharedCase) -> Result<Proved, Stop> {
     served.map_err(|_| Stop::Stuck("a waiter was not granted a released lock".into()))?;
     expired.into_iter().collect::<Result<(), Stop>>()?;
     // An expiry under the last leader must not have freed a lock that is held.
-    audit_held(case).await;
+    audit_held(case, Through::Leader).await;
     let text = format!("{} of those locks were granted again", dead.len());
     Ok(Proved(ProofKind::Response, text))
 }

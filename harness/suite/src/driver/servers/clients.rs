@@ -248,6 +248,18 @@ impl Clients {
         Some(call)
     }
 
+    /// Pings the holder, and waits until it has reported which locks it claims. If a library renews
+    /// by itself, only such a claim shows that its hold has lasted until now.
+    pub(super) async fn ask_for_claims(&self, holder: Actor) {
+        let asked = now();
+        if let Some(process) = self.recorder().process(holder) {
+            process.ping();
+        }
+
+        let answered = self.until(|recorder| recorder.has_read(holder, asked).then_some(()));
+        let _ = timeout(SLACK, answered).await;
+    }
+
     /// The current state of a grant.
     pub(super) fn grant(&self, held: &Held) -> Option<Grant> {
         self.recorder().grants.get(held.actor, &held.key).cloned()

@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use super::disks::Disk;
 use super::shared::{PhaseRecording, SharedCase};
-use super::writers::Burst;
-use super::{audit, disks, faults, monitor, phases, recovery, strike, writers};
+use super::writers::Batch;
+use super::{audit, disks, faults, monitor, phases, recovery, storage, strike, writers};
 use crate::cases::servers::{
     Choices, Moment, Parts, Peers, Phase, Points, crash_points, is_structural, rescaled,
 };
@@ -30,42 +30,48 @@ const POLL: Duration = Duration::from_millis(20);
 /// How many of the operations before a crash point are saved with it.
 const PRECEDING: usize = 6;
 
-async fn until_frozen(disk: &Disk) -> Result<(), Stop> {
-    while disk.ask(&Request::Poll)?.frozen_at.is_none() {
-        sleep(POLL).await;
-    }
-    Ok(())
-}
-
+/// A fault, the server that it strikes, and the phase in which it does.
 #[derive(Clone, Copy)]
-struct Aim {
-    fault: ServerFault,
-    role: Role,
-    moment: Moment,
+pub(super) struct Aim {
+    pub fault: ServerFault,
+    pub role: Role,
+    pub moment: Moment,
 }
 
 /// What one pass of a phase has shown.
-struct Pass {
-    operations: Vec<Operation>,
-    has_struck: bool,
-    has_received_snapshot: bool,
-    has_second_holder: bool,
+pub(super) struct Pass {
+    pub operations: Vec<Operation>,
+    pub has_struck: bool,
+    pub has_received_snapshot: bool,
+    /// Whether a lock has had a second holder or the server is lost, so that no pass can follow.
+    pub is_last: bool,
 }
 
-pub(super) async fn strike_at(
+/// Runs the phase until it ends or the disk freezes, and returns whether the disk froze.
+pub(super) async fn run_until_frozen(
     case: &Arc<SharedCase>,
-    fault: ServerFault,
-    role: Role,
-    moment: Moment,
-) -> Result<Proved, Stop> {
-    let (aim, name) = (
-        Aim {
-            fault,
-            role,
-            moment,
-        },
-        moment.phase.name(),
-    );
+    phase: Phase,
+    disk: &Disk,
+    batch: &Arc<Batch>,
+) -> Result<bool, Stop> {
+    let frozen = async {
+        while disk.ask(&Request::Poll)?.frozen_at.is_none() {
+            sleep(POLL).await;
+        }
+        Ok(true)
+    };
+
+    tokio::select! {
+        ended = phases::run_phase(case, phase, disk, batch) => ended.map(|()| false),
+        frozen = frozen => frozen,
+    }
+}
+
+/// Records the phase, and then injects the fault at each of the chosen points.
+pub(super) async fn strike_at(case: &Arc<SharedCase>, aim: Aim) -> Result<Proved, Stop> {
+    let moment = aim.moment;
+    let name = moment.phase.name();
+
     let recorded = record_phase(case, aim).await?;
     let count = recorded.points.len();
     if count == 0 {
@@ -83,19 +89,24 @@ pub(super) async fn strike_at(
         return Err(Stop::NotApplicable(why));
     }
     let (mut struck, mut last_miss, mut has_skipped) = (0, Vec::new(), false);
-    for at in moment.choose(&recorded.points, case.seed) {
+    for at in moment.choose_for(aim.fault, &recorded.points, case.seed) {
         if !begin_try(case) {
             has_skipped = true;
             continue;
         }
         let point = rescaled(&recorded.points[at], &recorded.operations, &last_miss);
-        let pass = pass(case, aim, Some((at + 1, &point))).await?;
+        let pass = if aim.fault.harms_storage() {
+            storage::pass(case, aim, at + 1, &point).await?
+        } else {
+            pass(case, aim, Some((at + 1, &point))).await?
+        };
+
         if pass.has_struck {
             struck += 1;
         } else {
             last_miss = pass.operations;
         }
-        if pass.has_second_holder {
+        if pass.is_last {
             break;
         }
     }
@@ -201,8 +212,8 @@ async fn pass(
     if aim.fault == ServerFault::PowerCut {
         disks::track_writes(case, &case.healthy_replicas()).await?;
     }
-    let burst = Arc::new(Burst::for_phase(phase));
-    phases::prepare_phase(case, phase, node, &burst).await?;
+    let batch = Arc::new(Batch::for_phase(phase));
+    phases::prepare_phase(case, phase, node, &batch).await?;
     let parts = assign_parts(case, choices, node).await?;
     if choices.peers == Peers::Down {
         strike::take_out(case, ServerFault::Kill, &parts.lagging).await?;
@@ -214,18 +225,14 @@ async fn pass(
     if choices.peers == Peers::Behind {
         strike::take_out(case, ServerFault::Isolate, &parts.lagging).await?;
     }
-    let operations = || disk.ask(&Request::Poll).map(|seen| seen.count);
-    let is_frozen = tokio::select! {
-        ended = phases::run_phase(case, phase, node, &burst, operations) => ended.map(|()| false)?,
-        frozen = until_frozen(&disk) => frozen.map(|()| true)?,
-    };
+    let is_frozen = run_until_frozen(case, phase, &disk, &batch).await?;
     drop(no_tries);
     // A try with only one point strikes at the end of a phase that has not reached that point.
     let due = point.filter(|_| is_frozen || matches!(points, Points::Ranked(_)));
     let recording;
     if let Some((number, _)) = due {
         sleep(RUN_AHEAD).await;
-        burst.stop.cancel();
+        batch.stop.cancel();
         let time = now();
         recording = strike::strike(case, aim.fault, &parts, node, &disk).await?;
         save_point(case, aim, node, number, time, &recording);
@@ -234,7 +241,7 @@ async fn pass(
             sleep(case.servers.failover.unwrap_or(SLACK) + SLACK / 2).await;
         }
         if choices.weakest_first {
-            strike::audit_weakest(case, &parts, node, &burst).await?;
+            strike::audit_weakest(case, &parts, node, &batch).await?;
         }
     } else {
         recording = disk.ask(&Request::Resume)?;
@@ -245,13 +252,13 @@ async fn pass(
     strike::bring_back(case, &[]).await?;
     disks::stop_tracking_writes(case).await?;
     recovery::await_recovery(case).await?;
-    let has_second_holder = writers::probe_burst(case, &burst, node).await?;
+    let has_second_holder = writers::probe_batch(case, &batch, node).await?;
     audit::audit_oldest(case).await;
     Ok(Pass {
         operations: recording.operations,
         has_struck: due.is_some(),
         has_received_snapshot: monitor::has_received_snapshot(case, node, began),
-        has_second_holder,
+        is_last: has_second_holder,
     })
 }
 
@@ -271,7 +278,7 @@ async fn quieten(
 
 /// Chooses the server to hit, if possible the same follower each time, so that one audit covers
 /// every crash point.
-async fn bind_again(case: &SharedCase, aim: Aim) -> Result<usize, Stop> {
+pub(super) async fn bind_again(case: &SharedCase, aim: Aim) -> Result<usize, Stop> {
     let role = if aim.role == Role::Follower {
         Role::Followers
     } else {
@@ -291,7 +298,8 @@ async fn assign_parts(case: &SharedCase, choices: Choices, node: usize) -> Resul
     Ok(choices.parts(&case.servers.replicas, node, leader))
 }
 
-fn save_point(
+/// Adds a crash point to the evidence. `number` is its position in the recording of its phase.
+pub(super) fn save_point(
     case: &SharedCase,
     aim: Aim,
     node: usize,
@@ -299,16 +307,16 @@ fn save_point(
     time: Instant,
     recording: &Recording,
 ) {
-    let operation = recording
+    let reached = recording
         .frozen_at
         .as_ref()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+        .or(recording.failed_at.as_ref());
+    let operation = reached.map(ToString::to_string).unwrap_or_default();
     let mut before = Vec::from_iter(recording.operations.iter().map(ToString::to_string));
     before.dedup();
     let mut point = CrashPoint::new(aim.moment.phase.name(), number, operation);
     point.server = node;
-    point.was_missed = recording.frozen_at.is_none();
+    point.was_missed = reached.is_none();
     point.preceding = before.split_off(before.len().saturating_sub(PRECEDING));
     if matches!(aim.moment.points, Points::Ranked(_)) {
         let step = ServerStep::At(aim.fault, aim.role, aim.moment);

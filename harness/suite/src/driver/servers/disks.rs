@@ -11,11 +11,14 @@ use super::shared::SharedCase;
 use crate::driver::proof::Stop;
 
 /// Controls the disk of one server. Dropping this value unfreezes the disk.
-pub(super) struct Disk(Control);
+pub(super) struct Disk {
+    pub node: usize,
+    control: Control,
+}
 
 impl Disk {
     pub(super) fn ask(&self, request: &Request) -> Result<Recording, Stop> {
-        let response = self.0.breakpoint(request);
+        let response = self.control.breakpoint(request);
         response.map_err(|e| Stop::Missing(format!("a server's disk did not respond: {e}")))
     }
 }
@@ -28,7 +31,9 @@ impl Drop for Disk {
 
 pub(super) fn disk_of(case: &SharedCase, node: usize) -> Result<Disk, Stop> {
     let control = case.env.nodes[node].data_dir().map(Control::open);
-    let disk = control.and_then(Result::ok).map(Disk);
+    let disk = control
+        .and_then(Result::ok)
+        .map(|control| Disk { node, control });
     disk.ok_or(Stop::Missing(format!("server {node} has no FUSE disk")))
 }
 

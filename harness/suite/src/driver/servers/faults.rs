@@ -4,15 +4,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fencepost_history::FaultKind;
 use fencepost_history::body::FaultStatus;
 use fencepost_nemesis::{Nemesis, Order, ProcId, Report, Target, Targets};
 use fencepost_reports::suite::ProofKind;
 use fencepost_testbed::record::events;
+use rand::RngExt;
 use serde_json::{Value, json};
 use tokio::time::sleep_until;
 
 use super::shared::{Active, SharedCase};
-use super::{disks, locks, monitor, recovery};
+use super::{bursts, disks, locks, monitor, recovery};
 use crate::cases::servers::Timing;
 use crate::cases::{FAILOVER, Role, SLACK, ServerFault};
 use crate::driver::proof::{Proved, Stop};
@@ -49,6 +51,27 @@ fn confirmed(report: &Report, wanted: FaultStatus) -> Result<(), Stop> {
     }
 }
 
+/// Records the result of an injection or a heal. If that has stopped a server for long, as a change
+/// of its clock can on a busy machine, the stop is recorded as a pause, and a finding names it.
+fn record_report(case: &SharedCase, report: &Report) {
+    case.clients.record(events::fault(report));
+
+    for (id, length) in report.stalls() {
+        let ProcId::Node(node) = id else { continue };
+        let text = format!(
+            "running again, after `{}` has paused it for {length:.1?}",
+            report.fault
+        );
+        case.announce(&[node as usize], &text);
+
+        let mut recorder = case.clients.recorder();
+        recorder.record_past_fault("pause", FaultKind::Pause, id);
+        let began = recorder.time() - length.as_nanos() as i64;
+        let kind = ServerFault::Pause.kind().into();
+        recorder.evidence.audit_faults.push((began, kind));
+    }
+}
+
 /// Injects a fault in a task of its own, so that an interrupt cannot leave it half done.
 pub(super) async fn inject(
     case: &Arc<SharedCase>,
@@ -74,7 +97,7 @@ pub(super) async fn inject(
             }
             Err(skipped) => *skipped,
         };
-        shared.clients.record(events::fault(&report));
+        record_report(&shared, &report);
         report
     });
     let report = installing.await.map_err(|e| Stop::Missing(e.to_string()))?;
@@ -106,7 +129,7 @@ async fn undo_one(case: &SharedCase, nemesis: &mut Nemesis, id: &str) -> Result<
     let Some(report) = nemesis.heal(id).await else {
         return Ok(());
     };
-    case.clients.record(events::fault(&report));
+    record_report(case, &report);
     confirmed(&report, FaultStatus::Healed)
 }
 
@@ -175,7 +198,8 @@ fn count_holds(case: &SharedCase) -> Result<usize, Stop> {
     Ok(count)
 }
 
-fn remember(case: &SharedCase, nodes: &[usize], since: Instant) {
+/// Records that a fault has hit these nodes.
+pub(super) fn remember(case: &SharedCase, nodes: &[usize], since: Instant) {
     let mut faults = case.faults.lock();
     (faults.last_hit, faults.changed_at) = (nodes.to_vec(), Some(since));
     faults.ever_hit.extend(nodes);
@@ -200,6 +224,18 @@ pub(super) async fn begin(
     (fault, role): (ServerFault, Role),
     nodes: &[usize],
 ) -> Result<Injected, Stop> {
+    let (_, params) = fault.about().order;
+    let params = params.parse().expect("invariant: a test parses every row");
+    begin_with(case, (fault, role), nodes, params).await
+}
+
+/// The same, with other parameters for the `nemesis` crate.
+pub(super) async fn begin_with(
+    case: &Arc<SharedCase>,
+    (fault, role): (ServerFault, Role),
+    nodes: &[usize],
+    params: Value,
+) -> Result<Injected, Stop> {
     case.transition.notify_waiters();
     if fault.lasts() {
         mark_active(case, (fault, role), nodes);
@@ -208,8 +244,8 @@ pub(super) async fn begin(
         ServerFault::CutLink => case.announce(nodes, "partitioned from each other"),
         _ => case.announce(nodes, fault.about().participle),
     }
-    let (name, params) = fault.about().order;
-    let params = params.parse().expect("invariant: a test parses every row");
+
+    let (name, _) = fault.about().order;
     let injected = inject(case, (name, params), nodes).await?;
     remember(case, nodes, injected.since);
     // A lock that is granted in between may still get the old time.
@@ -239,6 +275,15 @@ pub(super) async fn apply(
     drop(no_tries);
     if fault == ServerFault::PowerCut {
         disks::cut_power(case, &nodes, None)?;
+    }
+
+    let has_hit_leader = case
+        .faults
+        .lock()
+        .leader
+        .is_some_and(|leader| nodes.contains(&leader));
+    if has_hit_leader && (fault.takes_down() || fault.kills()) && case.rng.lock().random() {
+        bursts::aim_at_new_leader(case);
     }
     if fault.lasts() {
         locks::launch_acquires(case, 3);
@@ -314,6 +359,9 @@ pub(super) async fn fail_over(case: &Arc<SharedCase>) -> Result<Effect, Stop> {
     let follower = bind(case, ServerFault::Restart, Role::Follower).await?;
     let (old, since) = (Vec::from_iter(case.faults.lock().leader), now());
     locks::launch_acquires(case, 2);
+    if case.rng.lock().random() {
+        bursts::aim_at_new_leader(case);
+    }
     case.announce(&old, "to be replaced as the leader");
     // A service that hands over by itself chooses its best follower.
     let to = follower
@@ -356,6 +404,11 @@ pub(super) async fn outlast(case: &SharedCase) -> Proved {
     let since = case.faults.lock().changed_at.unwrap_or_else(now);
     let grace = case.lock.lease * case.servers.expiry_factor.saturating_sub(1);
     let time = case.lock.expiry() + grace + case.lock.lease / 2;
+    {
+        let mut locks = case.locks.lock();
+        locks.outlasted = locks.abandoned.clone();
+    }
+
     sleep_until((since + time).into()).await;
     Proved(
         ProofKind::Time,
@@ -375,7 +428,7 @@ pub(super) async fn lapse(case: &SharedCase) -> Proved {
 }
 
 fn announce_end(case: &SharedCase, Active { fault, nodes, .. }: &Active) {
-    if fault.kills() || *fault == ServerFault::Stop {
+    if fault.kills() || matches!(fault, ServerFault::Stop | ServerFault::Damage) {
         case.announce(nodes, "started again");
     } else {
         case.announce(nodes, &format!("released from the fault `{fault}`"));

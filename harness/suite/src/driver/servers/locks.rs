@@ -13,6 +13,7 @@
 //! | `inflight` | A grant is acknowledged too early, or gets another request's response. |
 //! | `leaving` | A release reaches only some of the servers. |
 //! | `late` | A renewal races with the expiry. |
+//! | `last` | A grant races with the end of its session. |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +24,9 @@ use tokio::time::{sleep, timeout};
 
 use super::clients::{Attempt, Caller, Held};
 use super::roles::{HOLDER, KEEPER, Lease, RIVAL, renews_on_request};
-use super::shared::SharedCase;
+use super::shared::{Locks, SharedCase};
 use super::{walks, writers};
+use crate::cases::{ServerAction, ServerStep};
 use crate::driver::proof::{Proved, Stop, already};
 use crate::driver::recorder::Grants;
 use crate::driver::workers::now;
@@ -56,8 +58,13 @@ fn count_old_holds(case: &SharedCase, grants: &Grants, age: Duration) -> Option<
 }
 
 /// Starts the tasks that keep locks busy, and waits until a lock has outlived its first lease.
-/// With `has_races`, some locks are also renewed just as they expire.
-pub(super) async fn populate(case: &Arc<SharedCase>, has_races: bool) -> Result<Proved, Stop> {
+/// `remaining` has the actions that follow.
+pub(super) async fn populate(
+    case: &Arc<SharedCase>,
+    remaining: &[ServerAction],
+) -> Result<Proved, Stop> {
+    begin_link(case, remaining);
+
     let (lease, clients) = (case.lock.lease, case.roles.clients);
     // The service first sees only long leases, so each short one moves its next expiry forward.
     add_locks(case).await;
@@ -79,9 +86,10 @@ pub(super) async fn populate(case: &Arc<SharedCase>, has_races: bool) -> Result<
         // Some libraries cannot renew during a write, so half of their locks have none.
         let is_spared = case.cluster.foreign_worker && nth >= holders.len();
         let writes_slowly = case.lock.stops_before_write && !is_spared;
+        case.locks.lock().idle_renewers += 1;
         case.spawn(keep_renewing(case.clone(), *holder, offset, writes_slowly));
     }
-    if has_races && renews_on_request(&case.lock) && clients > 4 * LATE {
+    if renews_on_request(&case.lock) && clients > 4 * LATE {
         for offset in [Duration::ZERO, lease / 2] {
             case.spawn_load(renew_late(case.clone(), offset));
         }
@@ -89,6 +97,16 @@ pub(super) async fn populate(case: &Arc<SharedCase>, has_races: bool) -> Result<
     if can_queue(case) {
         queue_waiters(case).await;
     }
+
+    // The tries at crash points go on for several leases, so their locks age without a wait.
+    let first_step = remaining
+        .iter()
+        .find(|action| matches!(action, ServerAction::Step(_)));
+    if matches!(first_step, Some(ServerAction::Step(ServerStep::At(..)))) {
+        tokio::join!(sleep(lease / 4), until_renewing(case));
+        return Ok(add_locks(case).await);
+    }
+
     let age = if case.lock.renews {
         lease
     } else {
@@ -102,6 +120,47 @@ pub(super) async fn populate(case: &Arc<SharedCase>, has_races: bool) -> Result<
         Err(_) => Err(Stop::Missing(
             "no client could keep and renew a lock before the first fault".into(),
         )),
+    }
+}
+
+/// Sets the load up for the link that begins with the actions `remaining`.
+fn begin_link(case: &SharedCase, remaining: &[ServerAction]) {
+    let link = ServerAction::rest_of_link(remaining);
+    let mut locks = case.locks.lock();
+
+    // In other cases, the writes of the races would bring a snapshot at the wrong time.
+    locks.has_races = link.contains(&ServerAction::Step(ServerStep::Outlast));
+    locks.has_heirs = false;
+    locks.is_audited = false;
+    locks.is_quiet = false;
+}
+
+/// Prepares the next link of a chain, whose actions are `remaining`. Only a few of the audited
+/// locks stay, because each held lock occupies a client, and every later audit would try them all.
+pub(super) async fn start_over(case: &Arc<SharedCase>, remaining: &[ServerAction]) {
+    const KEPT: usize = 2;
+
+    let surplus = {
+        let mut locks = case.locks.lock();
+        let oldest = locks.released.len().saturating_sub(KEPT);
+        locks.released.drain(..oldest);
+        let kept = locks.held.len().min(KEPT);
+        locks.held.split_off(kept)
+    };
+    join_all(surplus.iter().map(|held| case.clients.release(held))).await;
+    case.clients.recorder().grants.forget_released();
+    case.faults.lock().ever_hit.clear();
+
+    begin_link(case, remaining);
+    tokio::join!(add_locks(case), until_renewing(case));
+}
+
+/// Gives the tasks that renew a lock the time to take one, if a fault has ended their last.
+async fn until_renewing(case: &SharedCase) {
+    let end = now() + case.lock.lease / 4;
+    while case.locks.lock().idle_renewers > 0 && now() < end {
+        case.transition.notify_waiters();
+        sleep(case.lock.lease / 20).await;
     }
 }
 
@@ -122,6 +181,7 @@ async fn keep_renewing(
         .is_some()
     {
         if let Some(held) = case.take(holder, "renewed", Lease::Ordinary).await.held() {
+            case.locks.lock().idle_renewers -= 1;
             case.clients.write(&held).await;
             if writes_slowly {
                 case.clients.begin_slow_write(&held);
@@ -138,10 +198,11 @@ async fn keep_renewing(
                     case.spawn(async move { drop(probe(&shared, rival, &held).await) });
                 }
             }
+            case.locks.lock().idle_renewers += 1;
             case.clients.finish_slow_write(&held).await;
             case.clients.release(&held).await;
         }
-        sleep(case.lock.lease / 2).await;
+        let _ = timeout(case.lock.lease / 2, case.transition.notified()).await;
     }
 }
 
@@ -178,6 +239,10 @@ pub(super) async fn probe(case: &SharedCase, rival: usize, held: &Held) -> Attem
     let attempt = case.try_lock(rival, &held.key, Lease::Ordinary).await;
     if let Attempt::Granted(second) = &attempt {
         let is_early = case.clients.is_held(held) || case.clients.is_lost_early(held);
+        if is_early && case.lock.facts.self_renewing {
+            case.clients.ask_for_claims(held.actor).await;
+        }
+
         // A late write after an ordinary expiry would say nothing about the service.
         if !is_early {
             case.clients.finish_slow_write(held).await;
@@ -197,7 +262,13 @@ pub(super) async fn probe(case: &SharedCase, rival: usize, held: &Held) -> Attem
 async fn renew_late(case: Arc<SharedCase>, offset: Duration) {
     let mut spread = FIRST_SPREAD;
     sleep(offset).await;
-    while !case.locks.lock().is_audited {
+    loop {
+        let is_due = |locks: &Locks| locks.has_races && !locks.is_audited;
+        if !is_due(&case.locks.lock()) {
+            until(&case, is_due).await;
+            sleep(offset).await;
+        }
+
         let delay = |nth: u32| spread * nth / LATE + (spread / LATE).mul_f64(rand::random());
         let batch = (0..LATE).map(|nth| renew_one_late(&case, delay(nth), nth + 1 == LATE));
         let results: Vec<bool> = join_all(batch).await.into_iter().flatten().collect();
@@ -231,9 +302,14 @@ async fn renew_one_late(case: &SharedCase, delay: Duration, takes_over: bool) ->
     Some(is_renewed)
 }
 
+/// Waits until background tasks may take new locks.
 pub(super) async fn until_noisy(case: &SharedCase) {
-    while case.locks.lock().is_quiet {
-        sleep(case.lock.lease / 10).await;
+    until(case, |locks| !locks.is_quiet).await;
+}
+
+pub(super) async fn until(case: &SharedCase, is_met: impl Fn(&Locks) -> bool) {
+    while !is_met(&case.locks.lock()) {
+        sleep(case.lock.lease / 20).await;
     }
 }
 
@@ -367,8 +443,12 @@ async fn add_lock(case: &SharedCase, is_kept: bool) {
 pub(super) async fn take_doomed_locks(case: &Arc<SharedCase>, worker: usize) {
     let take = async {
         if let Some(held) = case.take(worker, "dead", Lease::Ordinary).await.held() {
-            case.locks.lock().abandoned.push(held.key.clone());
-            if worker == case.roles.doomed(0) && can_queue(case) && !case.locks.lock().is_quiet {
+            let needs_heirs = {
+                let mut locks = case.locks.lock();
+                locks.abandoned.push(held.key.clone());
+                !std::mem::replace(&mut locks.has_heirs, true) && !locks.is_quiet
+            };
+            if needs_heirs && can_queue(case) {
                 queue_heirs(case, &held).await;
             }
         }

@@ -13,6 +13,8 @@
 //! | `writers` | writes as fast as the service allows |
 //! | `phases`, `crash_points` | puts a server through a phase, and strikes at its disk operations |
 //! | `strike`, `disks` | injects the fault of one try, and lets the weakest majority decide |
+//! | `storage` | fails a disk operation, or damages a file |
+//! | `bursts` | aims many requests at a new leader, or at the end of a lease |
 //! | `measure` | measures a healthy service before the cases |
 //! | `faults`, `recovery` | injects and heals faults, and waits until the service serves |
 //! | `audit` | checks every lock under each leader |
@@ -20,6 +22,7 @@
 //! | `run`, `trace` | performs the actions in order, and builds the trace |
 
 mod audit;
+mod bursts;
 mod clients;
 mod crash_points;
 mod disks;
@@ -33,6 +36,7 @@ mod recovery;
 mod roles;
 mod run;
 mod shared;
+mod storage;
 mod strike;
 mod trace;
 mod walks;

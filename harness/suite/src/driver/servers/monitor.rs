@@ -9,6 +9,7 @@ use fencepost_testbed::record::events;
 use tokio::time::{sleep, timeout};
 
 use super::shared::SharedCase;
+use super::storage;
 use crate::driver::overload::Waits;
 use crate::driver::workers::now;
 
@@ -20,37 +21,41 @@ const WAITS_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the service may take to name its leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn start_monitor(case: &Arc<SharedCase>) {
+pub(super) fn start(case: &Arc<SharedCase>) {
     let shared = case.clone();
     case.spawn(async move { shared.clients.record_reports().await });
-
-    let shared = case.clone();
-    case.spawn(async move {
-        loop {
-            shared.env.logs.measure();
-            if let Some(node) = shared.env.dead_nodes().first() {
-                let ended = shared.env.exit_of(*node, now()).await;
-                shared.clients.record(events::node_exit(&ended));
-                let _ = shared
-                    .crash
-                    .set(format!("server {node} exited ({})", ended.how));
-                return;
-            }
-            sleep(INTERVAL).await;
-        }
-    });
+    case.spawn(watch_for_exits(case.clone()));
     case.spawn(measure_waits(case.clone()));
-    if !case.servers.has_leader {
-        return;
+    if case.servers.has_leader {
+        case.spawn(watch_leader(case.clone()));
     }
-    let shared = case.clone();
-    case.spawn(async move {
-        loop {
-            let asked = now();
-            find_leader(&shared).await;
-            sleep(LEADER_INTERVAL.max(asked.elapsed())).await;
+}
+
+/// Records the first crash of a server, which ends the case.
+async fn watch_for_exits(case: Arc<SharedCase>) {
+    loop {
+        case.env.logs.measure();
+        for node in case.env.dead_nodes() {
+            if case.faults.lock().is_unreliable(node) {
+                storage::record_stop(&case, node);
+                continue;
+            }
+
+            let ended = case.env.exit_of(node, now()).await;
+            case.clients.record(events::node_exit(&ended));
+            let _ = (case.crash).set(format!("server {node} exited ({})", ended.how));
+            return;
         }
-    });
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn watch_leader(case: Arc<SharedCase>) {
+    loop {
+        let asked = now();
+        find_leader(&case).await;
+        sleep(LEADER_INTERVAL.max(asked.elapsed())).await;
+    }
 }
 
 /// Records how long the servers wait for a processor or a disk.

@@ -1,15 +1,17 @@
 //! Puts one server through a phase of its work, such as catching up. Its disk is armed between
-//! [`SharedCase::prepare_phase`] and [`SharedCase::begin_phase`].
+//! [`prepare_phase`] and [`begin_phase`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_nemesis::ProcId;
+use fencepost_nemesis::fuse_disk::breakpoint::Request;
 use tokio::time::sleep;
 
+use super::disks::Disk;
 use super::roles::Lease;
 use super::shared::SharedCase;
-use super::writers::Burst;
+use super::writers::Batch;
 use super::{faults, monitor, recovery, writers};
 use crate::cases::servers::Phase;
 use crate::cases::{Role, ServerFault};
@@ -27,7 +29,7 @@ pub(super) async fn prepare_phase(
     case: &Arc<SharedCase>,
     phase: Phase,
     node: usize,
-    burst: &Arc<Burst>,
+    batch: &Arc<Batch>,
 ) -> Result<(), Stop> {
     let (interval, retained) = (case.servers.snapshot_writes, case.servers.retained_writes);
     let kill = async || {
@@ -37,29 +39,29 @@ pub(super) async fn prepare_phase(
     };
     match phase {
         Phase::Load | Phase::Snapshot => Ok(()),
-        Phase::Maintenance(_) => writers::keep_writing(case, burst, FEW_WRITES).await,
-        Phase::Takeover => writers::write(case, burst, FEW_WRITES).await,
+        Phase::Maintenance(_) => writers::keep_writing(case, batch, FEW_WRITES).await,
+        Phase::Takeover => writers::write(case, batch, FEW_WRITES).await,
         Phase::Start => {
-            writers::write(case, burst, FEW_WRITES).await?;
+            writers::write(case, batch, FEW_WRITES).await?;
             kill().await
         }
         Phase::CatchUp => {
             kill().await?;
             writers::write(
                 case,
-                burst,
+                batch,
                 (interval.max(retained) / 3).clamp(1, LONGEST_BACKLOG),
             )
             .await
         }
         Phase::Install if retained <= LONGEST_BACKLOG => {
             kill().await?;
-            writers::write(case, burst, retained + interval * 5 / 2).await
+            writers::write(case, batch, retained + interval * 5 / 2).await
         }
         // A restart makes the others forget what they retain, which is quicker than writing.
         Phase::Install => {
             kill().await?;
-            writers::write(case, burst, interval * 5 / 2).await?;
+            writers::write(case, batch, interval * 5 / 2).await?;
             restart(case, &case.healthy_replicas()).await?;
             let served = recovery::await_grant(
                 case,
@@ -104,19 +106,20 @@ pub(super) async fn begin_phase(
     }
 }
 
-/// Runs the phase to its end. The future is dropped if the disk freezes first. `operations`
-/// returns how many disk operations the server has made.
+/// Runs the phase to its end on the server of `disk`. The future is dropped if that disk freezes.
 pub(super) async fn run_phase(
     case: &Arc<SharedCase>,
     phase: Phase,
-    node: usize,
-    burst: &Arc<Burst>,
-    operations: impl Fn() -> Result<usize, Stop>,
+    disk: &Disk,
+    batch: &Arc<Batch>,
 ) -> Result<(), Stop> {
+    let node = disk.node;
+    let operations = || disk.ask(&Request::Poll).map(|seen| seen.count);
+
     match phase {
-        Phase::Load => writers::write(case, burst, FEW_WRITES).await?,
+        Phase::Load => writers::write(case, batch, FEW_WRITES).await?,
         Phase::Snapshot => {
-            writers::write(case, burst, case.servers.snapshot_writes + FEW_WRITES).await?
+            writers::write(case, batch, case.servers.snapshot_writes + FEW_WRITES).await?
         }
         Phase::Start | Phase::CatchUp | Phase::Install => {
             recovery::await_recovery(case).await?;
@@ -144,7 +147,7 @@ pub(super) async fn run_phase(
             case.announce(&[node], &format!("asked to run `{name}`"));
             if let Some(system) = &case.cluster.service {
                 let done = system.maintain(&case.cluster.host, name, node).await;
-                burst.stop.cancel();
+                batch.stop.cancel();
                 done.map_err(|why| Stop::Missing(format!("`{name}` failed: {why}")))?;
             }
         }

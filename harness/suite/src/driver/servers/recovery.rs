@@ -163,16 +163,19 @@ pub(super) async fn await_recovery(case: &Arc<SharedCase>) -> Result<Instant, St
     Ok(grants.into_iter().flatten().min().unwrap_or_else(now))
 }
 
-/// Waits until the system's readiness checks pass. They are skipped during a fault, because
-/// they ask every server.
+/// Waits until the system's readiness checks pass. They are skipped during a fault and with an
+/// unreliable server, because they ask every server.
 async fn await_readiness(case: &SharedCase, limit: Duration) -> Result<(), String> {
-    let is_whole = case.faults.lock().active.is_empty();
+    let is_whole = {
+        let faults = case.faults.lock();
+        faults.active.is_empty() && faults.unreliable.is_none()
+    };
     let Some(system) = case.cluster.service.as_ref().filter(|_| is_whole) else {
         return Ok(());
     };
     let joined = system.join(&case.cluster.host, limit).await;
     // If a server has exited, the monitor is about to record that.
-    if joined.is_err() && !case.env.dead_nodes().is_empty() {
+    if joined.is_err() && case.crashed_node().is_some() {
         case.crash.wait().await;
     }
     joined.map(drop).map_err(|e| e.to_string())

@@ -16,9 +16,10 @@ use fencepost_systems::system::Params;
 use futures_util::future::try_join_all;
 use serde_json::json;
 
-use crate::cases::{Actor, Lock, Routing, Servers};
+use crate::cases::{Actor, Lock, Routing, SLACK, Servers};
 use crate::driver::cluster::{Cluster, WorkerSpec};
 use crate::driver::recorder::Recorder;
+use crate::driver::workers::PING;
 
 pub(super) const HOLDER: usize = 0;
 pub(super) const RIVAL: usize = 1;
@@ -142,6 +143,14 @@ impl WorkerRoles {
         needed.min(self.clients) as usize
     }
 
+    /// A ping bounds the time of a worker's next renewal from below, so the workers that renew
+    /// ordinary leases get the most. Pings are a large part of a case's processor time.
+    fn ping_interval(&self, worker: usize, lock: &Lock) -> Duration {
+        let renews = worker == HOLDER || self.node_of(worker).is_some();
+        let pings_per_lease = if renews { 20 } else { 5 };
+        (lock.lease / pings_per_lease).clamp(PING, SLACK)
+    }
+
     fn spec(&self, worker: usize, lock: &Lock, dir: &Path) -> WorkerSpec {
         let mut params = Params::new();
         if worker == RIVAL && renews_on_request(lock) {
@@ -160,6 +169,7 @@ impl WorkerRoles {
                 HOLDER => (lock.lease / 4).max(10 * lock.latency),
                 _ => lock.timeout(),
             },
+            ping_interval: Some(self.ping_interval(worker, lock)),
             log: dir.join(format!("logs/worker-{worker}.log")),
             params,
             closed_nodes: closed.filter(|_| self.node_of(worker).is_some()).collect(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fencepost_history::body::Phase;
 use fencepost_nemesis::Nemesis;
-use fencepost_reports::suite::{GapKind, TraceLine};
+use fencepost_reports::suite::{GapKind, Link, TraceLine};
 use fencepost_systems::images::fnv;
 use fencepost_testbed::disks::persist_first_start;
 use fencepost_testbed::record::events;
@@ -20,7 +20,9 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::audit::Through;
 use super::clients::Clients;
+use super::crash_points::Aim;
 use super::faults::Effect;
 use super::health::Unhealthy;
 use super::roles::{KEEPER, Lease, WorkerRoles};
@@ -28,7 +30,8 @@ use super::shared::SharedCase;
 use super::{audit, crash_points, disks, faults, health, locks, measure, monitor, trace, writers};
 use crate::cases::servers::Timing;
 use crate::cases::{
-    Actor, FAILOVER, Lock, Routing, SLACK, ServerAction, ServerFault, ServerStep, Servers,
+    Actor, FAILOVER, Lock, Routing, SLACK, ServerAction, ServerFault, ServerList, ServerStep,
+    Servers,
 };
 use crate::driver::cluster::Cluster;
 use crate::driver::proof::{Proved, Stop};
@@ -94,7 +97,7 @@ impl ServerCase {
             settled: ended.child_token(),
             ended: ended.clone(),
         });
-        monitor::start_monitor(&shared);
+        monitor::start(&shared);
 
         Ok(ServerCase {
             shared,
@@ -117,14 +120,32 @@ impl ServerCase {
         }
     }
 
+    /// Records which of the actions belong to which link of a chain.
+    pub(crate) fn plan_links(&self, links: &[ServerList], actions: &[ServerAction]) {
+        let mut recorder = self.recorder();
+        let mut start = recorder.evidence.steps.len();
+
+        let parts = actions.split_inclusive(|action| *action == ServerAction::EndLink);
+        for (list, actions) in links.iter().zip(parts) {
+            let mut link = Link::default();
+            link.case = list.to_string();
+            link.steps = start..start + actions.len();
+            start = link.steps.end;
+            recorder.evidence.links.push(link);
+        }
+    }
+
     /// Runs the actions up to the first one whose evidence is missing. `is_decided` is asked after
     /// the actions in which most violations occur, and can end the case early.
     pub(crate) async fn run(&self, actions: &[ServerAction], is_decided: impl Fn() -> bool) {
         let first = (self.recorder()).plan(actions.iter().map(ServerAction::to_string));
         for (nth, action) in actions.iter().enumerate() {
             let step = first + nth;
+            let earlier_notes = self.recorder().notes.len();
             self.begin_step(step, *action);
+
             let result = self.guard(self.perform(*action, &actions[nth..])).await;
+            self.assign_notes(step, earlier_notes);
             if self.conclude(step, result).is_err() {
                 return;
             }
@@ -154,6 +175,15 @@ impl ServerCase {
         let mut recorder = self.recorder();
         recorder.evidence.steps[step].fault = fault.map(Into::into);
         recorder.begin_step(step);
+    }
+
+    /// Assigns the notes after the first `earlier` ones to the link that has this step.
+    fn assign_notes(&self, step: usize, earlier: usize) {
+        let recorder = &mut *self.recorder();
+        let mut links = recorder.evidence.links.iter_mut();
+        if let Some(link) = links.find(|link| link.steps.contains(&step)) {
+            link.notes.extend_from_slice(&recorder.notes[earlier..]);
+        }
     }
 
     /// Records the evidence of a step, or why it has none.
@@ -298,7 +328,7 @@ async fn clean_up(case: &Arc<SharedCase>) {
     }
 
     // If a server has just exited, the monitor is about to record that.
-    if !case.env.dead_nodes().is_empty() {
+    if case.crashed_node().is_some() {
         case.crash.wait().await;
     }
 
@@ -319,7 +349,7 @@ async fn perform(
     };
     let proved: Proved = match action {
         ServerAction::Step(step @ ServerStep::Fault(fault, role)) => {
-            let timing = Timing::draw(step, remaining, &mut *case.rng.lock());
+            let timing = Timing::draw(step, remaining, &mut timing_rng(case.seed, remaining));
             return faults::apply(case, fault, role, timing).await;
         }
         ServerAction::Step(ServerStep::Failover) => return faults::fail_over(case).await,
@@ -327,25 +357,31 @@ async fn perform(
         ServerAction::Step(ServerStep::Outlast) => faults::outlast(case).await,
         ServerAction::Step(ServerStep::HealOne(role)) => return faults::heal_one(case, role).await,
         ServerAction::Step(ServerStep::At(fault, role, moment)) => {
-            let proved = crash_points::strike_at(case, fault, role, moment).await?;
+            let proved = crash_points::strike_at(
+                case,
+                Aim {
+                    fault,
+                    role,
+                    moment,
+                },
+            )
+            .await?;
             if action.needs_snapshot() && !remaining[1..].iter().any(|later| later.needs_snapshot())
             {
                 crash_points::require_snapshot(case);
             }
             proved
         }
-        ServerAction::Step(ServerStep::Tries(_)) => {
-            unreachable!("invariant: a list is expanded before it runs")
+        ServerAction::Step(ServerStep::Tries(_) | ServerStep::Audit) => {
+            unreachable!("invariant: other actions replace these steps")
         }
         ServerAction::Step(ServerStep::Lapse) => faults::lapse(case).await,
         ServerAction::Step(ServerStep::Fill) => writers::fill(case).await?,
-        // In other cases, the writes of the races would bring a snapshot at the wrong time.
-        ServerAction::Populate => {
-            locks::populate(
-                case,
-                remaining.contains(&ServerAction::Step(ServerStep::Outlast)),
-            )
-            .await?
+        ServerAction::Populate => locks::populate(case, &remaining[1..]).await?,
+        ServerAction::EndLink => {
+            let proved = audit::audit_outlasted(case).await?;
+            locks::start_over(case, &remaining[1..]).await;
+            proved
         }
         ServerAction::AddLocks => locks::add_locks(case).await,
         ServerAction::KillHolder(nth) => {
@@ -354,11 +390,21 @@ async fn perform(
             case.clients.kill(worker).await?
         }
         ServerAction::KillVisitor => case.clients.kill(case.roles.visitor()).await?,
-        ServerAction::Audit => audit::audit(case).await?,
+        ServerAction::Audit => audit::audit(case, Through::EveryServer).await?,
         ServerAction::AuditOtherLeaders => audit::audit_other_leaders(case).await?,
         ServerAction::AuditExpiry => audit::audit_expiry(case).await?,
     };
     Ok(Effect(proved, None))
+}
+
+/// The source of a fault's timing. It depends only on the seed and on the steps that are left of
+/// its link, so a link that has failed in a chain gets the same timing when it is repeated alone.
+fn timing_rng(seed: u64, remaining: &[ServerAction]) -> ChaCha8Rng {
+    let steps: String = (ServerAction::rest_of_link(remaining).iter())
+        .filter(|action| matches!(action, ServerAction::Step(_)))
+        .map(ToString::to_string)
+        .collect();
+    ChaCha8Rng::seed_from_u64(seed ^ fnv(steps.as_bytes()))
 }
 
 /// Makes the disks track unsynced writes if a power cut is still to come, and stops that

@@ -88,6 +88,10 @@ pub(super) struct Locks {
     pub leaving: Vec<Held>,
     /// The locks that must become free, because their holders have died or have released them.
     pub abandoned: Vec<Arc<str>>,
+    /// Those of `abandoned` whose leases a step `outlast` has waited for.
+    pub outlasted: Vec<Arc<str>>,
+    /// The locks that must become free once the visitor is killed.
+    pub of_visitor: Vec<Arc<str>>,
     /// The held lock for which clients are waiting.
     pub awaited: Option<Held>,
     /// How many clients are still waiting for `awaited`.
@@ -97,7 +101,13 @@ pub(super) struct Locks {
     pub is_quiet: bool,
     /// Whether rivals try the renewed locks less often, to leave the processors to a long step.
     pub has_few_tries: bool,
-    /// The first audit has begun.
+    /// How many tasks that keep renewing a lock have none at the moment.
+    pub idle_renewers: usize,
+    /// Whether some locks are renewed just as they expire.
+    pub has_races: bool,
+    /// Whether clients already wait for the locks of a dead holder in this link.
+    pub has_heirs: bool,
+    /// The first audit of this link has begun.
     pub is_audited: bool,
 }
 
@@ -111,6 +121,13 @@ pub(super) struct Active {
     pub since: Instant,
 }
 
+/// The server whose storage a fault has harmed. Nothing requires that it serves again.
+#[derive(Clone, Copy)]
+pub(super) struct Unreliable {
+    pub node: usize,
+    pub has_stopped: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Faults {
     /// How many faults the `nemesis` crate has been asked to inject. It numbers their ids.
@@ -121,7 +138,7 @@ pub(super) struct Faults {
     pub write_tracking: Option<String>,
     /// The nodes that the last fault hit.
     pub last_hit: Vec<usize>,
-    /// The nodes that any fault has hit.
+    /// The nodes that any fault of this link has hit.
     pub ever_hit: Vec<usize>,
     /// When the last fault took effect, or the service served again after it.
     pub changed_at: Option<Instant>,
@@ -132,6 +149,7 @@ pub(super) struct Faults {
     pub leader: Option<usize>,
     /// The primaries that a promotion has replaced. They may never follow the new one.
     pub deposed: Vec<usize>,
+    pub unreliable: Option<Unreliable>,
     /// What happened to which nodes, for the trace. Each text follows "server 1 is".
     pub events: Vec<(Instant, Vec<usize>, String)>,
 }
@@ -163,9 +181,14 @@ impl Faults {
         until.saturating_duration_since(time)
     }
 
+    pub(super) fn is_unreliable(&self, node: usize) -> bool {
+        self.unreliable.is_some_and(|server| server.node == node)
+    }
+
     pub(super) fn is_down(&self, node: usize) -> bool {
         let mut active = self.active.iter();
         self.deposed.contains(&node)
+            || (self.unreliable).is_some_and(|server| server.node == node && server.has_stopped)
             || active.any(|active| active.fault.takes_down() && active.nodes.contains(&node))
     }
 }
@@ -243,12 +266,27 @@ impl SharedCase {
         workers.retain(|worker| {
             self.roles
                 .node_of(*worker)
-                .is_none_or(|n| !faults.is_down(n))
+                .is_none_or(|n| !faults.is_down(n) && !faults.is_unreliable(n))
         });
         if workers.is_empty() || !self.serves_anywhere() {
             workers.push(RIVAL);
         }
         workers
+    }
+
+    /// The worker that reaches only `node`, if every healthy server serves such a worker.
+    pub(super) fn worker_at(&self, node: usize) -> Option<usize> {
+        let pinned = self.roles.pinned.iter().find(|(own, _)| *own == node);
+        pinned
+            .filter(|_| self.serves_anywhere())
+            .map(|(_, worker)| *worker)
+    }
+
+    /// A server that has exited although it must not.
+    pub(super) fn crashed_node(&self) -> Option<usize> {
+        let dead = self.env.dead_nodes();
+        let faults = self.faults.lock();
+        dead.into_iter().find(|node| !faults.is_unreliable(*node))
     }
 
     /// The workers that are served whichever server leads.

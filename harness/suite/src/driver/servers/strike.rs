@@ -13,9 +13,10 @@ use procfs::process::Process;
 use rand::RngExt;
 use tokio::time::sleep;
 
+use super::audit::Through;
 use super::disks::Disk;
 use super::shared::SharedCase;
-use super::writers::Burst;
+use super::writers::Batch;
 use super::{audit, disks, faults, monitor, recovery, writers};
 use crate::cases::servers::Parts;
 use crate::cases::{Role, SLACK, ServerFault};
@@ -84,7 +85,7 @@ pub(super) async fn strike(
     let ((), recording) = if fault == ServerFault::Isolate || !parts.victims.contains(&server) {
         (inject.await?, disk.ask(&Request::Resume)?)
     } else {
-        tokio::try_join!(inject, thaw(case, fault, server, disk))?
+        tokio::try_join!(inject, thaw(case, fault, disk))?
     };
     if fault == ServerFault::PowerCut {
         let seed = case.rng.lock().random();
@@ -95,12 +96,12 @@ pub(super) async fn strike(
 
 /// Thaws a disk as the fault strikes, because a process cannot exit or stop while it waits for
 /// its disk.
-async fn thaw(
+pub(super) async fn thaw(
     case: &SharedCase,
     fault: ServerFault,
-    server: usize,
     disk: &Disk,
 ) -> Result<Recording, Stop> {
+    let server = disk.node;
     let (began, pids) = (now(), || case.env.nodes[server].pids());
     let is_due = || match fault {
         // Any later, the pause would give up waiting and resume the server for a moment.
@@ -126,7 +127,7 @@ pub(super) async fn audit_weakest(
     case: &Arc<SharedCase>,
     parts: &Parts,
     server: usize,
-    burst: &Burst,
+    batch: &Batch,
 ) -> Result<(), Stop> {
     let mut running = case.healthy_replicas();
     running.retain(|node| parts.returning_last.contains(node));
@@ -134,7 +135,7 @@ pub(super) async fn audit_weakest(
     bring_back(case, &parts.returning_last).await?;
     recovery::await_recovery(case).await?;
     monitor::find_leader(case).await;
-    writers::probe_held(case, burst, server).await;
-    audit::audit_held(case).await;
+    writers::probe_held(case, batch, server).await;
+    audit::audit_held(case, Through::EveryServer).await;
     Ok(())
 }

@@ -15,9 +15,9 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::clients::{Attempt, Caller, Held};
-use super::locks;
 use super::roles::{HOLDER, KEEPER, Lease};
 use super::shared::SharedCase;
+use super::{bursts, locks};
 use crate::cases::{Actor, Move, Verb, walk};
 
 /// How long a waiter waits. It is short, so that many waits end during one case.
@@ -54,14 +54,15 @@ pub(super) fn start_walks(case: &Arc<SharedCase>) {
     }
 }
 
-/// Plays walks until the audit begins. The worker `first` plays the model's client A.
+/// Plays walks whenever no audit is under way. The worker `first` plays the model's client A.
 async fn keep_walking(case: Arc<SharedCase>, first: usize, mut rng: ChaCha8Rng) {
     let mut kept = Vec::<Held>::new();
-    while !case.locks.lock().is_audited {
+    loop {
+        locks::until(&case, |locks| !locks.is_audited).await;
         if kept.len() >= KEPT {
             let held = kept.swap_remove(rng.random_range(0..kept.len()));
             case.locks.lock().held.retain(|other| other.key != held.key);
-            case.locks.lock().abandoned.retain(|key| *key != held.key);
+            case.locks.lock().of_visitor.retain(|key| *key != held.key);
             case.clients.release(&held).await;
         }
         let mut workers = [case.served_workers(), vec![HOLDER, KEEPER]].concat();
@@ -97,7 +98,9 @@ async fn play(
         WAIT.mul_f64(rng.random_range(0.1..0.5)),
     );
     if verb == Verb::Pause {
-        if is_visitor {
+        if is_visitor && rng.random() {
+            bursts::aim_at_end_of_lease(case, rng).await;
+        } else if is_visitor {
             delay_visitor(case, case.lock.expiry() + case.lock.lease / 4).await;
         }
         return;
@@ -149,7 +152,7 @@ async fn finish(case: &SharedCase, mut walk: Walk, workers: &[usize], keeps: boo
         if keeps {
             let is_doomed = held.actor.worker() == case.roles.visitor() && case.lock.can_expire();
             if is_doomed {
-                case.locks.lock().abandoned.push(held.key.clone());
+                case.locks.lock().of_visitor.push(held.key.clone());
             } else {
                 case.locks.lock().held.push(held.clone());
             }
@@ -168,7 +171,7 @@ async fn finish(case: &SharedCase, mut walk: Walk, workers: &[usize], keeps: boo
 }
 
 /// Holds the visitor's requests back for this long, and records that as a fault.
-async fn delay_visitor(case: &Arc<SharedCase>, time: Duration) {
+pub(super) async fn delay_visitor(case: &Arc<SharedCase>, time: Duration) {
     let worker = case.roles.visitor();
     let visitor = Actor::numbered(worker, 0);
     let Some(process) = case.clients.recorder().process(visitor).cloned() else {

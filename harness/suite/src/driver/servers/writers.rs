@@ -26,33 +26,44 @@ const LANES: usize = 8;
 /// From this many writes on, twice as many clients write. Servers then commit larger batches, which
 /// saves more time than the probes of the further clients' locks take.
 const MANY_WRITES: usize = 500;
-/// This bounds the history of a burst that lasts as long as a hook.
+/// This bounds the history of a batch that lasts as long as a hook.
 const MOST_WRITES: usize = 2000;
 /// The most locks that each of those clients holds during a `fill` step.
 const LOCKS_PER_LANE: usize = 32;
-/// The most locks that a client of a burst acquires and releases in turn. A server that skips one
+/// The most locks that a client of a batch acquires and releases in turn. A server that skips one
 /// of those writes disagrees about the later ones, so few locks need to be probed.
 const LOCKS_IN_TURN: usize = 3;
 
 /// The writes around one crash point, and the locks whose last write was acknowledged.
 #[derive(Default)]
-pub(super) struct Burst {
+pub(super) struct Batch {
     written: AtomicUsize,
     held: Mutex<Vec<Held>>,
     free: Mutex<Vec<Arc<str>>>,
     /// Whether each acquire uses a new lock name.
     has_new_names: bool,
+    /// Whether every released lock is probed afterwards, and not only the last ones.
+    keeps_every_lock: bool,
     /// Ends the writing.
     pub stop: CancellationToken,
     pub tasks: tokio_util::task::TaskTracker,
 }
 
-impl Burst {
-    /// Creates a burst. Snapshot phases use new lock names, so that snapshots grow and take longer.
-    pub(super) fn for_phase(phase: Phase) -> Burst {
-        Burst {
+impl Batch {
+    /// Creates a batch in which no write hides an earlier one that a server has skipped.
+    pub(super) fn keeping_every_lock() -> Batch {
+        Batch {
+            has_new_names: true,
+            keeps_every_lock: true,
+            ..Batch::default()
+        }
+    }
+
+    /// Creates a batch. Snapshot phases use new lock names, so that snapshots grow and take longer.
+    pub(super) fn for_phase(phase: Phase) -> Batch {
+        Batch {
             has_new_names: matches!(phase, Phase::Snapshot | Phase::Install),
-            ..Burst::default()
+            ..Batch::default()
         }
     }
 }
@@ -71,43 +82,43 @@ fn lanes(case: &SharedCase, writes: usize) -> Vec<usize> {
     workers.into_iter().cycle().take(lanes).collect()
 }
 
-/// Writes until `count` more writes are acknowledged, the burst is stopped, or the service
+/// Writes until `count` more writes are acknowledged, the batch is stopped, or the service
 /// makes no progress. The writers finish their calls even if this future is dropped.
 pub(super) async fn write(
     case: &Arc<SharedCase>,
-    burst: &Arc<Burst>,
+    batch: &Arc<Batch>,
     count: usize,
 ) -> Result<(), Stop> {
-    let goal = burst.written.load(Relaxed) + count;
-    start_writers(case, burst, lanes(case, count), goal);
-    await_writes(case, burst, goal).await
+    let goal = batch.written.load(Relaxed) + count;
+    start_writers(case, batch, lanes(case, count), goal);
+    await_writes(case, batch, goal).await
 }
 
-/// Like `write`, but the writers go on until the burst is stopped or has `MOST_WRITES`.
+/// Like `write`, but the writers go on until the batch is stopped or has `MOST_WRITES`.
 pub(super) async fn keep_writing(
     case: &Arc<SharedCase>,
-    burst: &Arc<Burst>,
+    batch: &Arc<Batch>,
     count: usize,
 ) -> Result<(), Stop> {
-    start_writers(case, burst, lanes(case, count), MOST_WRITES);
-    await_writes(case, burst, count).await
+    start_writers(case, batch, lanes(case, count), MOST_WRITES);
+    await_writes(case, batch, count).await
 }
 
-fn start_writers(case: &Arc<SharedCase>, burst: &Arc<Burst>, lanes: Vec<usize>, goal: usize) {
+fn start_writers(case: &Arc<SharedCase>, batch: &Arc<Batch>, lanes: Vec<usize>, goal: usize) {
     for worker in lanes {
-        let writer = write_in_turn(case.clone(), worker, burst.clone(), goal);
-        case.spawn(burst.tasks.track_future(writer));
+        let writer = write_in_turn(case.clone(), worker, batch.clone(), goal);
+        case.spawn(batch.tasks.track_future(writer));
     }
 }
 
-async fn await_writes(case: &SharedCase, burst: &Burst, goal: usize) -> Result<(), Stop> {
+async fn await_writes(case: &SharedCase, batch: &Batch, goal: usize) -> Result<(), Stop> {
     let (mut written, mut progressed_at) = (0, now());
     while written < goal {
         sleep(Duration::from_millis(10)).await;
-        if burst.written.load(Relaxed) > written {
-            (written, progressed_at) = (burst.written.load(Relaxed), now());
+        if batch.written.load(Relaxed) > written {
+            (written, progressed_at) = (batch.written.load(Relaxed), now());
         } else if now() > progressed_at + recovery::failover_limit(case) + case.lock.timeout() {
-            burst.stop.cancel();
+            batch.stop.cancel();
             return Err(Stop::OtherPath(format!(
                 "only {written} of {goal} writes were acknowledged"
             )));
@@ -116,33 +127,33 @@ async fn await_writes(case: &SharedCase, burst: &Burst, goal: usize) -> Result<(
     Ok(())
 }
 
-async fn write_in_turn(case: Arc<SharedCase>, worker: usize, burst: Arc<Burst>, goal: usize) {
+async fn write_in_turn(case: Arc<SharedCase>, worker: usize, batch: Arc<Batch>, goal: usize) {
     let (mut held, mut free) = (Vec::<Held>::new(), Vec::new());
     let in_turn = case.rng.lock().random_range(2..=LOCKS_IN_TURN);
-    while burst.written.load(Relaxed) < goal && !burst.stop.is_cancelled() {
+    while batch.written.load(Relaxed) < goal && !batch.stop.is_cancelled() {
         let is_written = if held.len() + 1 == in_turn {
             let oldest = held.remove(0);
             let is_free = case.clients.release(&oldest).await;
             free.extend(is_free.then_some(oldest.key));
             is_free
         } else {
-            let has_all = held.len() + free.len() == in_turn;
+            let has_all = held.len() + free.len() == in_turn && !batch.keeps_every_lock;
             let oldest = has_all.then(|| free.remove(0));
             let key = oldest
-                .filter(|_| !burst.has_new_names)
+                .filter(|_| !batch.has_new_names)
                 .unwrap_or_else(|| case.new_key("written"));
             let granted = take_beside(&case, held.first(), worker, &key).await;
             held.extend(granted.clone());
             granted.is_some()
         };
         if is_written {
-            burst.written.fetch_add(1, Relaxed);
+            batch.written.fetch_add(1, Relaxed);
         } else {
             sleep(case.lock.lease / 20).await;
         }
     }
-    burst.held.lock().extend(held);
-    burst.free.lock().extend(free);
+    batch.held.lock().extend(held);
+    batch.free.lock().extend(free);
 }
 
 /// Has the client that holds `other` take a lock, or else a free client.
@@ -173,12 +184,16 @@ fn rival_at(case: &SharedCase, node: usize) -> usize {
         .unwrap_or(RIVAL)
 }
 
-/// Ends a burst, and tries its held locks through `node`. Returns whether a rival got one.
-pub(super) async fn probe_held(case: &SharedCase, burst: &Burst, node: usize) -> bool {
-    burst.stop.cancel();
-    burst.tasks.close();
-    let _ = timeout(case.lock.timeout(), burst.tasks.wait()).await;
-    let (rival, held) = (rival_at(case, node), burst.held.lock().clone());
+/// Ends a batch, and tries its held locks through `node`. Returns whether a rival got one.
+pub(super) async fn probe_held(case: &SharedCase, batch: &Batch, node: usize) -> bool {
+    batch.stop.cancel();
+    batch.tasks.close();
+    let _ = timeout(case.lock.timeout(), batch.tasks.wait()).await;
+    let held = batch.held.lock().clone();
+
+    // An unreliable server need not answer these tries, but it must not grant them.
+    let is_up = !case.faults.lock().is_down(node);
+    let rival = case.worker_at(node).filter(|_| is_up).unwrap_or(RIVAL);
     let probes = stream::iter(held).map(|held| async move {
         // Two clients of one process may share a session.
         let rival = if held.actor.worker() == rival {
@@ -197,22 +212,22 @@ pub(super) async fn probe_held(case: &SharedCase, burst: &Burst, node: usize) ->
     granted.contains(&true)
 }
 
-/// The same, but it then also takes the burst's free locks, and releases its held ones.
-pub(super) async fn probe_burst(
+/// The same, but it then also takes the batch's free locks, and releases its held ones.
+pub(super) async fn probe_batch(
     case: &SharedCase,
-    burst: &Burst,
+    batch: &Batch,
     node: usize,
 ) -> Result<bool, Stop> {
-    let has_second_holder = probe_held(case, burst, node).await;
+    let has_second_holder = probe_held(case, batch, node).await;
     let (rival, held) = (
         rival_at(case, node),
-        std::mem::take(&mut *burst.held.lock()),
+        std::mem::take(&mut *batch.held.lock()),
     );
     if has_second_holder {
         join_all(held.iter().map(|held| case.clients.release(held))).await;
         return Ok(true);
     }
-    let free = std::mem::take(&mut *burst.free.lock());
+    let free = std::mem::take(&mut *batch.free.lock());
     let retakes = stream::iter(free)
         .map(|key| async move { audit::retake(case, rival, &key).await.map(drop) });
     retakes
@@ -245,11 +260,11 @@ pub(super) async fn fill(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
         0
     };
     if retained > 0 {
-        let burst = Arc::default();
-        write(case, &burst, retained).await?;
-        probe_burst(
+        let batch = Arc::default();
+        write(case, &batch, retained).await?;
+        probe_batch(
             case,
-            &burst,
+            &batch,
             case.healthy_replicas().first().copied().unwrap_or(0),
         )
         .await?;

@@ -212,6 +212,10 @@ impl Process for Fake {
         self.report(Report::Claims { claims, pinged });
     }
 
+    fn ping_interval(&self) -> Duration {
+        super::PING
+    }
+
     fn ask_stacks(&self) -> bool {
         false
     }

@@ -3,7 +3,7 @@
 //! unit tests.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use fencepost_nemesis::Proc;
@@ -93,6 +93,8 @@ pub(crate) trait Process: Send + Sync {
 
     /// Asks the worker now which locks it holds, instead of at the next interval.
     fn ping(&self);
+
+    fn ping_interval(&self) -> Duration;
 
     /// Asks the worker for its stack traces. Returns false if it does not support that.
     fn ask_stacks(&self) -> bool;

@@ -29,7 +29,7 @@ use super::descendants::Descendants;
 use super::process::{Process, Report, Subscriber, names_connection_limit};
 use crate::driver::recorder::Call;
 
-/// How often a worker is asked which locks it holds.
+/// How often a worker is usually asked which locks it holds.
 pub(crate) const PING: Duration = Duration::from_millis(100);
 
 /// A worker counts as frozen if it ignores a ping for this long plus four call timeouts. The
@@ -77,6 +77,7 @@ pub(crate) struct Worker {
     epoch: Instant,
     /// How long the worker may ignore a ping before it counts as frozen.
     patience: Duration,
+    ping_interval: Duration,
     state: Mutex<State>,
     status: watch::Sender<Status>,
 }
@@ -91,6 +92,7 @@ impl Worker {
         proxy: Proxy,
         init: Init,
         log: PathBuf,
+        ping_interval: Duration,
         start_timeout: Duration,
     ) -> Result<(Arc<Worker>, Hello), String> {
         let (link, output) =
@@ -102,6 +104,7 @@ impl Worker {
             log,
             epoch: Instant::now(),
             patience: patience(Duration::from_millis(init.timeout_ms)),
+            ping_interval,
             state: Mutex::new(State {
                 session: Session::new(init.worker as usize, link),
                 calls: BTreeMap::new(),
@@ -114,7 +117,12 @@ impl Worker {
             status: watch::Sender::new(Status::Starting),
         });
         worker.send(&mut worker.state.lock(), Op::Init(Box::new(init)), None);
-        tokio::spawn(listen(Arc::downgrade(&worker), output, child));
+        tokio::spawn(listen(
+            Arc::downgrade(&worker),
+            output,
+            child,
+            ping_interval,
+        ));
         let mut status = worker.status.subscribe();
         let started = status.wait_for(|status| !matches!(status, Status::Starting));
         let _ = tokio::time::timeout(start_timeout, started).await;
@@ -155,7 +163,7 @@ impl Worker {
         let answered = self.state.lock().session.responsive_at.unsigned_abs();
         self.epoch
             .elapsed()
-            .saturating_sub(Duration::from_nanos(answered) + PING)
+            .saturating_sub(Duration::from_nanos(answered) + self.ping_interval)
     }
 
     pub(crate) fn test_promises(&self) -> TestPromises {
@@ -355,6 +363,10 @@ impl Process for Worker {
         }
     }
 
+    fn ping_interval(&self) -> Duration {
+        self.ping_interval
+    }
+
     fn ask_stacks(&self) -> bool {
         let (offers, with_clients) = (self.offers(STACK), self.offers(CLIENT_STACKS));
         if offers {
@@ -433,8 +445,8 @@ fn pipes(child: &mut Child, log: &std::path::Path) -> std::io::Result<(Link, Rec
 }
 
 /// Reads from a worker and pings it, until it ends or is dropped.
-async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child) {
-    let mut pings = tokio::time::interval(PING);
+async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child, ping_interval: Duration) {
+    let mut pings = tokio::time::interval(ping_interval);
     pings.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let (ping, exited) = tokio::select! {

@@ -26,10 +26,22 @@ pub(super) struct Context {
     pub starting: Semaphore,
     /// How many cases run at once.
     pub jobs: usize,
+    /// How many run at once while the processors are partly idle.
+    pub most_jobs: usize,
     /// Every attempt holds this lock, so the attempt that holds it for writing runs alone.
     pub machine: RwLock<()>,
     /// What is wrong with a `--case`, if only running it has shown that.
     pub wrong_case: SetOnce<String>,
+}
+
+impl Context {
+    fn usual_setting(&self) -> Setting {
+        if self.jobs > 1 {
+            Setting::Concurrent
+        } else {
+            Setting::Alone
+        }
+    }
 }
 
 /// The steps of a server case, and the seed that chooses its crash points and client actions.
@@ -37,10 +49,25 @@ pub(super) struct Context {
 pub(super) struct Job {
     pub list: ServerList,
     pub seed: u64,
+    /// Whether the list chains the other links of a chain that has failed.
+    pub is_remainder: bool,
+    /// An attempt that has already been made.
+    pub earlier: Option<Attempt>,
+}
+
+impl Job {
+    pub(super) fn new(list: ServerList, seed: u64) -> Job {
+        Job {
+            list,
+            seed,
+            is_remainder: false,
+            earlier: None,
+        }
+    }
 }
 
 /// The result of a case that has not run.
-pub(super) fn planned(cx: &Context, Job { list, seed }: &Job) -> CaseResult {
+pub(super) fn planned(cx: &Context, Job { list, seed, .. }: &Job) -> CaseResult {
     let id = list.to_string();
     let mut result = CaseResult::new(&id, list.describe(), SERVICE);
     result.is_searched = !cx.fixed.contains(list);
@@ -51,28 +78,33 @@ pub(super) fn planned(cx: &Context, Job { list, seed }: &Job) -> CaseResult {
     result
 }
 
+/// Makes one attempt at a chain. If that does not pass, its links are repeated instead.
+pub(super) async fn run_chain(cx: &Context, job: &Job, stop: &CancellationToken) -> Ledger {
+    let mut ledger = Ledger::new(&cx.site.options.known, &cx.survey.lock.facts.name);
+    if let Some(attempt) = attempt(cx, job, cx.usual_setting(), &mut 0, stop).await {
+        ledger.append(attempt);
+    }
+    ledger
+}
+
 /// Makes attempts at a case until the ledger asks for no other, or until `stop` is cancelled.
 pub(super) async fn run(cx: &Context, job: &Job, stop: &CancellationToken) -> Ledger {
     let id = job.list.to_string();
     let mut ledger = Ledger::new(&cx.site.options.known, &cx.survey.lock.facts.name);
-    let mut setting = if cx.jobs > 1 {
-        Setting::Concurrent
-    } else {
-        Setting::Alone
-    };
+    let (mut setting, mut earlier) = (cx.usual_setting(), job.earlier.clone());
     let (mut can_retry, mut skipped_tries) = (true, 0);
+
     loop {
-        let _shared_or_exclusive = match setting {
-            Setting::Concurrent => Either::Left(cx.machine.read().await),
-            _ => Either::Right(cx.machine.write().await),
-        };
         let mut tries = skipped_tries;
-        let Some(attempt) = attempt(cx, job, &mut tries, stop).await else {
+        let next = match earlier.take() {
+            None => attempt(cx, job, setting, &mut tries, stop).await,
+            earlier => earlier,
+        };
+        let Some(attempt) = next else {
             return ledger;
         };
 
         ledger.append(Attempt {
-            setting,
             can_retry,
             ..attempt
         });
@@ -98,6 +130,21 @@ pub(super) async fn run(cx: &Context, job: &Job, stop: &CancellationToken) -> Le
 async fn attempt(
     cx: &Context,
     job: &Job,
+    setting: Setting,
+    tries: &mut usize,
+    stop: &CancellationToken,
+) -> Option<Attempt> {
+    let _shared_or_exclusive = match setting {
+        Setting::Concurrent => Either::Left(cx.machine.read().await),
+        _ => Either::Right(cx.machine.write().await),
+    };
+    let attempt = deploy_and_play(cx, job, tries, stop).await?;
+    Some(Attempt { setting, ..attempt })
+}
+
+async fn deploy_and_play(
+    cx: &Context,
+    job: &Job,
     tries: &mut usize,
     stop: &CancellationToken,
 ) -> Option<Attempt> {
@@ -106,7 +153,11 @@ async fn attempt(
         return None;
     }
     let mut planned = planned(cx, job);
-    let dir = folder::assign(&cx.dir, &mut planned);
+    let dir = match &job.list.links()[..] {
+        [first, _, ..] => folder::assign_named(&cx.dir, &format!("chain-{first}"), &mut planned),
+        _ => folder::assign(&cx.dir, &mut planned),
+    };
+
     let played = match Deployment::start(&cx.site, &job.list, &dir).await {
         Ok(deployment) => {
             let played = play(cx, (job, &planned), &deployment, &dir, turn, tries, stop).await;
@@ -156,11 +207,17 @@ async fn play(
     };
     drop(turn);
     case.skip_tries(*tries);
+    if job.list.is_chain() {
+        case.plan_links(&job.list.links(), &actions);
+    }
     let folder =
         Folder::new(options, &deployment.cluster, lock, planned.clone(), dir).for_servers(lock);
     folder.begin(&mut case.recorder());
     // If findings are known, the whole case must run, so that it shows the same symptom each time.
-    let may_end_early = options.fail_fast && options.known.entries.is_empty();
+    // The links after a violation in a generated chain are repeated in any case.
+    let is_generated_chain = job.list.is_chain() && !cx.fixed.contains(&job.list);
+    let may_end_early =
+        is_generated_chain || (options.fail_fast && options.known.entries.is_empty());
     let is_decided = || {
         may_end_early && {
             let recorded = case.recorder().snapshot();

@@ -2,10 +2,12 @@
 //!
 //! The [`survey`] tries the service out once. Each [`attempt`] at a case then gets a new
 //! [`deployment`] of the servers, so it starts on a healthy cluster, and the [`pool`] runs several
-//! at once. A finding is then [shrunk](shrink).
+//! at once. Plain cases share their deployments in [`chains`]. A finding is then [shrunk](shrink).
 
 mod attempt;
+mod chains;
 mod deployment;
+mod idle;
 mod pool;
 mod session;
 mod shrink;

@@ -1,23 +1,32 @@
 //! Runs server cases side by side, and collects their attempts in the test's ledger.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, Reached};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::attempt::{self, Context, Job};
-use crate::findings::ledger::Ledger;
+use super::chains::{self, FailedChain};
+use super::idle::IdleMeter;
+use crate::cases::ServerList;
+use crate::findings::ledger::{Attempt, Ledger};
+use crate::rendezvous::Rendezvous;
 use crate::schedule::progress::Progress;
 
 /// How often the progress is updated.
-const TICK: Duration = Duration::from_millis(500);
+const TICK: Duration = Duration::from_millis(250);
 
 /// Why a case runs, which decides whether its folders are kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// A planned or selected case, which always appears in the results.
     Fixed,
+    /// Several planned cases on one cluster. They appear in the results, and the chain does not.
+    Chain,
     /// A random case of `--budget`, which appears in the results only if it shows something new.
     Search,
     /// A shortened or repeated failed case, which appears in the results only if it fails.
@@ -33,71 +42,154 @@ pub(super) struct Pool {
     pub progress: Progress,
     /// How many runs of cases have finished without being cut short.
     pub done: usize,
+    /// The jobs that come before those which a caller of `run` passes.
+    pub queue: VecDeque<(Job, Purpose)>,
+    pub failed_chains: Vec<FailedChain>,
 }
 
 impl Pool {
-    /// Runs the jobs, and returns how many of them ran to their end. If a result `is_decisive`, the
-    /// other jobs are cut short.
+    /// Runs the queue and then the jobs, and returns how many cases ran to their end. If a result
+    /// `is_decisive`, the other jobs are cut short. A `rendezvous` shares that decision with the
+    /// run under all faults, in both directions.
     pub(super) async fn run(
         &mut self,
         mut jobs: impl Iterator<Item = (Job, Purpose)>,
         is_decisive: impl Fn(&CaseResult) -> bool,
+        rendezvous: Option<&Rendezvous>,
     ) -> usize {
         let (stop, mut tasks) = (self.cx.site.stop.child_token(), JoinSet::new());
-        let (mut running, done_before) = (Vec::<String>::new(), self.done);
+        let (mut running, done_before) = (Vec::<ServerList>::new(), self.done);
+        let mut idle = IdleMeter::start();
+
         loop {
-            while tasks.len() < self.cx.jobs
-                && !stop.is_cancelled()
-                && let Some((job, purpose)) = jobs.next()
-            {
-                running.push(job.list.to_string());
-                let (cx, stop) = (self.cx.clone(), stop.clone());
-                tasks.spawn(async move { (attempt::run(&cx, &job, &stop).await, job, purpose) });
+            if rendezvous.is_some_and(Rendezvous::has_finding) {
+                stop.cancel();
             }
-            let (waiting, _) = jobs.size_hint();
-            // The time that is left cannot be estimated from the cases of a search.
-            let sample = self.cx.site.options.budget.map_or(self.done, |_| 0);
-            self.progress
-                .update(self.done, sample, running.iter().cloned(), waiting);
-            let (attempts, job, purpose) = match tokio::time::timeout(TICK, tasks.join_next()).await
+            let mut slots = self.cx.jobs;
+            if idle.has_room() {
+                slots = (tasks.len() + 1).clamp(slots, self.cx.most_jobs);
+            }
+            while tasks.len() < slots
+                && !stop.is_cancelled()
+                && let Some((job, purpose)) = self.queue.pop_front().or_else(|| jobs.next())
             {
+                running.push(job.list.clone());
+                tasks.spawn(run_job(self.cx.clone(), job, purpose, stop.clone()));
+            }
+            self.show_progress(&running, jobs.size_hint().0);
+
+            let (attempts, job, purpose) = match timeout(TICK, tasks.join_next()).await {
                 Ok(Some(Ok(ended))) => ended,
                 Ok(Some(Err(e))) => std::panic::resume_unwind(e.into_panic()),
                 Ok(None) => return self.done - done_before,
                 Err(_) => continue,
             };
-            let id = job.list.to_string();
-            if let Some(at) = running.iter().position(|other| *other == id) {
+            if let Some(at) = running.iter().position(|list| *list == job.list) {
                 running.remove(at);
             }
-            if let Some(result) = attempts.result(&id, self.cx.site.options.repeat) {
-                if is_decisive(&result) {
-                    stop.cancel();
-                }
+
+            let id = job.list.to_string();
+            let Some(result) = attempts.result(&id, self.cx.site.options.repeat) else {
+                continue;
+            };
+            if is_decisive(&result) {
+                stop.cancel();
+                rendezvous.inspect(|rendezvous| rendezvous.announce_finding());
+            }
+            if purpose == Purpose::Chain {
+                self.collect_chain(job, attempts.of(&id)[0].clone(), &result);
+            } else {
                 self.collect(attempts, (job, result), purpose);
+            }
+        }
+    }
+
+    /// Runs one job, whatever the others have found.
+    pub(super) async fn run_to_end(&mut self, job: Job, purpose: Purpose) {
+        let is_interrupted = self.cx.site.stop.is_cancelled();
+        if !is_interrupted {
+            self.run(std::iter::once((job, purpose)), |_| false, None)
+                .await;
+            return;
+        }
+
+        // An interrupt starts no attempt, but must not lose an earlier one.
+        let (id, stop) = (job.list.to_string(), self.cx.site.stop.clone());
+        let (attempts, job, purpose) = run_job(self.cx.clone(), job, purpose, stop).await;
+        if let Some(result) = attempts.result(&id, None) {
+            self.collect(attempts, (job, result), purpose);
+        }
+    }
+
+    /// `further` is the number of jobs that wait besides those in the queue.
+    fn show_progress(&mut self, running: &[ServerList], further: usize) {
+        let queued = self.queue.iter().map(|(job, _)| &job.list);
+        let cases: usize = (running.iter().chain(queued))
+            .map(|list| list.links().len())
+            .sum();
+        let names = running.iter().map(|list| match list.links().len() {
+            1 => list.to_string(),
+            links => format!("a chain of {links}"),
+        });
+
+        // The links of a chain all end at once, so the cases so far do not predict the time left.
+        (self.progress).update(self.done, 0, names, cases - running.len() + further);
+    }
+
+    /// Lists the links of a chain that has passed, or else has them repeated.
+    fn collect_chain(&mut self, job: Job, attempt: Attempt, result: &CaseResult) {
+        let has_violation = !attempt.violations.is_empty();
+        if !has_violation && attempt.outcome.status == CaseStatus::Passed {
+            for (link, attempt) in chains::passed_links(&self.cx, &job, &attempt) {
+                self.done += 1;
+                self.listed.push((link, attempt.outcome.clone()));
+                self.ledger.append(attempt);
+            }
+            return;
+        }
+
+        let suspect = chains::suspect(&self.cx, &job, &attempt);
+        self.progress
+            .confirmed(&chains::as_failure_of(&suspect, result));
+        for other in chains::other_links(&job, &suspect) {
+            self.queue.push_front(other);
+        }
+        (self.queue).push_front((Job::new(suspect.clone(), job.seed), Purpose::Fixed));
+
+        // A missing piece of evidence says nothing about the service, but a stuck lock may.
+        let is_undecided = attempt.is_finished && attempt.outcome.status == CaseStatus::Unknown;
+        if has_violation || is_undecided {
+            self.failed_chains.push(FailedChain {
+                job,
+                attempt,
+                suspect,
+            });
+        } else if let Some(dir) = attempt.outcome.dir(&self.cx.dir) {
+            let _ = std::fs::remove_dir_all(dir);
+        }
+    }
+
+    fn count_crash_points(&mut self, attempt: &Attempt) {
+        let dir = attempt.outcome.dir(&self.cx.dir);
+        let evidence = dir
+            .and_then(|dir| Evidence::read(&dir).ok())
+            .unwrap_or_default();
+
+        for point in evidence.crash_points {
+            if !point.was_missed {
+                self.reached.crash_points += 1;
+                let operations = self.reached.operations.entry(point.phase).or_default();
+                operations.insert(point.operation);
             }
         }
     }
 
     fn collect(&mut self, attempts: Ledger, (job, result): (Job, CaseResult), purpose: Purpose) {
         let own = attempts.of(&result.id);
-        let folders: Vec<_> = own
-            .iter()
-            .filter_map(|a| a.outcome.dir(&self.cx.dir))
-            .collect();
-        for point in folders
-            .iter()
-            .flat_map(|dir| Evidence::read(dir))
-            .flat_map(|e| e.crash_points)
-            .filter(|point| !point.was_missed)
-        {
-            self.reached.crash_points += 1;
-            self.reached
-                .operations
-                .entry(point.phase)
-                .or_default()
-                .insert(point.operation);
+        for attempt in &own {
+            self.count_crash_points(attempt);
         }
+
         let is_finished = own.iter().all(|attempt| attempt.is_finished);
         let has_violation = own.iter().any(|attempt| !attempt.violations.is_empty());
         self.done += usize::from(is_finished);
@@ -111,18 +203,21 @@ impl Pool {
         let is_undecided = matches!(result.status, CaseStatus::Unknown | CaseStatus::Error);
         let is_listed = match purpose {
             _ if !is_finished => has_violation || self.cx.site.stop.is_cancelled(),
-            Purpose::Fixed => true,
+            Purpose::Fixed | Purpose::Chain => true,
             Purpose::Search => (has_violation || is_undecided) && self.is_new(&result),
             Purpose::Shrink => has_violation,
         };
         if is_listed {
             self.progress.confirmed(&result);
             self.ledger.merge(attempts);
-            self.listed.push((job, result));
+            self.listed.push((Job::new(job.list, job.seed), result));
         } else {
-            folders
+            for dir in own
                 .iter()
-                .for_each(|dir| drop(std::fs::remove_dir_all(dir)));
+                .filter_map(|attempt| attempt.outcome.dir(&self.cx.dir))
+            {
+                let _ = std::fs::remove_dir_all(dir);
+            }
         }
     }
 
@@ -141,4 +236,17 @@ impl Pool {
             })
         })
     }
+}
+
+async fn run_job(
+    cx: Arc<Context>,
+    job: Job,
+    purpose: Purpose,
+    stop: CancellationToken,
+) -> (Ledger, Job, Purpose) {
+    let attempts = match purpose {
+        Purpose::Chain => attempt::run_chain(&cx, &job, &stop).await,
+        _ => attempt::run(&cx, &job, &stop).await,
+    };
+    (attempts, job, purpose)
 }

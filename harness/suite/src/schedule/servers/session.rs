@@ -1,6 +1,7 @@
 //! Runs one whole `fencepost test --servers`: surveys the service, runs the cases, and assembles
 //! the results.
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::attempt::{self, Context, Job};
+use super::chains;
 use super::deployment::Site;
 use super::pool::{Pool, Purpose};
 use super::shrink::shrink;
@@ -20,7 +22,7 @@ use super::survey::{Survey, is_outage, survey};
 use crate::cases::ServerList;
 use crate::cases::selection::{is_pattern, matches};
 use crate::cases::servers::search::Search;
-use crate::cases::servers::{Lack, plan};
+use crate::cases::servers::{Lack, chain, plan};
 use crate::findings::ledger::Ledger;
 use crate::findings::salvage;
 use crate::options::Options;
@@ -59,7 +61,13 @@ pub(crate) async fn test(
         Some(_) => 1,
         None => survey.jobs.min(lists.len()),
     };
+    let most_jobs = match jobs {
+        1 => 1,
+        _ => survey.most_jobs,
+    };
+
     let cx = Context {
+        most_jobs,
         site,
         survey,
         dir: dir.into(),
@@ -76,6 +84,8 @@ pub(crate) async fn test(
         reached: Reached::default(),
         progress: Progress::new(bar),
         done: 0,
+        queue: VecDeque::new(),
+        failed_chains: Vec::new(),
     };
     results.stopped_early = pool
         .ledger
@@ -139,7 +149,10 @@ fn own_flags(options: &Options) -> Vec<String> {
 
 /// The generated lists that `--case` selects, and those that it spells out.
 fn selected(options: &Options, survey: &Survey) -> Result<Vec<ServerList>, RunError> {
-    let generated = plan::lists(&survey.servers, options.thorough);
+    let mut generated = plan::lists(&survey.servers, options.thorough);
+    if !options.thorough && (options.budget.is_some() || !options.cases.0.is_empty()) {
+        generated.extend(plan::slow(&survey.servers));
+    }
     if options.cases.0.is_empty() {
         return Ok(generated);
     }
@@ -163,43 +176,56 @@ fn selected(options: &Options, survey: &Survey) -> Result<Vec<ServerList>, RunEr
 async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, results: &mut Results) {
     let cx = pool.cx.clone();
     let (options, servers) = (&cx.site.options, &cx.survey.servers);
-    let mut fixed = Vec::new();
-    for list in lists {
-        let job = Job {
-            list: list.clone(),
-            seed: options.seed,
+    let runnable = runnable(&cx, lists, results);
+    let mut queued = runnable.clone();
+    // A user who names cases wants exactly those, and a running cluster cannot be replaced.
+    let is_own_plan = options.cases.0.is_empty() && cx.survey.lock.owns_servers;
+    if is_own_plan {
+        queued = chain::chained(&runnable, servers);
+    }
+    for list in queued {
+        let purpose = if is_own_plan && list.is_chain() {
+            Purpose::Chain
+        } else {
+            Purpose::Fixed
         };
-        let mut result = attempt::planned(&cx, &job);
-        match servers.lacks(list) {
-            Some(Lack { cause, reason }) => {
-                result.status = CaseStatus::NotApplicable;
-                (result.gap_cause, result.reason) = (cause, reason);
-            }
-            None if options.only_lists => {}
-            None => {
-                fixed.push((job, Purpose::Fixed));
-                continue;
-            }
-        }
-        results.cases.push(result);
+        pool.queue
+            .push_back((Job::new(list, options.seed), purpose));
     }
-    let (count, mut search) = (fixed.len(), Search::new(servers, options.seed));
-    let drawn = std::iter::repeat_with(|| search.draw());
-    let drawn = drawn.take_while(|_| {
-        options
-            .budget
-            .is_some_and(|budget| started.elapsed() < budget)
-    });
-    let drawn = drawn.map(|(list, seed)| (Job { list, seed }, Purpose::Search));
+
+    // If this fails, the run under all faults only comes later.
+    let rendezvous = options.rendezvous.as_ref();
+    if let Some(rendezvous) = rendezvous.filter(|_| cx.jobs > 1) {
+        let _ = rendezvous.announce_start(&cx.dir);
+    }
+
+    let mut search = Search::new(servers, options.seed);
+    let has_time = || (options.budget).is_some_and(|budget| started.elapsed() < budget);
+    let drawn = std::iter::from_fn(|| has_time().then(|| search.draw()))
+        .map(|(list, seed)| (Job::new(list, seed), Purpose::Search));
     let is_decisive = |result: &CaseResult| options.fail_fast && result.is_new_failure();
-    let ran = pool.run(fixed.into_iter().chain(drawn), is_decisive).await;
-    // A user who names cases wants only those, and a running cluster gets no further faults.
-    let mut shrunk = Vec::new();
-    if options.cases.0.is_empty() && cx.survey.lock.owns_servers {
-        shrunk = shrink(pool).await;
+    pool.run(drawn, is_decisive, rendezvous).await;
+
+    // If a finding has ended the test, only the suspects of failed chains still run.
+    let suspects = Vec::from_iter(pool.failed_chains.iter().map(|chain| chain.suspect.clone()));
+    pool.queue.clear();
+    for suspect in suspects {
+        if pool.listed.iter().all(|(job, _)| job.list != suspect) {
+            pool.queue
+                .push_back((Job::new(suspect, options.seed), Purpose::Fixed));
+        }
     }
+    pool.run(std::iter::empty(), |_| false, None).await;
+    chains::settle(pool).await;
+
+    let shrunk = if is_own_plan {
+        shrink(pool).await
+    } else {
+        Vec::new()
+    };
     results.interrupted = cx.site.stop.is_cancelled();
-    results.stopped_early = !results.interrupted && ran < count;
+    let has_run = |list: &ServerList| pool.listed.iter().any(|(job, _)| job.list == *list);
+    results.stopped_early = !results.interrupted && !runnable.iter().all(has_run);
     pool.reached.seed = options.seed;
     for id in pool.listed.iter().map(|(_, result)| &result.id) {
         if results.cases.iter().all(|case| case.id != *id)
@@ -210,6 +236,26 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
             results.cases.push(result);
         }
     }
+}
+
+/// Returns the lists that are to run, and adds a result to `results` for each of the others.
+fn runnable(cx: &Context, lists: &[ServerList], results: &mut Results) -> Vec<ServerList> {
+    let options = &cx.site.options;
+    let mut runnable = Vec::new();
+
+    for list in lists {
+        let mut result = attempt::planned(cx, &Job::new(list.clone(), options.seed));
+        match cx.survey.servers.lacks(list) {
+            Some(Lack { cause, reason }) => {
+                result.status = CaseStatus::NotApplicable;
+                (result.gap_cause, result.reason) = (cause, reason);
+                results.cases.push(result);
+            }
+            None if options.only_lists => results.cases.push(result),
+            None => runnable.push(list.clone()),
+        }
+    }
+    runnable
 }
 
 /// The results before any case has run.

@@ -51,11 +51,11 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
                 .and_then(|failure| failure.crash_point.as_ref());
             shorter.extend(point.and_then(|point| point.case.as_ref()?.parse().ok()));
             let untried = shorter.iter().filter(|list| !tried.contains(list)).cloned();
-            let untried = untried.map(|list| Job { list, seed }).collect();
+            let untried = untried.map(|list| Job::new(list, seed)).collect();
             let needs_no_fault = |other: &CaseResult| {
                 other.id == shorter[0].to_string() && fails_alike(&result, other)
             };
-            pool.run(in_time(untried), needs_no_fault).await;
+            pool.run(in_time(untried), needs_no_fault, None).await;
             let listed = pool.listed.iter();
             let failing = listed
                 .filter(|(job, other)| shorter.contains(&job.list) && fails_alike(&result, other));
@@ -64,8 +64,14 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
             let Some(shortest) = shortest else { break };
             (job, result) = shortest;
         }
+
+        // A user who wants to fail fast does not want to wait for a rate.
+        if pool.cx.site.options.fail_fast {
+            shrunk.push(result);
+            continue;
+        }
         let before = pool.listed.len();
-        let runs = pool.run(in_time(vec![job; REPEATS]), |_| false).await;
+        let runs = pool.run(in_time(vec![job; REPEATS]), |_| false, None).await;
         let failures = pool.listed[before..]
             .iter()
             .filter(|(_, again)| fails_alike(&result, again))

@@ -40,6 +40,8 @@ pub(super) struct Survey {
     pub servers: Servers,
     /// How many clusters can run at once.
     pub jobs: usize,
+    /// How many can while the processors are partly idle.
+    pub most_jobs: usize,
     /// The attempts made during the survey itself, if they show a violation.
     pub attempts: Vec<Attempt>,
 }
@@ -102,11 +104,15 @@ async fn examine(
         .recovery
         .max(deployment.system.recovery().unwrap_or_default());
     let jobs = jobs(site, deployment, env, &specs, usage);
+    let can_grow = options.jobs.is_none() && jobs > 1 && usage.is_affordable(SHORTEST_LEASE);
+    let most_jobs = if can_grow { 2 * jobs } else { jobs };
+
     let lock = with_lease(lock, options, servers.failover);
     Ok(Survey {
         lock,
         servers,
         jobs,
+        most_jobs,
         attempts,
     })
 }

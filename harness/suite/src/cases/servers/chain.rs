@@ -1,0 +1,90 @@
+//! Joins generated lists into chains, so that several of them share one cluster, one warm-up and
+//! one last expiry. A chain is an ordinary list in which the step `audit` separates the *links*.
+
+use super::fault::ServerFault;
+use super::list::ServerList;
+use super::service::Servers;
+use super::step::ServerStep;
+
+/// The most [`weight`] in one chain. A longer chain would leave the other clusters idle at the end
+/// of a test, and more would have to be repeated if it fails.
+const HEAVIEST: usize = 18;
+
+/// Joins the lists that can share a cluster. A chain takes the position of its first list.
+pub(crate) fn chained(lists: &[ServerList], servers: &Servers) -> Vec<ServerList> {
+    let mut groups: Vec<Vec<usize>> = Vec::new();
+    for (position, list) in lists.iter().enumerate() {
+        let group = (groups.iter_mut()).find(|group| can_share(&lists[group[0]], list, servers));
+        match group {
+            Some(group) => group.push(position),
+            None => groups.push(vec![position]),
+        }
+    }
+
+    let mut chains: Vec<Vec<usize>> = groups.iter().flat_map(|group| deal(group, lists)).collect();
+    chains.sort_by_key(|chain| chain[0]);
+
+    let join = |mut chain: Vec<usize>| {
+        chain.sort_by_key(|position| must_come_last(&lists[*position]));
+        ServerList::chain(chain.iter().map(|position| &lists[*position]))
+    };
+    chains.into_iter().map(join).collect()
+}
+
+/// Whether two lists can be links of one chain. They must need the same set-up of the servers.
+fn can_share(one: &ServerList, other: &ServerList, servers: &Servers) -> bool {
+    can_be_link(one, servers)
+        && can_be_link(other, servers)
+        && one.needs_fuse() == other.needs_fuse()
+        && one.replays_log() == other.replays_log()
+}
+
+/// Whether a list is a plain one that leaves a correct service as it has found it.
+fn can_be_link(list: &ServerList, servers: &Servers) -> bool {
+    let changes_cluster = list.has(|fault| fault == ServerFault::Replace)
+        || (list.0.contains(&ServerStep::Failover) && !servers.can_transfer);
+    let has_crash_points = list.0.iter().any(|step| step.phase().is_some());
+
+    // The list without a fault stays alone, because it shows that a bug needs no fault.
+    servers.keeps_writes && !list.0.is_empty() && !changes_cluster && !has_crash_points
+}
+
+/// Divides the lists at these positions into chains of about equal weight. The first lists, which
+/// have found the most bugs, each begin a chain.
+fn deal(positions: &[usize], lists: &[ServerList]) -> Vec<Vec<usize>> {
+    let total = |chain: &[usize]| -> usize { chain.iter().map(|at| weight(&lists[*at])).sum() };
+    let mut chains = vec![Vec::new(); total(positions).div_ceil(HEAVIEST)];
+
+    for position in positions {
+        let is_last = must_come_last(&lists[*position]);
+        let lightest = chains.iter_mut().min_by_key(|chain| {
+            let has_last = chain.iter().any(|at| must_come_last(&lists[*at]));
+            (is_last && has_last, total(chain))
+        });
+        if let Some(chain) = lightest {
+            chain.push(*position);
+        }
+    }
+
+    chains.retain(|chain| !chain.is_empty());
+    chains
+}
+
+/// Roughly how long a list takes, in half leases.
+fn weight(list: &ServerList) -> usize {
+    let of_step = |step: &ServerStep| match step {
+        ServerStep::Outlast | ServerStep::Fault(ServerFault::Stall, _) => 3,
+        ServerStep::Lapse => 2,
+        ServerStep::Fill => 1,
+        _ => 0,
+    };
+    // Each list also has its audit.
+    2 + list.0.iter().map(of_step).sum::<usize>()
+}
+
+/// Whether the list leaves a server running on a snapshot that it has received. Such a server can
+/// be wrong only in memory, and only about a later expiry. A restart in another link would repair
+/// it.
+fn must_come_last(list: &ServerList) -> bool {
+    list.0.ends_with(&[ServerStep::Fill, ServerStep::Heal])
+}
