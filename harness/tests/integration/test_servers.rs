@@ -131,6 +131,74 @@ fn a_log_that_is_not_synced_is_found_by_a_power_cut() {
 
 #[test]
 #[ignore = "needs python3 and nft"]
+fn a_bug_in_a_later_case_of_a_chain_is_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = format!("--param bug=lone_renew --case restart.follower+audit+{ISOLATE}");
+
+    let out = small_service(dir.path(), &format!("{options} --out out"));
+
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let results = json(&dir.path().join("out/test.json"));
+    let folder = results["cases"][0]["folder"].as_str().unwrap();
+    let evidence = Evidence::read(&dir.path().join("out").join(folder)).unwrap();
+    assert_eq!(evidence.links[0].case, "restart.follower");
+    assert!(stdout(&out).contains("Two clients held"), "{}", told(&out));
+}
+
+/// Runs one case on a copy of the small service that also has the bugs of `storage_bugs.py`.
+fn with_storage_bug(bug: &str, case: &str) -> Output {
+    require(&["python3", "nft"]);
+    let dir = tempfile::tempdir().unwrap();
+    let service = repo("workloads/track_record/raft_service");
+    let files = ["service.toml", "server.py", "lock_client.py"].map(|name| service.join(name));
+    let bugs = repo("harness/tests/workers/storage_bugs.py");
+    for file in files.iter().chain([&bugs]) {
+        std::fs::copy(file, dir.path().join(file.file_name().unwrap())).unwrap();
+    }
+
+    let line = format!("test --servers --system service.toml --param bug={bug} --case {case}");
+    let mut test = command(dir.path(), &line);
+    test.env("PYTHONPATH", repo("workloads/kits/python"));
+    test.output().unwrap()
+}
+
+#[test]
+#[ignore = "needs python3, nft and FUSE"]
+fn a_server_may_stop_after_a_fault_of_its_storage() {
+    let out = with_storage_bug("none", "fail-write.follower@load damage.follower@snapshot");
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(
+        unwrapped(&out).contains("which is allowed"),
+        "{}",
+        told(&out)
+    );
+}
+
+#[test]
+#[ignore = "needs python3, nft and FUSE"]
+fn a_server_that_skips_a_failed_write_is_found() {
+    let out = with_storage_bug("skips_failed_write", "fail-write.follower@load");
+
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(stdout(&out).contains("skips a command"), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3, nft and FUSE"]
+fn a_server_that_ignores_a_damaged_snapshot_is_found() {
+    let out = with_storage_bug("ignores_damaged_snapshot", "damage.follower@snapshot");
+
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(
+        unwrapped(&out).contains("Trigger: a damaged file"),
+        "{}",
+        told(&out)
+    );
+}
+
+#[test]
+#[ignore = "needs python3 and nft"]
 fn an_interrupt_during_a_fault_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     let mut test = on_small_service(dir.path(), "--ttl 6s --case pause.all+outlast --out out");
