@@ -55,10 +55,12 @@ impl Through {
 pub(super) async fn audit(case: &Arc<SharedCase>, through: Through) -> Result<Proved, Stop> {
     case.locks.lock().is_audited = true;
     monitor::find_leader(case).await;
+
     let freed = audit_free(case, through).await;
     // A stuck lock must not hide a second holder, so the held locks are tried in either case.
     let mut refusals = audit_held(case, through).await;
     let freed = freed?;
+
     // A lock that ends with its connection may not have survived the faults.
     if refusals == 0 {
         locks::add_locks(case).await;
@@ -67,6 +69,7 @@ pub(super) async fn audit(case: &Arc<SharedCase>, through: Through) -> Result<Pr
     if refusals == 0 {
         return Err(Stop::Missing("no rival was refused a held lock".into()));
     }
+
     let text = format!(
         "{refusals} tries of held locks were refused, and {freed} released locks were granted"
     );
@@ -76,16 +79,16 @@ pub(super) async fn audit(case: &Arc<SharedCase>, through: Through) -> Result<Pr
 /// Checks the locks that nobody should hold, and returns how many released ones were granted.
 async fn audit_free(case: &SharedCase, through: Through) -> Result<usize, Stop> {
     let freed = audit_released(case).await?;
+
     let abandoned = {
         let locks = case.locks.lock();
         [&locks.abandoned[..], &locks.of_visitor[..]].concat()
     };
-    try_join_all(
-        abandoned
-            .iter()
-            .map(|key| compare_servers(case, key, through)),
-    )
-    .await?;
+    let comparisons = abandoned
+        .iter()
+        .map(|key| compare_servers(case, key, through));
+    try_join_all(comparisons).await?;
+
     case.locks.lock().is_quiet = false;
     Ok(freed)
 }
@@ -102,15 +105,16 @@ async fn audit_released(case: &SharedCase) -> Result<usize, Stop> {
         .into_iter()
         .rev()
         .zip(case.served_workers().into_iter().cycle());
-    let retake = |(key, worker): (Arc<str>, usize)| async move {
+    let retake_one = |(key, worker): (Arc<str>, usize)| async move {
         let is_free = retake(case, worker, &key).await;
         is_free.map(|is_free| is_free.then_some(key))
     };
     let results: Vec<_> = stream::iter(tries)
-        .map(retake)
+        .map(retake_one)
         .buffered(at_once(case))
         .collect()
         .await;
+
     let free = results.iter().rev().flatten().flatten().cloned();
     case.locks.lock().released.splice(..0, free);
     results
@@ -125,18 +129,17 @@ async fn compare_servers(case: &SharedCase, key: &Arc<str>, through: Through) ->
     if !case.serves_anywhere() || case.lock.refusal.is_none() {
         return Ok(());
     }
-    let (mut refused, mut is_free) = (Vec::new(), false);
+
+    let mut refused = Vec::new();
+    let mut is_free = false;
     for worker in through.rivals(case, None) {
-        match timeout(
-            refusal_limit(case),
-            case.try_lock(worker, key, Lease::Ordinary),
-        )
-        .await
-        {
+        let attempt = case.try_lock(worker, key, Lease::Ordinary);
+        match timeout(refusal_limit(case), attempt).await {
             Ok(Attempt::Granted(held)) => is_free = case.clients.release(&held).await,
             _ => refused.push(worker),
         }
     }
+
     for worker in refused.into_iter().filter(|_| is_free) {
         retake(case, worker, key).await?;
     }
@@ -147,10 +150,14 @@ async fn compare_servers(case: &SharedCase, key: &Arc<str>, through: Through) ->
 /// It tries for long enough that the checks can call the lock stuck. An error starts that time
 /// again, because the acquire may have taken the lock.
 pub(super) async fn retake(case: &SharedCase, worker: usize, key: &Arc<str>) -> Result<bool, Stop> {
-    let (began, patience, mut is_certain) = (now(), expiry_limit(case), true);
+    let began = now();
+    let patience = expiry_limit(case);
+    let mut is_certain = true;
     let mut end = began + patience;
+
     while now() < began + patience + case.servers.recovery {
-        let (sent, is_last) = (now(), now() > end);
+        let sent = now();
+        let is_last = now() > end;
         let attempt = case.try_lock(worker, key, Lease::Ordinary);
         match timeout(patience + 3 * case.lock.timeout(), attempt).await {
             Ok(Attempt::Granted(held)) => {
@@ -163,9 +170,11 @@ pub(super) async fn retake(case: &SharedCase, worker: usize, key: &Arc<str>) -> 
             Ok(Attempt::Failed) => (is_certain, end) = (false, now() + patience),
             Err(_) => break,
         }
+
         // The checks discount the time that slow responses take.
         sleep((case.lock.lease / 8).max(4 * sent.elapsed()).min(2 * SLACK)).await;
     }
+
     Err(Stop::Stuck(
         "a lock that nobody held could not be acquired".into(),
     ))
@@ -183,6 +192,7 @@ pub(super) async fn audit_held(case: &SharedCase, through: Through) -> usize {
         let locks = case.locks.lock();
         [&locks.held[..], &locks.to_release[..]].concat()
     };
+
     let each = stream::iter(locks).map(|held| audit_one(case, held, through));
     let counts: Vec<usize> = each.buffer_unordered(at_once(case)).collect().await;
     counts.into_iter().sum()
@@ -210,14 +220,16 @@ async fn audit_one(case: &SharedCase, held: Held, through: Through) -> usize {
     if !case.clients.is_held(&held) {
         return 0;
     }
+
+    let patience = refusal_limit(case);
     // A client whose try blocks has been refused if it is still waiting.
-    let (patience, blocks) = (refusal_limit(case), case.lock.refusal.is_none());
+    let try_blocks = case.lock.refusal.is_none();
     let probes = rivals
         .iter()
         .map(|rival| timeout(patience, locks::probe(case, *rival, &held)));
     let is_refusal = |probe: &Result<Attempt, _>| match probe {
         Ok(attempt) => matches!(attempt, Attempt::Refused),
-        Err(_) => blocks,
+        Err(_) => try_blocks,
     };
     let refusals = join_all(probes)
         .await
@@ -227,6 +239,7 @@ async fn audit_one(case: &SharedCase, held: Held, through: Through) -> usize {
     if !case.clients.is_held(&held) {
         return 0;
     }
+
     // The rivals are also refused if the service has the lock under another owner.
     // During a fault, the holder may be waiting for a server that is out.
     let is_whole = case.faults.lock().active.is_empty();
@@ -238,7 +251,7 @@ async fn audit_one(case: &SharedCase, held: Held, through: Through) -> usize {
 }
 
 pub(super) async fn audit_other_leaders(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
-    let (mut nodes, mut audited) = (case.servers.replicas.clone(), Vec::new());
+    let mut nodes = case.servers.replicas.clone();
     {
         let faults = case.faults.lock();
         nodes.retain(|node| {
@@ -248,6 +261,8 @@ pub(super) async fn audit_other_leaders(case: &Arc<SharedCase>) -> Result<Proved
     if !case.servers.has_leader || nodes.is_empty() {
         return Ok(already("no other faulted server could lead"));
     }
+
+    let mut audited = Vec::new();
     for node in nodes {
         if make_leader(case, node).await? {
             audit(case, Through::Leader).await?;
@@ -257,6 +272,7 @@ pub(super) async fn audit_other_leaders(case: &Arc<SharedCase>) -> Result<Proved
             case.clients.note(note.into());
         }
     }
+
     if audited.is_empty() {
         return Ok(already("none of them could be made the leader"));
     }
@@ -278,9 +294,11 @@ pub(super) async fn make_leader(case: &Arc<SharedCase>, node: usize) -> Result<b
         if case.faults.lock().is_down(node) {
             return Ok(false);
         }
+
         match monitor::await_leader(case, servers.recovery).await {
             Some(leader) if leader == node => return Ok(true),
-            // A hook may ignore which server it is asked for, so the other way gets its turn.
+            // A hook may ignore which server it is asked for, so later attempts force an election
+            // if they can.
             Some(_) if servers.can_transfer && (attempt == 0 || !can_partition) => {
                 case.announce(&[node], "asked to lead");
                 record_audit_fault(case, FAILOVER);
@@ -293,6 +311,7 @@ pub(super) async fn make_leader(case: &Arc<SharedCase>, node: usize) -> Result<b
         }
         recovery::await_recovery(case).await?;
     }
+
     Ok(monitor::find_leader(case).await == Some(node))
 }
 
@@ -309,28 +328,28 @@ async fn force_election(case: &Arc<SharedCase>, leader: usize, node: usize) -> R
     followers.retain(|follower| *follower != leader);
     followers.sort_by_key(|follower| *follower == node);
     let (lagging, current) = followers.split_at(followers.len() + 1 - case.servers.majority());
+
     case.announce(
         &[leader],
         &format!("being isolated, so that server {node} takes over"),
     );
     let cut = async |followers: &[usize]| {
         for follower in followers {
-            faults::inject(
-                case,
-                ("partition", json!({"shape": "halves"})),
-                &[leader, *follower],
-            )
-            .await?;
+            let partition = ("partition", json!({"shape": "halves"}));
+            faults::inject(case, partition, &[leader, *follower]).await?;
         }
         Ok::<(), Stop>(())
     };
     record_audit_fault(case, ServerFault::Isolate.kind());
     cut(lagging).await?;
+
     let mut workers = case.served_workers();
     workers.retain(|w| case.roles.node_of(*w).is_none_or(|own| own == leader));
     let _ = recovery::await_grant(case, &workers, Lease::Ordinary, SLACK).await;
+
     cut(current).await?;
     faults::mark_active(case, (ServerFault::Isolate, Role::Leader), &[leader]);
+
     // A server that hangs can still forward requests. That shows only when a majority needs it.
     let limit = case.servers.recovery;
     if monitor::await_leader(case, recovery::failover_limit(case))
@@ -346,14 +365,16 @@ async fn force_election(case: &Arc<SharedCase>, leader: usize, node: usize) -> R
         );
         return Err(recovery::give_up_on(case, node, what));
     }
+
     case.announce(&[leader], "no longer isolated");
     faults::undo_all(case).await?;
     case.faults.lock().end_all(now());
     Ok(())
 }
 
-/// Checks that the locks are free whose leases a link has outlasted. This cannot wait for the end
-/// of the chain, because the next leader may repeat an expiry that this one has lost.
+/// Checks that the abandoned locks are free if this link of the chain has waited for their leases
+/// to end. This cannot wait for the end of the chain, because the next leader may repeat an expiry
+/// that this one has lost.
 pub(super) async fn audit_outlasted(case: &SharedCase) -> Result<Proved, Stop> {
     let outlasted = {
         let mut locks = case.locks.lock();
@@ -380,6 +401,7 @@ pub(super) async fn audit_expiry(case: &SharedCase) -> Result<Proved, Stop> {
         let dead = [take(&mut locks.abandoned), take(&mut locks.of_visitor)].concat();
         (dead, locks.awaited.take())
     };
+
     let waiters = async {
         if let Some(held) = &awaited {
             case.clients.release(held).await;
@@ -389,6 +411,7 @@ pub(super) async fn audit_expiry(case: &SharedCase) -> Result<Proved, Stop> {
         }
     };
     let waiters = timeout(locks::longest_wait(case) + expiry_limit(case), waiters);
+
     // A server that answers from its own state may be the only one that has kept a lock.
     let expiries = dead.iter().map(async |key| {
         for worker in case.steady_workers() {
@@ -396,9 +419,11 @@ pub(super) async fn audit_expiry(case: &SharedCase) -> Result<Proved, Stop> {
         }
         Ok(())
     });
+
     let (served, expired) = tokio::join!(waiters, join_all(expiries));
     served.map_err(|_| Stop::Stuck("a waiter was not granted a released lock".into()))?;
     expired.into_iter().collect::<Result<(), Stop>>()?;
+
     // An expiry under the last leader must not have freed a lock that is held.
     audit_held(case, Through::Leader).await;
     let text = format!("{} of those locks were granted again", dead.len());

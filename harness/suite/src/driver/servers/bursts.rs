@@ -89,11 +89,8 @@ async fn acquire_at_end_of_lease(case: &SharedCase) {
 
     match attempt.await {
         Attempt::Granted(held) => {
-            let _ = timeout(
-                audit::refusal_limit(case),
-                locks::probe(case, HOLDER, &held),
-            )
-            .await;
+            let probe = locks::probe(case, HOLDER, &held);
+            let _ = timeout(audit::refusal_limit(case), probe).await;
             case.clients.release(&held).await;
         }
         Attempt::Failed => {}

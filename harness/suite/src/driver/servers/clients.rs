@@ -17,7 +17,7 @@ use crate::driver::proof::{Proved, Stop};
 use crate::driver::recorder::{Call, Grant, Outcome, Recorder, Request};
 use crate::driver::workers::{describe_processes, now};
 
-/// How often a condition is checked that no response announces.
+/// How often a condition is checked if no response signals it.
 const POLL: Duration = Duration::from_millis(10);
 
 /// A client's grant of one lock. That client takes no other lock until it has released this one.
@@ -36,8 +36,8 @@ pub(super) enum Caller {
         worker: usize,
         ttl: Option<Duration>,
     },
-    /// The same, unless another client of this worker is in a call on the lock. Calls that a fault
-    /// blocks then cannot use up the worker's clients.
+    /// Like `Free`, but the acquire is skipped if another client of this worker is in a call on the
+    /// lock. Calls that a fault blocks then cannot use up the worker's clients.
     Sole {
         worker: usize,
         ttl: Option<Duration>,
@@ -101,7 +101,7 @@ impl Clients {
         }
     }
 
-    /// Waits until `look` finds something in the recorder.
+    /// Polls the recorder until `look` returns a value.
     pub(super) async fn until<T>(&self, look: impl Fn(&Recorder) -> Option<T>) -> T {
         loop {
             if let Some(found) = look(&self.recorder()) {
@@ -113,8 +113,9 @@ impl Clients {
 
     async fn response(&self, call: Call) -> Answer {
         let response = self.recorder().listen(call);
-        let ended = || Answer::Info("the case ended".into());
-        response.await.unwrap_or_else(|_| ended())
+        response
+            .await
+            .unwrap_or_else(|_| Answer::Info("the case ended".into()))
     }
 
     pub(super) async fn acquire(&self, caller: Caller, key: &Arc<str>, wait: Duration) -> Attempt {
@@ -189,7 +190,7 @@ impl Clients {
         matches!(first, Some(Answer::Released { held }) if held != Some(false))
     }
 
-    /// Whether the last release of this lock got an answer, even if it was no longer held.
+    /// Whether the last release of this lock got a response, even if it was no longer held.
     pub(super) fn has_answered_release(&self, held: &Held) -> bool {
         let recorder = self.recorder();
         let last = recorder.calls.last_release(&held.key);
@@ -314,6 +315,7 @@ impl Clients {
             let why = "no evidence came that the worker exits";
             evidence = Err(Stop::Missing(why.into()));
         }
+
         let evidence = evidence.map(|count| describe_processes(count, "gone"));
         self.recorder().confirm_fault(Some(fault), evidence)
     }

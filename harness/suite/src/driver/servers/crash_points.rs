@@ -43,7 +43,7 @@ pub(super) struct Pass {
     pub operations: Vec<Operation>,
     pub has_struck: bool,
     pub has_received_snapshot: bool,
-    /// Whether a lock has had a second holder or the server is lost, so that no pass can follow.
+    /// Whether no pass can follow, because a lock has had a second holder or the server is lost.
     pub is_last: bool,
 }
 
@@ -88,12 +88,16 @@ pub(super) async fn strike_at(case: &Arc<SharedCase>, aim: Aim) -> Result<Proved
         let _ = case.unknown_point.set(why.clone());
         return Err(Stop::NotApplicable(why));
     }
-    let (mut struck, mut last_miss, mut has_skipped) = (0, Vec::new(), false);
+
+    let mut struck = 0;
+    let mut last_miss = Vec::new();
+    let mut has_skipped = false;
     for at in moment.choose_for(aim.fault, &recorded.points, case.seed) {
         if !begin_try(case) {
             has_skipped = true;
             continue;
         }
+
         let point = rescaled(&recorded.points[at], &recorded.operations, &last_miss);
         let pass = if aim.fault.harms_storage() {
             storage::pass(case, aim, at + 1, &point).await?
@@ -110,6 +114,7 @@ pub(super) async fn strike_at(case: &Arc<SharedCase>, aim: Aim) -> Result<Proved
             break;
         }
     }
+
     if struck == 0 && has_skipped {
         return Ok(already("an earlier attempt has made these tries"));
     } else if struck == 0 {
@@ -117,6 +122,7 @@ pub(super) async fn strike_at(case: &Arc<SharedCase>, aim: Aim) -> Result<Proved
             "the server did not repeat its disk operations of the phase `{name}`"
         )));
     }
+
     let mut text = format!(
         "it struck {}, and the phase has {}",
         plural(struck, "time"),
@@ -137,18 +143,18 @@ fn begin_try(case: &SharedCase) -> bool {
 
 /// Records an undisturbed pass, unless the previous step has recorded the same phase.
 async fn record_phase(case: &Arc<SharedCase>, mut aim: Aim) -> Result<PhaseRecording, Stop> {
-    let (of, last) = (
-        (aim.role, aim.moment.phase),
-        case.passes.lock().last_recording.clone(),
-    );
+    let of = (aim.role, aim.moment.phase);
+    let last = case.passes.lock().last_recording.clone();
     if let Some(recorded) = last.filter(|recorded| recorded.of == of) {
         return Ok(recorded);
     }
+
     aim.moment.choices = Choices::default();
     let mut start = Vec::new();
     if matches!(aim.moment.phase, Phase::CatchUp | Phase::Install) {
         start = record_start(case, aim).await?;
     }
+
     let pass = pass(case, aim, None).await?;
     let recorded = PhaseRecording {
         of,
@@ -165,6 +171,7 @@ pub(super) fn require_snapshot(case: &SharedCase) {
     if case.passes.lock().has_snapshot {
         return;
     }
+
     let kind = if case.servers.declares_snapshots {
         GapKind::Missing
     } else {
@@ -182,17 +189,15 @@ pub(super) fn require_snapshot(case: &SharedCase) {
 async fn record_start(case: &Arc<SharedCase>, aim: Aim) -> Result<Vec<Operation>, Stop> {
     let node = bind_again(case, aim).await?;
     let disk = disks::disk_of(case, node)?;
+
     faults::begin(case, (ServerFault::Kill, Role::Node(node)), &[node]).await?;
     disk.ask(&Request::Arm(None))?;
     faults::end_fault(case, Role::Same).await?;
     recovery::await_recovery(case).await?;
+
     let mut operations = disk.ask(&Request::Resume)?.operations;
-    operations.truncate(
-        operations
-            .iter()
-            .rposition(is_structural)
-            .map_or(0, |last| last + 1),
-    );
+    let last_structural = operations.iter().rposition(is_structural);
+    operations.truncate(last_structural.map_or(0, |last| last + 1));
     Ok(operations)
 }
 
@@ -202,13 +207,15 @@ async fn pass(
     aim: Aim,
     point: Option<(usize, &Breakpoint)>,
 ) -> Result<Pass, Stop> {
-    let (began, node) = (now(), bind_again(case, aim).await?);
+    let began = now();
+    let node = bind_again(case, aim).await?;
     let disk = disks::disk_of(case, node)?;
     let Moment {
         phase,
         points,
         choices,
     } = aim.moment;
+
     if aim.fault == ServerFault::PowerCut {
         disks::track_writes(case, &case.healthy_replicas()).await?;
     }
@@ -218,6 +225,7 @@ async fn pass(
     if choices.peers == Peers::Down {
         strike::take_out(case, ServerFault::Kill, &parts.lagging).await?;
     }
+
     let no_tries = quieten(case, phase, point.is_none()).await;
     disk.ask(&Request::Arm(point.map(|(_, point)| point.clone())))?;
     phases::begin_phase(case, phase, node).await?;
@@ -227,6 +235,7 @@ async fn pass(
     }
     let is_frozen = run_until_frozen(case, phase, &disk, &batch).await?;
     drop(no_tries);
+
     // A try with only one point strikes at the end of a phase that has not reached that point.
     let due = point.filter(|_| is_frozen || matches!(points, Points::Ranked(_)));
     let recording;
@@ -236,6 +245,7 @@ async fn pass(
         let time = now();
         recording = strike::strike(case, aim.fault, &parts, node, &disk).await?;
         save_point(case, aim, node, number, time, &recording);
+
         if matches!(aim.fault, ServerFault::Pause | ServerFault::Isolate) {
             // This is long enough for the others to elect a leader.
             sleep(case.servers.failover.unwrap_or(SLACK) + SLACK / 2).await;
@@ -249,9 +259,11 @@ async fn pass(
     if phase == Phase::Snapshot {
         case.passes.lock().has_snapshot |= recording.operations.iter().any(is_structural);
     }
+
     strike::bring_back(case, &[]).await?;
     disks::stop_tracking_writes(case).await?;
     recovery::await_recovery(case).await?;
+
     let has_second_holder = writers::probe_batch(case, &batch, node).await?;
     audit::audit_oldest(case).await;
     Ok(Pass {
@@ -262,8 +274,8 @@ async fn pass(
     })
 }
 
-/// May suspend the clients' tries during an election. It has few operations of its own, so they
-/// are recorded without those of the clients. The other phases need the clients.
+/// May suspend the clients' tries during an election. An election has few disk operations of its
+/// own, so they are recorded without those of the clients. The other phases need the clients.
 async fn quieten(
     case: &SharedCase,
     phase: Phase,
@@ -284,10 +296,8 @@ pub(super) async fn bind_again(case: &SharedCase, aim: Aim) -> Result<usize, Sto
     } else {
         aim.role
     };
-    Ok(faults::bind(case, aim.fault, role)
-        .await?
-        .pop()
-        .unwrap_or_default())
+    let mut nodes = faults::bind(case, aim.fault, role).await?;
+    Ok(nodes.pop().unwrap_or_default())
 }
 
 async fn assign_parts(case: &SharedCase, choices: Choices, node: usize) -> Result<Parts, Stop> {
@@ -314,13 +324,15 @@ pub(super) fn save_point(
     let operation = reached.map(ToString::to_string).unwrap_or_default();
     let mut before = Vec::from_iter(recording.operations.iter().map(ToString::to_string));
     before.dedup();
+
     let mut point = CrashPoint::new(aim.moment.phase.name(), number, operation);
     point.server = node;
     point.was_missed = reached.is_none();
     point.preceding = before.split_off(before.len().saturating_sub(PRECEDING));
     if matches!(aim.moment.points, Points::Ranked(_)) {
         let step = ServerStep::At(aim.fault, aim.role, aim.moment);
-        (point.case, point.description) = (Some(step.to_string()), Some(step.describe()));
+        point.case = Some(step.to_string());
+        point.description = Some(step.describe());
     }
 
     let mut recorder = case.clients.recorder();

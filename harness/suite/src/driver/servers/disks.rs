@@ -37,11 +37,13 @@ pub(super) fn disk_of(case: &SharedCase, node: usize) -> Result<Disk, Stop> {
     disk.ok_or(Stop::Missing(format!("server {node} has no FUSE disk")))
 }
 
-/// Injects the fault whose receipts prove that the disks lose unsynced writes, and count them.
+/// Makes the disks track their unsynced writes. The receipts of the injected fault prove that the
+/// disks lose those writes, and count them.
 pub(super) async fn track_writes(case: &Arc<SharedCase>, nodes: &[usize]) -> Result<(), Stop> {
     for node in nodes {
         disk_of(case, *node)?.ask(&Request::KeepPower)?;
     }
+
     let tracking =
         faults::inject(case, ("disk-lost-fsync", json!({"honest": true})), nodes).await?;
     case.faults.lock().write_tracking = Some(tracking.id);

@@ -38,6 +38,7 @@ fn confirmed(report: &Report, wanted: FaultStatus) -> Result<(), Stop> {
         .reason
         .as_ref()
         .map_or("no reason is known", |reason| &reason.0);
+
     match report.status {
         status if status == wanted => Ok(()),
         // A failover is skipped while the service has no leader.
@@ -87,6 +88,7 @@ pub(super) async fn inject(
         params: params.as_object().cloned().unwrap_or_default(),
         ..Order::default()
     };
+
     let shared = case.clone();
     let installing = tokio::spawn(async move {
         let mut nemesis = shared.nemesis.lock().await;
@@ -100,21 +102,25 @@ pub(super) async fn inject(
         record_report(&shared, &report);
         report
     });
+
     let report = installing.await.map_err(|e| Stop::Missing(e.to_string()))?;
     confirmed(&report, FaultStatus::Installed)?;
-    let (id, since) = (report.id, report.since.unwrap_or_else(now));
-    Ok(Injected { id, since })
+    Ok(Injected {
+        id: report.id,
+        since: report.since.unwrap_or_else(now),
+    })
 }
 
-/// Heals the faults whose ids `is_meant` accepts, even if the case is interrupted meanwhile.
+/// Heals the faults whose ids `should_heal` accepts, even if the case is interrupted meanwhile.
 pub(super) async fn undo(
     case: &Arc<SharedCase>,
-    is_meant: impl Fn(&str) -> bool + Send + Sync + 'static,
+    should_heal: impl Fn(&str) -> bool + Send + Sync + 'static,
 ) -> Result<(), Stop> {
     let shared = case.clone();
     let healing = tokio::spawn(async move {
-        let (mut nemesis, mut result) = (shared.nemesis.lock().await, Ok(()));
-        for id in nemesis.holding().iter().rev().filter(|id| is_meant(id)) {
+        let mut nemesis = shared.nemesis.lock().await;
+        let mut result = Ok(());
+        for id in nemesis.holding().iter().rev().filter(|id| should_heal(id)) {
             result = result.and(undo_one(&shared, &mut nemesis, id).await);
         }
         result
@@ -126,6 +132,7 @@ async fn undo_one(case: &SharedCase, nemesis: &mut Nemesis, id: &str) -> Result<
     if let Some(started) = nemesis.heal_started(id).map(events::fault) {
         case.clients.record(started);
     }
+
     let Some(report) = nemesis.heal(id).await else {
         return Ok(());
     };
@@ -154,9 +161,12 @@ pub(super) async fn bind(
     if role.needs_leader() {
         leader = Some(require_leader(case).await?);
     }
-    let (mut others, faults) = (case.healthy_replicas(), case.faults.lock());
+
+    let mut others = case.healthy_replicas();
+    let faults = case.faults.lock();
     others.retain(|node| Some(*node) != leader);
     others.sort_by_key(|node| faults.ever_hit.contains(node));
+
     let first = |count: usize| others.iter().copied().take(count).collect::<Vec<_>>();
     let mut nodes = match role {
         Role::Leader => Vec::from_iter(leader),
@@ -175,6 +185,7 @@ pub(super) async fn bind(
             .filter(|node| !nodes.contains(node));
         nodes = nodes.iter().chain(peers).copied().take(2).collect();
     }
+
     // The list decides whether the servers of the last fault can get another.
     let is_taken = role != Role::Same && nodes.iter().any(|node| faults.is_down(*node));
     if nodes.is_empty() || is_taken {
@@ -182,6 +193,7 @@ pub(super) async fn bind(
             "no healthy server is left for `{fault}`"
         )));
     }
+
     nodes.sort_unstable();
     Ok(nodes)
 }
@@ -201,18 +213,19 @@ fn count_holds(case: &SharedCase) -> Result<usize, Stop> {
 /// Records that a fault has hit these nodes.
 pub(super) fn remember(case: &SharedCase, nodes: &[usize], since: Instant) {
     let mut faults = case.faults.lock();
-    (faults.last_hit, faults.changed_at) = (nodes.to_vec(), Some(since));
+    faults.last_hit = nodes.to_vec();
+    faults.changed_at = Some(since);
     faults.ever_hit.extend(nodes);
 }
 
 /// Marks a fault as active. The next call of `inject` must inject it, so that their ids match.
 pub(super) fn mark_active(case: &SharedCase, (fault, role): (ServerFault, Role), nodes: &[usize]) {
     let mut faults = case.faults.lock();
-    let (nodes, order) = (nodes.to_vec(), format!("s{}", faults.orders + 1));
+    let order = format!("s{}", faults.orders + 1);
     faults.active.push(Active {
         fault,
         role,
-        nodes,
+        nodes: nodes.to_vec(),
         order,
         since: now(),
     });
@@ -229,7 +242,7 @@ pub(super) async fn begin(
     begin_with(case, (fault, role), nodes, params).await
 }
 
-/// The same, with other parameters for the `nemesis` crate.
+/// Like `begin`, but with other parameters for the `nemesis` crate.
 pub(super) async fn begin_with(
     case: &Arc<SharedCase>,
     (fault, role): (ServerFault, Role),
@@ -248,6 +261,7 @@ pub(super) async fn begin_with(
     let (name, _) = fault.about().order;
     let injected = inject(case, (name, params), nodes).await?;
     remember(case, nodes, injected.since);
+
     // A lock that is granted in between may still get the old time.
     if fault.is_of_clock() {
         case.announce(nodes, "confirmed to read the new time");
@@ -264,6 +278,7 @@ pub(super) async fn apply(
 ) -> Result<Effect, Stop> {
     let nodes = bind(case, fault, role).await?;
     let holds = count_holds(case)?;
+
     let is_quiet = case.locks.lock().is_quiet;
     let mut no_tries = None;
     if timing == Timing::Quiet {
@@ -271,6 +286,7 @@ pub(super) async fn apply(
     } else if !is_quiet {
         locks::launch_acquires(case, 2);
     }
+
     let Injected { id, since } = begin(case, (fault, role), &nodes).await?;
     drop(no_tries);
     if fault == ServerFault::PowerCut {
@@ -285,18 +301,21 @@ pub(super) async fn apply(
     if has_hit_leader && (fault.takes_down() || fault.kills()) && case.rng.lock().random() {
         bursts::aim_at_new_leader(case);
     }
+
     if fault.lasts() {
         locks::launch_acquires(case, 3);
         locks::launch_releases(case);
     } else {
         undo(case, move |own| own == id).await?;
     }
+
     let mut served_at = None;
     if timing == Timing::Brief {
         tokio::time::sleep(BRIEF_FAULT).await;
     } else {
         served_at = await_service(case, fault).await?;
     }
+
     let outage = served_at.map(|at| at.saturating_duration_since(since));
     let then = match outage {
         Some(time) => format!("a lock was granted {:.1} s later", time.as_secs_f64()),
@@ -318,14 +337,17 @@ async fn await_service(
     if case.faults.lock().active.is_empty() {
         return recovery::await_recovery(case).await.map(Some);
     }
+
     let mut served_at = None;
     if case.healthy_replicas().len() >= case.servers.majority() {
         let limit = recovery::failover_limit(case);
         served_at = recovery::await_majority(case, limit).await;
+
         let shared = case.clone();
         case.spawn(async move {
             monitor::await_leader(&shared, limit).await;
         });
+
         if served_at.is_none() {
             let seconds = limit.as_secs();
             let note = "A majority of the servers was left, but granted no lock";
@@ -333,6 +355,7 @@ async fn await_service(
                 .note(format!("{note} within {seconds} s after `{fault}`."));
         }
     }
+
     let mut faults = case.faults.lock();
     faults.is_unavailable = served_at.is_none();
     faults.changed_at = served_at.or(faults.changed_at);
@@ -349,6 +372,7 @@ pub(super) async fn transfer_to(
     let params = json!({"to": to, "wait_ms": wait.as_millis()});
     let replicas = case.healthy_replicas();
     let injected = inject(case, (FAILOVER, params), &replicas).await;
+
     let id = format!("s{}", case.faults.lock().orders);
     let healed = undo(case, move |own| own == id).await;
     injected.map(drop).and(healed)
@@ -357,12 +381,15 @@ pub(super) async fn transfer_to(
 pub(super) async fn fail_over(case: &Arc<SharedCase>) -> Result<Effect, Stop> {
     let holds = count_holds(case)?;
     let follower = bind(case, ServerFault::Restart, Role::Follower).await?;
-    let (old, since) = (Vec::from_iter(case.faults.lock().leader), now());
+    let old = Vec::from_iter(case.faults.lock().leader);
+    let since = now();
+
     locks::launch_acquires(case, 2);
     if case.rng.lock().random() {
         bursts::aim_at_new_leader(case);
     }
     case.announce(&old, "to be replaced as the leader");
+
     // A service that hands over by itself chooses its best follower.
     let to = follower
         .first()
@@ -375,17 +402,17 @@ pub(super) async fn fail_over(case: &Arc<SharedCase>) -> Result<Effect, Stop> {
             break;
         }
     }
+
     // A promotion does not ask the old primary, which may go on claiming to lead.
     if !case.servers.can_transfer {
         case.faults.lock().deposed.extend(&old);
     }
-    if monitor::find_leader(case)
-        .await
-        .is_none_or(|new| old.contains(&new))
-    {
+    let new_leader = monitor::find_leader(case).await;
+    if new_leader.is_none_or(|new| old.contains(&new)) {
         moved?;
     }
     remember(case, &old, since);
+
     let served_at = recovery::await_majority(case, case.servers.recovery).await;
     let served_at = served_at.ok_or(Stop::Missing("the new leader granted no lock".into()))?;
     let text = format!(
@@ -440,6 +467,7 @@ pub(super) async fn end_fault(case: &Arc<SharedCase>, role: Role) -> Result<Acti
     let active = case.faults.lock().active.clone();
     let at = role.position_in(active.iter().map(|active| active.role));
     let at = at.ok_or(Stop::Missing("no such fault was active".into()))?;
+
     let order = active[at].order.clone();
     case.transition.notify_waiters();
     announce_end(case, &active[at]);
@@ -448,9 +476,11 @@ pub(super) async fn end_fault(case: &Arc<SharedCase>, role: Role) -> Result<Acti
 }
 
 pub(super) async fn heal_one(case: &Arc<SharedCase>, role: Role) -> Result<Effect, Stop> {
-    let (since, ended) = (now(), end_fault(case, role).await?);
+    let since = now();
+    let ended = end_fault(case, role).await?;
     let has_majority = case.healthy_replicas().len() >= case.servers.majority();
     let mut text = format!("the fault of {} ended", case.named(&ended.nodes));
+
     if case.faults.lock().active.is_empty() {
         recovery::await_recovery(case).await?;
     } else if has_majority {
@@ -458,8 +488,10 @@ pub(super) async fn heal_one(case: &Arc<SharedCase>, role: Role) -> Result<Effec
         let why = "the majority that had returned granted no lock";
         let served_at = served_at.ok_or(Stop::OtherPath(why.into()))?;
         let mut faults = case.faults.lock();
-        (faults.is_unavailable, faults.changed_at) = (false, Some(served_at));
+        faults.is_unavailable = false;
+        faults.changed_at = Some(served_at);
     }
+
     if has_majority {
         text += &format!(
             ", and a lock was granted {:.1} s later",
@@ -477,6 +509,7 @@ pub(super) async fn heal(case: &Arc<SharedCase>) -> Result<Effect, Stop> {
         let faults = case.faults.lock();
         (faults.active.clone(), faults.is_unavailable)
     };
+
     let since = now();
     case.transition.notify_waiters();
     for fault in &active {
@@ -484,11 +517,13 @@ pub(super) async fn heal(case: &Arc<SharedCase>) -> Result<Effect, Stop> {
     }
     undo_all(case).await?;
     case.faults.lock().end_all(now());
+
     let outage = recovery::await_recovery(case).await? - since;
     let mut text = format!(
         "every server served again {:.1} s later",
         since.elapsed().as_secs_f64()
     );
+
     let mut healed: Vec<usize> = active.into_iter().flat_map(|active| active.nodes).collect();
     healed.retain(|node| monitor::has_received_snapshot(case, *node, since));
     if !healed.is_empty() {
@@ -497,6 +532,7 @@ pub(super) async fn heal(case: &Arc<SharedCase>) -> Result<Effect, Stop> {
             case.named(&healed)
         );
     }
+
     Ok(Effect(
         Proved(ProofKind::Heal, text),
         was_unavailable.then_some(outage),

@@ -55,6 +55,7 @@ fn commonest_error(recorder: &mut Recorder, since: Instant) -> String {
             *counts.entry((call.f.name(), error)).or_default() += 1;
         }
     }
+
     match counts.into_iter().max_by_key(|(_, count)| *count) {
         Some(((f, error), count)) => {
             recorder.evidence.response = Some(error.into());
@@ -79,7 +80,8 @@ fn has_served(recorder: &Recorder, since: Instant) -> bool {
 
 /// Has one client, then several at once, and then one again go through a whole cycle.
 pub(super) async fn check_health(case: &SharedCase) -> Result<Proved, Stop> {
-    let (began, limit) = (now(), PATIENCE + 20 * case.lock.latency);
+    let began = now();
+    let limit = PATIENCE + 20 * case.lock.latency;
     let rounds = async {
         for clients in [1, CONCURRENT, 1] {
             let workers = [RIVAL, HOLDER].into_iter().cycle().take(clients);
@@ -89,6 +91,7 @@ pub(super) async fn check_health(case: &SharedCase) -> Result<Proved, Stop> {
     if timeout(limit, rounds).await.is_ok() {
         return Ok(Proved(ProofKind::Response, "each of them succeeded".into()));
     }
+
     let what = "did not let clients acquire, renew and release a free lock";
     Err(report_outage(case, what, began))
 }
@@ -133,17 +136,14 @@ pub(super) async fn confirm_service(case: &Arc<SharedCase>) -> Result<(), Stop> 
         let faults = case.faults.lock();
         faults.active.is_empty().then_some(faults.orders)
     };
-    let (began, Some(before)) = (now(), faults_so_far()) else {
+    let began = now();
+    let Some(before) = faults_so_far() else {
         return Ok(());
     };
+
     let workers = [RIVAL, HOLDER, KEEPER];
-    let granted = recovery::await_grant(
-        case,
-        &workers,
-        Lease::Ordinary,
-        recovery::recovery_limit(case),
-    )
-    .await;
+    let limit = recovery::recovery_limit(case);
+    let granted = recovery::await_grant(case, &workers, Lease::Ordinary, limit).await;
     if granted == Err(NoGrant::NotServed) && faults_so_far() == Some(before) {
         return Err(report_outage(case, "granted no lock", began));
     }
@@ -161,18 +161,16 @@ pub(super) async fn check_hooks(case: &Arc<SharedCase>) -> Result<(), Unhealthy>
         })
         .await?;
     }
-    let Some(system) = case
-        .cluster
-        .service
-        .as_ref()
-        .filter(|_| case.lock.owns_servers)
-    else {
+
+    let system = case.cluster.service.as_ref();
+    let Some(system) = system.filter(|_| case.lock.owns_servers) else {
         return Ok(());
     };
     for name in system.maintenance() {
         let run = async |node| system.maintain(&case.cluster.host, &name, node).await;
         try_hook(case, &name, run).await?;
     }
+
     // An asynchronous service may refuse the next failover for a while, and that one is timed.
     let may_transfer = servers.has_leader && servers.keeps_writes;
     if let Some(hook) = service.transfer_leader.as_ref().filter(|_| may_transfer) {
@@ -182,10 +180,9 @@ pub(super) async fn check_hooks(case: &Arc<SharedCase>) -> Result<(), Unhealthy>
         try_hook(case, "transfer", async |_| {
             let asked = hook.transfer(to).await;
             sleep(SLACK / 2).await;
-            if monitor::await_leader(case, PATIENCE / 2)
-                .await
-                .is_some_and(|new| Some(new) != old)
-            {
+
+            let leader = monitor::await_leader(case, PATIENCE / 2).await;
+            if leader.is_some_and(|new| Some(new) != old) {
                 return Ok(());
             }
             asked.and(Err(
@@ -203,20 +200,17 @@ async fn try_hook(
     name: &str,
     run: impl AsyncFn(usize) -> Result<(), String>,
 ) -> Result<(), Unhealthy> {
-    let (end, mut errors) = (now() + PATIENCE, BTreeMap::<String, usize>::new());
-    for node in case
-        .servers
-        .replicas
-        .iter()
-        .cycle()
-        .take_while(|_| now() < end)
-    {
+    let end = now() + PATIENCE;
+    let mut errors = BTreeMap::<String, usize>::new();
+    let replicas = case.servers.replicas.iter();
+    for node in replicas.cycle().take_while(|_| now() < end) {
         match run(*node).await {
             Ok(()) => return Ok(()),
             Err(why) => *errors.entry(why).or_default() += 1,
         }
         sleep(SLACK / 5).await;
     }
+
     let commonest = errors.into_iter().max_by_key(|(_, count)| *count);
     let (why, _) = commonest.unwrap_or_default();
     Err(Unhealthy::Hook(format!(

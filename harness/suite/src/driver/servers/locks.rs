@@ -34,8 +34,8 @@ use crate::driver::workers::now;
 /// How many locks each holder renews. They are at different points of their leases, so that one
 /// fault tries a race several times.
 const RENEWED: u32 = 2;
-/// While `Locks::has_few_tries` is set, one of this many tries is made. It shares no factor with
-/// the number of rivals, so each of them still gets its turn.
+/// While `Locks::has_few_tries` is set, only one in this many tries is made. The number shares no
+/// factor with the number of rivals, so each of them still gets its turn.
 const TRY_INTERVAL: usize = 7;
 /// How many locks of one batch are renewed just as they expire.
 const LATE: u32 = 6;
@@ -70,6 +70,7 @@ pub(super) async fn populate(
     add_locks(case).await;
     sleep(lease / 10).await;
     walks::start_walks(case);
+
     // A worker with few clients needs them for its other parts.
     let pinned = case
         .pinned_workers()
@@ -83,12 +84,14 @@ pub(super) async fn populate(
             case.spawn_load(keep_in_first_lease(case.clone(), *holder, offset));
             continue;
         }
+
         // Some libraries cannot renew during a write, so half of their locks have none.
         let is_spared = case.cluster.foreign_worker && nth >= holders.len();
         let writes_slowly = case.lock.stops_before_write && !is_spared;
         case.locks.lock().idle_renewers += 1;
         case.spawn(keep_renewing(case.clone(), *holder, offset, writes_slowly));
     }
+
     if renews_on_request(&case.lock) && clients > 4 * LATE {
         for offset in [Duration::ZERO, lease / 2] {
             case.spawn_load(renew_late(case.clone(), offset));
@@ -114,6 +117,7 @@ pub(super) async fn populate(
     };
     // The next action releases some of these, so that the first fault meets released locks too.
     tokio::join!(sleep(age + lease / 4), add_locks(case));
+
     let old_holds = (case.clients).until(|recorder| count_old_holds(case, &recorder.grants, age));
     match timeout(case.servers.recovery, old_holds).await {
         Ok(count) => Ok(Proved(ProofKind::Time, format!("{count} locks were held"))),
@@ -155,7 +159,8 @@ pub(super) async fn start_over(case: &Arc<SharedCase>, remaining: &[ServerAction
     tokio::join!(add_locks(case), until_renewing(case));
 }
 
-/// Gives the tasks that renew a lock the time to take one, if a fault has ended their last.
+/// Gives each task that renews a lock the time to take a new one, if a fault has ended its last
+/// hold.
 async fn until_renewing(case: &SharedCase) {
     let end = now() + case.lock.lease / 4;
     while case.locks.lock().idle_renewers > 0 && now() < end {
@@ -173,6 +178,7 @@ async fn keep_renewing(
     writes_slowly: bool,
 ) {
     sleep(offset).await;
+
     let mut turn = holder;
     while case
         .settled
@@ -186,6 +192,7 @@ async fn keep_renewing(
             if writes_slowly {
                 case.clients.begin_slow_write(&held);
             }
+
             while case.clients.is_held(&held) {
                 sleep(case.lock.lease / 3).await;
                 turn += 1;
@@ -198,10 +205,12 @@ async fn keep_renewing(
                     case.spawn(async move { drop(probe(&shared, rival, &held).await) });
                 }
             }
+
             case.locks.lock().idle_renewers += 1;
             case.clients.finish_slow_write(&held).await;
             case.clients.release(&held).await;
         }
+
         let _ = timeout(case.lock.lease / 2, case.transition.notified()).await;
     }
 }
@@ -216,6 +225,7 @@ fn rival_of(case: &SharedCase, holder: usize, turn: usize) -> usize {
 /// by itself, the history proves only the first lease of a grant.
 async fn keep_in_first_lease(case: Arc<SharedCase>, holder: usize, offset: Duration) {
     const TRIES: usize = 4;
+
     sleep(offset).await;
     loop {
         until_noisy(&case).await;
@@ -251,6 +261,7 @@ pub(super) async fn probe(case: &SharedCase, rival: usize, held: &Held) -> Attem
         if is_early && !case.clients.finish_slow_write(held).await {
             case.clients.write(held).await;
         }
+
         case.clients.release(held).await;
         case.clients.release(second).await;
     }
@@ -272,6 +283,7 @@ async fn renew_late(case: Arc<SharedCase>, offset: Duration) {
         let delay = |nth: u32| spread * nth / LATE + (spread / LATE).mul_f64(rand::random());
         let batch = (0..LATE).map(|nth| renew_one_late(&case, delay(nth), nth + 1 == LATE));
         let results: Vec<bool> = join_all(batch).await.into_iter().flatten().collect();
+
         let renewed = results.iter().filter(|is_renewed| **is_renewed).count();
         if renewed == 0 {
             spread = (spread / 2).max(FIRST_SPREAD / 8);
@@ -289,6 +301,7 @@ async fn renew_one_late(case: &SharedCase, delay: Duration, takes_over: bool) ->
     let lease = case.clients.grant(&held).and_then(|grant| grant.ttl);
     sleep(lease.unwrap_or_default().min(case.lock.lease) + delay).await;
     let is_renewed = case.clients.renew(&held, case.lock.ttl).await;
+
     let mut second = None;
     if is_renewed || takes_over {
         second = case
@@ -296,6 +309,7 @@ async fn renew_one_late(case: &SharedCase, delay: Duration, takes_over: bool) ->
             .await
             .held();
     }
+
     for grant in [Some(held), second].iter().flatten() {
         case.clients.release(grant).await;
     }
@@ -321,14 +335,14 @@ fn can_queue(case: &SharedCase) -> bool {
 /// for the audit.
 async fn queue_heirs(case: &Arc<SharedCase>, first: &Held) {
     const HEIRS: usize = 3;
+
     for _ in 0..HEIRS {
         let (shared, key) = (case.clone(), case.new_key("inherited"));
-        if writers::take_beside(case, Some(first), first.actor.worker(), &key)
-            .await
-            .is_none()
-        {
+        let taken = writers::take_beside(case, Some(first), first.actor.worker(), &key).await;
+        if taken.is_none() {
             return;
         }
+
         case.spawn(async move {
             let ttl = shared.roles.ttl(KEEPER, Lease::Long);
             let caller = Caller::Free {
@@ -347,14 +361,17 @@ async fn queue_heirs(case: &Arc<SharedCase>, first: &Held) {
 /// Has two clients wait for a lock that is released only in the last audit.
 async fn queue_waiters(case: &Arc<SharedCase>) {
     const WAITERS: usize = 2;
+
     let Some(held) = case.take(HOLDER, "awaited", Lease::Ordinary).await.held() else {
         return;
     };
     for _ in 0..WAITERS {
         case.spawn(wait_for(case.clone(), held.key.clone()));
     }
+
     let mut locks = case.locks.lock();
-    (locks.awaited, locks.waiters) = (Some(held), WAITERS);
+    locks.awaited = Some(held);
+    locks.waiters = WAITERS;
 }
 
 /// How long a waiter's acquire waits. A forgotten waiter shows only when its wait ends.
@@ -387,6 +404,8 @@ pub(super) async fn add_locks(case: &Arc<SharedCase>) -> Proved {
     if case.faults.lock().is_unavailable {
         return already("the service granted no locks at that time");
     }
+
+    // Nothing is sent on this channel. It closes when every task has dropped its sender.
     let (sender, mut done) = tokio::sync::mpsc::channel::<()>(1);
     // Clients start at different servers, so several of them rarely all meet the faulted one.
     for is_kept in [true, false, false, false] {
@@ -397,6 +416,7 @@ pub(super) async fn add_locks(case: &Arc<SharedCase>) -> Proved {
         });
     }
     drop(sender);
+
     let is_healthy = case.faults.lock().active.is_empty();
     let patience = if is_healthy {
         case.lock.timeout()
@@ -404,11 +424,10 @@ pub(super) async fn add_locks(case: &Arc<SharedCase>) -> Proved {
         case.lock.lease / 4
     };
     let _ = timeout(patience, done.recv()).await;
+
     let locks = case.locks.lock();
-    let (held, released) = (
-        locks.held.len() + locks.to_release.len(),
-        locks.released.len(),
-    );
+    let held = locks.held.len() + locks.to_release.len();
+    let released = locks.released.len();
     Proved(
         ProofKind::Response,
         format!("{held} were held, and {released} released"),
@@ -422,15 +441,18 @@ async fn add_lock(case: &SharedCase, is_kept: bool) {
     {
         case.locks.lock().released.push(held.key);
     }
+
     let state = if is_kept { "held" } else { "released" };
     let Some(held) = case.take(KEEPER, state, Lease::Long).await.held() else {
         return;
     };
     case.clients.write(&held).await;
     if !is_kept {
-        return case.locks.lock().to_release.insert(0, held);
+        case.locks.lock().to_release.insert(0, held);
+        return;
     }
     case.locks.lock().held.push(held);
+
     // A counter that goes back shows only on a free lock that had one of the last tokens.
     if let Some(brief) = case.take(KEEPER, "released", Lease::Long).await.held()
         && case.clients.release(&brief).await
@@ -453,6 +475,7 @@ pub(super) async fn take_doomed_locks(case: &Arc<SharedCase>, worker: usize) {
             }
         }
     };
+
     let mut others = case.served_workers();
     let is_wanted = {
         let locks = case.locks.lock();
@@ -463,18 +486,21 @@ pub(super) async fn take_doomed_locks(case: &Arc<SharedCase>, worker: usize) {
         let held = case.take(worker, "leaving", Lease::Ordinary).await.held();
         case.locks.lock().leaving.extend(held);
     }));
+
     let _ = timeout(case.lock.lease, async { tokio::join!(take, take_others) }).await;
 }
 
 /// Starts `count` acquires through each server, a few milliseconds apart.
 pub(super) fn launch_acquires(case: &Arc<SharedCase>, count: u32) {
     const SPACING: Duration = Duration::from_millis(15);
+
     let mut workers = case.pinned_workers();
     if !case.serves_anywhere() {
         workers.push(KEEPER);
     }
     // A worker with one client needs it for the evidence that its server serves.
     workers.retain(|_| case.roles.clients > 2 * RENEWED);
+
     for (worker, nth) in workers.iter().flat_map(|w| (0..count).map(|nth| (*w, nth))) {
         let shared = case.clone();
         case.spawn(async move {

@@ -14,7 +14,7 @@ use super::{faults, monitor, recovery};
 use crate::cases::{Role, Routing, SLACK, ServerFault, ServerStep};
 use crate::driver::proof::Stop;
 
-/// How long a service may take to replace a server before it is taken not to do so.
+/// If a service has not replaced a server after this long, the test assumes that it never does.
 const LONGEST_FAILOVER: Duration = Duration::from_secs(40);
 /// A failover has ended when this many locks are served. If a service spreads its locks over three
 /// servers, one of these locks almost certainly belonged to the lost server.
@@ -24,6 +24,7 @@ pub(super) async fn calibrate(case: &Arc<SharedCase>) -> Result<(Routing, Option
     if case.servers.has_leader {
         monitor::await_leader(case, LONGEST_FAILOVER).await;
     }
+
     let routing = measure_routing(case).await;
     *case.routing.lock() = routing;
     Ok((routing, measure_failover(case).await?))
@@ -55,6 +56,7 @@ async fn measure_routing(case: &Arc<SharedCase>) -> Routing {
         granted.ok().map(|_| *node)
     };
     let served: Vec<Option<usize>> = join_all(case.roles.pinned.iter().map(is_served)).await;
+
     let leader = case.faults.lock().leader;
     if !served.is_empty() && !served.contains(&None) {
         Routing::AnyServer
@@ -69,19 +71,19 @@ async fn measure_routing(case: &Arc<SharedCase>) -> Routing {
 async fn measure_failover(case: &Arc<SharedCase>) -> Result<Option<Duration>, Stop> {
     let servers = &case.servers;
     // Requests to a paused server hang, which would add the client's timeout to the result.
-    let mut faults = [ServerFault::Isolate, ServerFault::Pause].into_iter();
-    let fault = faults.find(|fault| servers.allows(*fault));
+    let mut candidates = [ServerFault::Isolate, ServerFault::Pause].into_iter();
+    let fault = candidates.find(|fault| servers.allows(*fault));
     let Some(fault) = fault.filter(|_| servers.replicas.len() >= 3) else {
         return Ok(None);
     };
-    let roles = match servers.has_leader {
-        true => vec![Role::Leader],
-        false => servers
-            .replicas
-            .iter()
-            .map(|node| Role::Node(*node))
-            .collect(),
+
+    let roles = if servers.has_leader {
+        vec![Role::Leader]
+    } else {
+        let replicas = servers.replicas.iter();
+        replicas.map(|node| Role::Node(*node)).collect()
     };
+
     let mut longest = None;
     for role in roles {
         let nodes = faults::bind(case, fault, role).await?;
@@ -97,16 +99,16 @@ async fn measure_failover(case: &Arc<SharedCase>) -> Result<Option<Duration>, St
         let Some(served_at) = served_at else {
             return Ok(None);
         };
-        if timeout(LONGEST_FAILOVER, await_many_locks(case))
-            .await
-            .is_err()
-        {
+        let sampled = timeout(LONGEST_FAILOVER, await_many_locks(case)).await;
+        if sampled.is_err() {
             return Ok(None);
         }
+
+        // The time that the sampled locks take on a healthy service is not part of the failover.
         let usual = 2 * SAMPLED_LOCKS as u32 * case.lock.latency;
-        longest = longest.max(Some(
-            served_at - since + served_at.elapsed().saturating_sub(usual),
-        ));
+        let failover = served_at - since + served_at.elapsed().saturating_sub(usual);
+        longest = longest.max(Some(failover));
+
         if !servers.has_leader {
             faults::heal(case).await?;
         }

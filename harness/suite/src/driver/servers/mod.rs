@@ -18,6 +18,7 @@
 //! | `measure` | measures a healthy service before the cases |
 //! | `faults`, `recovery` | injects and heals faults, and waits until the service serves |
 //! | `audit` | checks every lock under each leader |
+//! | `health` | notices a service that fails without a fault, and tries the hooks |
 //! | `monitor` | records crashes, leader changes and the growth of the logs |
 //! | `run`, `trace` | performs the actions in order, and builds the trace |
 

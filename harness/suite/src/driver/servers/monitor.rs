@@ -61,14 +61,8 @@ async fn watch_leader(case: Arc<SharedCase>) {
 /// Records how long the servers wait for a processor or a disk.
 async fn measure_waits(case: Arc<SharedCase>) {
     loop {
-        let waits = Waits::of(
-            case.env
-                .nodes
-                .iter()
-                .filter_map(|node| node.pid())
-                .collect(),
-        )
-        .with_disk();
+        let nodes = case.env.nodes.iter();
+        let waits = Waits::of(nodes.filter_map(|node| node.pid()).collect()).with_disk();
         {
             let mut recorder = case.clients.recorder();
             let time = recorder.time();
@@ -96,10 +90,12 @@ pub(super) async fn find_leader(case: &SharedCase) -> Option<usize> {
     let Ok(Some(id @ ProcId::Node(node))) = answer else {
         return None;
     };
+
     // A fault may have begun while the servers were asked.
     if case.healthy_replicas() != healthy {
         return None;
     }
+
     let previous = case.faults.lock().leader.replace(node as usize);
     if previous != Some(node as usize) {
         case.announce(&[node as usize], "seen to lead");

@@ -31,12 +31,14 @@ pub(super) async fn prepare_phase(
     node: usize,
     batch: &Arc<Batch>,
 ) -> Result<(), Stop> {
-    let (interval, retained) = (case.servers.snapshot_writes, case.servers.retained_writes);
+    let interval = case.servers.snapshot_writes;
+    let retained = case.servers.retained_writes;
     let kill = async || {
         faults::begin(case, (ServerFault::Kill, Role::Node(node)), &[node])
             .await
             .map(drop)
     };
+
     match phase {
         Phase::Load | Phase::Snapshot => Ok(()),
         Phase::Maintenance(_) => writers::keep_writing(case, batch, FEW_WRITES).await,
@@ -47,12 +49,8 @@ pub(super) async fn prepare_phase(
         }
         Phase::CatchUp => {
             kill().await?;
-            writers::write(
-                case,
-                batch,
-                (interval.max(retained) / 3).clamp(1, LONGEST_BACKLOG),
-            )
-            .await
+            let backlog = (interval.max(retained) / 3).clamp(1, LONGEST_BACKLOG);
+            writers::write(case, batch, backlog).await
         }
         Phase::Install if retained <= LONGEST_BACKLOG => {
             kill().await?;
@@ -63,13 +61,10 @@ pub(super) async fn prepare_phase(
             kill().await?;
             writers::write(case, batch, interval * 5 / 2).await?;
             restart(case, &case.healthy_replicas()).await?;
-            let served = recovery::await_grant(
-                case,
-                &case.served_workers(),
-                Lease::Ordinary,
-                case.servers.recovery,
-            )
-            .await;
+
+            let workers = case.served_workers();
+            let limit = case.servers.recovery;
+            let served = recovery::await_grant(case, &workers, Lease::Ordinary, limit).await;
             served
                 .map(drop)
                 .map_err(|_| Stop::Missing("the restarted servers granted no lock".into()))
@@ -78,9 +73,8 @@ pub(super) async fn prepare_phase(
 }
 
 async fn restart(case: &Arc<SharedCase>, nodes: &[usize]) -> Result<(), Stop> {
-    let id = faults::begin(case, (ServerFault::Restart, Role::Same), nodes)
-        .await?
-        .id;
+    let injected = faults::begin(case, (ServerFault::Restart, Role::Same), nodes).await?;
+    let id = injected.id;
     faults::undo(case, move |own| own == id).await
 }
 
@@ -96,11 +90,8 @@ pub(super) async fn begin_phase(
         }
         // Without a hook, the server at least takes part in an election.
         Phase::Takeover if !case.servers.can_transfer => {
-            restart(
-                case,
-                &faults::bind(case, ServerFault::Restart, Role::Leader).await?,
-            )
-            .await
+            let leader = faults::bind(case, ServerFault::Restart, Role::Leader).await?;
+            restart(case, &leader).await
         }
         _ => Ok(()),
     }
@@ -123,6 +114,7 @@ pub(super) async fn run_phase(
         }
         Phase::Start | Phase::CatchUp | Phase::Install => {
             recovery::await_recovery(case).await?;
+
             // A server that forwards requests serves before it has caught up, so it must also
             // store a write.
             let (before, end) = (operations()?, now() + recovery::failover_limit(case));
@@ -137,6 +129,7 @@ pub(super) async fn run_phase(
                 // The recording shows whether the server reacted.
                 let _ = hook.transfer(Some(ProcId::Node(node as u32))).await;
             }
+
             // The phase ends with the election, so that routine writes do not dilute its
             // points.
             monitor::await_leader(case, case.servers.recovery).await;
@@ -152,6 +145,7 @@ pub(super) async fn run_phase(
             }
         }
     }
+
     sleep(LINGER).await;
     Ok(())
 }

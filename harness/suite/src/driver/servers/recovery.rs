@@ -61,7 +61,9 @@ pub(super) async fn await_grant(
     lease: Lease,
     within: Duration,
 ) -> Result<Instant, NoGrant> {
-    let (began, wait) = (now(), Arc::new(Wait::default()));
+    let began = now();
+    let wait = Arc::new(Wait::default());
+
     // A server that recovers is given time to respond, so that it gets few writes.
     let shortest = if lease == Lease::Long {
         INTERVAL
@@ -74,6 +76,7 @@ pub(super) async fn await_grant(
             sleep((began.elapsed() / 8).clamp(shortest, SLACK)).await;
         }
     };
+
     tokio::select! {
         at = wait.granted.wait() => Ok(*at),
         _ = timeout(within, attempts) => match wait.tries.load(Ordering::Relaxed) {
@@ -106,10 +109,12 @@ async fn try_for_grant(case: Arc<SharedCase>, worker: usize, lease: Lease, wait:
 pub(super) async fn await_majority(case: &Arc<SharedCase>, within: Duration) -> Option<Instant> {
     let end = now() + within;
     let left = || end.saturating_duration_since(now());
+
     // Otherwise the grant could come from the faulted server.
     if case.servers.has_leader && !case.serves_anywhere() {
         monitor::await_leader(case, left()).await?;
     }
+
     let mut workers = case.served_workers();
     for worker in workers.iter_mut().filter(|worker| **worker == RIVAL) {
         *worker = KEEPER;
@@ -130,6 +135,7 @@ pub(super) async fn await_recovery(case: &Arc<SharedCase>) -> Result<Instant, St
     let each = workers.chunks(1);
     let grants = join_all(each.map(|worker| await_grant(case, worker, Lease::Ordinary, limit)));
     let (grants, ready) = tokio::join!(grants, await_readiness(case, limit));
+
     let last_hit = case.faults.lock().last_hit.first().copied().unwrap_or(0);
     let seconds = limit.as_secs();
     for (worker, grant) in workers.iter().zip(&grants) {
@@ -143,6 +149,7 @@ pub(super) async fn await_recovery(case: &Arc<SharedCase>) -> Result<Instant, St
                 (last_hit, "had a fault, and no server granted a lock")
             }
         };
+
         let since = if case.faults.lock().active.is_empty() {
             "the faults had ended"
         } else {
@@ -152,14 +159,13 @@ pub(super) async fn await_recovery(case: &Arc<SharedCase>) -> Result<Instant, St
         return Err(give_up_on(case, node, what));
     }
     if let Err(why) = ready {
-        return Err(give_up_on(
-            case,
-            last_hit,
-            format!("had a fault, after which {why}"),
-        ));
+        let what = format!("had a fault, after which {why}");
+        return Err(give_up_on(case, last_hit, what));
     }
+
     let mut faults = case.faults.lock();
-    (faults.is_unavailable, faults.changed_at) = (false, Some(now()));
+    faults.is_unavailable = false;
+    faults.changed_at = Some(now());
     Ok(grants.into_iter().flatten().min().unwrap_or_else(now))
 }
 
@@ -173,6 +179,7 @@ async fn await_readiness(case: &SharedCase, limit: Duration) -> Result<(), Strin
     let Some(system) = case.cluster.service.as_ref().filter(|_| is_whole) else {
         return Ok(());
     };
+
     let joined = system.join(&case.cluster.host, limit).await;
     // If a server has exited, the monitor is about to record that.
     if joined.is_err() && case.crashed_node().is_some() {

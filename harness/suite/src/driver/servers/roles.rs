@@ -30,7 +30,8 @@ const LONG_LEASE: Duration = Duration::from_secs(120);
 /// How many clients request the long lease in a worker that can reach only one server.
 const LONG_CLIENTS: u32 = 12;
 
-/// Which lease a client requests. It never switches, because its session may outlive a grant.
+/// Which lease a client requests. A client never switches to the other lease, because its session
+/// may outlive a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lease {
     Ordinary,
@@ -61,8 +62,10 @@ impl WorkerRoles {
         let nodes = servers.replicas.iter().copied().filter(|_| is_pinned);
         let pinned: Vec<(usize, usize)> = nodes.zip(KEEPER + 1..).collect();
         let first_doomed = KEEPER + 2 + pinned.len();
+
         let clients = lock.clients.min(Actor::CLIENTS);
         let is_truthful = lock.shows_lease || !cluster.foreign_worker;
+
         // Such a lock is safe only if its holder notices a lost session within the lock-delay.
         let relies_on_delay = servers.has_health_checks
             && Duration::from_millis(lock.facts.lock_delay_ms) > lock.lease;
@@ -73,6 +76,7 @@ impl WorkerRoles {
                 ttl.max(LONG_LEASE)
             }
         };
+
         WorkerRoles {
             pinned,
             first_doomed,
@@ -121,11 +125,13 @@ impl WorkerRoles {
     ) -> Result<(), String> {
         let specs = (0..self.workers).map(|worker| self.spec(worker, lock, dir));
         let started = try_join_all(specs.map(|spec| cluster.start_worker(spec))).await?;
+
         for (worker, (process, _)) in started.into_iter().enumerate() {
             let actors: Vec<Actor> = Actor::all_of(worker)
                 .take(self.clients_of(worker))
                 .collect();
             recorder.seat(&actors, process, 0, self.ttl(worker, Lease::Ordinary));
+
             let long = actors.rchunks(LONG_CLIENTS as usize).next();
             recorder.request_lease(long.unwrap_or_default(), self.ttl(worker, Lease::Long));
         }
@@ -158,6 +164,7 @@ impl WorkerRoles {
             params.insert("watchdog".into(), false.into());
             params.insert("margin_ms".into(), json!(-(LONG_LEASE.as_millis() as i64)));
         }
+
         let others = self.pinned.iter().filter(|(_, own)| *own != worker);
         let closed = others.map(|(node, _)| *node);
         WorkerSpec {

@@ -150,13 +150,13 @@ impl ServerCase {
                 return;
             }
 
-            let is_telling = matches!(
+            let may_show_violation = matches!(
                 action,
                 ServerAction::Step(ServerStep::Outlast | ServerStep::At(..))
                     | ServerAction::Audit
                     | ServerAction::AuditOtherLeaders
             );
-            if is_telling && is_decided() {
+            if may_show_violation && is_decided() {
                 return;
             }
         }
@@ -218,6 +218,7 @@ impl ServerCase {
     ) -> Result<Effect, Stop> {
         let case = &self.shared;
         track_writes_for(case, remaining).await?;
+
         let result = tokio::select! {
             result = perform(case, action, remaining) => result,
             outage = health::watch_for_outage(case) => Err(outage),
@@ -347,6 +348,7 @@ async fn perform(
         ServerAction::Step(ServerStep::At(fault, ..)) => fault.kills(),
         action => action == ServerAction::Step(ServerStep::Fill),
     };
+
     let proved: Proved = match action {
         ServerAction::Step(step @ ServerStep::Fault(fault, role)) => {
             let timing = Timing::draw(step, remaining, &mut timing_rng(case.seed, remaining));
@@ -357,15 +359,12 @@ async fn perform(
         ServerAction::Step(ServerStep::Outlast) => faults::outlast(case).await,
         ServerAction::Step(ServerStep::HealOne(role)) => return faults::heal_one(case, role).await,
         ServerAction::Step(ServerStep::At(fault, role, moment)) => {
-            let proved = crash_points::strike_at(
-                case,
-                Aim {
-                    fault,
-                    role,
-                    moment,
-                },
-            )
-            .await?;
+            let aim = Aim {
+                fault,
+                role,
+                moment,
+            };
+            let proved = crash_points::strike_at(case, aim).await?;
             if action.needs_snapshot() && !remaining[1..].iter().any(|later| later.needs_snapshot())
             {
                 crash_points::require_snapshot(case);
@@ -411,6 +410,7 @@ fn timing_rng(seed: u64, remaining: &[ServerAction]) -> ChaCha8Rng {
 /// otherwise.
 async fn track_writes_for(case: &Arc<SharedCase>, remaining: &[ServerAction]) -> Result<(), Stop> {
     use ServerFault::{Kill, PowerCut};
+
     let next_crash = remaining.iter().find_map(|action| match action {
         ServerAction::Step(ServerStep::Fault(PowerCut, _)) => Some(PowerCut),
         // Such a step tracks the writes itself, for each try.
@@ -421,6 +421,7 @@ async fn track_writes_for(case: &Arc<SharedCase>, remaining: &[ServerAction]) ->
         let faults = case.faults.lock();
         (faults.write_tracking.is_some(), faults.active.is_empty())
     };
+
     match next_crash {
         Some(PowerCut) if !is_tracking && is_whole => {
             disks::track_writes(case, &Vec::from_iter(0..case.servers.nodes)).await

@@ -159,6 +159,7 @@ impl Faults {
     pub(super) fn end(&mut self, at: usize, time: Instant) -> Active {
         /// The longest that Linux waits between two retransmissions.
         const LONGEST_BACKOFF: Duration = Duration::from_secs(120);
+
         let ended = self.active.remove(at);
         // TCP doubles its pause after each lost packet, so a connection can stay silent for as long
         // again as the partition has lasted.
@@ -262,12 +263,14 @@ impl SharedCase {
 
     /// The workers that should get responses now: one per healthy server, if each reaches only one.
     pub(super) fn served_workers(&self) -> Vec<usize> {
-        let (mut workers, faults) = (self.pinned_workers(), self.faults.lock());
+        let mut workers = self.pinned_workers();
+        let faults = self.faults.lock();
         workers.retain(|worker| {
             self.roles
                 .node_of(*worker)
                 .is_none_or(|n| !faults.is_down(n) && !faults.is_unreliable(n))
         });
+
         if workers.is_empty() || !self.serves_anywhere() {
             workers.push(RIVAL);
         }

@@ -55,17 +55,14 @@ pub(super) async fn take_out(
 /// Ends the faults, newest first, except for those on the servers in `staying_out`.
 pub(super) async fn bring_back(case: &Arc<SharedCase>, staying_out: &[usize]) -> Result<(), Stop> {
     let active = case.faults.lock().active.clone();
-    for fault in active
-        .iter()
-        .rev()
-        .filter(|fault| !staying_out.contains(&fault.nodes[0]))
-    {
+    let newest_first = active.iter().rev();
+    for fault in newest_first.filter(|fault| !staying_out.contains(&fault.nodes[0])) {
         faults::end_fault(case, fault.role).await?;
     }
     Ok(())
 }
 
-/// Injects the fault into the victims, and returns the recording of `disk`, which is that of
+/// Injects the fault into the victims, and returns the recording of `disk`, which belongs to
 /// `server`.
 pub(super) async fn strike(
     case: &Arc<SharedCase>,
@@ -82,11 +79,13 @@ pub(super) async fn strike(
         take_out(case, fault, &first).await?;
         take_out(case, fault, &last).await
     };
+
     let ((), recording) = if fault == ServerFault::Isolate || !parts.victims.contains(&server) {
         (inject.await?, disk.ask(&Request::Resume)?)
     } else {
         tokio::try_join!(inject, thaw(case, fault, disk))?
     };
+
     if fault == ServerFault::PowerCut {
         let seed = case.rng.lock().random();
         disks::cut_power(case, &parts.victims, Some(seed))?;
@@ -102,7 +101,9 @@ pub(super) async fn thaw(
     disk: &Disk,
 ) -> Result<Recording, Stop> {
     let server = disk.node;
-    let (began, pids) = (now(), || case.env.nodes[server].pids());
+    let began = now();
+    let pids = || case.env.nodes[server].pids();
+
     let is_due = || match fault {
         // Any later, the pause would give up waiting and resume the server for a moment.
         ServerFault::Pause => pids().into_iter().any(is_stopping) || began.elapsed() > SLACK,
@@ -111,9 +112,11 @@ pub(super) async fn thaw(
     while !is_due() {
         sleep(POLL).await;
     }
+
     if !fault.kills() {
         return disk.ask(&Request::Resume);
     }
+
     // The server must not see its operations fail, so the signal has to be pending first.
     for pid in pids() {
         let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
@@ -133,6 +136,7 @@ pub(super) async fn audit_weakest(
     running.retain(|node| parts.returning_last.contains(node));
     take_out(case, ServerFault::Kill, &running).await?;
     bring_back(case, &parts.returning_last).await?;
+
     recovery::await_recovery(case).await?;
     monitor::find_leader(case).await;
     writers::probe_held(case, batch, server).await;

@@ -27,6 +27,7 @@ type Holding = (usize, Option<std::sync::Arc<str>>);
 pub(super) fn lines(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
     let mut lines = of_clients(recorder, shared);
     lines.extend(of_requests(recorder, shared));
+
     for point in &recorder.evidence.crash_points {
         let text = format!(
             "{} reaches the crash point before `{}`",
@@ -37,18 +38,16 @@ pub(super) fn lines(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> 
         line.server = Some(point.server);
         lines.push(line);
     }
+
     for (at, nodes, text) in &shared.faults.lock().events {
         let verb = if nodes.len() == 1 { "is" } else { "are" };
         let text = format!("{} {verb} {text}", shared.named(nodes));
-        let mut line = TraceLine::new(
-            recorder.history.time(*at),
-            String::new(),
-            LineKind::Server,
-            text,
-        );
+        let time = recorder.history.time(*at);
+        let mut line = TraceLine::new(time, String::new(), LineKind::Server, text);
         line.server = nodes.first().copied().filter(|_| nodes.len() == 1);
         lines.push(line);
     }
+
     for node in 0..shared.servers.nodes {
         for (path, growth) in shared.env.logs.of(node) {
             let log = std::fs::read(path).unwrap_or_default();
@@ -56,6 +55,7 @@ pub(super) fn lines(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> 
             lines.extend(all.into_iter().rev().take(LOG_LINES).rev());
         }
     }
+
     lines.sort_by_key(|line| line.time);
     lines
 }
@@ -67,6 +67,7 @@ fn of_requests(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
         let Some(process) = recorder.process(actor) else {
             continue;
         };
+
         let capture = process.proxy().capture();
         let skipped = capture.exchanges.len().saturating_sub(REQUESTS);
         if skipped > 0 {
@@ -76,6 +77,7 @@ fn of_requests(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
             );
             lines.push(TraceLine::new(0, actor.to_string(), LineKind::Event, text));
         }
+
         for exchange in &capture.exchanges[skipped..] {
             for mut line in of_exchange(recorder, actor, exchange, false) {
                 line.server = shared.cluster.node_of(exchange.server);
@@ -99,6 +101,7 @@ fn of_death(
     } else {
         "is killed"
     };
+
     let line = |((_, key), actor): (&Holding, &Actor)| {
         let mut line = TraceLine::new(time, actor.to_string(), LineKind::Event, text.into());
         line.lock = key.as_deref().map(Into::into);
@@ -115,7 +118,8 @@ fn of_log(
     log: &[u8],
     sizes: &[(Instant, u64)],
 ) -> Vec<TraceLine> {
-    let (mut lines, mut end) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut end = 0;
     for bytes in log.split_inclusive(|byte| *byte == b'\n') {
         end += bytes.len() as u64;
         let seen = sizes.partition_point(|(_, size)| *size < end);
@@ -125,12 +129,8 @@ fn of_log(
                 .chars()
                 .take(LOG_WIDTH)
                 .collect();
-            let mut line = TraceLine::new(
-                recorder.history.time(*at),
-                String::new(),
-                LineKind::Log,
-                text,
-            );
+            let time = recorder.history.time(*at);
+            let mut line = TraceLine::new(time, String::new(), LineKind::Log, text);
             line.server = Some(node);
             lines.push(line);
         }
@@ -138,10 +138,14 @@ fn of_log(
     lines
 }
 
+/// A line for each result of a client's call, and for each renewal, loss or death of a holder.
 fn of_clients(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
-    let (mut lines, mut leader) = (Vec::new(), None);
-    let (mut invoked, mut holders, mut connections) =
-        (HashMap::new(), HashMap::new(), HashMap::new());
+    let mut lines = Vec::new();
+    let mut leader = None;
+    let mut invoked = HashMap::new();
+    let mut holders = HashMap::new();
+    let mut connections = HashMap::new();
+
     for event in &recorder.history.events {
         let body = Body::decode(event);
         let (actor, kind, text, began) = match (&event.process, &body) {
@@ -168,18 +172,16 @@ fn of_clients(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
                 if F::Write.is(&event.f) && event.kind == EventType::Ok {
                     text = "writes to the store".into();
                 }
-                (
-                    actor,
-                    kind,
-                    text,
-                    invoked.remove(process).filter(|_| !F::Write.is(&event.f)),
-                )
+
+                let began = invoked.remove(process).filter(|_| !F::Write.is(&event.f));
+                (actor, kind, text, began)
             }
             (Process::Named(name), _) => {
                 let worker = worker_named(name).map(|worker| worker as usize);
                 if let Some(worker) = worker.filter(|_| F::Exit.is(&event.f)) {
                     lines.extend(of_death(recorder, worker, event.time, &holders));
                 }
+
                 let holder = worker.and_then(|worker| holders.get(&(worker, event.key.clone())));
                 match holder.zip(of_holder(&body)) {
                     Some((actor, (kind, text, began))) => (*actor, kind, text, began),
@@ -187,9 +189,11 @@ fn of_clients(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> {
                 }
             }
         };
+
         let mut line = TraceLine::new(event.time, actor.to_string(), kind, text);
-        (line.lock, line.invoked, line.leader) =
-            (event.key.as_deref().map(Into::into), began, leader);
+        line.lock = event.key.as_deref().map(Into::into);
+        line.invoked = began;
+        line.leader = leader;
         line.server = began.and_then(|began| {
             let pinned = shared.roles.node_of(actor.worker());
             pinned.or_else(|| responder(recorder, shared, actor, (began, event), &mut connections))
@@ -249,6 +253,7 @@ fn responder(
         .exchanges
         .get(position(began)..position(event.time))?;
     let mut answered = during.iter().rev().filter(is_answered);
+
     let key = event.key.as_deref()?;
     let names_lock = |e: &&Exchange| e.request.as_ref().is_some_and(|r| r.text.contains(key));
     let is_on_own = |e: &&Exchange| connections.get(&actor) == Some(&e.connection);
@@ -256,6 +261,7 @@ fn responder(
         .clone()
         .find(names_lock)
         .or_else(|| answered.find(is_on_own))?;
+
     connections.insert(actor, exchange.connection);
     shared
         .cluster

@@ -65,10 +65,12 @@ async fn keep_walking(case: Arc<SharedCase>, first: usize, mut rng: ChaCha8Rng) 
             case.locks.lock().of_visitor.retain(|key| *key != held.key);
             case.clients.release(&held).await;
         }
+
         let mut workers = [case.served_workers(), vec![HOLDER, KEEPER]].concat();
         workers.shuffle(&mut rng);
         workers.retain(|worker| *worker != first);
         workers.insert(0, first);
+
         let mut walk = Walk {
             key: case.new_key("shared"),
             acquires: HashMap::new(),
@@ -78,6 +80,7 @@ async fn keep_walking(case: Arc<SharedCase>, first: usize, mut rng: ChaCha8Rng) 
             play(&case, &mut walk, workers[who.slot()], verb, &mut rng).await;
         }
         kept.extend(finish(&case, walk, &workers, rng.random()).await);
+
         // A fault that begins or ends starts the next walk at once.
         let pause = case.lock.lease.mul_f64(rng.random_range(0.0..0.2));
         let _ = timeout(pause, case.transition.notified()).await;
@@ -92,11 +95,11 @@ async fn play(
     verb: Verb,
     rng: &mut ChaCha8Rng,
 ) {
+    // This waits while the tries are suspended.
     drop(case.tries.read().await);
-    let (is_visitor, delay) = (
-        worker == case.roles.visitor(),
-        WAIT.mul_f64(rng.random_range(0.1..0.5)),
-    );
+
+    let is_visitor = worker == case.roles.visitor();
+    let delay = WAIT.mul_f64(rng.random_range(0.1..0.5));
     if verb == Verb::Pause {
         if is_visitor && rng.random() {
             bursts::aim_at_end_of_lease(case, rng).await;
@@ -105,6 +108,7 @@ async fn play(
         }
         return;
     }
+
     if let Some(held) = walk.grant_of(worker).await {
         walk.is_certain &= case.clients.release(&held).await;
     }
@@ -113,11 +117,10 @@ async fn play(
         Verb::Wait | Verb::Timeout => WAIT,
         _ => Duration::ZERO,
     };
-    let (shared, key, ttl) = (
-        case.clone(),
-        walk.key.clone(),
-        case.roles.ttl(worker, Lease::Ordinary),
-    );
+
+    let shared = case.clone();
+    let key = walk.key.clone();
+    let ttl = case.roles.ttl(worker, Lease::Ordinary);
     let (answered, answer) = tokio::sync::oneshot::channel();
     let acquire = tokio::spawn(async move {
         sleep(delay / 4).await;
@@ -128,6 +131,7 @@ async fn play(
     });
     walk.acquires
         .insert(worker, AbortOnDropHandle::new(acquire));
+
     if is_visitor && rng.random() {
         delay_visitor(case, delay).await;
     }
@@ -138,16 +142,19 @@ async fn play(
 /// Ends a walk. If `keeps` is set, its holder keeps the lock for the audit, and is returned.
 /// Otherwise the lock is released, and a rival must get it.
 async fn finish(case: &SharedCase, mut walk: Walk, workers: &[usize], keeps: bool) -> Option<Held> {
-    let (mut workers, mut last) = (workers.to_vec(), None);
+    let mut workers = workers.to_vec();
     // A waiter comes after the holder whose release it needs.
     workers.retain(|worker| walk.acquires.contains_key(worker));
     workers.sort_by_cached_key(|worker| !walk.acquires[worker].is_finished());
+
+    let mut last = None;
     for worker in workers {
         if let Some(held) = last.take() {
             walk.is_certain &= case.clients.release(&held).await;
         }
         last = walk.grant_of(worker).await;
     }
+
     if let Some(held) = last {
         if keeps {
             let is_doomed = held.actor.worker() == case.roles.visitor() && case.lock.can_expire();
@@ -160,6 +167,7 @@ async fn finish(case: &SharedCase, mut walk: Walk, workers: &[usize], keeps: boo
         }
         walk.is_certain &= case.clients.release(&held).await;
     }
+
     if walk.is_certain {
         match case.try_lock(HOLDER, &walk.key, Lease::Ordinary).await {
             Attempt::Granted(held) => drop(case.clients.release(&held).await),

@@ -28,7 +28,7 @@ const LANES: usize = 8;
 const MANY_WRITES: usize = 500;
 /// This bounds the history of a batch that lasts as long as a hook.
 const MOST_WRITES: usize = 2000;
-/// The most locks that each of those clients holds during a `fill` step.
+/// The most locks that each writing client holds during a `fill` step.
 const LOCKS_PER_LANE: usize = 32;
 /// The most locks that a client of a batch acquires and releases in turn. A server that skips one
 /// of those writes disagrees about the later ones, so few locks need to be probed.
@@ -74,6 +74,7 @@ fn lanes(case: &SharedCase, writes: usize) -> Vec<usize> {
     if !case.roles.mixes_leases || workers.contains(&RIVAL) {
         workers = vec![KEEPER];
     }
+
     let lanes = if writes >= MANY_WRITES && case.roles.mixes_leases {
         2 * LANES
     } else {
@@ -112,11 +113,13 @@ fn start_writers(case: &Arc<SharedCase>, batch: &Arc<Batch>, lanes: Vec<usize>, 
 }
 
 async fn await_writes(case: &SharedCase, batch: &Batch, goal: usize) -> Result<(), Stop> {
-    let (mut written, mut progressed_at) = (0, now());
+    let mut written = 0;
+    let mut progressed_at = now();
     while written < goal {
         sleep(Duration::from_millis(10)).await;
         if batch.written.load(Relaxed) > written {
-            (written, progressed_at) = (batch.written.load(Relaxed), now());
+            written = batch.written.load(Relaxed);
+            progressed_at = now();
         } else if now() > progressed_at + recovery::failover_limit(case) + case.lock.timeout() {
             batch.stop.cancel();
             return Err(Stop::OtherPath(format!(
@@ -128,8 +131,10 @@ async fn await_writes(case: &SharedCase, batch: &Batch, goal: usize) -> Result<(
 }
 
 async fn write_in_turn(case: Arc<SharedCase>, worker: usize, batch: Arc<Batch>, goal: usize) {
-    let (mut held, mut free) = (Vec::<Held>::new(), Vec::new());
+    let mut held = Vec::<Held>::new();
+    let mut free = Vec::new();
     let in_turn = case.rng.lock().random_range(2..=LOCKS_IN_TURN);
+
     while batch.written.load(Relaxed) < goal && !batch.stop.is_cancelled() {
         let is_written = if held.len() + 1 == in_turn {
             let oldest = held.remove(0);
@@ -146,12 +151,14 @@ async fn write_in_turn(case: Arc<SharedCase>, worker: usize, batch: Arc<Batch>, 
             held.extend(granted.clone());
             granted.is_some()
         };
+
         if is_written {
             batch.written.fetch_add(1, Relaxed);
         } else {
             sleep(case.lock.lease / 20).await;
         }
     }
+
     batch.held.lock().extend(held);
     batch.free.lock().extend(free);
 }
@@ -164,12 +171,12 @@ pub(super) async fn take_beside(
     key: &Arc<str>,
 ) -> Option<Held> {
     if let Some(actor) = other.map(|held| held.actor) {
-        return case
+        let attempt = case
             .clients
-            .acquire(Caller::This(actor), key, Duration::ZERO)
-            .await
-            .held();
+            .acquire(Caller::This(actor), key, Duration::ZERO);
+        return attempt.await.held();
     }
+
     match case.try_lock(worker, key, Lease::Long).await {
         Attempt::Skipped => case.try_lock(RIVAL, key, Lease::Ordinary).await.held(),
         attempt => attempt.held(),
@@ -205,6 +212,7 @@ pub(super) async fn probe_held(case: &SharedCase, batch: &Batch, node: usize) ->
         let attempt = timeout(audit::refusal_limit(case), locks::probe(case, rival, &held)).await;
         was_held && matches!(attempt, Ok(Attempt::Granted(_)))
     });
+
     let granted: Vec<bool> = probes
         .buffer_unordered(audit::at_once(case))
         .collect()
@@ -212,21 +220,20 @@ pub(super) async fn probe_held(case: &SharedCase, batch: &Batch, node: usize) ->
     granted.contains(&true)
 }
 
-/// The same, but it then also takes the batch's free locks, and releases its held ones.
+/// Like `probe_held`, but it then also takes the batch's free locks, and releases its held ones.
 pub(super) async fn probe_batch(
     case: &SharedCase,
     batch: &Batch,
     node: usize,
 ) -> Result<bool, Stop> {
     let has_second_holder = probe_held(case, batch, node).await;
-    let (rival, held) = (
-        rival_at(case, node),
-        std::mem::take(&mut *batch.held.lock()),
-    );
+    let rival = rival_at(case, node);
+    let held = std::mem::take(&mut *batch.held.lock());
     if has_second_holder {
         join_all(held.iter().map(|held| case.clients.release(held))).await;
         return Ok(true);
     }
+
     let free = std::mem::take(&mut *batch.free.lock());
     let retakes = stream::iter(free)
         .map(|key| async move { audit::retake(case, rival, &key).await.map(drop) });
@@ -234,6 +241,7 @@ pub(super) async fn probe_batch(
         .buffer_unordered(audit::at_once(case))
         .try_collect::<()>()
         .await?;
+
     let released = join_all(held.iter().map(|held| case.clients.release(held))).await;
     // The audit tries a few of them again while the server leads.
     let released = held
@@ -253,6 +261,7 @@ pub(super) async fn probe_batch(
 /// last snapshot is taken while the highest token is no longer held.
 pub(super) async fn fill(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
     case.locks.lock().is_quiet = true;
+
     let has_absentee = case.healthy_replicas().len() < case.servers.replicas.len();
     let retained = if has_absentee {
         case.servers.retained_writes
@@ -262,15 +271,13 @@ pub(super) async fn fill(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
     if retained > 0 {
         let batch = Arc::default();
         write(case, &batch, retained).await?;
-        probe_batch(
-            case,
-            &batch,
-            case.healthy_replicas().first().copied().unwrap_or(0),
-        )
-        .await?;
+        let node = case.healthy_replicas().first().copied().unwrap_or(0);
+        probe_batch(case, &batch, node).await?;
     }
+
     let needed = case.servers.snapshot_writes * 5 / 2;
-    let (mut written, mut progressed_at) = (0, now());
+    let mut written = 0;
+    let mut progressed_at = now();
     while written < needed {
         let lanes = lanes(case, needed);
         let each = (needed - written)
@@ -278,9 +285,11 @@ pub(super) async fn fill(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
             .min(LOCKS_PER_LANE);
         let taken = join_all(lanes.iter().map(|worker| take_many(case, *worker, each))).await;
         let released = join_all(taken.iter().map(|locks| release_many(case, locks))).await;
+
         let writes: usize = taken.iter().map(Vec::len).chain(released).sum();
         if writes > 0 {
-            (written, progressed_at) = (written + writes, now());
+            written += writes;
+            progressed_at = now();
         } else if now() > progressed_at + recovery::failover_limit(case) {
             let why = format!("only {written} of {needed} writes were acknowledged");
             return Err(Stop::OtherPath(why));
@@ -288,6 +297,7 @@ pub(super) async fn fill(case: &Arc<SharedCase>) -> Result<Proved, Stop> {
             sleep(case.lock.lease / 10).await;
         }
     }
+
     Ok(Proved(
         ProofKind::Response,
         format!("{} writes were acknowledged", retained + written),

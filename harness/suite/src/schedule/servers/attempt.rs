@@ -91,8 +91,10 @@ pub(super) async fn run_chain(cx: &Context, job: &Job, stop: &CancellationToken)
 pub(super) async fn run(cx: &Context, job: &Job, stop: &CancellationToken) -> Ledger {
     let id = job.list.to_string();
     let mut ledger = Ledger::new(&cx.site.options.known, &cx.survey.lock.facts.name);
-    let (mut setting, mut earlier) = (cx.usual_setting(), job.earlier.clone());
-    let (mut can_retry, mut skipped_tries) = (true, 0);
+    let mut setting = cx.usual_setting();
+    let mut earlier = job.earlier.clone();
+    let mut can_retry = true;
+    let mut skipped_tries = 0;
 
     loop {
         let mut tries = skipped_tries;
@@ -152,6 +154,7 @@ async fn deploy_and_play(
     if stop.is_cancelled() {
         return None;
     }
+
     let mut planned = planned(cx, job);
     let dir = match &job.list.links()[..] {
         [first, _, ..] => folder::assign_named(&cx.dir, &format!("chain-{first}"), &mut planned),
@@ -206,13 +209,16 @@ async fn play(
         return Ok(None);
     };
     drop(turn);
+
     case.skip_tries(*tries);
     if job.list.is_chain() {
         case.plan_links(&job.list.links(), &actions);
     }
+
     let folder =
         Folder::new(options, &deployment.cluster, lock, planned.clone(), dir).for_servers(lock);
     folder.begin(&mut case.recorder());
+
     // If findings are known, the whole case must run, so that it shows the same symptom each time.
     // The links after a violation in a generated chain are repeated in any case.
     let is_generated_chain = job.list.is_chain() && !cx.fixed.contains(&job.list);
@@ -224,15 +230,18 @@ async fn play(
             tokio::task::block_in_place(|| folder.is_violated(&recorded))
         }
     };
+
     let is_finished = tokio::select! {
         () = case.run(&actions, is_decided) => true,
         () = stop.cancelled() => false,
     };
     case.close(is_finished).await;
+
     *tries = case.ended_after_tries().unwrap_or(*tries);
     if let Some(why) = case.unknown_point() {
         let _ = cx.wrong_case.set(format!("--case {}: {why}", job.list));
     }
+
     Ok(tokio::task::block_in_place(|| {
         let (recorded, trace) = case.finish();
         Some(folder.finish(recorded, &trace, is_finished))

@@ -89,7 +89,7 @@ pub(super) fn as_failure_of(link: &ServerList, chain: &CaseResult) -> CaseResult
     result
 }
 
-/// Decides about each failed chain, once its suspect link has been repeated.
+/// Decides whether each failed chain must run again, once its suspect link has been repeated.
 pub(super) async fn settle(pool: &mut Pool) {
     for FailedChain {
         mut job,
@@ -109,8 +109,9 @@ pub(super) async fn settle(pool: &mut Pool) {
     }
 }
 
-/// Whether the result of the repeated link makes that of its chain redundant. A damaged replica can
-/// show another symptom each time, so any new failure does. An accepted one must hide nothing new.
+/// Whether the result of the repeated link makes the result of its chain redundant. Any new failure
+/// does, because a damaged replica can show another symptom each time. An accepted failure does
+/// only if the chain's violations are all accepted too, so that it hides nothing new.
 fn accounts_for(pool: &Pool, repeated: &CaseResult, chain: &Attempt) -> bool {
     let is_accepted = !chain.violations.is_empty()
         && (chain.violations.iter()).all(|found| pool.ledger.is_accepted(&found.result));

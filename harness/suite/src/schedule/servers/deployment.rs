@@ -44,6 +44,7 @@ impl Deployment {
         let which = which.ok_or(RunError::Wrong(
             "--servers needs a system with servers".into(),
         ))?;
+
         let mut params = options.params.clone();
         params.extend(list.needs_fuse().then(|| ("disk".into(), "layered".into())));
         let is_in_file =
@@ -55,11 +56,15 @@ impl Deployment {
         if list.replays_log() && !is_given && (is_in_file || params.contains_key(SNAPSHOT_WRITES)) {
             params.insert(SNAPSHOT_WRITES.into(), RARE_SNAPSHOT_WRITES.into());
         }
+
         // A system remembers whether its servers are set up, so each cluster needs a new one.
         let system: Arc<dyn System> = which.open(params)?.into();
+
         let logs = dir.join("logs");
         std::fs::create_dir_all(&logs).map_err(RunError::io(logs.display().to_string()))?;
-        let (run_id, bar) = (fencepost_testbed::new_run_id(), site.bar.clone());
+
+        let run_id = fencepost_testbed::new_run_id();
+        let bar = site.bar.clone();
         let host_options = HostOptions {
             run_id: run_id.clone(),
             run_dir: dir.into(),
@@ -69,6 +74,7 @@ impl Deployment {
             ..HostOptions::default()
         };
         let mut testbed = Testbed::open(options.host, host_options).await?;
+
         let started = tokio::select! {
             started = Cluster::start(options, Some(&system), &mut testbed, &run_id, dir) => started,
             _ = site.stop.cancelled() => Err(RunError::Interrupted),

@@ -57,14 +57,17 @@ impl Pool {
         is_decisive: impl Fn(&CaseResult) -> bool,
         rendezvous: Option<&Rendezvous>,
     ) -> usize {
-        let (stop, mut tasks) = (self.cx.site.stop.child_token(), JoinSet::new());
-        let (mut running, done_before) = (Vec::<ServerList>::new(), self.done);
+        let stop = self.cx.site.stop.child_token();
+        let mut tasks = JoinSet::new();
+        let mut running = Vec::<ServerList>::new();
+        let done_before = self.done;
         let mut idle = IdleMeter::start();
 
         loop {
             if rendezvous.is_some_and(Rendezvous::has_finding) {
                 stop.cancel();
             }
+
             let mut slots = self.cx.jobs;
             if idle.has_room() {
                 slots = (tasks.len() + 1).clamp(slots, self.cx.most_jobs);
@@ -96,6 +99,7 @@ impl Pool {
                 stop.cancel();
                 rendezvous.inspect(|rendezvous| rendezvous.announce_finding());
             }
+
             if purpose == Purpose::Chain {
                 self.collect_chain(job, attempts.of(&id)[0].clone(), &result);
             } else {
@@ -114,7 +118,8 @@ impl Pool {
         }
 
         // An interrupt starts no attempt, but must not lose an earlier one.
-        let (id, stop) = (job.list.to_string(), self.cx.site.stop.clone());
+        let id = job.list.to_string();
+        let stop = self.cx.site.stop.clone();
         let (attempts, job, purpose) = run_job(self.cx.clone(), job, purpose, stop).await;
         if let Some(result) = attempts.result(&id, None) {
             self.collect(attempts, (job, result), purpose);
@@ -194,12 +199,10 @@ impl Pool {
         let has_violation = own.iter().any(|attempt| !attempt.violations.is_empty());
         self.done += usize::from(is_finished);
         if purpose == Purpose::Search && is_finished {
-            *self
-                .reached
-                .searched
-                .entry(result.status.to_string())
-                .or_default() += 1;
+            let status = result.status.to_string();
+            *self.reached.searched.entry(status).or_default() += 1;
         }
+
         let is_undecided = matches!(result.status, CaseStatus::Unknown | CaseStatus::Error);
         let is_listed = match purpose {
             _ if !is_finished => has_violation || self.cx.site.stop.is_cancelled(),
@@ -207,15 +210,16 @@ impl Pool {
             Purpose::Search => (has_violation || is_undecided) && self.is_new(&result),
             Purpose::Shrink => has_violation,
         };
+
         if is_listed {
             self.progress.confirmed(&result);
             self.ledger.merge(attempts);
             self.listed.push((Job::new(job.list, job.seed), result));
         } else {
-            for dir in own
+            let dirs = own
                 .iter()
-                .filter_map(|attempt| attempt.outcome.dir(&self.cx.dir))
-            {
+                .filter_map(|attempt| attempt.outcome.dir(&self.cx.dir));
+            for dir in dirs {
                 let _ = std::fs::remove_dir_all(dir);
             }
         }

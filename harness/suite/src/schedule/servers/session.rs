@@ -35,8 +35,9 @@ pub(crate) async fn test(
     dir: &Path,
     bar: &ProgressBar,
 ) -> Result<Results, RunError> {
-    let (started, mut interrupts, stop) =
-        (Instant::now(), signals::listen(), CancellationToken::new());
+    let started = Instant::now();
+    let mut interrupts = signals::listen();
+    let stop = CancellationToken::new();
     let site = Site {
         options,
         bar: bar.clone(),
@@ -47,16 +48,19 @@ pub(crate) async fn test(
             stop.cancel();
         }
     }));
+
     let mut survey = survey(&site, dir).await?;
-    let (options, lists) = (&site.options, selected(&site.options, &survey)?);
+    let options = &site.options;
+    let lists = selected(options, &survey)?;
     let mut results = first_results(&site, &survey);
     salvage::begin_test(dir, &results, &options.known)
         .map_err(RunError::io(dir.display().to_string()))?;
+
     let mut ledger = Ledger::new(&options.known, &survey.lock.facts.name);
-    survey
-        .attempts
-        .drain(..)
-        .for_each(|attempt| ledger.append(attempt));
+    for attempt in survey.attempts.drain(..) {
+        ledger.append(attempt);
+    }
+
     let jobs = match options.repeat {
         Some(_) => 1,
         None => survey.jobs.min(lists.len()),
@@ -87,6 +91,7 @@ pub(crate) async fn test(
         queue: VecDeque::new(),
         failed_chains: Vec::new(),
     };
+
     results.stopped_early = pool
         .ledger
         .result(SURVEY, None)
@@ -94,6 +99,7 @@ pub(crate) async fn test(
     if !results.stopped_early {
         run_all(&mut pool, &lists, started, &mut results).await;
     }
+
     sort(&mut results.cases, &lists);
     results.cases.extend(pool.ledger.result(SURVEY, None));
     pool.ledger.guard(&mut results);
@@ -102,6 +108,7 @@ pub(crate) async fn test(
     {
         return Err(RunError::Wrong(why.clone()));
     }
+
     results.reached = Some(pool.reached);
     results.seconds = started.elapsed().as_secs_f64();
     Ok(results)
@@ -125,6 +132,7 @@ fn sort(cases: &mut [CaseResult], lists: &[ServerList]) {
             .as_ref()
             .map(|failure| failure.case_faults().len())
     };
+
     cases.sort_by_cached_key(|case| {
         (
             faults(case),
@@ -156,6 +164,7 @@ fn selected(options: &Options, survey: &Survey) -> Result<Vec<ServerList>, RunEr
     if options.cases.0.is_empty() {
         return Ok(generated);
     }
+
     let mut lists: Vec<ServerList> = Vec::new();
     for word in &options.cases.0 {
         let mut named = generated.clone();
@@ -176,6 +185,7 @@ fn selected(options: &Options, survey: &Survey) -> Result<Vec<ServerList>, RunEr
 async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, results: &mut Results) {
     let cx = pool.cx.clone();
     let (options, servers) = (&cx.site.options, &cx.survey.servers);
+
     let runnable = runnable(&cx, lists, results);
     let mut queued = runnable.clone();
     // A user who names cases wants exactly those, and a running cluster cannot be replaced.
@@ -223,10 +233,12 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
     } else {
         Vec::new()
     };
+
     results.interrupted = cx.site.stop.is_cancelled();
     let has_run = |list: &ServerList| pool.listed.iter().any(|(job, _)| job.list == *list);
     results.stopped_early = !results.interrupted && !runnable.iter().all(has_run);
     pool.reached.seed = options.seed;
+
     for id in pool.listed.iter().map(|(_, result)| &result.id) {
         if results.cases.iter().all(|case| case.id != *id)
             && let Some(mut result) = pool.ledger.result(id, options.repeat)

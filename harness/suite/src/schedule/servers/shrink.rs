@@ -26,11 +26,12 @@ fn fails_alike(finding: &CaseResult, other: &CaseResult) -> bool {
 
 /// Returns the shortest failed case of each finding, with how often it ran and failed.
 pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
-    let (end, mut shrunk) = (Instant::now() + LIMIT, Vec::<CaseResult>::new());
+    let end = Instant::now() + LIMIT;
     let in_time = |jobs: Vec<Job>| {
         let jobs = jobs.into_iter().take_while(move |_| Instant::now() < end);
         jobs.map(|job| (job, Purpose::Shrink))
     };
+
     let mut failed = pool.listed.clone();
     failed.retain(|(_, result)| result.is_new_failure());
     failed.sort_by_key(|(job, _)| job.list.0.len());
@@ -39,23 +40,30 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
         .iter()
         .map(|(job, _)| job.list.clone())
         .collect();
+
+    let mut shrunk = Vec::<CaseResult>::new();
     for (mut job, mut result) in failed {
         if shrunk.iter().any(|shorter| shorter.explains(&result)) {
             continue;
         }
+
+        // Each round continues with the shortest list that still fails, until no shorter one does.
         loop {
-            let (mut shorter, seed) = (job.list.shorter(), job.seed);
+            let mut shorter = job.list.shorter();
+            let seed = job.seed;
             let point = result
                 .failure
                 .as_ref()
                 .and_then(|failure| failure.crash_point.as_ref());
             shorter.extend(point.and_then(|point| point.case.as_ref()?.parse().ok()));
+
             let untried = shorter.iter().filter(|list| !tried.contains(list)).cloned();
             let untried = untried.map(|list| Job::new(list, seed)).collect();
             let needs_no_fault = |other: &CaseResult| {
                 other.id == shorter[0].to_string() && fails_alike(&result, other)
             };
             pool.run(in_time(untried), needs_no_fault, None).await;
+
             let listed = pool.listed.iter();
             let failing = listed
                 .filter(|(job, other)| shorter.contains(&job.list) && fails_alike(&result, other));
@@ -70,14 +78,17 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
             shrunk.push(result);
             continue;
         }
+
         let before = pool.listed.len();
         let runs = pool.run(in_time(vec![job; REPEATS]), |_| false, None).await;
         let failures = pool.listed[before..]
             .iter()
             .filter(|(_, again)| fails_alike(&result, again))
             .count();
+
         let mut repeats = Repeats::default();
-        (repeats.runs, repeats.failed) = (1 + runs.max(failures) as u32, 1 + failures as u32);
+        repeats.runs = 1 + runs.max(failures) as u32;
+        repeats.failed = 1 + failures as u32;
         result.repeats = Some(repeats);
         shrunk.push(result);
     }

@@ -40,7 +40,7 @@ pub(super) struct Survey {
     pub servers: Servers,
     /// How many clusters can run at once.
     pub jobs: usize,
-    /// How many can while the processors are partly idle.
+    /// How many clusters can run at once while the processors are partly idle.
     pub most_jobs: usize,
     /// The attempts made during the survey itself, if they show a violation.
     pub attempts: Vec<Attempt>,
@@ -67,6 +67,7 @@ async fn examine(
         "--servers needs a system with servers".into(),
     ))?;
     let usage = Usage::of(env.nodes.iter().flat_map(|node| node.pids()));
+
     site.bar.set_message("starting the worker");
     let rivals = Rivals::new(dir.join("logs"));
     let mut probe = tokio::select! {
@@ -74,11 +75,13 @@ async fn examine(
         _ = site.stop.cancelled() => return Err(RunError::Interrupted),
     };
     let mut lock = probe.driver.lock.clone();
+
     let folder = Folder::of_probe(options, cluster, &mut probe.driver, dir);
     let trace = trace::lines(&probe.driver);
     let recorded = probe.driver.recorder.finish();
     let mut attempts = Vec::from_iter(folder.finish_survey(recorded, &trace, false));
     drop((probe.worker, rivals));
+
     let specs = deployment.system.nodes(env.host.site());
     let mut servers = describe(options, &lock, env, &specs)?;
     servers.impossible = impossible(deployment, env, &specs).await;
@@ -86,15 +89,17 @@ async fn examine(
     // Another client may count for each lock, so its system file must make the promise.
     let promised = options.system.as_ref().and_then(Which::has_one_counter);
     servers.has_one_counter = promised.unwrap_or(info.has_one_counter && !cluster.foreign_worker);
-    (servers.retained_writes, servers.snapshot_message) =
-        (info.retained_writes, info.snapshot_message);
+    servers.retained_writes = info.retained_writes;
+    servers.snapshot_message = info.snapshot_message;
     let hooks = deployment.system.maintenance();
     servers.maintenance = hooks.iter().map(|name| Phase::of_hook(name)).collect();
+
     let names = options.cases.0.iter().filter(|word| !is_pattern(word));
     for list in names.filter_map(|word| word.parse().ok()) {
         let checked = servers.check_names(&list);
         checked.map_err(|why| RunError::Wrong(format!("--case: {why}")))?;
     }
+
     servers.recovery = RECOVERY + 3 * start_time;
     if !options.only_lists {
         attempts.extend(measure(site, cluster, &mut lock, &mut servers, dir).await?);
@@ -103,6 +108,7 @@ async fn examine(
     servers.recovery = servers
         .recovery
         .max(deployment.system.recovery().unwrap_or_default());
+
     let jobs = jobs(site, deployment, env, &specs, usage);
     let can_grow = options.jobs.is_none() && jobs > 1 && usage.is_affordable(SHORTEST_LEASE);
     let most_jobs = if can_grow { 2 * jobs } else { jobs };
@@ -138,6 +144,7 @@ fn jobs(
         None if usage.is_affordable(SHORTEST_LEASE) => 2 * cores() + 1,
         None => cores() + 1,
     };
+
     if options.jobs.is_some_and(|asked| asked > jobs) {
         site.bar.suspend(|| {
             eprintln!("warning: --jobs has no effect, because the cases share your running servers")
@@ -159,6 +166,7 @@ async fn measure(
 ) -> Result<Option<Attempt>, RunError> {
     let case = ServerCase::start(cluster, (lock, servers), (&[], 0), test).await;
     let case = case.map_err(RunError::Setup)?;
+
     let measuring = async {
         site.bar.set_message("checking that the service works");
         case.check_health().await?;
@@ -176,11 +184,13 @@ async fn measure(
     };
     let health = site.stop.run_until_cancelled(measuring).await;
     case.close(health.is_some()).await;
+
     let mut planned = folder::planned_survey(&site.options, SERVICE);
     let dir = folder::assign(test, &mut planned);
     let folder = Folder::new(&site.options, cluster, lock, planned, &dir).for_servers(lock);
     folder.begin(&mut case.recorder());
     let (recorded, trace) = case.finish();
+
     match health {
         Some(Err(Unhealthy::Service)) => {
             let mut attempt = folder.finish(recorded, &trace, true);
@@ -225,6 +235,7 @@ fn describe(
     let is_external = !env.host.owns_nodes();
     let replicas = (0..env.nodes.len()).filter(|node| is_external || kind(*node) == kind(0));
     let replicas: Vec<usize> = replicas.collect();
+
     let is_replicated = replicas.len() > 1 && !lock.uses_quorum;
     let snapshot_writes = snapshot_writes(options)?;
     Ok(Servers {
@@ -263,13 +274,15 @@ fn snapshot_writes(options: &Options) -> Result<Option<usize>, RunError> {
     let Some(stated) = options.params.get(SNAPSHOT_WRITES).or(of_file) else {
         return Ok(None);
     };
-    let wrong = || format!("the parameter `{SNAPSHOT_WRITES}` must be a number from 1 to 100000");
+
     let writes = stated
         .as_u64()
         .filter(|writes| (1..=100_000).contains(writes));
-    Ok(Some(
-        writes.ok_or_else(|| RunError::Wrong(wrong()))? as usize
-    ))
+    let Some(writes) = writes else {
+        let why = format!("the parameter `{SNAPSHOT_WRITES}` must be a number from 1 to 100000");
+        return Err(RunError::Wrong(why));
+    };
+    Ok(Some(writes as usize))
 }
 
 /// Whether the servers are told to keep their data in the folder that the run gives them.
@@ -278,6 +291,7 @@ fn keeps_data_in_place(env: &FaultEnv, specs: &[NodeSpec]) -> bool {
         let dir = env.host.node_data_dir(node);
         let files = spec.files.iter().map(|file| &file.contents);
         let mut texts = spec.args.iter().chain(spec.env.values()).chain(files);
+
         // The volumes of an image that keeps its entrypoint have been moved into that folder.
         let entries = env.nodes[node]
             .data_dir()
@@ -297,12 +311,14 @@ async fn impossible(
 ) -> Vec<(ServerFault, Lack)> {
     use Capability::*;
     use GapCause::{Machine, Setup};
+
     let running = deployment.system.running();
     let is_remote = matches!(running, Some(Running::Endpoints(_)));
     let has_hooks = |deeds: [Deed; 2]| {
         let hooks = env.service.elsewhere.as_ref();
         !is_remote || hooks.is_some_and(|hooks| deeds.iter().all(|deed| hooks.can(*deed)))
     };
+
     let no_namespaces = env.host.site().no_network_faults();
     let is_in_place = keeps_data_in_place(env, specs);
     let mut place = Ok(());
@@ -344,6 +360,7 @@ async fn impossible(
         }
         Pause | Restart | Clock | Network | Firewall | Disk | Membership => None,
     };
+
     let with_need = |fault: &ServerFault| Some((*fault, needs(*fault)?));
     ServerFault::ALL.iter().filter_map(with_need).collect()
 }
@@ -354,6 +371,7 @@ fn with_lease(mut lock: Lock, options: &Options, failover: Option<Duration>) -> 
     let needed = 2 * failover.unwrap_or_default() + SLACK / 2;
     let lease = Duration::from_secs(needed.as_secs_f64().ceil() as u64);
     let lease = lease.clamp(SHORTEST_LEASE, LONGEST_LEASE);
+
     if options.ttl.is_none() && !lock.has_fixed_lease && lease > lock.lease {
         (lock.ttl, lock.lease) = (lock.ttl.map(|_| lease), lease);
     }
