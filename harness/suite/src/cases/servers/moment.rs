@@ -1,6 +1,7 @@
 //! Defines when an aimed fault strikes: in which phase of a server's work, and at which of that
 //! phase's disk operations. In a case's name it follows an `@`, as in `kill.follower@catch-up.7`.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -113,32 +114,52 @@ impl Moment {
         )
     }
 
-    /// The positions of the points at which to try this fault.
+    /// The positions of the points at which to try this fault. `operations` is the recording in
+    /// which the points lie.
     pub(crate) fn choose_for(
         self,
         fault: ServerFault,
         points: &[Breakpoint],
+        operations: &[Operation],
         seed: u64,
     ) -> Vec<usize> {
-        const FAILED_OPERATIONS: usize = 4;
         const DAMAGED_FILES: usize = 2;
 
         let mut chosen = self.choose(points, seed);
         match fault {
             _ if self.points != Points::Several => {}
-            // It matters more which operation fails than when.
-            ServerFault::FailWrite => {
-                let (first, later): (Vec<_>, Vec<_>) =
-                    (0..points.len()).partition(|at| points[*at].skip == 0);
-                chosen = [
-                    spread(&first, FAILED_OPERATIONS, seed),
-                    spread(&later, 1, seed),
-                ]
-                .concat();
-            }
+            ServerFault::FailWrite => chosen = self.choose_failures(points, operations, seed),
             ServerFault::Damage => chosen.truncate(DAMAGED_FILES),
             _ => {}
         }
+        chosen
+    }
+
+    /// The positions of the points at which an operation is made to fail. It matters more which
+    /// operation fails than when, so all but one are the first occurrences of their operations.
+    fn choose_failures(
+        self,
+        points: &[Breakpoint],
+        operations: &[Operation],
+        seed: u64,
+    ) -> Vec<usize> {
+        const FAILED_OPERATIONS: usize = 4;
+
+        let (mut first, later): (Vec<_>, Vec<_>) =
+            (0..points.len()).partition(|at| points[*at].skip == 0);
+
+        // A snapshot during the load has many different operations. They must not crowd out the few
+        // that store each entry, which are the most frequent.
+        if self.phase == Phase::Load {
+            first.sort_by_cached_key(|at| {
+                let repeats = operations.iter().filter(|op| **op == points[*at].operation);
+                Reverse(repeats.count())
+            });
+            first.truncate(FAILED_OPERATIONS);
+        }
+
+        let mut chosen = spread(&first, FAILED_OPERATIONS, seed);
+        chosen.extend(spread(&later, 1, seed));
         chosen
     }
 

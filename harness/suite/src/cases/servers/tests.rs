@@ -510,19 +510,23 @@ fn invalid_chains_and_storage_faults_are_explained() {
 }
 
 #[test]
-fn each_kind_of_operation_is_made_to_fail() {
+fn each_frequent_operation_is_made_to_fail() {
     let operations = [
         (Mutation::Sync, "log"),
         (Mutation::Write, "log"),
         (Mutation::Write, "state"),
     ]
     .map(|(kind, file)| Operation::new(kind, file));
-    let repeated = Vec::from_iter(operations.iter().cycle().take(60).cloned());
+    let mut repeated = Vec::from_iter(operations.iter().cycle().take(60).cloned());
+    for file in ["meta", "snapshot", "index"] {
+        let kinds = [Mutation::Create, Mutation::Write, Mutation::Sync];
+        repeated.extend(kinds.map(|kind| Operation::new(kind, file)));
+    }
     let points = crash_points(&repeated, &[]);
     let moment: Moment = "load".parse().unwrap();
 
     for seed in 0..5 {
-        let chosen = moment.choose_for(ServerFault::FailWrite, &points, seed);
+        let chosen = moment.choose_for(ServerFault::FailWrite, &points, &repeated, seed);
         for operation in &operations {
             assert!(
                 chosen

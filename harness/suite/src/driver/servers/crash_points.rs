@@ -92,7 +92,7 @@ pub(super) async fn strike_at(case: &Arc<SharedCase>, aim: Aim) -> Result<Proved
     let mut struck = 0;
     let mut last_miss = Vec::new();
     let mut has_skipped = false;
-    for at in moment.choose_for(aim.fault, &recorded.points, case.seed) {
+    for at in moment.choose_for(aim.fault, &recorded.points, &recorded.operations, case.seed) {
         if !begin_try(case) {
             has_skipped = true;
             continue;

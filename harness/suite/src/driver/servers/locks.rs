@@ -365,13 +365,11 @@ async fn queue_waiters(case: &Arc<SharedCase>) {
     let Some(held) = case.take(HOLDER, "awaited", Lease::Ordinary).await.held() else {
         return;
     };
+    case.locks.lock().waiters = WAITERS;
     for _ in 0..WAITERS {
         case.spawn(wait_for(case.clone(), held.key.clone()));
     }
-
-    let mut locks = case.locks.lock();
-    locks.awaited = Some(held);
-    locks.waiters = WAITERS;
+    case.locks.lock().awaited = Some(held);
 }
 
 /// How long a waiter's acquire waits. A forgotten waiter shows only when its wait ends.

@@ -7,9 +7,10 @@
 //! there.
 
 use std::collections::HashSet;
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
+use std::io::Read;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -37,6 +38,8 @@ use crate::driver::workers::now;
 /// How many bits of a damaged file are flipped. Older files of the same kind get their share, so
 /// fewer bits could miss the newest one.
 const FLIPPED_BITS: u32 = 16;
+/// How much of each file is read to find the largest.
+const MEASURED_BYTES: u64 = 4 << 20;
 const POLL: Duration = Duration::from_millis(50);
 
 const STAYS_OUT: &str = "After a failed disk operation or with a damaged file, a server did not \
@@ -188,17 +191,24 @@ fn largest_finished_file(case: &SharedCase, node: usize) -> Option<String> {
 
     let is_finished = |file: &Metadata| {
         let is_new = file.modified().is_ok_and(|time| time >= began);
-        file.is_file() && file.len() > 0 && is_new && !open.contains(&(file.dev(), file.ino()))
+        file.is_file() && is_new && !open.contains(&(file.dev(), file.ino()))
     };
-    let files: Vec<(PathBuf, Metadata)> = (WalkDir::new(dir).into_iter().flatten())
-        .filter_map(|entry| Some((entry.path().into(), entry.metadata().ok()?)))
-        .filter(|(_, file)| is_finished(file))
-        .collect();
+    let (_, path) = (WalkDir::new(dir).into_iter().flatten())
+        .filter(|entry| entry.metadata().is_ok_and(|file| is_finished(&file)))
+        .map(|entry| (data_size(entry.path()), entry.into_path()))
+        .filter(|(size, _)| *size > 0)
+        .max()?;
 
-    // A preallocated file counts with the part that has been written.
-    let (path, _) = (files.iter()).max_by_key(|(_, file)| file.len().min(file.blocks() * 512))?;
     let path = path.strip_prefix(dir).ok()?.to_string_lossy();
     Some(Operation::new(Mutation::Write, &path).file)
+}
+
+/// The number of nonzero bytes in the first part of a file. Its length would mislead, because many
+/// servers fill their next log with zeros in advance.
+fn data_size(path: &Path) -> usize {
+    let mut bytes = Vec::new();
+    let _ = File::open(path).and_then(|file| file.take(MEASURED_BYTES).read_to_end(&mut bytes));
+    bytes.iter().filter(|byte| **byte != 0).count()
 }
 
 /// The device and the inode of each file that these processes have open.
@@ -287,5 +297,21 @@ async fn serves(case: &Arc<SharedCase>, node: usize) -> bool {
         biased;
         () = stopped => false,
         is_served = is_served => is_served,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn preallocated_zeros_are_no_data() {
+        let dir = tempfile::tempdir().unwrap();
+        let (spare, snapshot) = (dir.path().join("spare"), dir.path().join("snapshot"));
+        fs::write(&spare, vec![0; 100_000]).unwrap();
+        fs::write(&snapshot, b"locks\0\0").unwrap();
+
+        assert_eq!(data_size(&spare), 0);
+        assert_eq!(data_size(&snapshot), 5);
     }
 }
