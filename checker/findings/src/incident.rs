@@ -115,9 +115,9 @@ pub fn has_paused_acquire(details: &Details) -> bool {
 /// the end of the history.
 ///
 /// A fault on the servers counts if it was active after the violation's first grant was requested,
-/// or had just been healed then. If the violation has no grant, as a crash has none, every earlier
-/// one counts, and a pause of the leader counts for `allow.recovery`. A fault on a worker counts
-/// only if that worker is involved.
+/// or had just been healed then. A pause of the leader also counts for `allow.recovery` after its
+/// heal. If the violation has no grant, as a crash has none, every earlier fault on the servers
+/// counts. A fault on a worker counts only if that worker is involved.
 pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile) -> Vec<Suspect> {
     let (details, settling) = (&violation.details, settling(run));
     let at = time_of(violation).unwrap_or(i64::MAX);
