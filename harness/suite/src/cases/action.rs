@@ -15,6 +15,10 @@
 //! Probe             Rivals try for the lock, and should be refused because B holds it.
 //! …
 //! ```
+//!
+//! A is the client under test, and its traffic passes through a proxy. B and C are its rivals. If a
+//! case is skipped because of something that may be a bug, the report lists it as a gap in the
+//! test.
 
 use std::time::Duration;
 
@@ -29,6 +33,9 @@ use super::operation::Operation;
 /// The name of the fault in which an operator ends client A's hold.
 pub(crate) const INTERVENTION: &str = "operator";
 
+/// One step of a test case. The variants form five groups: calls of clients and checks of their
+/// state, probes and waits, the operation under test and its traffic, faults of processes and
+/// servers, and steps that only a few cases use.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Action {
     /// A client acquires a lock that should be free. The evidence is its grant.
@@ -120,8 +127,8 @@ pub(crate) enum Action {
     Reconnect,
     /// Waits until client A's operation returns, or is waiting for another client's lock.
     Finish,
-    /// Waits at most this long for client A's operation to return. The text becomes a note if the
-    /// operation does not return.
+    /// Waits at most this long for client A's operation to return. If it does not, the case goes
+    /// on, and the text, if there is one, becomes a note in its result.
     Endure(Duration, Option<String>),
     /// The proxy holds back all of client A's traffic, starting at the given request or response.
     /// For a response, the evidence includes that the server has sent it.
@@ -192,6 +199,7 @@ impl Action {
     /// Whether these actions kill client A without restarting it.
     pub(super) fn leave_a_dead(actions: &[Action]) -> bool {
         let last = |wanted: Action| actions.iter().rposition(|action| *action == wanted);
+        // `None` is less than any position, so this also holds for a kill without any `Respawn`.
         last(Action::Kill(Actor::A)) > last(Action::Respawn)
     }
 
@@ -214,7 +222,9 @@ impl Action {
 /// One of the locks of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
+    /// The main lock, which every case uses.
     Lock,
+    /// A second lock, which a list of moves selects with `.other`.
     Other,
 }
 
@@ -242,11 +252,13 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    /// The main lock, with the usual mode and lease.
     pub(crate) const LOCK: Target = Target {
         name: Name::Lock,
         terms: Terms::USUAL,
     };
 
+    /// The main lock, with the usual lease and in the given mode.
     pub(super) fn in_mode(mode: Mode) -> Target {
         let mut target = Target::LOCK;
         target.terms.mode = Some(mode);
@@ -259,8 +271,10 @@ impl Target {
 pub(crate) struct Trap {
     /// The request with its number in the operation, or `None` for whichever comes next.
     pub request: Option<(usize, RequestId)>,
+    /// Whether the proxy stops the request itself, or only its response.
     pub stop_at: StopAt,
-    /// The name of the fault in the history, unless the next action begins a fault of its own.
+    /// The name under which the history records the hold as a fault. It is `None` if the next
+    /// action, such as a kill, records a fault of its own.
     pub fault: Option<&'static str>,
 }
 
@@ -287,10 +301,14 @@ pub(crate) enum Reach {
     Majority,
 }
 
+/// A situation whose winner the test cannot control, and which it therefore repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Race {
+    /// Client A's wait times out just as client B releases the lock.
     TimeoutAtHandoff,
+    /// Client A's wait is cancelled just as client B releases the lock.
     CancelAtHandoff,
+    /// The requests of several clients for the lock reach the server together.
     Contention,
     /// The rivals race for each of the other locks that client A held when it was killed.
     StaleLocks,

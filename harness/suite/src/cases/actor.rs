@@ -1,5 +1,8 @@
 //! Names the clients that take part in a test case, and maps each to its worker process. For
 //! example, A is the client under test, and B and C compete with it for the lock.
+//!
+//! A server case is a case of `fencepost test --servers`. It has many clients, which are numbered
+//! instead of named.
 
 use std::fmt;
 
@@ -19,6 +22,7 @@ pub(crate) enum Actor {
 }
 
 impl Actor {
+    /// The named clients, in the order of their slots. Each worker has two, except that of D.
     pub(crate) const ALL: [Actor; 7] = {
         use Actor::*;
         [A, A2, B, B2, C, C2, D]
@@ -29,6 +33,7 @@ impl Actor {
     /// The maximum number of clients per worker in a server case.
     pub(crate) const CLIENTS: u32 = 32;
 
+    /// The client of a server case that has the index `client` within its worker.
     pub(crate) fn numbered(worker: usize, client: u32) -> Actor {
         Actor::Numbered((worker as u32 * Actor::CLIENTS + client) as u16)
     }
@@ -53,6 +58,7 @@ impl Actor {
     pub(crate) fn worker(self) -> usize {
         match self {
             Actor::Numbered(_) => self.slot() / Actor::CLIENTS as usize,
+            // Named clients come in pairs, such as A and A2.
             _ => self.slot() / 2,
         }
     }
@@ -73,7 +79,8 @@ impl fmt::Display for Actor {
         let Actor::Numbered(slot) = self else {
             return fmt::Debug::fmt(self, f);
         };
-        // The checker names a client in the same way.
+        // The letter names the worker, so the clients of worker 1 are B, B2, B3 and so on. The
+        // checker names a client in the same way.
         let letter = ('A'..='Z').nth(self.worker()).unwrap_or('?');
         match u32::from(*slot) % Actor::CLIENTS {
             0 => write!(f, "{letter}"),

@@ -1,6 +1,16 @@
 //! Defines `Case`, one case of `fencepost test`, and derives its name, its actions and its
 //! priority. It also determines whether a case does everything that a smaller case does. If so, and
 //! the smaller case fails, the larger one would only repeat that failure.
+//!
+//! A is the client under test, and A2 is a second caller in its process. A case is made of up to
+//! three parts, which run in this order:
+//!
+//! - A list of moves, each of which is one step of one client, such as `A.acquire+B.wait`.
+//! - Sequences, which are written by hand, such as `stale-release`.
+//! - An operation, such as `release`. It runs either without a fault, to record its requests, or
+//!   with disturbances, which are faults that hit one request each.
+//!
+//! The actions that follow every case, called its ending, use the lock again.
 
 use std::cmp::Reverse;
 
@@ -91,33 +101,38 @@ impl Case {
 
     /// Whether this case does everything that `smaller` does, and so would repeat its failure.
     pub(crate) fn contains(&self, smaller: &Case) -> bool {
-        let begins_alike = (self.moves().zip(smaller.moves()))
-            .is_some_and(|(own, other)| own.0.starts_with(&other.0));
         if smaller.is_basic() {
-            // Every ending acquires, renews and releases.
+            // Every ending acquires, renews and releases, so every other case contains these.
             !self.is_basic()
         } else if let Some(operation) = smaller.records() {
+            // For example, `wait/1/interleave` contains `wait`.
             self.operation() == Some(operation) && !self.injections.is_empty()
         } else if smaller.keeps_object {
+            // No case contains one that keeps its lock objects.
             false
         } else if self.keeps_object {
+            // For example, `kept/reuse` contains `reuse`.
             self.id() == format!("{KEPT}/{}", smaller.id())
         } else {
+            // A case contains each plain list that its own moves begin with.
+            let begins_alike = (self.moves().zip(smaller.moves()))
+                .is_some_and(|(own, other)| own.0.starts_with(&other.0));
             begins_alike && smaller.size() == 1 && self.id() != smaller.id()
         }
     }
 
-    /// Why the case does not run on this lock, and the cause of the gap if that leaves one.
+    /// Why the case does not run on this lock, or `None` if it runs. The reason comes with a
+    /// `GapCause` if a bug may be behind it, because the skipped case is then a gap in the test.
     pub(crate) fn reason_to_skip(&self, lock: &Lock) -> Option<(&'static str, Option<GapCause>)> {
         let mut unmet = self.needs();
         unmet.retain(|need| lock.lacks(*need).is_some());
+
+        // Prefer a feature that the lock does not offer at all, because that leaves no gap.
         let Some(need) = unmet.iter().min_by_key(|need| lock.should_meet(**need)) else {
             return self.omission.map(|why| (why, None));
         };
-        Some((
-            lock.lacks(*need)?,
-            lock.should_meet(*need).then_some(GapCause::Client),
-        ))
+        let gap = lock.should_meet(*need).then_some(GapCause::Client);
+        lock.lacks(*need).map(|why| (why, gap))
     }
 
     /// The names of the cases that this one [contains](Case::contains).
@@ -136,7 +151,9 @@ impl Case {
             let prefixes = (1..=moves.len()).map(|length| List(moves[..length].to_vec()));
             smaller.extend(prefixes.map(Case::of_list));
         }
-        // The ending of a basic case has the other two operations as well.
+
+        // The basic cases are always kept, because even the ending of a basic case has the other
+        // two operations.
         smaller.retain(|case| case.is_basic() || self.contains(case));
         smaller.iter().map(Case::id).collect()
     }
@@ -152,16 +169,20 @@ impl Case {
     /// The actions of the case in order, without the ending that all cases share.
     pub(crate) fn actions(&self, lock: &Lock) -> Vec<Action> {
         let mut actions = (self.list.as_ref()).map_or(Vec::new(), |list| list.actions(lock));
+        // The rival C2 takes one of the semaphore's two permits, so that the others compete for the
+        // last one. A list decides for itself who holds the permits.
         if self.mode == Mode::Semaphore && self.moves().is_none() {
             actions.push(Action::Acquire(C2, Target::LOCK));
         }
+
         for sequence in &self.sequences {
             let Some(list) = sequence.list() else {
                 actions.extend((sequence.actions)(lock));
                 continue;
             };
             let mut own = list.actions(lock);
-            // A list starts from a free lock. If possible, A keeps its hold from the previous step.
+            // A list expects a free lock, so the holds of earlier actions are released. If it
+            // begins with A's acquire, `Regain` lets A keep the hold that it has instead.
             if !actions.is_empty() {
                 actions.push(Action::Release(A, Name::Other));
                 match own[0] {
@@ -171,6 +192,7 @@ impl Case {
             }
             actions.extend(own);
         }
+
         let Some(operation) = self.operation else {
             return actions;
         };
@@ -178,6 +200,9 @@ impl Case {
             actions.extend(operation.undisturbed());
             return actions;
         }
+
+        // Start the operation. For each injection, the proxy holds back A's traffic at the chosen
+        // request, and the disturbance then decides what happens to it.
         actions.extend(operation.opening());
         for injection in &self.injections {
             let about = injection.disturbance.about();
@@ -217,6 +242,7 @@ impl Case {
         parts.join("/")
     }
 
+    /// Describes the case in a few English sentences.
     pub(crate) fn describe(&self) -> String {
         let descriptions = self.sequences.iter().map(|s| s.description.to_owned());
         let of_list = self.list.iter().map(List::describe);
@@ -249,6 +275,7 @@ impl Case {
         operation.unwrap_or(Operation::Acquire).method()
     }
 
+    /// The features that a lock must have for this case.
     pub(crate) fn needs(&self) -> Vec<Need> {
         let mut needs = vec![Need::Mode(self.mode)];
         needs.extend(self.keeps_object.then_some(Need::Reusable));
@@ -263,6 +290,7 @@ impl Case {
         needs
     }
 
+    /// Which client of the case, if any, requests an unusual lease.
     pub(crate) fn lease(&self) -> Lease {
         let mut long_in =
             (self.injections.iter()).filter_map(|i| i.disturbance.about().long_lease_in);
@@ -275,6 +303,7 @@ impl Case {
         self.sequences.first().map_or(Lease::Usual, |s| s.lease)
     }
 
+    /// The checks that no client of this lock can satisfy in this case, if there are any.
     pub(crate) fn waiver(&self, lock: &Lock) -> Option<Waiver> {
         let own = self.sequences.iter().find_map(|s| (s.waiver)(lock));
         own.or_else(|| sequences::waiver_of_operator(lock, &self.actions(lock)))
@@ -290,6 +319,7 @@ impl Case {
         self.operation().filter(|_| self.injections.is_empty())
     }
 
+    /// Whether the case needs two clients in one worker process.
     pub(crate) fn has_second_caller(&self) -> bool {
         let is_listed = self
             .list
@@ -303,6 +333,8 @@ impl Case {
         self.sequences.iter().any(|sequence| sequence.is_alone)
     }
 
+    /// How many lists, sequences and injections the case combines. It is 0 for an operation without
+    /// a fault.
     fn size(&self) -> usize {
         usize::from(self.list.is_some()) + self.sequences.len() + self.injections.len()
     }
@@ -319,6 +351,8 @@ impl Case {
     /// because a wrong quorum also fails the others whenever a server times out.
     pub(crate) fn rank(&self) -> impl Ord + use<> {
         let is_about_quorum = |s: &&Sequence| s.needs.contains(&Need::ThreeServers);
+        // Disturbances and sequences are each listed from the easiest to the hardest, so the place
+        // of a name in those lists ranks it.
         let names = disturbances::ALL.iter().map(|d| d.about().name);
         let names = names.chain(sequences::all().map(|sequence| sequence.name));
         let place = |name| names.clone().position(|known| known == name);
@@ -327,6 +361,7 @@ impl Case {
             .map(|i| (place(i.disturbance.about().name), i.number))
             .chain(self.sequences.iter().map(|s| (place(s.name), 0)))
             .collect();
+
         (
             self.size(),
             self.list_length(),
@@ -345,23 +380,30 @@ impl Case {
         self.actions(lock).iter().any(is_final)
     }
 
-    /// Cases with a lower number start first. Recorded requests reveal further cases. A case that
-    /// ends A's process comes late, because it is brief and other cases can use the process first.
+    /// Cases with a lower number start first. The first arm that matches decides.
+    ///
+    /// An operation without a fault starts early, because its recorded requests reveal further
+    /// cases. So does a fruitful case, which is of a kind that has found many real bugs. A case
+    /// that ends A's process comes late, because it is brief and other cases can use the process
+    /// first.
     pub(crate) fn priority(&self, ends_process: bool) -> u8 {
         use Operation::{Acquire, Connect, Reclaim, Release, Renew};
         let is_fruitful = self.sequences.iter().any(|sequence| sequence.is_fruitful)
             || (self.injections.iter()).any(|i| i.disturbance.about().is_fruitful);
-        // The damage of a stale check is done by a later request that acts on it.
-        let acts = |i: &Injection| i.number > 1 && !i.request.is_read();
+        // A write after the first request is disturbed early, because the damage of a stale check
+        // is done by a later request that acts on it.
+        let is_later_write = |i: &Injection| i.number > 1 && !i.request.is_read();
         let is_exclusive = self.mode == Mode::Exclusive;
+
         match (self.operation, self.size()) {
+            // Combinations and long lists, which run only with `--thorough`, come last.
             (_, 2..) => 11,
             _ if self.list_length() > Some(LENGTH) => 11,
-            // It sleeps for about half of a test, and must not be the last to end.
+            // This case sleeps for about half of a test, and must not be the last to end.
             _ if self.lease() == Lease::Realistic => 1,
             (Some(Acquire | Renew | Release), 0) if is_exclusive => 0,
             (Some(Acquire | Renew | Release), _) if is_exclusive && is_fruitful => {
-                if self.injections.iter().any(acts) {
+                if self.injections.iter().any(is_later_write) {
                     1
                 } else {
                     2
@@ -380,10 +422,15 @@ impl Case {
         }
     }
 
-    /// Whether this is the case `id`, or must run to discover it.
+    /// Whether this is the case `id`, or must run to discover it. For example, `release` records
+    /// the requests from which `release/1/drop-response` is made, and that case in turn reveals
+    /// `release/1/drop-response/1/interleave`.
     pub(super) fn leads_to(&self, id: &str) -> bool {
         let own = self.id();
         let records_for_it = |(mode, recorded): (Mode, Operation)| {
+            // A name has the form `[MODE/]OPERATION/…`. Its cases need the requests of that
+            // operation, and those of the simpler operation that it is compared with (its
+            // baseline).
             let wanted_mode = id.split('/').next().and_then(Mode::of).unwrap_or_default();
             let wanted = id.split('/').take(2).find_map(Operation::of);
             mode == wanted_mode

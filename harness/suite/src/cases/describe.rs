@@ -55,6 +55,7 @@ fn seconds(time: &Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
 }
 
+/// The sentence for an action that a client performs, or `None` for any other action.
 fn of_client(action: &Action) -> Option<String> {
     Some(match action {
         Action::Acquire(actor, target) => format!("{actor} acquires {target}"),
@@ -101,6 +102,8 @@ fn of_client(action: &Action) -> Option<String> {
     })
 }
 
+/// The sentence for an action that disturbs or restores client A's traffic, or `None` for any other
+/// action.
 fn of_proxy(action: &Action) -> Option<String> {
     let sentence = match action {
         Action::Hold(trap) => return Some(format!("The proxy holds {trap}")),
@@ -128,6 +131,8 @@ fn of_proxy(action: &Action) -> Option<String> {
     Some(sentence.into())
 }
 
+/// The sentence for an action that neither `of_client` nor `of_proxy` describes. An action without
+/// a sentence is printed in its debug form.
 fn of_rest(action: &Action) -> String {
     match action {
         Action::Probe => "A rival probes the lock".into(),

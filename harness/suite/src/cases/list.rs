@@ -14,7 +14,8 @@ use fencepost_systems::system::Intervention;
 use super::action::{Name, Target, Terms};
 use super::actor::Actor::{self, A, A2, B};
 
-/// The clients that a list can name.
+/// The clients that a list can name: the client under test, a second caller in its process, and a
+/// rival.
 pub(super) const PLAYERS: [Actor; 3] = [A, A2, B];
 
 /// The maximum number of moves in a list that a user writes.
@@ -24,6 +25,7 @@ const OTHER: &str = "other";
 const LONG: &str = "long";
 
 words! {
+    /// What a client does in a move, or what happens to it. `Move::describe` explains each verb.
     Verb {
         Acquire = "acquire",
         Try = "try",
@@ -65,12 +67,15 @@ impl Verb {
     }
 }
 
+/// One step of one client, such as `A.acquire.shared`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Move {
     pub who: Actor,
     pub verb: Verb,
+    /// The lock that the move is about. The option `.other` selects the second lock.
     pub name: Name,
     pub mode: Mode,
+    /// Whether the move requests a long lease, as the option `.long` does.
     pub is_long: bool,
 }
 
@@ -86,6 +91,7 @@ impl Move {
         }
     }
 
+    /// The lock that this move requests, with its mode and its length of lease.
     pub(super) fn target(self) -> Target {
         let terms = Terms {
             mode: Some(self.mode),
@@ -143,6 +149,7 @@ impl FromStr for Move {
         let who = *who.ok_or("it must begin with A, A2 or B")?;
         let verbs: Vec<&str> = Verb::ALL.iter().map(|verb| verb.name()).collect();
         let verb = verb.ok_or_else(|| format!("expected one of {}", verbs.join(", ")))?;
+
         let mut parsed = Move::plain(who, verb);
         for option in words {
             match (option, Mode::of(option)) {
@@ -163,9 +170,12 @@ impl FromStr for Move {
     }
 }
 
+/// The moves of a case, in order. Parsing checks only their syntax, and `List::validate` checks
+/// that they can happen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct List(pub(super) Vec<Move>);
 
+/// A move that cannot be parsed or cannot happen. `number` is its position in the list, from 1.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("action {number} ({text}) cannot happen: {why}")]
 pub(crate) struct InvalidMove {
@@ -180,7 +190,8 @@ impl List {
         name.contains('.')
     }
 
-    /// The first non-exclusive mode in the list, or else exclusive. The case's ending uses it.
+    /// The first non-exclusive mode in the list, or else exclusive. The actions that are appended
+    /// to every case use this mode.
     pub(super) fn mode(&self) -> Mode {
         let mut modes = self.0.iter().map(|step| step.mode);
         modes

@@ -1,6 +1,9 @@
 //! Describes the lock under test: its features, such as renewal or waiting, and its measured
 //! timing. This description decides which test cases apply. For example, a lock without a lease
 //! skips the cases about expiry.
+//!
+//! A worker is a process that runs clients of the lock, and the driver is the code that performs a
+//! case on them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +41,8 @@ pub(crate) const PERMITS: u32 = 2;
 /// The longest pause that a client is assumed to make between two requests, besides its latency.
 const THINKING: Duration = Duration::from_millis(250);
 
-/// A feature that a lock must have for a case to apply to it.
+/// A feature that a lock must have for a case to apply to it. `Lock::lacks` has the exact
+/// conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     Lease,
@@ -46,6 +50,7 @@ pub(crate) enum Need {
     Server,
     ThreeServers,
     NoServer,
+    /// Fencepost has started the servers itself.
     OwnServers,
     Quorum,
     Reentrant,
@@ -53,22 +58,30 @@ pub(crate) enum Need {
     Callback,
     Mode(Mode),
     Cancellation,
+    /// One worker process can run two clients.
     TwoClients,
+    /// The worker can stop just before it writes to the reference store.
     StopsBeforeWrite,
     LeasePerRequest,
+    /// A client can keep the lock for as long as it likes.
     LastingHold,
+    /// A try for a held lock returns, and does not block until the lock is free.
     Refusal,
     Waiting,
     Operator(Intervention),
     Maintenance,
+    /// The lease is shorter than `REALISTIC_LEASE`, and a case can request another.
     ShortLease,
+    /// Clients can use different leases, because no rival applies its own lease to the holder.
     UnequalLeases,
+    /// The worker can keep one lock object for all acquires of a name.
     Reusable,
 }
 
 /// Properties of the lock that are measured while the first cases run.
 #[derive(Debug, Default)]
 pub(crate) struct Measured {
+    /// The client's behaviour without faults, such as how long a handoff takes.
     pub baseline: SetOnce<Baseline>,
     /// For how many leases a crashed holder's lock stays taken, if it ever becomes free.
     pub expiry: SetOnce<Option<f64>>,
@@ -76,9 +89,13 @@ pub(crate) struct Measured {
     pub needs_watching: SetOnce<bool>,
 }
 
+/// What is known about the lock under test, from its service, from the declarations of its worker,
+/// and from measurements.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lock {
+    /// What the service and the worker promise, such as a lease or fencing tokens.
     pub facts: Facts,
+    /// Whether the worker has declared that its grants have fencing tokens.
     pub fence_declared: bool,
     /// The lease that acquires request, if the lock has one.
     pub ttl: Option<Duration>,
@@ -118,6 +135,7 @@ pub(crate) struct Lock {
     pub release: Vec<RequestId>,
     /// The signatures of the requests that the worker sends to check that it still holds a lock.
     pub polls: Vec<String>,
+    /// The number of server addresses. It is zero for a lock without a server.
     pub endpoints: usize,
     /// How many clients one worker process supports.
     pub clients: u32,
@@ -126,11 +144,15 @@ pub(crate) struct Lock {
     pub can_throw: bool,
     /// Like `facts`, but for a user's worker it omits the modes that only the service promises.
     pub promised: Facts,
+    /// Whether the lock declares that it relies on synchronised wall clocks.
     pub synchronised_clocks: bool,
+    /// Whether Fencepost has started the servers itself.
     pub owns_servers: bool,
+    /// Whether the client asks several servers, and a majority of them decides.
     pub uses_quorum: bool,
     /// Whether the service ends leases. Otherwise a rival decides when one has expired.
     pub service_ends_leases: bool,
+    /// How an operator can end a hold on this service.
     pub operator: Operator,
     /// Whether the service has maintenance tasks, such as a compaction.
     pub has_maintenance: bool,
@@ -178,6 +200,7 @@ impl Lock {
         }
     }
 
+    /// The duration of `factor` leases. For example, `leases(0.5)` is half a lease.
     pub(crate) fn leases(&self, factor: f64) -> Duration {
         self.lease.mul_f64(factor)
     }
@@ -235,8 +258,8 @@ impl Lock {
         self.lease + Duration::from_millis(self.facts.lock_delay_ms + self.facts.granularity_ms)
     }
 
-    /// Whether a bug can be why the lock does not meet `need`, because the worker offers the
-    /// feature but it did not work.
+    /// Whether the worker offers the feature `need`, so that its absence may be a bug. For example,
+    /// a worker that passes renewals on to the service should be able to keep its lock.
     pub(crate) fn should_meet(&self, need: Need) -> bool {
         match need {
             Need::Renewal | Need::LastingHold => self.takes_renew_requests,

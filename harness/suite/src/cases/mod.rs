@@ -7,8 +7,9 @@
 //! - Hand-written [`sequences`] of actions.
 //! - One lock [`Operation`], whose requests are hit by faults called [`disturbances`].
 //!
-//! Every case closes with the same [`ending`], which tests that the lock still works. The [`plan`]
-//! derives the cases from what a lock promises and from the requests that it sends.
+//! Every case closes with the same actions, called its [`ending`], which test that the lock still
+//! works. The [`plan`] derives the cases from what a lock promises and from the requests that it
+//! sends.
 //!
 //! The cases of `fencepost test --servers` are in [`servers`].
 

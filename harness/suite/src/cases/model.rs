@@ -1,6 +1,10 @@
 //! Simulates who holds and who waits for a lock during a [`List`] of client steps (moves), such as
 //! `A.acquire+B.wait`. The simulation rejects impossible moves, such as one by a killed client, and
 //! translates the others into the actions of a test case.
+//!
+//! A is the client under test, A2 is a second caller in A's process, and B is a rival. A list can
+//! name only these three. The actions also use C and C2, which are rivals in a third process. The
+//! ending is the actions that are appended to every case, and that use the lock again.
 
 use fencepost_history::Mode;
 use fencepost_systems::system::Intervention;
@@ -11,6 +15,8 @@ use super::actor::Actor::{self, A, C, C2};
 use super::list::{InvalidMove, List, Move, Verb};
 use super::lock::{Lock, Need, PERMITS};
 
+/// The reason to skip a case if a caller cannot get the lock that another caller in its process has
+/// lost but not released.
 pub(super) const NO_TAKEOVER_IN_PROCESS: &str =
     "a second caller cannot take over before the first releases";
 
@@ -25,9 +31,10 @@ pub(super) struct Model {
     lost: Vec<Move>,
     /// At most one client waits, because a lock need not serve waiters in order.
     waiter: Option<Move>,
+    /// Whether A's process has been killed and not restarted.
     is_dead: bool,
     /// If set, the reason why no further move is valid.
-    is_over: Option<&'static str>,
+    closed_because: Option<&'static str>,
     /// Whether some lease has expired while another hold continued.
     has_aged: bool,
     /// Whether the lock is a semaphore, once a move has used it.
@@ -66,6 +73,7 @@ impl Model {
         let reenters = next.verb == Verb::Acquire && self.holds(next.who, next.name);
         let has_holds = self.holds.iter().any(|hold| hold.who.is_under_test());
         let is_outage = next.verb == Verb::Outage;
+        // Each need is paired with the condition under which it applies.
         let needs = [
             (true, Need::Mode(next.mode)),
             (next.who == Actor::A2, Need::TwoClients),
@@ -98,7 +106,7 @@ impl Model {
     /// If the move is impossible in the current state.
     pub(super) fn apply(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
         let who = next.who;
-        if let Some(why) = self.is_over {
+        if let Some(why) = self.closed_because {
             return Err(why.into());
         }
         if self.is_dead && who.is_under_test() {
@@ -107,6 +115,8 @@ impl Model {
         if self.waiter.is_some_and(|waiter| waiter.who == who) && !next.verb.is_fault() {
             return Err(format!("{who} is still waiting"));
         }
+
+        // The first request decides whether the lock is a semaphore, and all later ones must agree.
         let is_semaphore = next.mode == Mode::Semaphore;
         if next.verb.requests_lock()
             && *self.is_semaphore.get_or_insert(is_semaphore) != is_semaphore
@@ -115,6 +125,7 @@ impl Model {
                 "the list mixes modes; use `.semaphore` on every request or on none".into(),
             );
         }
+
         match next.verb {
             Verb::Acquire => self.acquire(next, lock),
             Verb::Try | Verb::Wait | Verb::Timeout => self.request_held(next, lock),
@@ -153,11 +164,10 @@ impl Model {
         ])
     }
 
+    /// Applies an acquire that must be granted, because no holder and no waiter is in its way.
     fn acquire(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
         let Move { who, name, .. } = next;
         let own = self.holds.iter().find(|h| h.who == who && h.name == name);
-        let is_neighbour =
-            |h: &&Move| h.name == name && h.who != who && h.who.worker() == who.worker();
         if let Some(blocker) = self.blockers(&next).first() {
             return Err(format!(
                 "{blocker} holds the lock; use try, wait or timeout"
@@ -175,16 +185,25 @@ impl Model {
                 waiter.who
             ));
         }
+
+        // `stale` is the other caller in the same process, if it has lost this lock and has not
+        // released it yet.
+        let is_neighbour =
+            |h: &&Move| h.name == name && h.who != who && h.who.worker() == who.worker();
         let stale = self.lost.iter().find(is_neighbour).map(|hold| hold.who);
         if let Some(stale) = stale.filter(|_| name == Name::Other) {
             return Err(format!(
                 "{stale} must first release the grant that it has lost"
             ));
         }
+
         // The driver releases a lost grant before its client acquires again.
         self.lost
             .retain(|hold| hold.who != who || hold.name != name);
         self.holds.push(next);
+
+        // A library may block the acquire until the stale caller has released. The case is then
+        // skipped.
         Ok(match stale {
             Some(_) => vec![
                 TryFor(who, next.target(), lock.leases(2.0)),
@@ -194,6 +213,7 @@ impl Model {
         })
     }
 
+    /// Applies a try, a wait or a timeout, each of which requests a lock that another client holds.
     fn request_held(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
         let (who, target, blockers) = (next.who, next.target(), self.blockers(&next));
         if self.holds(who, next.name) {
@@ -204,9 +224,11 @@ impl Model {
         }
         self.lost
             .retain(|hold| hold.who != who || hold.name != next.name);
+
         let mut actions = match (next.verb, self.waiter) {
             (Verb::Try, _) => vec![Try(who, target)],
             (Verb::Timeout, _) => vec![TryFor(who, target, lock.leases(0.3)), TimesOut(who)],
+            // The remaining verb is `Wait`.
             (_, Some(waiter)) => {
                 return Err(format!(
                     "{} is already waiting, and a list allows only one waiter at a time",
@@ -219,10 +241,13 @@ impl Model {
                 vec![Wait(vec![who], target, wait)]
             }
         };
+
+        // The request proves something only if its blockers still hold the lock afterwards.
         actions.extend(blockers.into_iter().map(|who| Holds(who, next.name)));
         Ok(actions)
     }
 
+    /// Releases the client's newest hold, or else a grant that it has lost.
     fn release(&mut self, Move { who, name, .. }: Move) -> Result<Vec<Action>, String> {
         let is_own = |hold: &Move| hold.who == who && hold.name == name;
         match (
@@ -249,43 +274,58 @@ impl Model {
         Some(Served)
     }
 
+    /// Applies a kill, a restart, a pause or an outage. Each ends the holds and the wait of A's
+    /// process.
     fn disturb(&mut self, next: Move) -> Result<Vec<Action>, String> {
         if next.who != A {
             return Err(ONLY_A.into());
         }
+
         let is_hit = |hold: &mut Move| hold.who.is_under_test();
         let ended: Vec<Move> = self.holds.extract_if(.., is_hit).collect();
         let was_waiting = self.waiter.take_if(is_hit).is_some();
         if ended.is_empty() && !was_waiting {
+            // Only an outage can hit a process that neither holds a lock nor waits.
             if next.verb == Verb::Outage {
                 return Ok(vec![Disconnect(Reach::Nothing), Heal]);
             }
             return Err("A's process neither holds a lock nor waits for one".into());
         }
+
         self.has_aged |= !self.holds.is_empty();
-        let was_alone = self.holds.is_empty()
+        // A rival can take over if A's process was the only holder, and held only the main lock,
+        // and not as a semaphore.
+        let can_be_taken_over = self.holds.is_empty()
             && ended
                 .iter()
                 .all(|h| h.name == Name::Lock && h.mode != Mode::Semaphore);
         let served = self.serve();
+
+        // After a kill, the case waits until the waiter has the lock, or else until the lease has
+        // expired.
         if matches!(next.verb, Verb::Kill | Verb::Restart) {
             self.is_dead = next.verb == Verb::Kill;
             self.lost.retain(|hold| !hold.who.is_under_test());
             let mut actions = vec![Kill(A), served.unwrap_or(Expire)];
-            actions.extend((!self.is_dead).then_some(Respawn));
+            if next.verb == Verb::Restart {
+                actions.push(Respawn);
+            }
             return Ok(actions);
         }
+
+        // A pause or an outage lasts until the leases of A's process have expired. The process
+        // survives with grants that it has lost, and gets time to notice that.
         if ended.iter().any(|hold| hold.is_long) {
             return Err("the fault ends before a long lease expires; remove `.long`".into());
         }
         if was_waiting {
-            self.is_over = Some("a fault during a wait must be the last action of the list");
+            self.closed_because = Some("a fault during a wait must be the last action of the list");
         }
         self.lost.extend(ended);
         let meanwhile = match served {
             Some(served) => vec![served],
             // Some locks expire only when a rival takes them over.
-            None if was_alone => vec![
+            None if can_be_taken_over => vec![
                 TakeOver(C),
                 NeedsHolder(C, "the lock does not expire during its holder's fault"),
                 Release(C, Name::Lock),
@@ -299,16 +339,20 @@ impl Model {
         Ok([vec![begin], meanwhile, vec![end, Notice]].concat())
     }
 
-    /// The actions after the list that reveal its effect on the remaining holders.
+    /// The actions after the list that reveal its effect on the remaining holders. In a `Probe`,
+    /// rivals try for the lock.
     fn aftermath(&self, lock: &Lock) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.holds.iter().any(|hold| hold.is_long) {
+            // A long lease must still keep the rivals out after more than a usual lease.
             actions.extend([Probe, Sleep(lock.leases(1.3)), Probe]);
         } else if self.is_dead && self.has_aged && lock.renews {
-            // The checks excuse a taken lock for two leases after a crash.
+            // Another client has kept its hold since A was killed. The probe comes late, because
+            // the checks excuse a taken lock for two leases after a crash.
             actions.extend([Sleep(lock.expiry().mul_f64(1.2)), Probe]);
         }
-        // The ending expects that only one permit is free.
+
+        // The ending expects that only one permit is free, so C2 takes the other one.
         if self.is_semaphore == Some(true) {
             actions.extend([Probe, Keep, ReleaseAll, Acquire(C2, Target::LOCK)]);
         }
@@ -342,7 +386,9 @@ impl List {
     pub(super) fn actions(&self, lock: &Lock) -> Vec<Action> {
         let (mut model, mut actions) = (Model::default(), Vec::new());
         for next in &self.0 {
-            // A client must keep both of its locks alive, and a rival must get neither.
+            // Before a release while the second lock is held, rivals try for both locks and must
+            // get neither. If the second lock is to outlast the main one, the client first keeps
+            // both for more than a lease (`Keep`), to show that it renews both.
             if next.verb == Verb::Release && model.holds.iter().any(|h| h.name == Name::Other) {
                 let outlasts = next.name == Name::Lock && lock.renews;
                 actions.push(if outlasts { Keep } else { Probe });

@@ -1,6 +1,8 @@
 //! Builds the actions that set up and start the lock operation that a case tests. For example,
 //! client B first acquires the lock if the case tests how client A waits. This module also builds
 //! the actions that run the operation to its end without a fault.
+//!
+//! A is the client under test, B and C are its rivals, and D is a holder that crashes.
 
 use super::action::{Action, Reach, Target};
 use super::actor::Actor::{A, B, C, D};
@@ -15,11 +17,15 @@ impl Operation {
             Operation::AcquireHeld | Operation::Wait | Operation::WaitTimeout => {
                 vec![Action::Acquire(B, Target::LOCK)]
             }
+            // `Regain` ensures that A holds the lock with most of its lease left.
             Operation::Reacquire | Operation::Renew | Operation::Release => vec![Action::Regain],
+            // A's connections are closed, so that its next call must open a new one.
             Operation::Connect => vec![
                 Action::Acquire(B, Target::LOCK),
                 Action::Disconnect(Reach::Nothing),
             ],
+            // A is killed while it holds the lock, and restarts once its lease has expired
+            // (`Outlast`).
             Operation::Reclaim => vec![
                 Action::Regain,
                 Action::Kill(A),
@@ -27,6 +33,8 @@ impl Operation {
                 Action::Outlast,
                 Action::Respawn,
             ],
+            // Each client tries the dead holder's lock once (`Inspect`), because some locks expire
+            // only for a client that has seen them unchanged for a whole lease.
             Operation::Takeover => vec![
                 Action::Acquire(D, Target::LOCK),
                 Action::Kill(D),
@@ -41,6 +49,8 @@ impl Operation {
     }
 
     /// The action that the operation needs in order to send its next request or to finish, if any.
+    /// In a wait, B must release the lock. After a reset, A must repeat its call until it has a new
+    /// connection.
     pub(super) fn progress(self) -> Option<Action> {
         match self {
             Operation::Wait => Some(Action::HandOff),

@@ -1,6 +1,9 @@
 //! Lists the lock operations into whose requests `fencepost test` injects faults. Each includes the
 //! state that it starts from: `acquire` takes a free lock, and `takeover` takes the lock of a
 //! crashed holder.
+//!
+//! A is the client under test, and B is a rival. `Operation::describe` says what each operation
+//! does.
 
 use std::time::Duration;
 
@@ -53,6 +56,7 @@ impl Operation {
         self.method() == Operation::Acquire.method()
     }
 
+    /// The features that a lock must have for this operation.
     pub(crate) fn needs(self) -> &'static [Need] {
         match self {
             Operation::Reacquire => &[Need::Reentrant],
@@ -64,7 +68,9 @@ impl Operation {
         }
     }
 
-    /// A simpler operation that starts with the same requests, whose cases already cover those.
+    /// A simpler operation that starts with the same requests, whose cases already cover those. For
+    /// example, `wait` begins like `acquire-held`, so only its later requests need cases of their
+    /// own.
     pub(crate) fn baseline(self) -> Option<Operation> {
         match self {
             Operation::Takeover => Some(Operation::Acquire),

@@ -1,6 +1,13 @@
 //! Decides which cases a test has. Hand-written cases, generated cases and a fault-free run of each
 //! lock operation are known from the start. The fault-free runs show which requests each operation
 //! sends, and each request then gets one case for each fault that applies to it.
+//!
+//! A fault-free run is called a recording, and a fault that hits one request is called a
+//! disturbance. A sequence is a hand-written case. A list is a generated case, which is named after
+//! its client moves, such as `A.acquire+B.wait`.
+//!
+//! This module also builds the combinations that `--thorough` adds, finds the cases that must run
+//! for a `--case` value, and corrects misspelt names.
 
 use fencepost_history::Mode;
 use fencepost_proxy::RequestId;
@@ -27,22 +34,34 @@ impl Selection {
     /// a case that needs `--thorough`.
     pub(crate) fn needs(&self, case: &Case) -> bool {
         let id = case.id();
-        let may_reveal = |word: &str| {
-            let fixed = word.split(['*', '?', '[']).next().unwrap_or_default();
-            let starts_alike = |op: &&Operation| {
-                let name = format!("{}{op}/", &id[..id.rfind('/').map_or(0, |at| at + 1)]);
-                name.starts_with(fixed) || fixed.starts_with(&name)
-            };
-            let recorded = case.records().map(|(_, operation)| operation);
-            let mut revealed = Operation::ALL.iter().filter(starts_alike);
-            recorded.is_some() && revealed.any(|op| [Some(*op), op.baseline()].contains(&recorded))
-        };
-        let wants = |word: &String| match is_pattern(word) {
-            true => !case.is_thorough() && (matches(word, &id) || may_reveal(word)),
-            false => case.leads_to(word),
-        };
-        self.0.is_empty() || self.0.iter().any(wants)
+        self.0.is_empty()
+            || self.0.iter().any(|word| {
+                if is_pattern(word) {
+                    !case.is_thorough() && (matches(word, &id) || may_reveal(case, &id, word))
+                } else {
+                    case.leads_to(word)
+                }
+            })
     }
+}
+
+/// Whether `case`, whose name is `id`, records requests that are needed for cases that may match
+/// `pattern`. For example, `release` must run for the pattern `release/*/outage`.
+fn may_reveal(case: &Case, id: &str, pattern: &str) -> bool {
+    let Some((_, recorded)) = case.records() else {
+        return false;
+    };
+
+    // Only the part of the pattern before its first wildcard is compared.
+    let fixed = pattern.split(['*', '?', '[']).next().unwrap_or_default();
+    // This is `shared/` for the recording `shared/release`, and empty for `release`.
+    let mode_prefix = &id[..id.rfind('/').map_or(0, |at| at + 1)];
+
+    Operation::ALL.iter().any(|operation| {
+        let needs_recording = *operation == recorded || operation.baseline() == Some(recorded);
+        let start = format!("{mode_prefix}{operation}/");
+        needs_recording && (start.starts_with(fixed) || fixed.starts_with(&start))
+    })
 }
 
 /// The cases that need no recorded requests. `modes` are those that the lock promises.
@@ -54,6 +73,7 @@ pub(crate) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
             .map(|op| Case::of_operation((*mode, *op), Vec::new()))
     });
     let mut cases: Vec<Case> = recordings.collect();
+
     let plain = sequences::all().filter(|sequence| is_thorough || !sequence.is_thorough);
     cases.extend(plain.map(|sequence| Case::of_sequences(vec![sequence])));
     for &mode in modes.iter().filter(|mode| **mode != Mode::Exclusive) {
@@ -63,6 +83,7 @@ pub(crate) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
             ..Case::of_sequences(vec![sequence])
         }));
     }
+
     if is_thorough {
         for first in steps() {
             cases.extend(steps().map(|second| Case::of_sequences(vec![first, second])));
@@ -102,6 +123,8 @@ fn race(id: &str) -> Option<&'static Sequence> {
     sequences::all().find(|sequence| sequence.is_race && sequence.name == id)
 }
 
+/// The steps, which are the sequences that `--thorough` also runs before another step or before a
+/// disturbed operation, as in `long-wait+second-name`.
 fn steps() -> impl Iterator<Item = &'static Sequence> {
     sequences::all().filter(|sequence| sequence.is_step)
 }
@@ -144,22 +167,32 @@ pub(crate) struct Disturbed {
 }
 
 /// One case for each disturbance of each of the `requests` of an operation. `baseline` holds the
-/// requests of [`Operation::baseline`].
+/// requests of [`Operation::baseline`], a simpler operation whose cases already cover the requests
+/// that both begin with.
 pub(crate) fn disturbed(
     (mode, operation): (Mode, Operation),
     requests: &[RequestId],
     baseline: &[RequestId],
 ) -> Disturbed {
     let requests = &without_polls(operation, requests)[..];
+
+    // A request that a client sends only once in its life, such as `SCRIPT LOAD`, keeps its number.
+    // It is ignored when the position of another request is determined.
     let regular = |request: &&RequestId| !request.is_one_time;
     let numbered = (1..).zip(requests).filter(|(_, request)| regular(request));
     let numbers: Vec<usize> = numbered.clone().map(|(number, _)| number).collect();
+
+    // `covered` is the number of the last request up to which this operation equals its baseline,
+    // or 0 if they have no common start.
     let shared = (numbered.zip(baseline.iter().filter(regular))).take_while(|((_, a), b)| a == b);
     let covered = shared.last().map_or(0, |((number, _), _)| number);
+
     let mut cases = Disturbed::default();
     for injection in injections(requests) {
         let (number, disturbance) = (injection.number, injection.disturbance);
-        // The baseline runs with the lock in another state, so its kills prove nothing here.
+        // A kill after a read is a duplicate of the kill before that read. That does not hold if
+        // the read is left to the baseline, which runs with the lock in another state. `previous`
+        // is therefore `None` if the previous request is covered.
         let previous = requests[covered.min(number - 1)..number - 1].last();
         let position = Position {
             operation,
@@ -174,6 +207,7 @@ pub(crate) fn disturbed(
         if !disturbance.applies(&position) {
             continue;
         }
+
         let omission = omission(&injection);
         let case = Case::of_operation((mode, operation), vec![injection]);
         if omission.is_some() {
@@ -222,6 +256,8 @@ pub(crate) fn after_steps(case: &Case, lock: &Lock) -> Vec<Case> {
 }
 
 /// The cases that add a second disturbance to `case`, given the `requests` that followed its first.
+/// For example, `release/1/drop-response/1/interleave` delays the retry of a release. There are
+/// none unless `case` consists of one disturbance that has `starts_pair`.
 pub(crate) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
     match (case.operation(), &case.injections[..]) {
         (Some((mode, operation)), [first])
@@ -252,6 +288,7 @@ fn omission(injection: &Injection) -> Option<&'static str> {
     }
 }
 
+/// Every combination of one of the `requests` with a disturbance.
 fn injections(requests: &[RequestId]) -> impl Iterator<Item = Injection> {
     (1..).zip(requests).flat_map(move |(number, request)| {
         disturbances::ALL.iter().map(move |disturbance| Injection {

@@ -1,5 +1,7 @@
 //! Parses the values of `fencepost test --case`, and decides which cases they select. A value is a
 //! case's name, a glob such as `release/*`, or a list of client steps such as `A.acquire+B.wait`.
+//!
+//! The code calls each value a word, and each step of a list a move.
 
 use glob::Pattern;
 
@@ -54,6 +56,8 @@ impl Selection {
         Ok(Selection(words.into()))
     }
 
+    /// The selection of `fencepost test` without `--servers`.
+    ///
     /// # Errors
     /// If a word is not a valid pattern or list.
     pub fn new(words: &[String]) -> Result<Selection, String> {
@@ -64,7 +68,9 @@ impl Selection {
         // A file of known findings writes `N` for any request.
         let as_pattern = |word: &String| word.replace("/N/", "/*/");
         let mut selection = Selection(words.iter().map(as_pattern).collect());
-        // Options may be written in any order.
+
+        // The options of a move may be written in any order, so each list is rewritten in the form
+        // that case names use.
         for word in &mut selection.0 {
             if let Some(list) = list_of(word, None)? {
                 *word = list.to_string();
@@ -82,6 +88,7 @@ impl Selection {
         lists.filter_map(Result::transpose).collect()
     }
 
+    /// Whether the case with the name `id` is selected.
     pub(crate) fn has(&self, id: &str) -> bool {
         self.0.is_empty() || self.0.iter().any(|word| matches(word, id))
     }

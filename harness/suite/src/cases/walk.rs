@@ -1,5 +1,7 @@
-//! Draws random walks through the model of the client test. The clients of a server case follow
-//! them while its faults strike.
+//! Draws random lists of client moves, such as `A.acquire+B.wait+A.release`, which are called
+//! walks. The clients of `fencepost test --servers` follow them while faults hit the servers. A
+//! `Model` simulates who holds the lock and who waits for it, so that only possible moves are
+//! drawn.
 
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
@@ -17,12 +19,14 @@ const VERBS: [(Verb, u32); 6] = [
     (Verb::Try, 1),
     (Verb::Pause, 1),
 ];
+/// The maximum number of moves in a walk.
 const LONGEST: usize = 6;
 
-/// A valid list of moves on one exclusive lock.
+/// Draws a valid list of moves on one exclusive lock. No client acquires a lock that it holds.
 pub(crate) fn draw(lock: &Lock, rng: &mut impl Rng) -> Vec<Move> {
     let (mut model, mut moves) = (Model::default(), Vec::new());
     for _ in 0..rng.random_range(1..=LONGEST) {
+        // Collect each possible move, with the state after it and its weight.
         let mut possible = Vec::new();
         for who in PLAYERS {
             for (verb, weight) in VERBS {
@@ -37,6 +41,7 @@ pub(crate) fn draw(lock: &Lock, rng: &mut impl Rng) -> Vec<Move> {
                 }
             }
         }
+
         if let Ok((next, after, _)) = possible.choose_weighted(rng, |(.., weight)| *weight) {
             moves.push(*next);
             model = after.clone();

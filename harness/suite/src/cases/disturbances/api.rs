@@ -1,6 +1,13 @@
 //! Defines the `Disturbance` trait. A disturbance is a fault, such as a delay, that hits one
 //! request of A, the client under test. Each file in this folder implements the trait, and imports
 //! this whole module for its types and helpers.
+//!
+//! A case first starts one of A's operations, such as a release. When the chosen request arrives, a
+//! proxy holds back all of A's traffic. The disturbance then supplies the actions that decide what
+//! happens next. B and C are A's rivals.
+//!
+//! The glob import includes the variants of `Action`, so that a name such as `Deliver` or `Endure`
+//! in this folder is an action. `cases/action.rs` documents each of them.
 
 pub(super) use fencepost_proxy::StopAt;
 
@@ -13,9 +20,11 @@ pub(super) use crate::cases::operation::Operation;
 
 /// A fault that is applied to one request of client A, the client under test.
 pub(crate) trait Disturbance: Sync {
+    /// The name and the fixed properties of this disturbance.
     fn about(&self) -> About;
 
-    /// Whether disturbing this request would show something that no other case does.
+    /// Whether disturbing this request would show something that no other case does. By default,
+    /// that is so unless the cases of a simpler operation cover the request.
     fn applies(&self, at: &Position) -> bool {
         at.is_new
     }
@@ -30,20 +39,27 @@ pub(crate) trait Disturbance: Sync {
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action>;
 }
 
+/// The name and the fixed properties of a disturbance.
 #[derive(Default)]
 pub(crate) struct About {
     /// The last part of a case's name.
     pub name: &'static str,
     /// Completes the sentence "Request 2 (DEL) …".
     pub description: &'static str,
+    /// Whether the proxy holds back the request itself, or lets the server apply it and holds back
+    /// the response. The default is the request.
     pub stop_at: StopAt,
+    /// The features that the lock must have.
     pub needs: &'static [Need],
+    /// Whether the request must be one to which the proxy can give an error reply.
     pub needs_error_reply: bool,
-    /// Whether the first action records a fault itself, so that the hold is not recorded as one.
+    /// Whether the first action, such as a kill, records a fault in the history itself. Otherwise
+    /// the holding back of A's traffic is recorded as a fault with this disturbance's name.
     pub has_own_fault: bool,
     /// The operation, if any, in which client B needs a longer lease than client A.
     pub long_lease_in: Option<Operation>,
-    /// Whether `--thorough` also disturbs the requests that a client sends after this fault.
+    /// Whether `--thorough` also disturbs the requests that a client sends in reaction to this
+    /// fault. For example, `release/1/drop-response/1/interleave` is such a pair of faults.
     pub starts_pair: bool,
     /// Whether `--thorough` uses this disturbance as a second fault, after one with `starts_pair`.
     pub ends_pair: bool,
@@ -56,15 +72,18 @@ pub(crate) struct Position {
     pub operation: Operation,
     pub is_first: bool,
     pub is_last: bool,
-    /// Whether no simpler operation begins with the same requests, up to and including this one.
-    /// It is always false in `reclaim` and `connect`. It is also false in a re-entry, because
-    /// the number of releases that are due after a failed re-entry is unknown.
+    /// Whether the cases of no simpler operation cover this request. For example, if `takeover`
+    /// begins with the same two requests as `acquire`, only its later requests are new.
+    ///
+    /// It is always false in `reclaim` and `connect`. It is also false in `reacquire`, because the
+    /// number of releases that are due after a failed re-entry is unknown.
     pub is_new: bool,
-    /// An earlier request of this operation can get an error reply.
+    /// Whether the proxy can give an error reply to an earlier request of this operation.
     pub follows_refusable: bool,
     /// Whether the request changes nothing on the server.
     pub is_read: bool,
-    /// Whether the operation's previous request changes nothing on the server.
+    /// Whether the operation's previous request changes nothing on the server. It is false if that
+    /// request is left to the cases of a simpler operation.
     pub follows_read: bool,
 }
 

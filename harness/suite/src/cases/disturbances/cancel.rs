@@ -16,10 +16,14 @@ impl Disturbance for Cancel {
         }
     }
 
+    /// Applies to every request of an acquire. `is_new` excludes the requests that the cases of a
+    /// simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
         at.is_new && at.operation.acquires()
     }
 
+    /// While the response is held back, the acquire is cancelled and a rival tries for the lock.
+    /// The proxy then delivers the response.
     fn actions(&self, operation: Operation, _: &Lock) -> Vec<Action> {
         [vec![Action::Cancel], rival_tries(operation), vec![Deliver]].concat()
     }

@@ -4,6 +4,7 @@
 
 use super::api::*;
 
+/// The field says whether the request or its response is delayed.
 pub(super) struct Delay(pub StopAt);
 
 impl Disturbance for Delay {
@@ -20,29 +21,40 @@ impl Disturbance for Delay {
             description,
             stop_at: self.0,
             needs: &[Need::Lease],
-            // A late renewal can shorten a rival's lease to the length of A's.
+            // A late renewal can shorten a rival's lease to the length of A's. To show that, the
+            // rival gets a longer lease.
             long_lease_in: (self.0 == StopAt::Request).then_some(Operation::Renew),
+            // `--thorough` also uses a late request as the second of two faults.
             ends_pair: self.0 == StopAt::Request,
             is_fruitful: true,
             ..About::default()
         }
     }
 
+    /// Applies to every request that the cases of a simpler operation do not cover (`is_new`). A
+    /// late request is also tested when a holder acquires its lock again.
     fn applies(&self, at: &Position) -> bool {
         at.is_new || (at.operation == Operation::Reacquire && self.0 == StopAt::Request)
     }
 
+    /// While the proxy holds back the traffic of A, the client under test, a rival keeps trying
+    /// until it holds the lock (`TakeOver`). The proxy then delivers the late request or response.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {
         let rival = rival(operation);
-        let mut actions = Vec::from_iter(operation.starts_held().then_some(Release(B, Name::Lock)));
+        let mut actions = Vec::new();
+        if operation.starts_held() {
+            actions.push(Release(B, Name::Lock));
+        }
         actions.push(TakeOver(rival));
         if operation.acquires() {
-            // An acquire starts its lease, or its session's, only now. If the rival does not renew,
-            // it needs a new lease after that.
+            // An acquire starts its lease, or its session's, only now, so `Outlast` waits until
+            // that has expired. If the rival does not renew, it needs a new lease after that.
             actions.extend([Outlast, TakeOver(rival)]);
         }
+
         actions.push(Deliver);
         if self.about().long_lease_in == Some(operation) {
+            // If the late renewal has shortened the rival's lease, that lease expires in this time.
             actions.push(Sleep(lock.leases(1.3)));
         }
         actions

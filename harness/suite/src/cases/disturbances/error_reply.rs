@@ -5,6 +5,7 @@
 use super::api::*;
 
 pub(super) struct ErrorReply {
+    /// Whether later requests get errors too, as in `error-replies`.
     pub is_lasting: bool,
 }
 
@@ -22,19 +23,34 @@ impl Disturbance for ErrorReply {
             name,
             description,
             needs_error_reply: true,
+            // `--thorough` also disturbs the requests with which the client reacts to a single
+            // error.
             starts_pair: !self.is_lasting,
             ..About::default()
         }
     }
 
+    /// Applies only to requests that the cases of a simpler operation do not cover (`is_new`).
     fn applies(&self, at: &Position) -> bool {
-        at.is_new && !(self.is_lasting && at.follows_refusable)
+        if self.is_lasting {
+            // Like an outage, lasting errors begin as early as they can. They are therefore skipped
+            // if an earlier request of the operation can get an error reply.
+            at.is_new && !at.follows_refusable
+        } else {
+            at.is_new
+        }
     }
 
+    /// A rival first tries for the lock, except during a renewal. The proxy then gives the error
+    /// reply to A, the client under test.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {
         let is_lasting = self.is_lasting;
         let mut actions = rival_tries_within_lease(operation);
         actions.push(Refuse { is_lasting });
+
+        // While the errors last, wait up to a lease for A's operation to return (`Endure`, with no
+        // note if it does not). The rival B then tries to take the lock over, and A gets time to
+        // notice. Finally, A's requests pass again.
         if is_lasting {
             actions.push(Endure(lock.lease, None));
             actions.extend(outlast_holder(lock));

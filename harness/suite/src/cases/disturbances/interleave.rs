@@ -10,25 +10,32 @@ impl Disturbance for Interleave {
         About {
             name: "interleave",
             description: "is held while a rival acts",
-            // A waiter may sleep until the holder's lease would have ended.
+            // The holder gets a long lease, because a waiter that misses the release may sleep
+            // until the holder's lease would have ended.
             long_lease_in: Some(Operation::Wait),
+            // `--thorough` also uses this as the second of two faults.
             ends_pair: true,
             is_fruitful: true,
             ..About::default()
         }
     }
 
+    /// Applies to every request of a wait. In most other operations, `is_new` excludes the requests
+    /// that the cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
         match at.operation {
             Operation::Wait => true,
-            // A client may act on having read its own name.
+            // A restarted client may read its own name in the lock, and act on that in a later
+            // request.
             Operation::Reclaim => !at.is_first,
             _ => at.is_new,
         }
     }
 
+    /// A rival acts while the request is held back, and the proxy then delivers the request.
     fn actions(&self, operation: Operation, _: &Lock) -> Vec<Action> {
-        // A waiter must notice a release by itself, so the lock is left free for it.
+        // A waiter must notice a release by itself, so the lock is left free for it. The holder B
+        // releases the lock, and the rival C tries for it only if B no longer holds it.
         if operation == Operation::Wait {
             return vec![ReleaseOrTry, Deliver];
         }

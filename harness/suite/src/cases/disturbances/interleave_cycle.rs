@@ -14,10 +14,14 @@ impl Disturbance for InterleaveCycle {
         }
     }
 
+    /// Applies to the requests of an acquire after the first, because only those can rely on an
+    /// earlier read. `is_new` excludes the requests that the cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
         at.is_new && !at.is_first && at.operation.acquires()
     }
 
+    /// A rival acquires and releases the lock, and the proxy then delivers the request of A, the
+    /// client under test. If the rival does not get the lock, `NeedsHolder` skips the case.
     fn actions(&self, operation: Operation, _: &Lock) -> Vec<Action> {
         let rival = rival(operation);
         let mut actions = rival_tries(operation);

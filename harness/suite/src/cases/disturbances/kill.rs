@@ -3,6 +3,7 @@
 
 use super::api::*;
 
+/// The field says whether the client is killed before the request arrives, or before its response.
 pub(super) struct Kill(pub StopAt);
 
 impl Disturbance for Kill {
@@ -16,12 +17,16 @@ impl Disturbance for Kill {
             description,
             stop_at: self.0,
             is_fruitful: self.0 == StopAt::Request,
+            // `--thorough` also uses `kill-before` as the second of two faults.
             ends_pair: self.0 == StopAt::Request,
+            // The history records the kill as the fault, and not the holding back of the request.
             has_own_fault: true,
             ..About::default()
         }
     }
 
+    /// A kill before the first request of an acquire is left out, because the server has then seen
+    /// nothing. `is_new` excludes the requests that the cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
         match self.0 {
             StopAt::Request => at.is_new && !(at.is_first && at.operation.acquires()),
@@ -30,8 +35,11 @@ impl Disturbance for Kill {
         }
     }
 
+    /// A read changes nothing, so a kill just after a read leaves the same state as a kill before
+    /// it.
     fn is_duplicate(&self, at: &Position) -> bool {
-        // During a wait, B's release changes the state between two requests.
+        // No kill during a wait is a duplicate, because the holder's release changes the state
+        // between two requests.
         if at.operation == Operation::Wait {
             return false;
         }
@@ -42,6 +50,7 @@ impl Disturbance for Kill {
         }
     }
 
+    /// Kills A, the client under test, and waits until its lease has expired.
     fn actions(&self, _: Operation, _: &Lock) -> Vec<Action> {
         vec![Action::Kill(A), Expire]
     }

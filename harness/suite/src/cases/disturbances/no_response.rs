@@ -14,7 +14,10 @@ impl Disturbance for NoResponse {
         }
     }
 
+    /// The proxy keeps holding back the traffic of A, the client under test, until A's call should
+    /// have timed out. It then discards the traffic and resets the connections.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {
+        // The result gets this note if the call does not return in time. A renewal gets none.
         let note = (operation != Operation::Renew).then(|| {
             let method = operation.method();
             format!(
@@ -22,9 +25,17 @@ impl Disturbance for NoResponse {
             )
         });
         let patience = operation.wait(lock) + lock.timeout() + lock.lease / 2;
-        let mut actions = Vec::from_iter(operation.starts_held().then_some(Release(B, Name::Lock)));
+
+        // The rival B releases any hold and tries to take the lock over, and A gets time to notice.
+        // `Endure` then waits for A's call to return.
+        let mut actions = Vec::new();
+        if operation.starts_held() {
+            actions.push(Release(B, Name::Lock));
+        }
         actions.extend(outlast_holder(lock));
         actions.push(Endure(patience, note));
+
+        // If B cannot renew, its lease has run out meanwhile, so it acquires the lock again.
         if lock.facts.lease && !lock.renews {
             actions.push(TakeOver(B));
         }

@@ -10,15 +10,21 @@ impl Disturbance for Outage {
         About {
             name: "outage",
             description: "fails, and so does every later request for a whole lease",
+            // The history records the disconnection as the fault, and not the held request.
             has_own_fault: true,
             ..About::default()
         }
     }
 
+    /// An outage begins only at the first request of an operation. `is_new` excludes the requests
+    /// that the cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
         at.is_new && at.is_first
     }
 
+    /// Disconnects A, the client under test, and waits up to a lease for its operation to return
+    /// (`Endure`, with no note if it does not). The rival B then tries to take the lock over, and A
+    /// gets time to notice. Finally, A can connect again.
     fn actions(&self, _: Operation, lock: &Lock) -> Vec<Action> {
         let mut actions = vec![Disconnect(Reach::Nothing), Endure(lock.lease, None)];
         actions.extend(outlast_holder(lock));

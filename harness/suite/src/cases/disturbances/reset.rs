@@ -3,6 +3,7 @@
 
 use super::api::*;
 
+/// The field says whether the request or its response is dropped.
 pub(super) struct Reset(pub StopAt);
 
 impl Disturbance for Reset {
@@ -18,6 +19,7 @@ impl Disturbance for Reset {
             name,
             description,
             stop_at: self.0,
+            // `--thorough` uses this both as the first and as the second of two faults.
             starts_pair: true,
             ends_pair: true,
             is_fruitful: true,
@@ -30,6 +32,8 @@ impl Disturbance for Reset {
         self.0 == StopAt::Response && at.is_read
     }
 
+    /// A rival first tries for the lock, except during a renewal. The proxy then discards what it
+    /// has held back, and resets the client's connections.
     fn actions(&self, operation: Operation, _: &Lock) -> Vec<Action> {
         [rival_tries_within_lease(operation), vec![Discard]].concat()
     }

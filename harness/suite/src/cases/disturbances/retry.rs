@@ -4,6 +4,7 @@
 
 use super::api::*;
 
+/// The field says whether the request fails, or is applied and loses its response.
 pub(super) struct Retry(pub StopAt);
 
 impl Disturbance for Retry {
@@ -19,19 +20,25 @@ impl Disturbance for Retry {
             name,
             description,
             stop_at: self.0,
+            // The history records the action `Fail` as the fault, and not the held request.
             has_own_fault: true,
             ..About::default()
         }
     }
 
+    /// Applies to an acquire of a free or abandoned lock. `is_new` excludes the requests that the
+    /// cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
         at.is_new && matches!(at.operation, Operation::Acquire | Operation::Takeover)
     }
 
+    /// Losing the response to a read equals losing the request, because a read changes nothing.
     fn is_duplicate(&self, at: &Position) -> bool {
         self.0 == StopAt::Response && at.is_read
     }
 
+    /// The request or its response fails, and the acquire returns. A, the client under test, must
+    /// then get the lock with a new acquire.
     fn actions(&self, _: Operation, _: &Lock) -> Vec<Action> {
         vec![Fail, Finish, Obtain(A)]
     }

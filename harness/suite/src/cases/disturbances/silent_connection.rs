@@ -3,6 +3,7 @@
 
 use super::api::*;
 
+/// The field says whether the silence begins with the request or with its response.
 pub(super) struct SilentConnection(pub StopAt);
 
 impl Disturbance for SilentConnection {
@@ -26,7 +27,8 @@ impl Disturbance for SilentConnection {
     }
 
     /// An entry is left behind if the request that creates it is applied, or if the request that
-    /// removes it is not. An acquire that gives up sends both.
+    /// removes it is not. An acquire that gives up sends both. Reads are left out, and so are
+    /// requests that the cases of a simpler operation cover (`is_new` is false).
     fn applies(&self, at: &Position) -> bool {
         let can_leave_entry = match self.0 {
             StopAt::Request => {
@@ -37,10 +39,15 @@ impl Disturbance for SilentConnection {
         at.is_new && !at.is_read && can_leave_entry
     }
 
+    /// The proxy lets the client's other connections work, and the rival B releases any hold.
+    /// `Endure` waits until the call returns or should have timed out, and adds no note. The proxy
+    /// then discards what it has held back, and resets the connections.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {
         let patience = operation.wait(lock) + lock.timeout() + lock.lease / 2;
         let mut actions = vec![Admit(Passage::OtherConnections)];
-        actions.extend(operation.starts_held().then_some(Release(B, Name::Lock)));
+        if operation.starts_held() {
+            actions.push(Release(B, Name::Lock));
+        }
         actions.extend([Endure(patience, None), Discard]);
         actions
     }

@@ -26,8 +26,11 @@ impl Disturbance for SlowHandshake {
         at.operation == Operation::Connect
     }
 
+    /// The proxy holds back only the responses on this connection. It delivers them once A, the
+    /// client under test, has stopped waiting (`GiveUp`), or the delay is over.
     fn actions(&self, _: Operation, lock: &Lock) -> Vec<Action> {
-        // B's lease must last, even if it is not renewed.
+        // The delay is at most four leases, because the rival B holds the lock meanwhile. B's lease
+        // must last, even if it is not renewed.
         let delay = LONGEST_DELAY.min(lock.leases(4.0));
         vec![Admit(Passage::AllButResponse), GiveUp(delay), Deliver]
     }

@@ -24,14 +24,18 @@ impl Disturbance for SlowResponse {
 
     fn actions(&self, _: Operation, lock: &Lock) -> Vec<Action> {
         vec![
-            // The client's own latency is part of the delay.
+            // Keep holding the response back. The client's own latency is part of the delay.
             Sleep(lock.leases(0.45).saturating_sub(lock.latency)),
+            // Deliver the response but hold back further requests, and wait briefly for the
+            // operation to return. If A, the client under test, then has no lock, skip the case.
             Admit(Passage::Responses),
             Endure(lock.leases(0.25), None),
             NeedsHolder(
                 A,
                 "A does not accept a response that takes almost half a lease",
             ),
+            // The rival B takes the lock once it has expired, and A gets time to notice. The proxy
+            // then discards A's requests.
             TakeOver(B),
             Notice,
             Discard,

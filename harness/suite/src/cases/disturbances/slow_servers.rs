@@ -21,12 +21,17 @@ impl Disturbance for SlowServers {
     }
 
     fn actions(&self, _: Operation, lock: &Lock) -> Vec<Action> {
-        // A client's timeout for one server is usually its lease divided by their number, or less.
+        // The delays add up to most of a lease. Each stays below a client's timeout for one server,
+        // which is usually its lease divided by the number of servers, or less.
         let total = lock.leases(0.75);
         vec![
             Admit(Passage::Slowly(total / lock.endpoints as u32)),
+            // Wait for the operation to return. If A, the client under test, then has no lock,
+            // skip the case.
             Endure(total + SLACK, None),
             NeedsHolder(A, "A does not accept responses that take most of a lease"),
+            // Hold back A's further requests until the rival B has taken the lock and A has had
+            // time to notice.
             Admit(Passage::Responses),
             TakeOver(B),
             Notice,

@@ -1,5 +1,9 @@
 //! Defines `Sequence`, a test case whose actions are written by hand. Each file in this folder
 //! lists some sequences, and imports this whole module for the types that they need.
+//!
+//! A is the client under test, and B and C are its rivals. A2, B2 and C2 are second callers in
+//! their processes. The glob import includes the variants of `Action`, so that a name such as
+//! `Regain` in this folder is an action. `cases/action.rs` documents each of them.
 
 pub(super) use fencepost_history::Mode;
 
@@ -10,28 +14,35 @@ use crate::cases::list::List;
 pub(super) use crate::cases::lock::{Lock, Need, REALISTIC_LEASE};
 pub(super) use crate::cases::operation::Operation;
 
+/// The main lock of the case, with the usual mode and lease.
 pub(super) const LOCK: Target = Target::LOCK;
 
-/// A named list of actions. It asserts nothing and need not clean up, because the ending follows.
+/// A named list of actions. It asserts nothing and need not clean up, because every case is
+/// followed by the same actions, which release the lock and use it again.
 pub(crate) struct Sequence {
     pub name: &'static str,
     /// One sentence that describes the case, without a full stop.
     pub description: &'static str,
     pub actions: fn(&Lock) -> Vec<Action>,
-    /// If set, the sequence has no actions of its own, and is an alias of this list of moves.
+    /// If set, the sequence has no actions of its own, and is an alias of this list of client
+    /// moves, such as `A.acquire+A2.try`.
     pub list: Option<&'static str>,
+    /// The features that the lock must have.
     pub needs: &'static [Need],
     /// The lock method that the sequence tests.
     pub method: Operation,
     /// The mode in which the client under test acquires the lock.
     pub mode: Mode,
     pub lease: Lease,
+    /// Returns the checks that no client of this lock can satisfy in this sequence, if there are
+    /// any.
     pub waiver: fn(&Lock) -> Option<Waiver>,
     /// Whether the sequence also runs in every other mode that the worker promises.
     pub in_every_mode: bool,
     /// Whether the sequence also runs with one lock object for all acquires, if the worker can.
     pub with_kept_object: bool,
-    /// Whether `--thorough` also runs this before other such sequences, and before disturbances.
+    /// Whether `--thorough` also runs this before other such sequences, and before disturbed
+    /// operations, as in `long-wait+second-name` and `long-wait/release/1/outage`.
     pub is_step: bool,
     /// Whether the sequence runs only with `--thorough`.
     pub is_thorough: bool,
@@ -79,6 +90,7 @@ pub(crate) enum Lease {
     LongForA,
     /// Client A's lease and timeout are as long as in an application.
     Realistic,
+    /// Client B's lease is long enough to need no renewal.
     LongForB,
     /// Client B gets a long lease only if the lock cannot renew.
     LastingForB,

@@ -1,5 +1,15 @@
 //! Hand-written test cases in which the wall clock of A, the client under test, is wrong, or in
 //! which the servers are unreachable or restart.
+//!
+//! B and C are A's rivals, and B2 and C2 are second callers in their processes. These actions need
+//! an explanation:
+//!
+//! - `Regain` ensures that A holds the lock with most of its lease left.
+//! - `Obtain` acquires a lock that should be free, and first tries without waiting.
+//! - `Free` makes all clients release the lock.
+//! - `TakeOver` has a rival keep trying until it holds the lock.
+//! - `Notice` gives A half a lease to report that it has lost the lock.
+//! - `Heal` lets all of A's traffic pass again.
 
 use fencepost_checker::checks;
 
@@ -8,6 +18,8 @@ use super::api::*;
 /// The size of a clock skew, in leases.
 const SKEW: f64 = 5.0;
 
+/// Turns the violations that a skewed clock causes into a note, for a lock that declares that it
+/// relies on synchronised clocks.
 const RELIES_ON_CLOCKS: Waiver = Waiver {
     checks: &[
         checks::DOUBLE_HOLDER_SERVICE,
@@ -20,6 +32,7 @@ const RELIES_ON_CLOCKS: Waiver = Waiver {
     note: "A skewed wall clock broke the lock. The worker promises `synchronised_clocks`, so this is not a failure.",
 };
 
+/// Turns the violations that a restart causes into a note, for servers that may lose their state.
 const FORGETS: Waiver = Waiver {
     checks: &[
         checks::DOUBLE_HOLDER_SERVICE,
@@ -29,6 +42,7 @@ const FORGETS: Waiver = Waiver {
     note: "The servers forgot a lock or its tokens when they restarted. They do not promise `durable`, so no client can prevent this.",
 };
 
+/// The defaults of the cases that skew a clock.
 const CLOCK: Sequence = Sequence {
     needs: &[Need::Lease],
     // Readers and permits often have deadlines of their own, which the client computes.
@@ -37,6 +51,10 @@ const CLOCK: Sequence = Sequence {
     ..PLAIN
 };
 
+const AHEAD: f64 = 1.0;
+const BEHIND: f64 = -1.0;
+
+/// The action that makes A's wall clock jump by `SKEW` leases. `direction` is `AHEAD` or `BEHIND`.
 fn skew(lock: &Lock, direction: f64) -> Action {
     Skew(direction * lock.leases(SKEW).as_secs_f64())
 }
@@ -45,13 +63,13 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "clock-ahead",
         description: "A's wall clock is ahead when it tries a held lock",
-        actions: |lock| vec![skew(lock, 1.0), Acquire(B, LOCK), Try(A, LOCK), Regain],
+        actions: |lock| vec![skew(lock, AHEAD), Acquire(B, LOCK), Try(A, LOCK), Regain],
         ..CLOCK
     },
     Sequence {
         name: "clock-behind",
         description: "A's wall clock is behind when it acquires the lock",
-        actions: |lock| vec![Regain, Free, skew(lock, -1.0), Regain],
+        actions: |lock| vec![Regain, Free, skew(lock, BEHIND), Regain],
         ..CLOCK
     },
     Sequence {
@@ -61,7 +79,7 @@ pub(super) const ALL: &[Sequence] = &[
         actions: |lock| {
             vec![
                 Regain,
-                skew(lock, -1.0),
+                skew(lock, BEHIND),
                 Disconnect(Reach::Nothing),
                 TakeOver(B),
                 Notice,
@@ -86,7 +104,8 @@ pub(super) const ALL: &[Sequence] = &[
         is_alone: true,
         waiver: |lock| (!lock.facts.durable || lock.facts.asynchronous).then_some(FORGETS),
         actions: |lock| {
-            // A rival that first works after the restart could repair the service for A.
+            // Every rival uses the lock once beforehand, because a rival that first works after the
+            // restart could repair the service for A.
             let rivals: &[_] = if lock.clients > 1 {
                 &[C2, B2, C, B]
             } else {
@@ -95,7 +114,9 @@ pub(super) const ALL: &[Sequence] = &[
             let cycle = |rival: &_| [Acquire(*rival, LOCK), Release(*rival, Name::Lock)];
             let mut actions: Vec<Action> = rivals.iter().flat_map(cycle).collect();
             actions.push(Acquire(A, LOCK));
-            // A history shows the end of a self-renewed lease only once its first term is over.
+
+            // If the lease renews itself, the restart waits for one lease, because a history shows
+            // the end of such a lease only once its first term is over.
             if lock.facts.self_renewing {
                 actions.push(Sleep(lock.lease));
             }

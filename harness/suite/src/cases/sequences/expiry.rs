@@ -1,6 +1,18 @@
 //! Hand-written test cases in which A, the client under test, goes on after its lease has expired
 //! or it has released the lock. For example, A is paused until B takes the lock, and then sends a
 //! release, which must not free B's lock.
+//!
+//! B and C are A's rivals, and A2 is a second caller in A's process. These actions need an
+//! explanation:
+//!
+//! - `Regain` ensures that A holds the lock with most of its lease left.
+//! - `TakeOver` has a rival keep trying until it holds the lock.
+//! - `Notice` gives A half a lease to report that it has lost the lock.
+//! - `Outlast` waits until the earlier leases have expired.
+//! - `Probe` has rivals try for the lock until one is refused.
+//! - `Served` waits until one of the waiting clients is granted the lock.
+//! - `NeedsHolder` skips the case, with the given reason, unless the client holds the lock.
+//! - `ExpectsHolder` does the same, but reports the skip as a gap in the test.
 
 use super::api::*;
 use crate::cases::model::NO_TAKEOVER_IN_PROCESS;
@@ -95,6 +107,8 @@ pub(super) const ALL: &[Sequence] = &[
                 Wait(vec![A], LOCK, wait),
                 Pause,
                 Outlast,
+                // If B does not renew, its own lease has expired too, so it acquires the lock
+                // again.
                 TakeOver(B),
                 Resume,
                 // If A relies on its expired place in the queue, both A and C get the lock.

@@ -1,5 +1,7 @@
 //! Hand-written test cases in which somebody other than a client acts on the servers. An operator
 //! ends the hold of A, the client under test, or compacts the history on which a waiter relies.
+//!
+//! A waiver lists the checks that no client can satisfy in a case. Their violations become a note.
 
 use fencepost_checker::checks;
 use fencepost_systems::system::Intervention;
@@ -17,6 +19,7 @@ const PARTLY_REMOVED: Waiver = Waiver {
     note: "After an operator had ended a hold, the fencing tokens started again, or a late call reported success. That alone is not a failure.",
 };
 
+/// A client that renews only its session cannot notice that its lock was deleted.
 const RENEWS_ONLY_SESSION: Waiver = Waiver {
     checks: &[
         checks::DOUBLE_HOLDER_SERVICE,
@@ -28,6 +31,7 @@ const RENEWS_ONLY_SESSION: Waiver = Waiver {
     note: "A holder did not notice that an operator had deleted its lock. That is usual on this service, where a client renews only its session, so end the session instead.",
 };
 
+/// A client without a lease has no renewal at which it could notice the loss.
 const NEVER_RENEWS: Waiver = Waiver {
     note: "A holder did not notice that an operator had ended its hold. The lock has no lease, so there is no renewal at which it could.",
     ..RENEWS_ONLY_SESSION
@@ -72,17 +76,19 @@ pub(super) const ALL: &[Sequence] = &[
         description: "The servers run their maintenance while B holds the lock, and again while A waits for it",
         needs: &[Need::Maintenance, Need::OwnServers, Need::Waiting],
         lease: Lease::LastingForB,
-        // A compaction would reach the waiters of every other case.
+        // No other case may run meanwhile, because a compaction would reach its waiters too.
         is_alone: true,
         actions: |lock| {
             vec![
                 Acquire(B, LOCK),
-                // A compaction keeps its own revision, which may be the one after B's grant.
+                // Maintenance runs twice, because a compaction keeps its own revision, which may
+                // be the one after B's grant.
                 Maintain,
                 Maintain,
                 Wait(vec![A], LOCK, lock.leases(4.0)),
                 Maintain,
                 Release(B, Name::Lock),
+                // A must be granted the lock.
                 Served,
             ]
         },

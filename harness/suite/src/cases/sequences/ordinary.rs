@@ -1,6 +1,20 @@
 //! Hand-written test cases without a fault, such as holding two locks at once or waiting for longer
 //! than a lease. They expose state that a client wrongly shares between lock names, between callers
 //! in one process, or between one hold and the next.
+//!
+//! A is the client under test, A2 is a second caller in its process, and B and C are rivals. A case
+//! with a `list` takes its actions from that list of client moves. `--thorough` also combines a
+//! case that has `is_step` with other cases. These actions need an explanation:
+//!
+//! - `Regain` ensures that A holds the lock with most of its lease left.
+//! - `Obtain` acquires a lock that should be free, and first tries without waiting.
+//! - `Free` makes all clients release the lock.
+//! - `Probe` has rivals try for the lock until one is refused.
+//! - `Contest` has B keep trying for the lock for the given time.
+//! - `Outlast` waits until the earlier leases have expired.
+//! - `Served` waits until one of the waiting clients is granted the lock.
+//! - `Nest` has A acquire the lock that it holds, and release the inner hold. `Unnest` releases the
+//!   outer one.
 
 use fencepost_checker::checks;
 
@@ -152,6 +166,7 @@ pub(super) const ALL: &[Sequence] = &[
         needs: &[Need::Waiting],
         lease: Lease::LastingForB,
         actions: |lock| {
+            // C's wait must last until both waiters are confirmed to be queued.
             let brief = 5 * lock.queueing();
             vec![
                 Acquire(B, LOCK),

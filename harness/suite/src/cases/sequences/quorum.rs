@@ -6,6 +6,7 @@ use super::api::*;
 const NEEDS: &[Need] = &[Need::Server, Need::ThreeServers];
 const RENEWAL_NEEDS: &[Need] = &[Need::Server, Need::ThreeServers, Need::Renewal];
 
+/// The note for a client without a quorum of its own that does not get the lock from a majority.
 const NO_LEADER: &str =
     "A client that could reach a majority of the servers did not get a free lock.";
 
@@ -58,22 +59,36 @@ pub(super) const ALL: &[Sequence] = &[
     },
 ];
 
+/// The actions in which A performs `operation` while it can reach only the servers in `reach`.
 fn partitioned(lock: &Lock, operation: Operation, reach: Reach) -> Vec<Action> {
-    let mut actions = Vec::from_iter((operation != Operation::Acquire).then_some(Regain));
+    let mut actions = Vec::new();
+
+    // To renew or release the lock, A must first hold it with most of its lease left.
+    if operation != Operation::Acquire {
+        actions.push(Regain);
+    }
     actions.extend([Disconnect(reach), Start(operation)]);
+
     if operation == Operation::Renew {
+        // The rival B keeps trying for more than a lease, so it gets the lock if the renewals fail.
         actions.push(Contest(lock.leases(1.2)));
     } else {
+        // Wait until A's call returns or should have timed out. `None` adds no note if it does not.
         actions.push(Endure(lock.lease + lock.timeout(), None));
     }
+
+    // A client that asks the servers for a quorum must get a free lock from a majority. Any other
+    // client only gets a note if it does not, because a service with a leader may need exactly the
+    // server that A cannot reach.
     if (operation, reach) == (Operation::Acquire, Reach::Majority) {
-        // A service with a leader may need exactly the server that A cannot reach.
         actions.push(if lock.uses_quorum {
             Obtain(A)
         } else {
             NoteUnlessHeld(NO_LEADER)
         });
     }
+
+    // Rivals try for the lock while A is still partitioned, and the partition then ends.
     actions.extend([Probe, Heal]);
     actions
 }

@@ -1,5 +1,8 @@
 //! Hand-written test cases in which clients race, such as a wait that times out just as the lock is
 //! released. The server decides who wins, so only repetition finds these bugs.
+//!
+//! A is the client under test, B and C are its rivals, and B2 and C2 are second callers in their
+//! processes. The action `Race` repeats a race, and the driver implements each kind.
 
 use super::api::*;
 
@@ -22,6 +25,7 @@ pub(super) const ALL: &[Sequence] = &[
                 Acquire(A, LOCK),
                 Wait(waiters, LOCK, lock.expiry() * 3 + lock.queueing()),
                 Kill(A),
+                // One of the waiters must be granted the lock.
                 Served,
             ]
         },
@@ -36,6 +40,7 @@ pub(super) const ALL: &[Sequence] = &[
             vec![
                 AcquireMany(STALE_LOCKS),
                 Kill(A),
+                // Wait until A's leases have expired.
                 Outlast,
                 Action::Race(Race::StaleLocks),
             ]

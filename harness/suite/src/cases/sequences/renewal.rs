@@ -3,12 +3,26 @@
 //!
 //! One case involves no renewal. It delays the response to a release, while a second caller in the
 //! same process acquires the lock.
+//!
+//! A is the client under test, A2 is a second caller in its process, and B is a rival. These
+//! actions need an explanation:
+//!
+//! - `Regain` ensures that A holds the lock with most of its lease left.
+//! - `Renews` waits until A renews its lease by itself.
+//! - `Expire` waits until the killed holder's lease has expired.
+//! - `TakeOver` has a rival keep trying until it holds the lock.
+//! - `Notice` gives A half a lease to report that it has lost the lock.
+//! - `Admit` lets a part of A's traffic pass, while the proxy holds back the rest.
+//! - `Finish` waits until A's operation returns.
+//! - `NeedsHolder` skips the case, with the given reason, unless the client holds the lock.
 
 use fencepost_proxy::StopAt;
 
 use super::api::*;
 
-/// The actions that make the proxy hold back the first request of client A's next renewal.
+/// The actions that make the proxy hold back the first request of client A's next renewal. The
+/// history records that as a fault with the name `fault`. Pass `None` if the next action records a
+/// fault of its own.
 fn hold_renewal(lock: &Lock, fault: Option<&'static str>) -> Vec<Action> {
     let trap = Trap {
         request: lock.renewal.first().map(|request| (1, request.clone())),
@@ -52,6 +66,8 @@ pub(super) const ALL: &[Sequence] = &[
         method: Operation::Release,
         is_step: true,
         actions: |lock| {
+            // The proxy holds back the response to the last request of the release. Requests are
+            // numbered from 1.
             let trap = Trap {
                 request: (1..).zip(lock.release.iter().cloned()).last(),
                 stop_at: StopAt::Response,
