@@ -1,8 +1,10 @@
 //! Starts the lock servers and the reference store that all cases of a test share, and starts the
 //! workers that connect to them.
 //!
-//! Workers run in the controller's own network, and reach the servers through a proxy on loopback.
-//! No case needs a namespace or a firewall rule.
+//! The *reference store*, also called the witness, holds the data that the locks protect. A
+//! *worker* is a process that runs lock clients. Workers run in the controller's own network, and
+//! each reaches the servers through its own proxy on loopback. No case needs a namespace or a
+//! firewall rule.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -27,17 +29,21 @@ use super::workers::{PING, Worker};
 use crate::cases::{NO_SYSTEM, SLACK};
 use crate::options::Options;
 
+/// The settings of one worker, for [`Cluster::start_worker`].
 #[derive(Clone, Default)]
 pub(crate) struct WorkerSpec {
     /// The worker's number in the histories.
     pub number: usize,
+    /// How many clients the worker runs.
     pub clients: u32,
+    /// The lease that the worker is told in `init`.
     pub ttl: Option<Duration>,
     /// The timeout of one call to the service.
     pub timeout: Duration,
     /// How often the worker is asked which locks it holds, if not at the usual interval.
     pub ping_interval: Option<Duration>,
     pub log: PathBuf,
+    /// The worker's proxy notifies this of its traffic.
     pub activity: Arc<Notify>,
     /// Parameters that override the system's parameters of the same names.
     pub params: Params,
@@ -45,9 +51,11 @@ pub(crate) struct WorkerSpec {
     pub closed_nodes: Vec<usize>,
 }
 
+/// The running servers and store, and all that is needed to start a worker for them.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     pub run_id: String,
+    /// What the service promises, and its version.
     pub facts: Facts,
     /// Whether the worker is not one of the built-in clients.
     pub foreign_worker: bool,
@@ -55,27 +63,32 @@ pub(crate) struct Cluster {
     pub host: Arc<dyn Host>,
     /// How many servers the test has started itself.
     pub own_nodes: usize,
+    /// The lock service, if the test was given one.
     pub service: Option<Arc<dyn System>>,
     /// The handle through which server faults reach the servers.
     pub env: Option<Arc<FaultEnv>>,
     pub(super) server_meter: ServerMeter,
+    /// How a client reaches the servers. Each worker gets a copy with the addresses of its proxy.
     system: SystemConf,
     /// The endpoints, followed by the other servers that a client may be sent to.
     servers: Vec<Server>,
     store: StoreConf,
+    /// The worker's command line.
     worker: Vec<String>,
     dir: PathBuf,
     start_timeout: Duration,
     /// Limits how many workers start at once, because each keeps a core busy and delays running
     /// cases.
     starting: Arc<Semaphore>,
-    /// The lock is a command that does not renew its lease.
+    /// Whether the lock is a command that does not renew its lease.
     is_unrenewed: Arc<AtomicBool>,
+    /// The reference store's process.
     _witness: Arc<Child>,
 }
 
 impl Cluster {
-    /// Starts the servers and the store, and waits until they are ready.
+    /// Starts the servers and the store, and waits until they are ready. Without a `system`, it
+    /// starts only the store.
     pub(crate) async fn start(
         options: &Options,
         system: Option<&Arc<dyn System>>,
@@ -85,6 +98,7 @@ impl Cluster {
     ) -> Result<Cluster, RunError> {
         let store_log = dir.join("logs/store.jsonl");
         let (witness, store) = testbed.start_store_on_loopback(&store_log, run_id).await?;
+
         let mut cluster = Cluster {
             run_id: run_id.into(),
             facts: Facts::leased(NO_SYSTEM),
@@ -109,15 +123,18 @@ impl Cluster {
             is_unrenewed: Arc::default(),
             _witness: Arc::new(witness),
         };
+
         let Some(system) = system else {
             return cluster.checked();
         };
         cluster.start_servers(system, testbed).await?;
+
+        // If the user has named no worker, use the system's own, or else the built-in one.
         if cluster.worker.is_empty() {
-            let brought = system.worker(&dir.join("worker"));
-            let brought = brought.map_err(RunError::io("the system's worker"))?;
-            cluster.foreign_worker = brought.is_some();
-            cluster.worker = programs::worker(brought.as_deref())?;
+            let own_worker = system.worker(&dir.join("worker"));
+            let own_worker = own_worker.map_err(RunError::io("the system's worker"))?;
+            cluster.foreign_worker = own_worker.is_some();
+            cluster.worker = programs::worker(own_worker.as_deref())?;
         }
         cluster.checked()
     }
@@ -143,7 +160,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Begins to measure how long the servers are kept waiting, for the noise of client cases.
+    /// Begins to measure how long the servers wait for a processor or a disk. Client cases record
+    /// those waits as disturbances by the machine.
     pub(crate) fn meter_servers(&mut self) {
         if let Some(env) = &self.env {
             self.server_meter = ServerMeter::start(&env.nodes);
@@ -189,6 +207,8 @@ impl Cluster {
         spec: WorkerSpec,
     ) -> Result<(Arc<Worker>, Hello), String> {
         let _turn = self.starting.acquire().await;
+
+        // Start a proxy that has one address for each server.
         let mut servers = self.servers.clone();
         for (index, server) in servers.iter_mut().enumerate() {
             server.is_closed = self
@@ -197,6 +217,8 @@ impl Cluster {
         }
         let proxy = Proxy::start(&servers, spec.activity)
             .map_err(|e| format!("the proxy cannot listen on loopback: {e}"))?;
+
+        // Give the worker the proxy's addresses instead of the real ones.
         let mut system = self.system.clone();
         for (endpoint, address) in system.endpoints.iter_mut().zip(proxy.addresses()) {
             let real = std::mem::replace(&mut endpoint.addr, address.to_string());
@@ -207,12 +229,14 @@ impl Cluster {
                 }
             }
         }
+
         system.params.extend(spec.params);
         if self.is_unrenewed.load(Relaxed) {
             system.params.insert(RENEWS.into(), false.into());
         }
-        let words = programs::launched(&self.worker, &mut system, &self.dir);
-        let words = words.map_err(|e| e.to_string())?;
+
+        let command = programs::launched(&self.worker, &mut system, &self.dir);
+        let command = command.map_err(|e| e.to_string())?;
         let init = Init {
             protocol: protocol::VERSION,
             worker: spec.number as u32,
@@ -223,12 +247,14 @@ impl Cluster {
             ttl_ms: spec.ttl.map(|ttl| ttl.as_millis() as u64),
             timeout_ms: spec.timeout.as_millis() as u64,
         };
+
         let id = UnitId::Worker(spec.number);
         let pairs = servers.iter().zip(proxy.addresses());
         let proxies =
             Vec::from_iter(pairs.map(|(server, proxy)| (server.address.ip(), proxy.ip())));
-        let child = spawn::beside_controller(id, &self.run_id, &words, &spec.log, &proxies).await;
+        let child = spawn::beside_controller(id, &self.run_id, &command, &spec.log, &proxies).await;
         let child = child.map_err(|e| e.to_string())?;
+
         let ping_interval = spec.ping_interval.unwrap_or(PING);
         Worker::start(
             child,
@@ -242,6 +268,9 @@ impl Cluster {
     }
 }
 
+/// The servers for which a worker's proxy listens. The client's endpoints come first, in their
+/// order. They are followed by the other nodes that are not internal, because a server may send a
+/// client to one of those.
 fn servers(
     client: &SystemConf,
     nodes: &[Arc<Unit>],
@@ -257,15 +286,23 @@ fn servers(
         let first = resolved.next();
         servers.push(first.ok_or_else(|| RunError::Setup(format!("cannot resolve {what}")))?);
     }
+
     let mut encrypted = Vec::new();
     for (index, node) in nodes.iter().enumerate() {
         let info = system.server_info(index);
-        let address = system
-            .port(index)
-            .map(|port| SocketAddr::from((node.addr(), port)));
-        encrypted.extend(address.filter(|_| info.tls));
-        servers.extend(address.filter(|address| !info.internal && !servers.contains(address)));
+        let Some(port) = system.port(index) else {
+            continue;
+        };
+
+        let address = SocketAddr::from((node.addr(), port));
+        if info.tls {
+            encrypted.push(address);
+        }
+        if !info.internal && !servers.contains(&address) {
+            servers.push(address);
+        }
     }
+
     let server = |address| Server {
         address,
         tls: encrypted.contains(&address),

@@ -12,13 +12,15 @@ pub(super) fn already(state: impl Into<String>) -> Proved {
     Proved(ProofKind::State, state.into())
 }
 
-/// The conditions of an attempt. A case moves to a later round if an action lacked evidence.
+/// The conditions under which a case is attempted. If one of its actions lacks evidence, the case
+/// is attempted again in a later round, whose conditions are easier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Round {
     #[default]
     First,
     /// A retry that runs when the machine is less busy.
     Quiet,
+    /// A last retry, which has a longer lease unless the lock's lease is fixed.
     LongerLease,
 }
 
@@ -38,6 +40,7 @@ pub(crate) enum Stop {
     /// Like `OtherPath`, but a bug can cause that behaviour, so the case leaves a gap.
     #[error("{0}")]
     Suspect(String),
+    /// The case makes no sense for this client or service.
     #[error("{0}")]
     NotApplicable(String),
     /// This machine cannot inject the fault.

@@ -1,5 +1,5 @@
-//! Words the lines of `trace.jsonl` that client cases and server cases have in common: a request
-//! that a proxy saw, and the result of a call.
+//! Builds the lines of `trace.jsonl` that client cases and server cases have in common: a request
+//! that a proxy saw, and the result of a call. Reports show these lines as the trace of a failure.
 
 use std::time::{Duration, Instant};
 
@@ -17,14 +17,18 @@ pub(super) const OTHER: &str = "-other";
 /// A request or response that the proxy held for longer than this is shown as delayed.
 const NOTICEABLE: Duration = Duration::from_millis(100);
 
-/// The trace line for one request and its response, and a second line if the proxy delayed it.
+/// The trace lines for an exchange, which is one request and its response, or a notification from a
+/// server. There is usually one line. If the proxy delayed the request, there is one for when it
+/// was sent and one for when it arrived. If `names_server` is true, the lines have the server's
+/// number.
 pub(super) fn of_exchange(
     recorder: &Recorder,
     actor: Actor,
     exchange: &Exchange,
-    numbered: bool,
+    names_server: bool,
 ) -> Vec<TraceLine> {
     let time = |at: Instant| recorder.history.time(at);
+    // A line for this exchange. `note` says how it was disturbed.
     let line = |at: Instant, response: Option<&String>, note: Option<String>| {
         let (kind, text) = match &exchange.request {
             Some(request) if request.purpose == Purpose::Keepalive => {
@@ -34,21 +38,27 @@ pub(super) fn of_exchange(
             None => (LineKind::Request, "(notification)"),
         };
         let mut line = TraceLine::new(time(at), actor.to_string(), kind, text.into());
-        line.server = numbered.then_some(exchange.server);
+        line.server = names_server.then_some(exchange.server);
         (line.response, line.disturbed) = (response.cloned(), note);
         line
     };
+
+    // The length of a delay as text, if it is worth showing. That is so only for A, the client
+    // under test, and only if the delay was noticeable or a fault ended during it.
     let delay = |from: Instant, to: Instant| {
         let mut heals = recorder.faults.iter().filter_map(|fault| fault.ended);
         let is_delayed = heals.any(|at| (from..=to).contains(&at)) || to - from > NOTICEABLE;
         (actor == Actor::A && is_delayed).then(|| span(time(to) - time(from)))
     };
+
     let forwarded = match (exchange.forwarded, &exchange.request) {
         (Some(forwarded), _) => forwarded,
+        // A notification has no request to forward.
         (None, None) => exchange.seen,
         (None, Some(_)) => return vec![line(exchange.seen, None, Some("never arrived".into()))],
     };
-    let fate = match (exchange.responded, exchange.delivered) {
+
+    let response_note = match (exchange.responded, exchange.delivered) {
         _ if exchange.is_refused => Some("injected error".into()),
         (Some(_), None) => Some("response lost".into()),
         (Some(responded), Some(delivered)) => {
@@ -56,26 +66,36 @@ pub(super) fn of_exchange(
         }
         (None, _) => None,
     };
-    let held = delay(exchange.seen, forwarded);
-    // A retry can come between the two lines, and look the same.
-    let fate = fate.map(|fate| {
-        if held.is_some() && !exchange.is_refused {
-            format!("arrives late, {fate}")
+    let request_delay = delay(exchange.seen, forwarded);
+
+    // The note on the second line of a delayed request begins with "arrives late". A retry can come
+    // between the two lines, and would otherwise look the same.
+    let response_note = response_note.map(|note| {
+        if request_delay.is_some() && !exchange.is_refused {
+            format!("arrives late, {note}")
         } else {
-            fate
+            note
         }
     });
-    let held = held.map(|held| line(exchange.seen, None, Some(format!("delayed {held}"))));
-    let mut lines = Vec::from_iter(held);
-    let has_arrived = !exchange.is_refused && exchange.delivered.is_some();
-    let delays = lines.len() + usize::from(has_arrived && fate.is_some());
-    lines.push(line(forwarded, exchange.response.as_ref(), fate));
-    for delayed in &mut lines[..delays] {
-        delayed.effect = Some(Effect::Delays);
+    // The only note that a server's delivered response can have is that it was delayed.
+    let is_response_delayed =
+        !exchange.is_refused && exchange.delivered.is_some() && response_note.is_some();
+
+    let mut lines = Vec::new();
+    if let Some(held) = request_delay {
+        let mut sent = line(exchange.seen, None, Some(format!("delayed {held}")));
+        sent.effect = Some(Effect::Delays);
+        lines.push(sent);
     }
+    let mut arrived = line(forwarded, exchange.response.as_ref(), response_note);
+    if is_response_delayed {
+        arrived.effect = Some(Effect::Delays);
+    }
+    lines.push(arrived);
     lines
 }
 
+/// Formats a duration, as in "250 ms" or "1.5 s".
 fn span(nanos: i64) -> String {
     match nanos / 1_000_000 {
         ms @ ..1000 => format!("{ms} ms"),

@@ -1,17 +1,25 @@
-//! Joins generated lists into chains, so that several of them share one cluster, one warm-up and
-//! one last expiry. A chain is an ordinary list in which the step `audit` separates the *links*.
+//! Joins generated cases into chains, to save time.
+//!
+//! A case is a list of steps. On a cluster of its own, it waits for one lease before its first
+//! fault, and for another at its end. A *chain* runs several cases in turn on one cluster, so that
+//! they share these waits. It is an ordinary list in which the step `audit` separates the cases,
+//! which are called its *links*. For example, `kill.leader+outlast+heal+audit+failover` has two
+//! links.
 
 use super::fault::ServerFault;
 use super::list::ServerList;
 use super::service::Servers;
 use super::step::ServerStep;
 
-/// The most [`weight`] in one chain. A longer chain would leave the other clusters idle at the end
-/// of a test, and more would have to be repeated if it fails.
+/// The limit for the average [`weight`] of the chains. A longer chain would leave the other
+/// clusters idle at the end of a test, and more would have to be repeated if it fails.
 const HEAVIEST: usize = 18;
 
-/// Joins the lists that can share a cluster. A chain takes the position of its first list.
+/// Joins the lists that can share a cluster, and returns the others unchanged. A chain takes the
+/// position of its first list.
 pub(crate) fn chained(lists: &[ServerList], servers: &Servers) -> Vec<ServerList> {
+    // Group the lists that can share a cluster. Groups and chains hold positions in `lists`. A list
+    // that cannot be a link is alone in its group.
     let mut groups: Vec<Vec<usize>> = Vec::new();
     for (position, list) in lists.iter().enumerate() {
         let group = (groups.iter_mut()).find(|group| can_share(&lists[group[0]], list, servers));
@@ -25,6 +33,7 @@ pub(crate) fn chained(lists: &[ServerList], servers: &Servers) -> Vec<ServerList
     chains.sort_by_key(|chain| chain[0]);
 
     let join = |mut chain: Vec<usize>| {
+        // The sort is stable, so it only moves the lists that must come last to the end.
         chain.sort_by_key(|position| must_come_last(&lists[*position]));
         ServerList::chain(chain.iter().map(|position| &lists[*position]))
     };
@@ -39,7 +48,9 @@ fn can_share(one: &ServerList, other: &ServerList, servers: &Servers) -> bool {
         && one.replays_log() == other.replays_log()
 }
 
-/// Whether a list is a plain one that leaves a correct service as it has found it.
+/// Whether a list can be part of a chain. It must leave a correct service as it has found it. That
+/// rules out a service that may lose writes, and a list that replaces a member or promotes a
+/// follower for good. A list whose faults are timed to disk operations (crash points) runs alone.
 fn can_be_link(list: &ServerList, servers: &Servers) -> bool {
     let changes_cluster = list.has(|fault| fault == ServerFault::Replace)
         || (list.0.contains(&ServerStep::Failover) && !servers.can_transfer);
@@ -57,6 +68,8 @@ fn deal(positions: &[usize], lists: &[ServerList]) -> Vec<Vec<usize>> {
 
     for position in positions {
         let is_last = must_come_last(&lists[*position]);
+        // Choose the lightest chain. Only one list can end a chain, so a list that must come last
+        // prefers the chains that have no such list yet.
         let lightest = chains.iter_mut().min_by_key(|chain| {
             let has_last = chain.iter().any(|at| must_come_last(&lists[*at]));
             (is_last && has_last, total(chain))

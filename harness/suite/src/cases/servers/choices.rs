@@ -1,5 +1,11 @@
-//! Defines the circumstances of a fault at a crash point: the state of the other servers, who is
-//! struck, and who returns first. They end a step's name, as in `kill.follower@load.both.weakest`.
+//! Defines [`Choices`], the optional words at the end of a step such as
+//! `kill.follower@catch-up.peer-down.both.weakest`.
+//!
+//! Such a step lets one server go through a *phase* (`catch-up`), and injects the fault when that
+//! server reaches a *crash point*, which is one of its disk operations. The words make the recovery
+//! harder, because a healthy leader would repair the server and so hide its damage. They choose the
+//! state of the other followers (`peer-down`), who is struck (`both`), and who returns first
+//! (`weakest`). A name leaves out the choices that have their default value.
 
 use std::fmt;
 
@@ -11,10 +17,12 @@ words! {
     /// The state of the other followers during a phase.
     #[derive(Default)]
     Peers {
+        /// All of them are up to date.
         #[default]
         Current = "peer-current",
         /// A minority runs, but is isolated.
         Behind = "peer-behind",
+        /// A minority is killed.
         Down = "peer-down",
     }
 }
@@ -23,10 +31,13 @@ words! {
     /// Who is struck when a server reaches its crash point.
     #[derive(Default)]
     Victims {
+        /// The server that has reached the crash point.
         #[default]
         Server = "itself",
         Leader = "leader",
+        /// That server and the leader.
         Both = "both",
+        /// Every server, except the followers that are behind or down.
         All = "all",
     }
 }
@@ -35,21 +46,25 @@ words! {
 pub(crate) struct Choices {
     pub peers: Peers,
     pub victims: Victims,
-    /// Whether the weakest majority must serve before the other servers return.
+    /// Whether the *weakest majority* must serve before the other servers return. It includes the
+    /// server that reached the crash point and the lagging followers, and leaves out the leader
+    /// unless that is the same server.
     pub weakest_first: bool,
 }
 
-/// The servers that play each part in one try.
+/// The servers to which the choices apply at one crash point, as node indices.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Parts {
     /// The followers that are behind or down.
     pub lagging: Vec<usize>,
+    /// The servers that the fault strikes.
     pub victims: Vec<usize>,
     /// The servers that stay out until the weakest majority has been audited.
     pub returning_last: Vec<usize>,
 }
 
 impl Choices {
+    /// Every combination of the three choices.
     pub(super) fn all() -> Vec<Choices> {
         let mut all = Vec::new();
         for &peers in Peers::ALL {
@@ -79,17 +94,25 @@ impl Choices {
         matches!(self.victims, Victims::Leader | Victims::Both)
     }
 
-    /// Assigns the parts. `server` is the one that reaches the crash point.
+    /// Applies the choices to actual servers. `server` is the one that reaches the crash point.
+    ///
+    /// For example, take `peer-down.both.weakest` with the replicas 0, 1 and 2, where 0 leads and 2
+    /// is `server`. Then 1 lags, 2 and 0 are the victims, and 0 returns last.
     pub(crate) fn parts(self, replicas: &[usize], server: usize, leader: Option<usize>) -> Parts {
+        // The leader is sorted to the end of the other servers. The lagging ones are taken from the
+        // front, and those that return last from the end.
         let mut others = replicas.to_vec();
         others.retain(|node| *node != server);
         others.sort_by_key(|node| Some(*node) == leader);
         let minority = (replicas.len() - 1) / 2;
-        let (lagging, current) = others.split_at(if self.peers == Peers::Current {
+
+        let lagging_count = if self.peers == Peers::Current {
             0
         } else {
             minority
-        });
+        };
+        let (lagging, current) = others.split_at(lagging_count);
+
         let mut victims = match self.victims {
             Victims::Server => vec![server],
             Victims::Leader => vec![leader.unwrap_or(server)],
@@ -97,11 +120,12 @@ impl Choices {
             Victims::All => [&[server], current].concat(),
         };
         victims.dedup();
-        let last = if self.weakest_first { minority } else { 0 };
+
+        let last_count = if self.weakest_first { minority } else { 0 };
         Parts {
             lagging: lagging.to_vec(),
             victims,
-            returning_last: others[others.len() - last..].to_vec(),
+            returning_last: others[others.len() - last_count..].to_vec(),
         }
     }
 
@@ -119,6 +143,7 @@ impl Choices {
     }
 }
 
+/// Writes each choice that is not the default, after a dot, as in `.peer-down.weakest`.
 impl fmt::Display for Choices {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = [

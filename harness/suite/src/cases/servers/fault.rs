@@ -1,4 +1,5 @@
-//! The faults of a server case. Each has one row with all of its properties.
+//! Defines the faults that a server case can inject, such as `isolate` in `isolate.leader`. Each
+//! fault has one [`About`] constant with all of its properties.
 
 use fencepost_history::words;
 
@@ -45,6 +46,7 @@ pub(crate) enum Capability {
     Membership,
 }
 
+/// The properties of one fault.
 pub(crate) struct About {
     /// The category, such as `crash`, under which a finding reports this fault.
     kind: &'static str,
@@ -54,7 +56,8 @@ pub(crate) struct About {
     /// Whether the fault can be timed to a disk operation, as in `kill.follower@catch-up`.
     pub is_aimable: bool,
     pub needs: Capability,
-    /// The fault's name in the `nemesis` crate, and its parameters in JSON.
+    /// What the driver asks the `nemesis` crate to inject: the fault's name there, and its
+    /// parameters in JSON.
     pub order: (&'static str, &'static str),
 }
 
@@ -204,10 +207,13 @@ impl ServerFault {
         self.about().leaves != State::Recovering
     }
 
+    /// Whether the servers cannot take part in a majority until the `heal` step.
     pub(crate) fn takes_down(self) -> bool {
         self.about().leaves == State::Down
     }
 
+    /// Whether the fault is injected as an immediate kill, which holds for `kill`, `restart` and
+    /// `power-cut`. It does not hold for `stop` and `damage`, although they also end the process.
     pub(crate) fn kills(self) -> bool {
         self.about().order == KILL.order
     }

@@ -1,5 +1,14 @@
-//! Defines `ServerList`, the steps of one server case, whose name spells them. It also derives the
-//! actions that the driver performs, which add the locks before those steps and the audit after.
+//! Defines [`ServerList`], the steps of one server case, such as `isolate.leader+outlast+heal`.
+//!
+//! This file parses and prints a list, decides which step may follow which (`objection`), and
+//! proposes shorter lists for shrinking a failure (`shorter`). It also derives the
+//! [`ServerAction`]s that the driver performs (`actions`), which add locks before the steps and an
+//! audit after them.
+//!
+//! A *chain* is a list that runs several cases in turn on one cluster. The step `audit` separates
+//! these cases, which are its *links*. For example, `restart.all+audit+failover` has two links. A
+//! step such as `kill.follower@load` names a *phase* of a server's work, and its fault is timed to
+//! the disk operations of that phase.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +17,7 @@ use rand::{Rng, RngExt};
 
 use super::choices::{Choices, Peers, Victims};
 use super::fault::{Capability, ServerFault};
-use super::moment::Phase;
+use super::moment::{Moment, Phase};
 use super::step::{Role, ServerStep};
 
 /// The most steps in a list, or in one link of a chain.
@@ -16,9 +25,13 @@ const LONGEST: usize = 16;
 /// The most holders that a case kills. Each is a worker process, and a trace names workers A to Z.
 const MOST_DEAD_HOLDERS: usize = LONGEST + 1;
 
+/// The argument of [`ServerList::actions`] with which it returns every action that a list can have.
+const WITH_EXPIRY: bool = true;
+
 /// The name of the empty list.
 const NO_FAULT: &str = fencepost_findings::known::NO_FAULT_CASE;
 
+/// The steps of a case, in order. Its name is their names joined by `+`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerList(pub Vec<ServerStep>);
 
@@ -76,28 +89,34 @@ pub(crate) enum Timing {
 }
 
 impl ServerAction {
-    /// Those of these actions that belong to the same link as the first.
+    /// The actions at the start of `remaining`, up to the end of the current link.
     pub(crate) fn rest_of_link(remaining: &[ServerAction]) -> &[ServerAction] {
         let mut links = remaining.split(|action| *action == ServerAction::EndLink);
         links.next().unwrap_or_default()
     }
 
+    /// Whether this is a step in the phase `snapshot`.
     pub(crate) fn needs_snapshot(self) -> bool {
-        matches!(self, ServerAction::Step(step) if step.phase() == Some(super::moment::Phase::Snapshot))
+        matches!(self, ServerAction::Step(step) if step.phase() == Some(Phase::Snapshot))
     }
 }
 
 impl Timing {
-    /// Draws the timing of the fault `step`. `remaining` has its action, and all later ones.
+    /// Draws the timing of the fault `step`. `remaining` has its action, and all later ones. The
+    /// timing is `Brief` if the next step interrupts this one, as in `isolate.leader+kill.same`.
+    /// Otherwise the other two are equally likely.
     pub(crate) fn draw(step: ServerStep, remaining: &[ServerAction], rng: &mut impl Rng) -> Timing {
-        let later = remaining.iter().skip(1).filter_map(|action| match action {
+        let next_step = remaining.iter().skip(1).find_map(|action| match action {
             ServerAction::Step(step) => Some(*step),
             _ => None,
         });
-        match Vec::from_iter(later)[..] {
-            [next, ..] if step.is_interrupted_by(next) => Timing::Brief,
-            _ if rng.random() => Timing::Quiet,
-            _ => Timing::Busy,
+
+        if next_step.is_some_and(|next| step.is_interrupted_by(next)) {
+            Timing::Brief
+        } else if rng.random() {
+            Timing::Quiet
+        } else {
+            Timing::Busy
         }
     }
 }
@@ -127,18 +146,20 @@ impl ServerList {
         sentences.join(". ") + "."
     }
 
+    /// Whether a step injects a wanted fault. The steps that name a phase are not considered.
     pub(crate) fn has(&self, is_wanted: impl Fn(ServerFault) -> bool) -> bool {
         let is_such = |step: &_| matches!(step, ServerStep::Fault(fault, _) if is_wanted(*fault));
         self.0.iter().any(is_such)
     }
 
+    /// Whether the servers' data must be on the FUSE disk, through which the test controls it.
     pub(crate) fn needs_fuse(&self) -> bool {
         self.has(|fault| fault.about().needs == Capability::Disk)
             || self.0.iter().any(|step| step.phase().is_some())
     }
 
-    /// Whether the list restarts a server to test the log that the server has repaired. A snapshot
-    /// would replace that log.
+    /// Whether the list restarts a server to test the log that the server has repaired. That is so
+    /// if it has `restart.same`, and no step that needs snapshots, which would replace that log.
     pub(crate) fn replays_log(&self) -> bool {
         let needs_snapshots =
             |step: &ServerStep| matches!(step, ServerStep::Fill | ServerStep::At(..));
@@ -147,7 +168,7 @@ impl ServerList {
             && !self.0.iter().any(needs_snapshots)
     }
 
-    /// The faults that are active after the last step.
+    /// The faults that are active after the last step, oldest first. The list must be one link.
     fn active(&self) -> Vec<(ServerFault, Role)> {
         let mut active = Vec::new();
         for step in &self.0 {
@@ -172,8 +193,9 @@ impl ServerList {
         }
     }
 
-    /// The empty list, and this list without each of its steps and whatever depends on that step.
-    /// A chain loses whole links instead.
+    /// The lists to try when a failure of this one is shrunk. They are the empty list, and this
+    /// list without each of its steps in turn. A later step that is then invalid is dropped too,
+    /// such as a `heal` without a fault. A chain loses whole links instead.
     pub(crate) fn shorter(&self) -> Vec<ServerList> {
         if self.is_chain() {
             let links = self.links();
@@ -181,13 +203,19 @@ impl ServerList {
             return (0..links.len()).map(without).collect();
         }
 
-        let mut lists = Vec::from_iter((!self.0.is_empty()).then(ServerList::default));
+        let mut lists: Vec<ServerList> = Vec::new();
+        if !self.0.is_empty() {
+            lists.push(ServerList::default());
+        }
+
         for omitted in 0..self.0.len() {
             let (mut steps, mut list) = (self.0.clone(), ServerList::default());
             steps.remove(omitted);
             steps.into_iter().for_each(|step| list.push_if_valid(step));
-            // A last `heal` is implied, so leaving it out changes nothing.
-            if !lists.contains(&list) && list.actions(true) != self.actions(true) {
+
+            // Skip a list that has the same actions as this one. For example, a last `heal` is
+            // implied, so leaving it out changes nothing.
+            if !lists.contains(&list) && list.actions(WITH_EXPIRY) != self.actions(WITH_EXPIRY) {
                 lists.push(list);
             }
         }
@@ -205,7 +233,9 @@ impl ServerList {
             actions.push(ServerAction::Audit);
         }
 
-        actions.extend(can_expire.then_some(ServerAction::KillVisitor));
+        if can_expire {
+            actions.push(ServerAction::KillVisitor);
+        }
         actions.push(ServerAction::AuditOtherLeaders);
         // The last leader must also expire a lock that it has granted itself.
         if can_expire {
@@ -215,7 +245,9 @@ impl ServerList {
         actions
     }
 
-    /// Appends the steps of one link, each after the locks that it is to meet.
+    /// Appends the steps of one link, and a `heal` if a fault is still active after them. Most
+    /// steps are preceded by actions that create new locks, so that the step meets locks in every
+    /// state.
     fn add_steps(&self, actions: &mut Vec<ServerAction>, can_expire: bool) {
         let mut steps = self.0.clone();
         if !self.active().is_empty() {
@@ -224,11 +256,17 @@ impl ServerList {
 
         let mut previous = None;
         for step in steps {
-            // The step after `lapse` must begin before that lease ends.
-            if previous.replace(step) == Some(ServerStep::Lapse) {
+            // `lapse` leaves a dead holder's lease almost over. The next step must begin before
+            // that lease ends, so nothing is put in between.
+            let follows_lapse = previous == Some(ServerStep::Lapse);
+            previous = Some(step);
+            if follows_lapse {
                 actions.push(ServerAction::Step(step));
                 continue;
             }
+
+            // Whether a holder is killed just before this step, to see that its lease still
+            // expires.
             let meets_dead_holder = match step {
                 ServerStep::Fault(_, role) => role != Role::Same,
                 ServerStep::Failover
@@ -242,7 +280,9 @@ impl ServerList {
                 | ServerStep::HealOne(_)
                 | ServerStep::Audit => false,
             };
-            // Writes between a heal and a restart could repair what the restart is to reveal.
+
+            // No locks are added before a fault on `same`. In `heal+restart.same`, for example,
+            // those writes could repair what the restart is to reveal.
             if !matches!(step, ServerStep::Fault(_, Role::Same)) {
                 actions.push(ServerAction::AddLocks);
             }
@@ -253,7 +293,8 @@ impl ServerList {
         }
     }
 
-    /// Why `step` cannot follow this list, as a phrase such as "must follow a fault".
+    /// Why `step` cannot follow this list, as a phrase such as "must follow a fault". Returns
+    /// `None` if it can.
     pub(super) fn objection(&self, step: ServerStep) -> Option<&'static str> {
         let longer = ServerList([&self.0[..], &[step]].concat());
         if !self.0.is_empty() && longer.0.iter().any(|step| step.stands_alone()) {
@@ -262,83 +303,112 @@ impl ServerList {
             );
         }
 
+        // Each link begins with healthy servers, so most rules concern only the last link.
         let link = self.links().pop().unwrap_or_default();
         if step == ServerStep::Audit {
             return link.0.is_empty().then_some("must follow another action");
         }
         link.objection_in_link(step).or_else(|| {
-            let is_too_long = dead_holders(&longer.actions(true)) > MOST_DEAD_HOLDERS;
+            let is_too_long = dead_holders(&longer.actions(WITH_EXPIRY)) > MOST_DEAD_HOLDERS;
             is_too_long.then_some("gives the list more than 16 faults")
         })
     }
 
+    /// Why `step` cannot follow this list, which is a single link.
     fn objection_in_link(&self, step: ServerStep) -> Option<&'static str> {
+        if self.0.len() == LONGEST {
+            return Some("makes the list longer than 16 actions");
+        }
+
+        match step {
+            ServerStep::Fault(fault, role) => self.objection_to_fault(fault, role),
+            ServerStep::At(fault, role, moment) => self.objection_to_moment(fault, role, moment),
+            ServerStep::Heal if self.active().is_empty() => Some("has no active fault to end"),
+            ServerStep::HealOne(role) if !self.can_heal(role) => {
+                Some("has no active fault on that role to end")
+            }
+            ServerStep::Outlast if !self.has_any_fault() => Some("must follow a fault"),
+            ServerStep::Fill | ServerStep::Failover if self.lacks_majority() => {
+                Some("needs a majority of the servers, so `heal` must come first")
+            }
+            _ => None,
+        }
+    }
+
+    /// Why a step without a phase, such as `kill.leader`, cannot follow this link.
+    fn objection_to_fault(&self, fault: ServerFault, role: Role) -> Option<&'static str> {
+        if fault.harms_storage() {
+            return Some("needs the phase load or snapshot, as in fail-write.follower@load");
+        }
+        if fault == ServerFault::Isolate && role == Role::All {
+            return Some("leaves no server on the other side");
+        }
+        if role == Role::Same && !self.has_any_fault() {
+            return Some("must follow a fault");
+        }
+
+        // A server has only one fault at a time. The exception is `kill.same` right after an
+        // `isolate`.
+        let step = ServerStep::Fault(fault, role);
+        let is_exception = (self.0.last()).is_some_and(|last| last.is_interrupted_by(step));
+        let hits_faulted_server = self.lacks_majority()
+            || (!self.active().is_empty() && [Role::Same, Role::All].contains(&role));
+        if hits_faulted_server && !is_exception {
+            return Some("hits a server that is under a fault, so `heal` must come first");
+        }
+        None
+    }
+
+    /// Why a step with a phase, such as `kill.follower@load.both`, cannot follow this link.
+    fn objection_to_moment(
+        &self,
+        fault: ServerFault,
+        role: Role,
+        moment: Moment,
+    ) -> Option<&'static str> {
+        let Moment { phase, choices, .. } = moment;
+
+        if fault.harms_storage() && !matches!(phase, Phase::Load | Phase::Snapshot) {
+            return Some("can strike only in the phase load or snapshot");
+        }
+        if fault.harms_storage() && choices != Choices::default() {
+            return Some("can strike only one server, and only while the others are healthy");
+        }
+
+        // A partition would not cover a peer that is down, and cannot cut a connection twice.
+        let affects_several = matches!(choices.victims, Victims::Both | Victims::All)
+            || choices.peers != Peers::Current;
+        if fault == ServerFault::Isolate && affects_several {
+            return Some("can isolate only one server, and only while the others are healthy");
+        }
+
+        if role == Role::Leader && choices.strikes_leader() {
+            return Some("strikes the leader already; use the role follower");
+        }
+        if !self.active().is_empty() {
+            return Some("needs healthy servers, so `heal` must come first");
+        }
+        if role == Role::Leader && phase == Phase::Takeover {
+            return Some("needs a server that does not lead yet");
+        }
+        None
+    }
+
+    /// Whether any step injects a fault or changes the leader, even if that has ended since.
+    fn has_any_fault(&self) -> bool {
+        self.0.iter().any(|step| step.kind().is_some())
+    }
+
+    /// Whether one active fault takes down so many servers that no majority is left.
+    fn lacks_majority(&self) -> bool {
         let active = self.active();
-        let lacks_majority = (active.iter()).any(|(f, role)| f.takes_down() && role.is_most());
-        let has_fault = self.0.iter().any(|step| step.kind().is_some());
-        Some(match step {
-            _ if self.0.len() == LONGEST => "makes the list longer than 16 actions",
-            ServerStep::Fault(fault, _) if fault.harms_storage() => {
-                "needs the phase load or snapshot, as in fail-write.follower@load"
-            }
-            ServerStep::At(fault, _, moment)
-                if fault.harms_storage()
-                    && !matches!(moment.phase, Phase::Load | Phase::Snapshot) =>
-            {
-                "can strike only in the phase load or snapshot"
-            }
-            ServerStep::At(fault, _, moment)
-                if fault.harms_storage() && moment.choices != Choices::default() =>
-            {
-                "can strike only one server, and only while the others are healthy"
-            }
-            // A partition would not cover a peer that is down, and cannot cut a link twice.
-            ServerStep::At(ServerFault::Isolate, _, moment)
-                if matches!(moment.choices.victims, Victims::Both | Victims::All)
-                    || moment.choices.peers != Peers::Current =>
-            {
-                "can isolate only one server, and only while the others are healthy"
-            }
-            ServerStep::At(_, Role::Leader, moment) if moment.choices.strikes_leader() => {
-                "strikes the leader already; use the role follower"
-            }
-            ServerStep::Heal if active.is_empty() => "has no active fault to end",
-            ServerStep::HealOne(role)
-                if role
-                    .position_in(active.iter().map(|(_, role)| *role))
-                    .is_none() =>
-            {
-                "has no active fault on that role to end"
-            }
-            ServerStep::At(..) if !active.is_empty() => {
-                "needs healthy servers, so `heal` must come first"
-            }
-            ServerStep::At(_, Role::Leader, moment) if moment.phase == Phase::Takeover => {
-                "needs a server that does not lead yet"
-            }
-            ServerStep::Outlast if !has_fault => "must follow a fault",
-            ServerStep::Fill | ServerStep::Failover if lacks_majority => {
-                "needs a majority of the servers, so `heal` must come first"
-            }
-            ServerStep::Fault(ServerFault::Isolate, Role::All) => {
-                "leaves no server on the other side"
-            }
-            ServerStep::Fault(_, Role::Same) if !has_fault => "must follow a fault",
-            _ if self
-                .0
-                .last()
-                .is_some_and(|last| last.is_interrupted_by(step)) =>
-            {
-                return None;
-            }
-            ServerStep::Fault(_, role)
-                if lacks_majority
-                    || (!active.is_empty() && [Role::Same, Role::All].contains(&role)) =>
-            {
-                "hits a server that is under a fault, so `heal` must come first"
-            }
-            _ => return None,
-        })
+        (active.iter()).any(|(fault, role)| fault.takes_down() && role.is_most())
+    }
+
+    /// Whether there is an active fault for the step `heal.ROLE` to end.
+    fn can_heal(&self, role: Role) -> bool {
+        let roles = self.active().into_iter().map(|(_, role)| role);
+        role.position_in(roles).is_some()
     }
 }
 
@@ -356,6 +426,7 @@ impl FromStr for ServerList {
         if name == NO_FAULT {
             return Ok(list);
         }
+
         for (number, word) in (1..).zip(name.split('+')) {
             let shown: String = word.chars().take(80).collect();
             let blame = |why: &str| format!("action {number}, {shown:?}, {why}");

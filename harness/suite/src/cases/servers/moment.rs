@@ -1,5 +1,16 @@
-//! Defines when an aimed fault strikes: in which phase of a server's work, and at which of that
-//! phase's disk operations. In a case's name it follows an `@`, as in `kill.follower@catch-up.7`.
+//! Defines when the fault of a step such as `kill.follower@catch-up.7` strikes, and chooses the
+//! disk operations at which it is tried.
+//!
+//! - A [`Phase`] is something that a server does, such as `catch-up`.
+//! - A *crash point* is a disk operation of that phase, just before which the fault strikes. It is
+//!   a `Breakpoint`: an operation such as a sync of one file, and how many of its repeats to
+//!   `skip`.
+//! - A [`Moment`] is all that follows the `@`: the phase, optionally the number of one crash point,
+//!   and the [`Choices`] about the other servers, such as `peer-down`.
+//!
+//! The driver first records the disk operations of one *pass* through the phase without a fault.
+//! [`crash_points`] derives the candidates from that recording, and [`Moment::choose_for`] picks
+//! those to try. Each of them then gets a pass of its own.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -17,6 +28,7 @@ use super::fault::ServerFault;
 const POINTS_PER_OPERATION: usize = 2;
 const POINTS_PER_SYNC: usize = 8;
 
+/// What a server does while its crash points are tried. `PHASES` describes the built-in ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Load,
@@ -49,6 +61,7 @@ impl Phase {
         Phase::Maintenance(name.to_owned().leak())
     }
 
+    /// The built-in phase with this name. Any other name is taken as that of a maintenance hook.
     pub(super) fn named(name: &str) -> Phase {
         let built_in = Phase::built_in().into_iter().find(|p| p.name() == name);
         built_in.unwrap_or_else(|| Phase::of_hook(name))
@@ -60,16 +73,26 @@ impl Phase {
     }
 
     pub(crate) fn name(self) -> &'static str {
-        self.words().0
+        if let Phase::Maintenance(name) = self {
+            return name;
+        }
+        let (_, name, _) = self.row();
+        name
     }
 
-    pub(super) fn words(self) -> (&'static str, String) {
+    /// What a server does in this phase, as a phrase such as "stores writes".
+    pub(super) fn activity(self) -> String {
         if let Phase::Maintenance(name) = self {
-            return (name, format!("runs `{name}`"));
+            return format!("runs `{name}`");
         }
+        let (_, _, phrase) = self.row();
+        phrase.to_string()
+    }
+
+    /// The phase's row in `PHASES`. It must not be called for `Maintenance`, which has none.
+    fn row(self) -> (Phase, &'static str, &'static str) {
         let row = PHASES.iter().find(|(phase, ..)| *phase == self);
-        let (_, name, phrase) = row.expect("invariant: every other phase has a row");
-        (name, phrase.to_string())
+        *row.expect("invariant: every other phase has a row")
     }
 }
 
@@ -78,12 +101,14 @@ impl Phase {
 pub(crate) enum Points {
     /// The seed chooses several.
     Several,
-    /// The one at this position among those that the seed chooses.
+    /// The one at this position among those that the seed chooses, counted from 0 and wrapping
+    /// around. The steps for which `tries@PHASE` stands use this, each with the next position.
     Ranked(usize),
-    /// The one with this number in the recording of the phase.
+    /// The one with this number among the phase's crash points, counted from 1, as in `catch-up.7`.
     Numbered(NonZeroUsize),
 }
 
+/// The part of a step's name that follows the `@`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
     pub phase: Phase,
@@ -100,7 +125,8 @@ impl Moment {
         }
     }
 
-    /// `server` is the one that goes through the phase, such as "it" or "a follower".
+    /// Describes the moment, as in "at crash point 7 while it starts". `server` names the one that
+    /// goes through the phase, such as "it" or "a follower".
     pub(super) fn describe(self, server: &str) -> String {
         let points = match self.points {
             Points::Several => "several crash points".into(),
@@ -109,13 +135,14 @@ impl Moment {
         };
         format!(
             "at {points} while {server} {}{}",
-            self.phase.words().1,
+            self.phase.activity(),
             self.choices.describe()
         )
     }
 
-    /// The positions of the points at which to try this fault. `operations` is the recording in
-    /// which the points lie.
+    /// The positions in `points` at which to try this fault. `operations` is the recording in which
+    /// the points lie. This is the result of [`Moment::choose`], except that the two faults of the
+    /// storage have their own rules if the seed is to choose several points.
     pub(crate) fn choose_for(
         self,
         fault: ServerFault,
@@ -126,8 +153,11 @@ impl Moment {
         const DAMAGED_FILES: usize = 2;
 
         let mut chosen = self.choose(points, seed);
+        if self.points != Points::Several {
+            return chosen;
+        }
+
         match fault {
-            _ if self.points != Points::Several => {}
             ServerFault::FailWrite => chosen = self.choose_failures(points, operations, seed),
             ServerFault::Damage => chosen.truncate(DAMAGED_FILES),
             _ => {}
@@ -163,26 +193,23 @@ impl Moment {
         chosen
     }
 
-    /// The positions of the points to try. The first point, those on a rarely written file and
-    /// those next to a structural change come first, because a set of files is most often
-    /// inconsistent there, and only one point may show it.
+    /// The positions in `points` to try. If the seed chooses, there are up to twelve, and up to
+    /// eight preferred points come first. A numbered point is returned four times, and its number
+    /// is not checked against `points`.
     pub(crate) fn choose(self, points: &[Breakpoint], seed: u64) -> Vec<usize> {
         const TRIES: usize = 12;
+        const PREFERRED_TRIES: usize = TRIES * 2 / 3;
+        const TRIES_OF_NUMBERED_POINT: usize = TRIES / 3;
+
         if let Points::Numbered(number) = self.points {
-            return vec![number.get() - 1; TRIES / 3];
+            return vec![number.get() - 1; TRIES_OF_NUMBERED_POINT];
         }
-        let is_preferred = |at: &usize| {
-            let is_repeat = |other: &Breakpoint| other.operation == points[*at].operation;
-            let is_first = !points[..*at].iter().any(is_repeat);
-            let is_rare = !points[*at + 1..].iter().any(is_repeat);
-            let with_previous = &points[at.saturating_sub(1)..=*at];
-            let is_at_change =
-                *at == 0 || with_previous.iter().any(|p| is_structural(&p.operation));
-            is_first && (is_rare || is_at_change)
-        };
-        let (preferred, others): (Vec<_>, Vec<_>) = (0..points.len()).partition(is_preferred);
-        let mut chosen = spread(&preferred, TRIES * 2 / 3, seed);
+
+        let (preferred, others): (Vec<_>, Vec<_>) =
+            (0..points.len()).partition(|at| is_preferred(points, *at));
+        let mut chosen = spread(&preferred, PREFERRED_TRIES, seed);
         chosen.extend(spread(&others, TRIES - chosen.len(), seed));
+
         match self.points {
             Points::Ranked(rank) => Vec::from_iter(chosen.into_iter().cycle().nth(rank)),
             _ => chosen,
@@ -190,7 +217,23 @@ impl Moment {
     }
 }
 
-/// Up to `most` evenly spaced positions. Each next seed moves them on by one.
+/// Whether the point at the position `at` is tried before the others. It must be the first point of
+/// its operation. It must also be the only point of that operation, the first point of all, a
+/// structural change, or the point after such a change. A set of files is most often inconsistent
+/// at these points, and only one of them may show it.
+fn is_preferred(points: &[Breakpoint], at: usize) -> bool {
+    let is_repeat = |other: &Breakpoint| other.operation == points[at].operation;
+    let is_first = !points[..at].iter().any(is_repeat);
+    let is_last = !points[at + 1..].iter().any(is_repeat);
+
+    let with_previous = &points[at.saturating_sub(1)..=at];
+    let is_at_change = at == 0 || with_previous.iter().any(|p| is_structural(&p.operation));
+    is_first && (is_last || is_at_change)
+}
+
+/// Picks up to `most` evenly spaced elements of `positions`. The next seed picks the next ones. For
+/// example, two of six are the first and the fourth with seed 0, and the second and the fifth with
+/// seed 1.
 fn spread(positions: &[usize], most: usize, seed: u64) -> Vec<usize> {
     let count = positions.len();
     let (tries, offset) = (most.min(count), (seed % count.max(1) as u64) as usize);
@@ -200,13 +243,16 @@ fn spread(positions: &[usize], most: usize, seed: u64) -> Vec<usize> {
 }
 
 /// Moves a point of the `recorded` pass to the same relative position in a `shorter` pass, if that
-/// would not reach it. A server that batches its writes needs fewer syncs in some passes.
+/// would not reach it. A server that batches its writes needs fewer syncs in some passes. For
+/// example, a point that skips 8 of 10 syncs skips 4 if the shorter pass had only 5. The point is
+/// unchanged if the shorter pass did not have its operation at all.
 pub(crate) fn rescaled(
     point: &Breakpoint,
     recorded: &[Operation],
     shorter: &[Operation],
 ) -> Breakpoint {
     let repeats = |pass: &[Operation]| pass.iter().filter(|op| point.matches(op)).count();
+
     let mut point_in_reach = point.clone();
     if (1..=point.skip).contains(&repeats(shorter)) {
         point_in_reach.skip = point.skip * repeats(shorter) / repeats(recorded).max(1);
@@ -246,10 +292,14 @@ impl FromStr for Moment {
     }
 }
 
-/// Chooses crash points among a phase's disk `operations`, in order. It skips as many repeats of
-/// each as occur in `start`, the server's start-up, which is a phase of its own. The repeats are
-/// counted and not compared in order, because a server's threads start in any order.
+/// Chooses crash points among a phase's disk `operations`, and returns them in the order in which
+/// they occurred. Each distinct operation gets a few points, spread evenly over its repeats.
+///
+/// `start` has the operations of the server's start-up, which is a phase of its own. As many
+/// repeats of each operation as occur there are skipped. The repeats are counted and not compared
+/// in order, because a server's threads start in any order.
 pub(crate) fn crash_points(operations: &[Operation], start: &[Operation]) -> Vec<Breakpoint> {
+    // Find the positions of the repeats of each distinct operation.
     let mut positions: HashMap<String, Vec<usize>> = HashMap::new();
     for (position, operation) in operations.iter().enumerate() {
         positions
@@ -257,6 +307,8 @@ pub(crate) fn crash_points(operations: &[Operation], start: &[Operation]) -> Vec
             .or_default()
             .push(position);
     }
+
+    // The points are keyed by their position in `operations`, which sorts them.
     let mut points = BTreeMap::new();
     for repeats in positions.values() {
         let operation = &operations[repeats[0]];
@@ -267,8 +319,13 @@ pub(crate) fn crash_points(operations: &[Operation], start: &[Operation]) -> Vec
         let of_start = start.iter().filter(|other| *other == operation).count();
         let skipped = of_start.min(repeats.len());
         let left = repeats.len() - skipped;
-        for skip in (0..most.min(left)).map(|nth| skipped + nth * left / most.min(left)) {
+        let count = most.min(left);
+
+        for nth in 0..count {
+            let skip = skipped + nth * left / count;
             let mut point = Breakpoint::new(operation.clone(), skip);
+            // A temporary file may have another name in the next pass. With the known files listed,
+            // the point also matches any unknown file in the same directory.
             if is_temporary(&operation.file, operations) {
                 point.other_files =
                     Some(operations.iter().map(|other| other.file.clone()).collect());

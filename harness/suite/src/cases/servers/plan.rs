@@ -1,8 +1,15 @@
-//! Generates the lists of `fencepost test --servers`.
+//! Generates the cases of `fencepost test --servers`. Each is a list of steps, such as
+//! `isolate.leader+outlast+heal`.
 //!
-//! A list puts one fault on one role, lets state change in one of the ways of [`Sequel`], and heals
-//! the fault. The table in [`led`] leaves out the combinations that would put the service through
-//! the same states as another. The lists that have found the most bugs come first.
+//! Most lists put one fault on one role, let state change in one of the ways of [`Sequel`], and
+//! heal the fault. The table in [`replicated`] leaves out the combinations that would put the
+//! service through the same states as another. The lists that have found the most bugs come first.
+//!
+//! Among the steps, `Outlast` waits until the earlier leases have run out, `Fill` writes enough for
+//! a snapshot, and `Lapse` lets a dead holder's lease end during the next step. The role `Same` is
+//! the servers of the previous fault. `At` injects its fault at *crash points*, which are disk
+//! operations in a *phase* of a server's work, such as `catch-up`. `Tries` stands for several `At`
+//! steps with different faults, each at one crash point.
 
 use super::fault::ServerFault::{self, *};
 use super::list::ServerList;
@@ -27,6 +34,7 @@ enum Sequel {
 }
 
 impl Sequel {
+    /// The steps of a whole list: the fault on the role, followed by this sequel.
     fn after(self, fault: ServerFault, role: Role) -> Vec<ServerStep> {
         let restart = Fault(ServerFault::Restart, Same);
         let rest = match self {
@@ -45,20 +53,28 @@ pub(crate) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerList> {
     let mut lists = match servers.replicas.len() {
         1 => single(servers),
         _ if servers.is_quorum => quorum(),
-        _ => led(servers),
+        _ => replicated(servers),
     };
+
+    // Insert these near the front, four positions apart.
     for (nth, list) in with_staggered_recovery(servers).into_iter().enumerate() {
         lists.insert(4 * nth + 1, list);
     }
-    // These cases keep the processors busy, so they take turns with those that mostly wait.
+
+    // Insert these at every second position from 3. They keep the processors busy, so they take
+    // turns with the cases that mostly wait.
     for (nth, list) in with_crash_points(servers).into_iter().enumerate() {
         lists.insert((2 * nth + 3).min(lists.len()), list);
     }
+
+    // The second case has no fault at all.
     lists.insert(1, Vec::new());
+
     if thorough {
         lists.extend(slow(servers).into_iter().map(|list| list.0));
         lists.extend(with_second_fault(servers));
     }
+
     let mut distinct = Vec::new();
     for list in lists.iter().flat_map(|steps| with_roles_of(servers, steps)) {
         if !distinct.contains(&list) {
@@ -69,13 +85,16 @@ pub(crate) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerList> {
 }
 
 /// The lists for servers that replicate to each other, usually through a leader.
-fn led(servers: &Servers) -> Vec<Vec<ServerStep>> {
+fn replicated(servers: &Servers) -> Vec<Vec<ServerStep>> {
     use Sequel::{Expiry, Snapshot, SnapshotAndRestart};
-    // A promotion cannot be taken back.
+    // The leader changes twice with a `transfer` hook. A promotion cannot be undone, so it runs
+    // once.
     let failovers = if servers.can_transfer { 2 } else { 1 };
-    // A snapshot before the restart hides a damaged log. If the test cannot make snapshots rare, a
-    // second round falls elsewhere between two of them.
+
+    // A snapshot before a restart hides a damaged log. If the test cannot make snapshots rare, that
+    // list runs its steps twice, so that the second restart falls elsewhere between two snapshots.
     let replays = if servers.declares_snapshots { 1 } else { 2 };
+
     vec![
         Expiry.after(Isolate, Leader),
         Sequel::ExpiryAndRestart.after(Pause, Leader),
@@ -110,36 +129,44 @@ pub(super) fn single_roles(servers: &Servers) -> [Role; 3] {
     [0, 1, 2].map(|nth| Role::Node(servers.replicas[nth % servers.replicas.len()]))
 }
 
-/// The tries of each phase, and then the lists that try many points with one fault. There are none
-/// if the service may lose writes, which every list would only repeat.
+/// A `Tries` list for each possible phase, and then the lists that try many crash points with one
+/// fault. There are none for independent servers. There are also none if the service may lose
+/// writes, because every list would only show that loss again.
 fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
     if !servers.keeps_writes || servers.is_quorum {
         return Vec::new();
     }
+
+    // Each target is the fault, the role and the phase of one list.
     let [leader, follower, _] = single_roles(servers);
-    let mut aims =
-        Vec::from([Phase::Load, Phase::Start, Phase::Snapshot].map(|phase| (Kill, leader, phase)));
-    if servers.has_peers() {
-        aims = vec![
+    let mut targets = if servers.has_peers() {
+        vec![
             (Kill, follower, Phase::CatchUp),
             (FailWrite, follower, Phase::Load),
             (Damage, follower, Phase::Snapshot),
-        ];
+        ]
+    } else {
+        vec![
+            (Kill, leader, Phase::Load),
+            (Kill, leader, Phase::Start),
+            (Kill, leader, Phase::Snapshot),
+        ]
+    };
+    targets.push((PowerCut, follower, Phase::Snapshot));
+    for phase in &servers.maintenance {
+        targets.push((Kill, follower, *phase));
     }
-    aims.push((PowerCut, follower, Phase::Snapshot));
-    aims.extend(
-        servers
-            .maintenance
-            .iter()
-            .map(|phase| (Kill, follower, *phase)),
-    );
-    let list = |(fault, role, phase)| vec![At(fault, role, Moment::of(phase))];
-    let mut phases = servers.phases();
-    phases.retain(|phase| servers.lacks_for_phase(*phase).is_none());
-    let tries = phases
-        .into_iter()
-        .map(|phase| vec![ServerStep::Tries(phase)]);
-    tries.chain(aims.into_iter().map(list)).collect()
+
+    let mut lists = Vec::new();
+    for phase in servers.phases() {
+        if servers.lacks_for_phase(phase).is_none() {
+            lists.push(vec![ServerStep::Tries(phase)]);
+        }
+    }
+    for (fault, role, phase) in targets {
+        lists.push(vec![At(fault, role, Moment::of(phase))]);
+    }
+    lists
 }
 
 /// The lists that try many points of a slow phase with one fault. The tries of those phases find
@@ -161,10 +188,11 @@ fn with_staggered_recovery(servers: &Servers) -> Vec<Vec<ServerStep>> {
     if !servers.has_peers() || !servers.keeps_writes {
         return Vec::new();
     }
+
+    // In both lists, the isolated server returns first, because a partition does not cover a server
+    // that was down when it began. In `later_first` it was the later one to leave, and in
+    // `earlier_first` the earlier one.
     let [leader, one, other] = single_roles(servers);
-    // The isolated server returns first, because a partition does not cover a server that was down
-    // when it began.
-    let rest = [Fault(Kill, leader), HealOne(one), Heal];
     let later_first = [
         Fault(Kill, one),
         Lapse,
@@ -179,6 +207,9 @@ fn with_staggered_recovery(servers: &Servers) -> Vec<Vec<ServerStep>> {
         Outlast,
         HealOne(other),
     ];
+
+    // The leader is then killed, and the killed follower returns before it does.
+    let rest = [Fault(Kill, leader), HealOne(one), Heal];
     [later_first, earlier_first]
         .map(|start| [&start[..], &rest].concat())
         .into()
@@ -206,20 +237,27 @@ fn single(servers: &Servers) -> Vec<Vec<ServerStep>> {
     ];
     let lasting = [Pause, Kill, Stall, ClockAhead, ClockBehind];
     lists.extend(lasting.map(|fault| Sequel::Expiry.after(fault, All)));
-    for node in (0..servers.nodes).filter(|_| servers.nodes > 1) {
-        lists.push(vec![Fault(Restart, Role::Node(node))]);
-        lists.push(Sequel::Expiry.after(Isolate, Role::Node(node)));
+
+    // If there are helpers, each node is also restarted and isolated alone.
+    if servers.nodes > 1 {
+        for node in 0..servers.nodes {
+            lists.push(vec![Fault(Restart, Role::Node(node))]);
+            lists.push(Sequel::Expiry.after(Isolate, Role::Node(node)));
+        }
     }
     lists
 }
 
 /// The lists of `--thorough`: two faults in a row or at once, and membership changes.
 fn with_second_fault(servers: &Servers) -> Vec<Vec<ServerStep>> {
+    // The roles for the first and the second fault of a list that hits different servers.
     let (first, second) = match servers.replicas.len() {
         1 => (All, All),
         _ if servers.is_quorum => (Minority, Majority),
         _ => (Follower, Leader),
     };
+
+    // These lists suit every arrangement of servers.
     let mut lists = Vec::new();
     for fault in [Pause, Kill] {
         let before = Sequel::Expiry.after(fault, second);
@@ -227,6 +265,8 @@ fn with_second_fault(servers: &Servers) -> Vec<Vec<ServerStep>> {
         lists.push([before, vec![Fault(PowerCut, All)]].concat());
     }
     lists.push(vec![Fill, Fault(PowerCut, All), Fault(Restart, All)]);
+
+    // The others need servers that replicate to each other.
     if first == Follower {
         for fault in [Kill, Pause, Restart, PowerCut] {
             lists.push(vec![Fault(Isolate, first), Fault(fault, second), Heal]);
@@ -247,20 +287,25 @@ fn with_second_fault(servers: &Servers) -> Vec<Vec<ServerStep>> {
     lists
 }
 
-/// Adapts a list to the roles that these servers have. If no hook names the leader, each replica
-/// takes its turn.
+/// Adapts a list to the roles that these servers have, and returns one version for each replica.
+///
+/// If a hook names the leader, the versions are all the same, and the caller drops the duplicates.
+/// Otherwise each replica takes its turn, so that `kill.leader` becomes `kill.node0`, `kill.node1`
+/// and so on.
 fn with_roles_of(servers: &Servers, steps: &[ServerStep]) -> Vec<ServerList> {
-    let bind = |node: usize| {
-        // Two roles in one list must not be the same server.
-        let next = servers.replicas[(node + 1) % servers.replicas.len()];
+    let version_for = |turn: usize| {
+        // If a list has both a leader and a follower, they must not be the same server, so the
+        // follower becomes the next replica.
+        let next = servers.replicas[(turn + 1) % servers.replicas.len()];
         let role_of = |role: Role| match role {
             Followers if servers.replicas.len() == 2 && servers.has_leader => Follower,
             _ if servers.has_leader => role,
+            // The remaining arms apply only if no hook names the leader.
             Followers => Majority,
             Follower if steps.iter().any(|step| matches!(step, Fault(_, Leader))) => {
                 Role::Node(next)
             }
-            Leader | Follower => Role::Node(servers.replicas[node]),
+            Leader | Follower => Role::Node(servers.replicas[turn]),
             _ => role,
         };
         let bound = steps.iter().map(|step| match step {
@@ -269,5 +314,5 @@ fn with_roles_of(servers: &Servers, steps: &[ServerStep]) -> Vec<ServerList> {
         });
         ServerList(bound.collect())
     };
-    (0..servers.replicas.len()).map(bind).collect()
+    (0..servers.replicas.len()).map(version_for).collect()
 }

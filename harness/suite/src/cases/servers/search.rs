@@ -1,5 +1,9 @@
-//! Draws the lists that `fencepost test --servers --budget` runs after the fixed ones. Of several
-//! candidates, it takes the one that has the combination of steps which has run least often.
+//! Draws the cases that `fencepost test --servers --budget` runs after the fixed ones, which are
+//! those of the ordinary test. A case is a list of steps, such as `isolate.leader+outlast+heal`.
+//!
+//! Of several random candidates, the search takes the one that has the pair of consecutive steps
+//! which has been drawn least often. Some candidates inject their fault at *crash points*, which
+//! are disk operations in a *phase* of a server's work, as in `kill.follower@catch-up`.
 
 use std::collections::HashMap;
 
@@ -18,9 +22,14 @@ use super::step::ServerStep;
 const CANDIDATES: usize = 4;
 /// The most draws for finding the candidates. A service with few possible faults may need many.
 const DRAWS: usize = 200;
+/// The most steps in a random list.
+const MOST_STEPS: usize = 7;
+/// The most faults in a random list. Most reported recovery bugs need no more.
+const MOST_FAULTS: usize = 3;
 
 pub(crate) struct Search {
     servers: Servers,
+    /// The lists of the ordinary test.
     fixed: Vec<ServerList>,
     seed: u64,
     rng: ChaCha8Rng,
@@ -53,16 +62,21 @@ impl Search {
     /// The next list and its seed. A list that is drawn again gets the next seed, and with it the
     /// crash points that it has not tried yet.
     pub(crate) fn draw(&mut self) -> (ServerList, u64) {
-        let (source, mut candidates) = (self.rng.random_range(0..4), Vec::new());
+        // All candidates come from one of the four equally likely sources in the `match` below.
+        // If crash points are impossible, the first two give random lists too.
+        let source = self.rng.random_range(0..4);
         let has_points = self.servers.keeps_writes && self.servers.allows(PowerCut);
+
+        let mut candidates = Vec::new();
         for _ in 0..DRAWS {
             let list = match source {
-                0 if has_points => self.aimed(),
-                // Each seed covers the pairs with other tries, and so reaches further triples.
-                1 if has_points => ServerList(vec![ServerStep::Tries(pick(
-                    &mut self.rng,
-                    &self.servers.phases(),
-                ))]),
+                0 if has_points => self.with_crash_points(),
+                // `Tries` stands for steps that cover every pair of values, such as each fault in
+                // each phase. Another seed does so with other steps, and reaches further triples.
+                1 if has_points => {
+                    let phase = pick(&mut self.rng, &self.servers.phases());
+                    ServerList(vec![ServerStep::Tries(phase)])
+                }
                 // The outcome of a fixed list depends on timing, so it is worth repeating.
                 2 => pick(&mut self.rng, &self.fixed),
                 _ => self.random(),
@@ -74,6 +88,7 @@ impl Search {
                 break;
             }
         }
+
         let list = candidates
             .into_iter()
             .min_by_key(|list| self.times(list))
@@ -81,6 +96,7 @@ impl Search {
         for combination in combinations(&list) {
             *self.drawn.entry(combination).or_default() += 1;
         }
+
         let seed = self.seed.wrapping_add(self.times(&list));
         (list, seed)
     }
@@ -91,7 +107,10 @@ impl Search {
         combinations(list).into_iter().map(times).min().unwrap_or(0)
     }
 
-    fn aimed(&mut self) -> ServerList {
+    /// A list of one random step with a phase, such as `kill.follower@load.both`. It is empty if
+    /// the drawn step is invalid, or would isolate a server that has no peers.
+    fn with_crash_points(&mut self) -> ServerList {
+        // A fault that is listed several times is that much more likely.
         let fault = pick(
             &mut self.rng,
             &[
@@ -103,6 +122,7 @@ impl Search {
         if self.servers.has_peers() && self.rng.random() {
             moment.choices = pick(&mut self.rng, &Choices::all());
         }
+
         let mut list = ServerList::default();
         if fault != Isolate || self.servers.has_peers() {
             list.push_if_valid(ServerStep::At(fault, role, moment));
@@ -110,15 +130,14 @@ impl Search {
         list
     }
 
-    /// A valid list of up to seven steps of the fixed lists. Most reported recovery bugs need at
-    /// most three faults.
+    /// A valid list of random steps from the fixed lists, without the steps that have a phase.
     fn random(&mut self) -> ServerList {
         let steps: Vec<ServerStep> = self.fixed.iter().flat_map(|list| list.0.clone()).collect();
         let mut list = ServerList::default();
-        for _ in 0..7 {
+        for _ in 0..MOST_STEPS {
             let step = pick(&mut self.rng, &steps);
             let faults = list.0.iter().filter_map(|step| step.kind()).count();
-            if step.phase().is_none() && (faults < 3 || step.kind().is_none()) {
+            if step.phase().is_none() && (faults < MOST_FAULTS || step.kind().is_none()) {
                 list.push_if_valid(step);
             }
         }

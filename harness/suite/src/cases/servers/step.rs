@@ -1,4 +1,20 @@
-//! Defines the words of a server case's name, such as `isolate.leader` or `heal`.
+//! Defines [`ServerStep`], one step of a server case, and how it is parsed, named and described.
+//!
+//! A case's name is its steps joined by `+`, as in `isolate.leader+outlast+heal`. A step has one of
+//! these forms:
+//!
+//! | form | example | variant |
+//! |---|---|---|
+//! | `FAULT.ROLE` | `isolate.leader` | `Fault` |
+//! | `FAULT.ROLE@MOMENT` | `kill.follower@catch-up.7` | `At` |
+//! | `tries@PHASE` | `tries@load` | `Tries` |
+//! | `heal.ROLE` | `heal.follower` | `HealOne` |
+//! | one word | `outlast` | those in `PLAIN_STEPS` |
+//!
+//! A *role* selects the servers that a fault hits. A *phase* is something that a server does, such
+//! as `catch-up`. A *crash point* is a disk operation of a phase, just before which a fault
+//! strikes. A *moment* is a phase, optionally followed by the number of one crash point and by
+//! words such as `peer-down` or `both`, which say what happens to the other servers.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,6 +37,7 @@ pub(crate) enum Role {
     All,
     /// The servers of the previous fault.
     Same,
+    /// The server with this index, as in `node0`.
     Node(usize),
 }
 
@@ -42,11 +59,13 @@ impl Role {
         matches!(self, Role::Leader | Role::Follower | Role::Followers)
     }
 
+    /// Whether the role always stands for exactly one server.
     fn is_single(self) -> bool {
         matches!(self, Role::Leader | Role::Follower | Role::Node(_))
     }
 
-    /// The index in `active` of the fault that the step `heal.ROLE` ends, where ROLE is this role.
+    /// The index of the fault that the step `heal.ROLE` ends, where ROLE is this role. `active` has
+    /// the role of each active fault, oldest first.
     pub(crate) fn position_in(
         self,
         mut active: impl ExactSizeIterator<Item = Role>,
@@ -62,14 +81,28 @@ impl Role {
         matches!(self, Role::Followers | Role::Majority | Role::All)
     }
 
-    /// The role's name, and the start of a sentence about it, such as "The leader is".
-    fn words(self) -> (String, String) {
+    /// The role's word in a step, such as `leader` or `node0`.
+    fn name(self) -> String {
         if let Role::Node(n) = self {
-            return (format!("{NODE}{n}"), format!("Server {n} is"));
+            return format!("{NODE}{n}");
         }
+        let (_, name, _) = self.row();
+        name.to_string()
+    }
+
+    /// The start of a sentence about the role, such as "The leader is".
+    fn sentence_start(self) -> String {
+        if let Role::Node(n) = self {
+            return format!("Server {n} is");
+        }
+        let (_, _, start) = self.row();
+        start.to_string()
+    }
+
+    /// The role's row in `ROLES`. It must not be called for `Node`, which has none.
+    fn row(self) -> (Role, &'static str, &'static str) {
         let row = ROLES.iter().find(|(role, ..)| *role == self);
-        let (_, name, subject) = row.expect("invariant: every other role has a row");
-        (name.to_string(), subject.to_string())
+        *row.expect("invariant: every other role has a row")
     }
 }
 
@@ -77,38 +110,49 @@ impl FromStr for Role {
     type Err = String;
 
     fn from_str(word: &str) -> Result<Role, String> {
-        let named = ROLES.iter().find(|(_, name, _)| *name == word);
-        let numbered = || Some(Role::Node(word.strip_prefix(NODE)?.parse().ok()?));
-        named
-            .map(|(role, ..)| *role)
-            .or_else(numbered)
-            .ok_or_else(|| {
-                let names = ROLES.map(|(_, name, _)| name).join(", ");
-                format!(
-                    "needs one of these roles after a dot: {names}, or a server such as {NODE}0"
-                )
-            })
+        if let Some((role, ..)) = ROLES.iter().find(|(_, name, _)| *name == word) {
+            return Ok(*role);
+        }
+        if let Some(number) = word.strip_prefix(NODE)
+            && let Ok(node) = number.parse::<usize>()
+        {
+            return Ok(Role::Node(node));
+        }
+
+        let names = ROLES.map(|(_, name, _)| name).join(", ");
+        Err(format!(
+            "needs one of these roles after a dot: {names}, or a server such as {NODE}0"
+        ))
     }
 }
 
+/// One step of a server case. The table at the top of this file shows how each is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ServerStep {
+    /// Injects the fault into the servers that have the role.
     Fault(ServerFault, Role),
-    /// The fault strikes at disk operations of one server, which recovers after each.
+    /// Injects the fault at crash points of one server, which recovers after each.
     At(ServerFault, Role, Moment),
     /// Stands for several `At` steps in this phase, which the seed chooses.
     Tries(Phase),
     /// Ends the oldest active fault on this role, or with `same` the newest of all.
     HealOne(Role),
+    /// Makes a follower the leader, through the system's `transfer` or `promote` hook.
     Failover,
+    /// Waits until the leases from before the fault have run out.
     Outlast,
+    /// Acquires and releases locks until the servers must have taken a snapshot.
     Fill,
+    /// Waits until a killed holder's lease is almost over, so that it ends during the next step.
     Lapse,
+    /// Ends all active faults.
     Heal,
-    /// Ends one link of a chain: heals its faults, and audits the locks.
+    /// Separates two cases that run in turn on one cluster. It heals the faults of the first, and
+    /// checks that its held locks are refused and its released ones are free.
     Audit,
 }
 
+/// Each step that is a single word, with that word and its description.
 const PLAIN_STEPS: [(ServerStep, &str, &str); 6] = [
     (
         ServerStep::Failover,
@@ -127,6 +171,7 @@ const PLAIN_STEPS: [(ServerStep, &str, &str); 6] = [
 ];
 
 impl ServerStep {
+    /// The fault and the role of a `Fault` or an `At` step.
     pub(crate) fn fault(self) -> Option<(ServerFault, Role)> {
         match self {
             ServerStep::Fault(fault, role) | ServerStep::At(fault, role, _) => Some((fault, role)),
@@ -142,8 +187,9 @@ impl ServerStep {
         }
     }
 
-    /// Whether the step must be the only one of its list. The tries fill a case by themselves, and
-    /// after harm to one server's storage, a fault of another could end the majority.
+    /// Whether the step must be the only one of its case. `Tries` must, because it expands to
+    /// enough steps for a whole case. `fail-write` and `damage` must, because their server may stop
+    /// for good, and a fault on another server could then leave no majority.
     pub(super) fn stands_alone(self) -> bool {
         match self {
             ServerStep::At(fault, ..) => fault.harms_storage(),
@@ -151,7 +197,7 @@ impl ServerStep {
         }
     }
 
-    /// The kind of fault that this step injects, if any.
+    /// The kind of fault that this step injects, such as `crash` or `partition`, if any.
     pub(crate) fn kind(self) -> Option<&'static str> {
         match self {
             ServerStep::Fault(fault, _) | ServerStep::At(fault, ..) => Some(fault.kind()),
@@ -169,57 +215,63 @@ impl ServerStep {
 
     /// Describes the step in a sentence without a full stop.
     pub(crate) fn describe(self) -> String {
-        self.words().1
+        match self {
+            ServerStep::Fault(fault, role) => {
+                format!("{} {}", role.sentence_start(), fault.about().participle)
+            }
+            ServerStep::At(fault, role, moment) => describe_at(fault, role, moment),
+            ServerStep::Tries(phase) => {
+                let activity = phase.activity();
+                format!("Different faults strike in turn while a server {activity}")
+            }
+            ServerStep::HealOne(Role::Same) => "The last fault ends".to_string(),
+            ServerStep::HealOne(role) => format!("The oldest fault on `{}` ends", role.name()),
+            _ => {
+                let (_, _, sentence) = self.plain_row();
+                sentence.to_string()
+            }
+        }
     }
 
-    fn words(self) -> (String, String) {
-        if let ServerStep::Fault(fault, role) = self {
-            let (name, subject) = role.words();
-            let sentence = format!("{subject} {}", fault.about().participle);
-            return (format!("{fault}.{name}"), sentence);
-        }
-        if let ServerStep::At(fault, role, moment) = self {
-            let (name, sentence) = ServerStep::Fault(fault, role).words();
-            let server = role.words().1.trim_end_matches(" is").to_lowercase();
-            let participle = fault.about().participle;
-            let (sentence, server) = match moment.choices.victims {
-                Victims::Server => (sentence, "it"),
-                Victims::Leader => (format!("The leader is {participle}"), &*server),
-                Victims::Both => (
-                    format!("The leader and {server} are {participle}"),
-                    "the latter",
-                ),
-                Victims::All => (format!("Every server is {participle}"), &*server),
-            };
-            return (
-                format!("{name}@{moment}"),
-                format!("{sentence} {}", moment.describe(server)),
-            );
-        }
-        if let ServerStep::Tries(phase) = self {
-            let (name, activity) = phase.words();
-            return (
-                format!("{TRIES}@{name}"),
-                format!("Different faults strike in turn while a server {activity}"),
-            );
-        }
-        if let ServerStep::HealOne(role) = self {
-            let name = role.words().0;
-            let sentence = match role {
-                Role::Same => "The last fault ends".into(),
-                _ => format!("The oldest fault on `{name}` ends"),
-            };
-            return (format!("heal.{name}"), sentence);
-        }
+    /// The step's row in `PLAIN_STEPS`. It must be called only for a step that is a single word.
+    fn plain_row(self) -> (ServerStep, &'static str, &'static str) {
         let row = PLAIN_STEPS.iter().find(|(step, ..)| *step == self);
-        let (_, name, sentence) = row.expect("invariant: every other step has a row");
-        (name.to_string(), sentence.to_string())
+        *row.expect("invariant: every other step has a row")
     }
 }
 
+/// Describes an `At` step. The server of `role` reaches the crash point, but the fault may strike
+/// others. For example, `kill.follower@load.leader` is "The leader is killed at several crash
+/// points while a follower stores writes".
+fn describe_at(fault: ServerFault, role: Role, moment: Moment) -> String {
+    let participle = fault.about().participle;
+    let start = role.sentence_start();
+    let server = start.trim_end_matches(" is").to_lowercase();
+
+    match moment.choices.victims {
+        Victims::Server => format!("{start} {participle} {}", moment.describe("it")),
+        Victims::Leader => format!("The leader is {participle} {}", moment.describe(&server)),
+        Victims::Both => {
+            let when = moment.describe("the latter");
+            format!("The leader and {server} are {participle} {when}")
+        }
+        Victims::All => format!("Every server is {participle} {}", moment.describe(&server)),
+    }
+}
+
+/// Writes the step as it appears in a case's name.
 impl fmt::Display for ServerStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.words().0)
+        match *self {
+            ServerStep::Fault(fault, role) => write!(f, "{fault}.{}", role.name()),
+            ServerStep::At(fault, role, moment) => write!(f, "{fault}.{}@{moment}", role.name()),
+            ServerStep::Tries(phase) => write!(f, "{TRIES}@{}", phase.name()),
+            ServerStep::HealOne(role) => write!(f, "heal.{}", role.name()),
+            _ => {
+                let (_, name, _) = self.plain_row();
+                f.write_str(name)
+            }
+        }
     }
 }
 
@@ -232,38 +284,57 @@ impl FromStr for ServerStep {
     type Err = String;
 
     fn from_str(word: &str) -> Result<ServerStep, String> {
-        let (head, moment) = split_off(word, '@');
+        let (head, moment_text) = split_off(word, '@');
         if head == TRIES {
-            let phase = moment.ok_or("needs a phase, as in tries@load")?;
+            let phase = moment_text.ok_or("needs a phase, as in tries@load")?;
             return Ok(ServerStep::Tries(Phase::named(phase)));
         }
-        let (verb, role) = split_off(head, '.');
-        let Some(fault) = ServerFault::of(verb) else {
-            let step = plain_step(verb, role)?;
-            return moment.map_or(Ok(step), |_| Err(NOT_AIMABLE.into()));
-        };
-        let role = role.unwrap_or_default();
-        if role.contains('.') {
-            return Err("has a second dot; write @ before a phase, as in kill.leader@load".into());
+
+        let (verb, role_text) = split_off(head, '.');
+        if let Some(fault) = ServerFault::of(verb) {
+            return fault_step(fault, role_text.unwrap_or_default(), moment_text);
         }
-        match (role.parse::<Role>(), moment) {
-            (role, None) => Ok(ServerStep::Fault(fault, role?)),
-            _ if !fault.about().is_aimable => Err(NOT_AIMABLE.into()),
-            (Ok(role), Some(moment)) if role.is_single() => {
-                Ok(ServerStep::At(fault, role, moment.parse()?))
-            }
-            (Err(_), _) if !role.is_empty() => Err(UNKNOWN_ROLE.into()),
-            _ => Err(NOT_SINGLE.into()),
+
+        let step = plain_step(verb, role_text)?;
+        if moment_text.is_some() {
+            return Err(NOT_AIMABLE.into());
         }
+        Ok(step)
     }
 }
 
+/// Parses the rest of `FAULT.ROLE` or `FAULT.ROLE@MOMENT`. `role_text` is empty if the role is
+/// missing.
+fn fault_step(
+    fault: ServerFault,
+    role_text: &str,
+    moment_text: Option<&str>,
+) -> Result<ServerStep, String> {
+    if role_text.contains('.') {
+        return Err("has a second dot; write @ before a phase, as in kill.leader@load".into());
+    }
+    let Some(moment_text) = moment_text else {
+        return Ok(ServerStep::Fault(fault, role_text.parse()?));
+    };
+
+    if !fault.about().is_aimable {
+        return Err(NOT_AIMABLE.into());
+    }
+    match role_text.parse::<Role>() {
+        Ok(role) if role.is_single() => Ok(ServerStep::At(fault, role, moment_text.parse()?)),
+        Err(_) if !role_text.is_empty() => Err(UNKNOWN_ROLE.into()),
+        // The role is missing, or it can stand for several servers.
+        _ => Err(NOT_SINGLE.into()),
+    }
+}
+
+/// The text before the first `separator`, and the text after it if there is one.
 fn split_off(word: &str, separator: char) -> (&str, Option<&str>) {
     word.split_once(separator)
         .map_or((word, None), |(head, tail)| (head, Some(tail)))
 }
 
-/// Parses a step that is not a fault.
+/// Parses `heal.ROLE`, or a step that is a single word.
 fn plain_step(verb: &str, role: Option<&str>) -> Result<ServerStep, String> {
     let row = PLAIN_STEPS.iter().find(|(_, name, _)| *name == verb);
     match (row, role) {

@@ -1,5 +1,10 @@
 //! Measures how the machine disturbs a case: steps of its wall clock, and the time that processes
-//! wait for a processor or a disk.
+//! wait for a processor or a disk. These disturbances are the case's *noise*, which can excuse a
+//! failure that depends on timing.
+//!
+//! A [`Meter`] collects the noise of one case, and [`Waits`] is one reading of the kernel's
+//! counters. [`probe_overload`] tests whether other programs keep the machine busy. A time of the
+//! type `i64` is in nanoseconds since the case began.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -75,6 +80,7 @@ impl Waits {
         Waits { threads, disk: 0 }
     }
 
+    /// Adds the counter of the waits for a disk. The kernel reports it in microseconds.
     pub(crate) fn with_disk(self) -> Waits {
         let disk = IoPressure::from_file(disk_pressure_file())
             .map_or(0, |pressure| pressure.full.total * 1000);
@@ -82,8 +88,9 @@ impl Waits {
     }
 
     /// The longest processor wait of any thread since `earlier`, plus the wait for the disk. The
-    /// time for which the other measured threads kept the processors busy does not count,
-    /// because a livelock would otherwise excuse itself.
+    /// time for which the other measured threads kept the processors busy does not count, because a
+    /// livelock would otherwise excuse itself. For example, if a thread waited for 750 ms while the
+    /// others ran for 1,000 ms in total on two cores, 250 ms count.
     pub(crate) fn since(&self, earlier: &Waits, cores: usize) -> u64 {
         let growth = |(thread, total): (&i32, &ThreadTimes)| {
             let before = earlier.threads.get(thread).copied().unwrap_or_default();
@@ -93,13 +100,15 @@ impl Waits {
             }
         };
         let threads: Vec<ThreadTimes> = self.threads.iter().map(growth).collect();
+
         let all_ran: u64 = threads.iter().map(|thread| thread.ran).sum();
-        let for_others = |thread: &ThreadTimes| {
-            thread
-                .waited
-                .saturating_sub((all_ran - thread.ran) / cores as u64)
+        let wait_for_other_programs = |thread: &ThreadTimes| {
+            let own_load = (all_ran - thread.ran) / cores as u64;
+            thread.waited.saturating_sub(own_load)
         };
-        threads.iter().map(for_others).max().unwrap_or(0) + self.disk.saturating_sub(earlier.disk)
+        let longest_wait = threads.iter().map(wait_for_other_programs).max();
+
+        longest_wait.unwrap_or(0) + self.disk.saturating_sub(earlier.disk)
     }
 }
 
@@ -107,16 +116,20 @@ impl Waits {
 /// than half of the time. The caller must be idle, so that only other programs can cause it.
 pub fn probe_overload() -> Option<Delay> {
     const PERIOD: Duration = Duration::from_millis(500);
+
+    // Spins for the period, and returns for how long this thread waited for a processor.
     let spin = || {
         let waited = || Schedstat::from_file("/proc/thread-self/schedstat").ok();
         let (before, end) = (waited()?, Instant::now() + PERIOD);
         while Instant::now() < end {}
         Some(waited()?.run_delay - before.run_delay)
     };
+
     let waited = std::thread::scope(|scope| {
         let other = (cores() > 1).then(|| scope.spawn(spin));
         spin().max(other.and_then(|thread| thread.join().ok().flatten()))
     });
+
     let delay = Delay::new(0..PERIOD.as_nanos() as i64, waited? as i64);
     (delay.waited > delay.end / 2).then_some(delay)
 }
@@ -138,8 +151,11 @@ impl Meter {
         if monotonic - before > LEAST_STEP / 2 {
             return;
         }
-        let expected = self.clocks.0 + (monotonic - self.clocks.1);
+
+        let (last_wall, last_monotonic) = self.clocks;
+        let expected = last_wall + (monotonic - last_monotonic);
         self.clocks = (wall, monotonic);
+
         let (size, sign) = match wall.duration_since(expected) {
             Ok(ahead) => (ahead, 1),
             Err(behind) => (behind.duration(), -1),

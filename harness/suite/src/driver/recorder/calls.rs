@@ -1,4 +1,8 @@
 //! Defines what a case can request of a client, and keeps the record of each such call.
+//!
+//! A *call* is one acquire, renewal, release or write by one client. An *actor* is the name of a
+//! client in its case, such as A or B, and its *slot* is its index among the case's actors. An
+//! actor has at most one open call.
 
 use std::fmt;
 use std::ops::{Index, IndexMut};
@@ -16,6 +20,7 @@ pub(crate) enum Request {
         mode: Mode,
         /// The lease, as a multiple of the client's usual one.
         leases: u32,
+        /// How long the client may wait for the lock.
         wait: Duration,
     },
     Renew {
@@ -35,9 +40,12 @@ pub(crate) enum Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Call(pub(in crate::driver) usize);
 
+/// What is known about one call.
 pub(crate) struct CallRecord {
     pub actor: Actor,
+    /// The operation, such as an acquire.
     pub f: F,
+    /// The name of the lock.
     pub key: Arc<str>,
     /// The client's number in its worker.
     pub client: u32,
@@ -46,11 +54,14 @@ pub(crate) struct CallRecord {
     pub invoked: Instant,
     /// How long an acquire may wait.
     pub wait: Duration,
-    /// The index of the call's first exchange in the capture of its worker's proxy.
+    /// Where the call's traffic begins: the index of its first request among those that its
+    /// worker's proxy has captured.
     pub mark: usize,
+    /// Whether the worker has reported that the call waits in the queue of the lock.
     pub is_queued: bool,
     /// Whether the call is a write that has stopped just before the store.
     pub is_at_point: bool,
+    /// When the call ended, and its response. It is `None` while the call is open.
     pub result: Option<(Instant, Answer)>,
 }
 
@@ -142,6 +153,8 @@ impl Outcome {
         matches!(self, Outcome::Returned(Answer::Granted(_)))
     }
 
+    /// Whether the call failed or has an unknown outcome (`Info`). Finding the lock busy is no
+    /// error.
     pub(crate) fn is_error(&self) -> bool {
         match self {
             Outcome::Returned(Answer::Fail(why)) => !Refusal::Busy.is(why),

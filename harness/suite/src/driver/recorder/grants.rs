@@ -1,5 +1,9 @@
 //! Tracks which client believes that it holds which lock, and until when its lease provably lasts.
 //! The actions read this to decide what to do next. The verdict does not depend on it.
+//!
+//! An *actor* is the name of a client in its case. A is the client under test, and the clients in
+//! other processes are its *rivals*. A *key* is the name of a lock. The controller regularly pings
+//! each worker process, which responds with the locks that it *claims* to hold.
 
 use std::time::{Duration, Instant};
 
@@ -15,6 +19,7 @@ pub(crate) const RELEASE_ATTEMPTS: u32 = 3;
 #[derive(Clone, Debug)]
 pub(crate) struct Grant {
     pub actor: Actor,
+    /// What identifies the grant in a later renewal, release or write.
     pub hold: Hold,
     pub granted: Instant,
     /// The earliest possible expiry of the lease, or `None` for a lock without one.
@@ -44,6 +49,7 @@ impl Grant {
         !self.is_lost && !self.is_released
     }
 
+    /// Whether the client still has to release the lock, and has not used up its attempts.
     pub(crate) fn owes_release(&self) -> bool {
         self.depth > 0 && self.releases < RELEASE_ATTEMPTS
     }
@@ -71,6 +77,7 @@ impl Reported<'_> {
     }
 }
 
+/// The last grant of each lock to each client of a case.
 #[derive(Default)]
 pub(crate) struct Grants {
     all: Vec<Grant>,
@@ -170,10 +177,13 @@ impl Grants {
     /// Returns `None` if there is no lease, or if it is too long to represent.
     fn earliest_expiry(&self, sent: Instant, ttl_ms: Option<u64>) -> Option<Instant> {
         let ttl = Duration::from_millis(ttl_ms?);
+        // The margin is 1% of the lease and 5 ms, plus the time by which the service may be early.
         let margin = ttl / 100 + Duration::from_millis(5) + self.granularity;
         sent.checked_add(ttl.saturating_sub(margin))
     }
 
+    /// Records that a release has been invoked. Only the release of the outermost hold ends a
+    /// grant.
     pub(super) fn begin_release(&mut self, actor: Actor, key: &str) {
         if let Some(grant) = self.get_mut(actor, key) {
             grant.is_released |= grant.depth <= 1;
@@ -218,6 +228,7 @@ impl Grants {
         }
     }
 
+    /// Records that a worker has reported the loss of a lock.
     pub(super) fn lose(&mut self, reported: Reported<'_>) {
         for grant in self.iter_mut().filter(|grant| reported.is(grant)) {
             grant.is_lost = true;

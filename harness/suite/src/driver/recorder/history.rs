@@ -13,6 +13,7 @@ pub(crate) struct History {
     pub events: Vec<Event>,
     /// When the case began.
     pub origin: Instant,
+    /// The file to which each event is also written at once, if there is one.
     pub(super) journal: Option<Journal>,
 }
 

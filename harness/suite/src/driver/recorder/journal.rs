@@ -32,7 +32,8 @@ impl Journal {
         let _ = self.history.write_all(&line);
     }
 
-    /// Adds the crash of the process under test to the saved evidence.
+    /// Adds the crash of the process under test, which runs client A, to the saved evidence. `how`
+    /// is a phrase such as "exited (…)".
     pub(super) fn add_crash(&self, time: i64, how: &str) {
         let mut evidence = Evidence::read(&self.dir).unwrap_or_default();
         evidence.crash = Some(Proof::new(ProofKind::State, time, format!("A {how}")));

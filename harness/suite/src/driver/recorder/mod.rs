@@ -3,6 +3,18 @@
 //! A case sends a typed [`Request`] to a client. The recorder writes the invocation to the history,
 //! and passes the request to the client's worker. Workers send their reports through a channel, and
 //! [`Recorder::absorb`] turns those into further events. The recorder decides nothing by itself.
+//!
+//! The recorder also keeps the faults that the case injects by itself, and the case's *evidence*,
+//! which lists its steps with the proof that each took place. When the case ends, it hands all of
+//! this over as a [`Record`].
+//!
+//! - A *worker* is a process that runs several clients.
+//! - An *actor* is the name of a client in its case. For example, A is the client under test in a
+//!   client case. An actor's *slot* is its index among the actors of the case.
+//! - A *process number* identifies a client in the history, and is unrelated to the worker's
+//!   process. It begins as the slot, and grows by the number of actors after an unknown outcome
+//!   (`Answer::Info`) or a restart. With 7 actors, slot 2 has the numbers 2, 9, 16 and so on.
+//! - Each worker is pinged regularly, and responds with the locks that it *claims* to hold.
 
 mod calls;
 mod grants;
@@ -41,7 +53,7 @@ pub(crate) struct Client {
     pub number: u32,
     /// The lease that this client requests when it acquires a lock.
     pub ttl: Option<Duration>,
-    /// A call never returned, so the client cannot be used again.
+    /// Whether a call never returned, so that the client cannot be used again.
     is_stuck: bool,
 }
 
@@ -89,6 +101,7 @@ pub(crate) struct Recorder {
     pub notes: Vec<String>,
     /// Set to an explanation if a worker died or broke the protocol.
     pub failure: Option<String>,
+    /// Measures how the machine disturbs the case.
     pub(super) meter: Meter,
     /// Whether to record in the history which locks the workers claim to hold.
     pub(super) keeps_claims: bool,
@@ -112,6 +125,7 @@ pub(crate) struct Recorder {
 /// The clients and their workers.
 impl Recorder {
     /// Creates a recorder whose actors have no clients yet. [`Recorder::seat`] adds them.
+    /// `granularity` is the time by which the service may end a lease early.
     pub(super) fn new(prefix: &str, actors: Vec<Actor>, granularity: Duration) -> Recorder {
         let workers = actors.last().map_or(0, |last| last.worker() + 1);
         let (sender, reports) = unbounded_channel();
@@ -170,6 +184,7 @@ impl Recorder {
         }
     }
 
+    /// Where the actor's worker is to send its reports for this case.
     pub(super) fn subscriber(&self, actor: Actor) -> Subscriber {
         Subscriber {
             channel: self.sender.clone(),
@@ -284,7 +299,8 @@ impl Recorder {
         })
     }
 
-    /// Records the invocation of `op`, without sending it.
+    /// Records the invocation of `op`, without sending it. The call's `id` and `mark` are 0 until
+    /// the caller sets them. Returns `None` if `op` is not an operation on a lock.
     pub(super) fn invoke(&mut self, actor: Actor, client: u32, op: &Op) -> Option<Call> {
         let process_number = self.process_numbers[actor.slot()];
         let event = events::invocation(actor.worker(), process_number, op, None)?;
@@ -333,12 +349,13 @@ impl Recorder {
             return None;
         }
 
+        let is_resumed = true;
         self.record(events::point(
             &worker_name(actor.worker()),
             &self.calls[call].key,
             &BEFORE_STORE_WRITE.into(),
             self.process_numbers[actor.slot()],
-            true,
+            is_resumed,
         ));
         self.process(actor)?.go(self.calls[call].id);
         Some(call)
@@ -388,8 +405,10 @@ impl Recorder {
         if matches!(answer, Answer::Info(_)) {
             self.process_numbers[slot] += self.actors.len() as u64;
         }
-        let is_refused_try = record.wait.is_zero() && matches!(answer, Answer::Fail(_));
-        if !is_refused_try {
+
+        // A call that failed without waiting has changed nothing to which a waiter could react.
+        let has_failed_at_once = record.wait.is_zero() && matches!(answer, Answer::Fail(_));
+        if !has_failed_at_once {
             self.changed_at = at;
         }
 
@@ -448,6 +467,7 @@ impl Recorder {
         }
     }
 
+    /// Records an event about an open call, such as that it has joined a queue.
     fn on_progress(&mut self, call: Call, reported: &WorkerEvent, at: Instant) {
         let record = &mut self.calls[call];
         record.is_queued |= matches!(reported, WorkerEvent::Queued { .. });
@@ -460,7 +480,8 @@ impl Recorder {
         }
     }
 
-    /// Records a renewal or a loss that a worker reports by itself.
+    /// Records a renewal or a loss that a worker reports by itself. It happened after the time
+    /// `after`, had not been reported yet at `output_empty`, and was read at `at`.
     fn on_grant_event(
         &mut self,
         worker: usize,
@@ -498,10 +519,14 @@ impl Recorder {
     fn on_claims(&mut self, worker: usize, claims: &[Claim], pinged: Instant, at: Instant) {
         let status = &mut self.workers[worker];
         status.read_up_to = Some(pinged);
+
+        // If more than one ping interval has passed since the last response, the rest of that time
+        // counts as a delay. The meter ignores a short or negative period.
         if let Some(heard) = status.heard_at.replace(at) {
             let overdue = self.history.time(heard + status.ping_interval)..self.history.time(at);
             self.meter.add_silence(overdue);
         }
+
         self.grants.claim(worker, claims, pinged);
         if !self.keeps_claims {
             return;
@@ -515,6 +540,8 @@ impl Recorder {
         }
     }
 
+    /// Keeps the last output of client A's process if it has crashed, unless the case failed
+    /// earlier.
     fn on_crash(&mut self, worker: usize, how: &str, output: Vec<String>, at: Instant) {
         if worker != Actor::A.worker() || self.failure.is_some() {
             return;
@@ -578,7 +605,9 @@ impl Recorder {
         self.faults.len() - 1
     }
 
-    /// Records a fault as injected only if there is `evidence` that it took effect.
+    /// Records a fault as injected if there is `evidence` that it took effect, and otherwise as
+    /// indeterminate. `fault` is the result of `begin_fault`. If it is `None`, the action is not a
+    /// fault of the history, and the evidence is only passed on.
     pub(super) fn confirm_fault(
         &mut self,
         fault: Option<usize>,
@@ -660,6 +689,7 @@ impl Recorder {
         }
     }
 
+    /// Records the proof that a step took place.
     pub(super) fn prove_step(&mut self, step: usize, Proved(kind, text): Proved) {
         self.evidence.steps[step].proof = Some(Proof::new(kind, self.time(), text));
     }

@@ -84,29 +84,16 @@ impl Descendants {
     }
 }
 
-/// `root` and its descendants, parents first. A kill must not use up its victim's lease, so this
-/// reads one field of each process instead of parsing all of them.
+/// `root` and its descendants, parents first.
 fn tree(root: i32) -> Vec<i32> {
-    let with_parent = |entry: DirEntry| {
-        let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
-        let mut stat = [0; 128];
-        let length = File::open(format!("/proc/{pid}/stat"))
-            .ok()?
-            .read(&mut stat)
-            .ok()?;
-        // The name of the program ends with the last parenthesis, and the state and parent follow.
-        let fields = &stat[memchr::memrchr(b')', &stat[..length])?..length];
-        let parent: i32 = str::from_utf8(fields)
-            .ok()?
-            .split(' ')
-            .nth(2)?
-            .parse()
-            .ok()?;
-        Some((pid, parent))
-    };
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let processes: Vec<(i32, i32)> = entries.filter_map(with_parent).collect();
-    let mut found = Vec::from_iter(proc::alive(root).then_some(root));
+    let processes: Vec<(i32, i32)> = entries.filter_map(pid_and_parent).collect();
+
+    // Search breadth first. The children of the processes before `next` have been added.
+    let mut found: Vec<i32> = Vec::new();
+    if proc::alive(root) {
+        found.push(root);
+    }
     let mut next = 0;
     while let Some(parent) = found.get(next).copied() {
         let children = processes.iter().filter(|(_, of)| *of == parent);
@@ -116,8 +103,31 @@ fn tree(root: i32) -> Vec<i32> {
     found
 }
 
-/// Whether the process cannot run. A parent inside `vfork` shows no stop, but it cannot go on
-/// before its stopped child does.
+/// The PID of an entry of `/proc` and that of its parent, or `None` if the entry is no process.
+///
+/// Killing a worker must be quick, so that it does not use up the worker's lease. This therefore
+/// reads one field of `stat` instead of parsing all of them.
+fn pid_and_parent(entry: DirEntry) -> Option<(i32, i32)> {
+    let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
+    let mut stat = [0; 128];
+    let length = File::open(format!("/proc/{pid}/stat"))
+        .ok()?
+        .read(&mut stat)
+        .ok()?;
+
+    // The name of the program ends with the last parenthesis, and the state and parent follow.
+    let fields = &stat[memchr::memrchr(b')', &stat[..length])?..length];
+    let parent: i32 = str::from_utf8(fields)
+        .ok()?
+        .split(' ')
+        .nth(2)?
+        .parse()
+        .ok()?;
+    Some((pid, parent))
+}
+
+/// Whether the process cannot run, because it is gone or stopped. A parent inside `vfork` shows the
+/// state `D` instead of a stop, but it cannot go on before its stopped child does.
 fn is_halted(pid: i32) -> bool {
     let Some(stat) = Stat::of(pid).filter(Stat::is_alive) else {
         return true;

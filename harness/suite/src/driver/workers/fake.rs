@@ -72,11 +72,14 @@ impl Fake {
         self.case.lock().as_ref().unwrap().send(report);
     }
 
+    /// The owner of a key, unless it has expired.
     fn owner(&self, key: &str) -> Option<Arc<str>> {
         let entry = self.server.lock().get(key).cloned();
         entry.and_then(|(owner, expiry)| (now() < expiry).then_some(owner))
     }
 
+    /// Sends the request `line` through the proxy, and returns the response. `apply` is what the
+    /// server does when the request arrives.
     async fn send(
         &self,
         line: String,
@@ -137,6 +140,7 @@ impl Fake {
         Ok(Answer::Released { held: None })
     }
 
+    /// The result of a pause or a kill: the number of processes, or the one that survived.
     fn stop(&self) -> Result<usize, String> {
         if self.quirks.has_stray_child {
             return Err("process 7 did not stop".into());

@@ -1,6 +1,9 @@
 //! Defines the `Process` trait, through which a test case controls a worker process, and the
 //! reports that a worker sends back. `worker.rs` implements it for real workers, and `fake.rs` for
 //! unit tests.
+//!
+//! A worker runs several lock clients. It is pinged regularly, and responds with the locks that it
+//! *claims* to hold.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,7 +32,8 @@ pub(crate) enum Report {
     },
     /// An event about an open call.
     Progress { call: Call, event: WorkerEvent },
-    /// A renewal or a lost lock. The worker had not yet reported it at the time `output_empty`.
+    /// A renewal or a lost lock. It happened after the time `after`, and the worker had not yet
+    /// reported it at the time `output_empty`.
     Grant {
         event: WorkerEvent,
         after: Instant,
@@ -39,6 +43,7 @@ pub(crate) enum Report {
     Claims { claims: Vec<Claim>, pinged: Instant },
     /// The worker has ended. `failure` explains why, unless it was killed on purpose.
     Exit {
+        /// A phrase such as "closed its output".
         how: String,
         failure: Option<String>,
         /// The last lines of its log, if it exited by itself and was not killed by the harness.
@@ -83,6 +88,7 @@ pub(crate) trait Process: Send + Sync {
     /// Stops waiting for a request. A later response to it is ignored.
     fn abandon(&self, id: u64);
 
+    /// Asks the worker to cancel an open acquire.
     fn cancel(&self, id: u64);
 
     /// Makes this client's next release end its callback with an exception.
@@ -99,9 +105,11 @@ pub(crate) trait Process: Send + Sync {
     /// Asks the worker for its stack traces. Returns false if it does not support that.
     fn ask_stacks(&self) -> bool;
 
+    /// The stack traces that the worker has sent after `ask_stacks`, if they have arrived.
     fn stacks(&self) -> Option<Vec<Stack>>;
 
-    /// Describes the worker's processes as the target of a fault.
+    /// Describes the worker's processes as the target of a fault. `number` is its number in the
+    /// case.
     fn proc(&self, number: usize) -> Proc;
 
     /// Suspends the worker and all its descendants, and returns the number of processes.

@@ -1,6 +1,13 @@
 //! Manages one real worker process of `fencepost test`, with the proxy through which it reaches the
-//! servers. A worker may serve several cases at once, so this module routes each of its reports to
-//! the case that the report concerns.
+//! servers. A worker runs lock clients, and speaks a line protocol on its standard input and
+//! output.
+//!
+//! A worker may serve several cases at once, so this module routes each of its reports to the case
+//! that the report concerns. A response goes to the case that made the call. A report about a lock
+//! goes to the case with whose prefix the lock's name begins.
+//!
+//! One task, [`listen`], reads the worker's output and pings it. The worker responds to a ping with
+//! the locks that it *claims* to hold, and is killed if it ignores a ping for too long.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -40,6 +47,10 @@ const FROZEN: Duration = Duration::from_secs(8);
 /// logs.
 const LOG_LIMIT: u64 = 2 << 20;
 
+/// The timeout that the session is given for a request or a ping. There is none, because
+/// `Worker::is_frozen` watches the pings instead.
+const NO_TIMEOUT: i64 = i64::MAX;
+
 /// How long a worker whose calls have this timeout may ignore a ping.
 pub(crate) fn patience(timeout: Duration) -> Duration {
     FROZEN + 4 * timeout
@@ -54,13 +65,15 @@ enum Status {
 }
 
 struct State {
+    /// The state of the protocol, with the pipes to the worker.
     session: Session,
-    /// The open operations, keyed by request id.
+    /// The open operations, keyed by request id, each with the case that waits for it.
     calls: BTreeMap<usize, (Subscriber, Call, OpName)>,
     /// The cases that the worker currently serves.
     cases: Vec<Subscriber>,
     /// How many cases the worker has served in total.
     joined: usize,
+    /// Whether a case has killed the worker on purpose.
     killed: bool,
     /// When the worker became ready or was last resumed. `None` while it is paused.
     running_since: Option<Instant>,
@@ -71,6 +84,7 @@ struct State {
 /// A running worker process and its proxy. Dropping this value kills the process.
 pub(crate) struct Worker {
     proxy: Proxy,
+    /// The worker's PID, which is also the id of its process group.
     group: Pid,
     log: PathBuf,
     /// The origin of the times in the session's stamps.
@@ -98,6 +112,7 @@ impl Worker {
         let (link, output) =
             pipes(&mut child, &log).map_err(|e| format!("cannot open the worker's pipes: {e}"))?;
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
+
         let worker = Arc::new(Worker {
             proxy,
             group: Pid::from_raw(pid.ok_or("the worker exited at once")?),
@@ -116,6 +131,7 @@ impl Worker {
             }),
             status: watch::Sender::new(Status::Starting),
         });
+
         worker.send(&mut worker.state.lock(), Op::Init(Box::new(init)), None);
         tokio::spawn(listen(
             Arc::downgrade(&worker),
@@ -123,9 +139,11 @@ impl Worker {
             child,
             ping_interval,
         ));
+
         let mut status = worker.status.subscribe();
         let started = status.wait_for(|status| !matches!(status, Status::Starting));
         let _ = tokio::time::timeout(start_timeout, started).await;
+
         let status = status.borrow().clone();
         match status {
             Status::Ready(hello) => Ok((worker, hello)),
@@ -170,6 +188,7 @@ impl Worker {
         self.state.lock().session.test_promises.clone()
     }
 
+    /// Whether the worker has listed this feature among the `points` of its response to `init`.
     fn offers(&self, point: &str) -> bool {
         matches!(&*self.status.borrow(), Status::Ready(hello) if hello.points.contains(&point.into()))
     }
@@ -187,8 +206,10 @@ impl Worker {
         Stamp { index: 0, time }
     }
 
+    /// Sends a request. `slot` is its key in `State::calls`, which the session returns with the
+    /// response.
     fn send(&self, state: &mut State, op: Op, slot: Option<usize>) {
-        let asked = Asked::new(&op, slot, self.stamp(Instant::now()), i64::MAX);
+        let asked = Asked::new(&op, slot, self.stamp(Instant::now()), NO_TIMEOUT);
         state.session.ask(op, asked);
         state.session.send();
     }
@@ -201,18 +222,28 @@ impl Worker {
         }
     }
 
+    /// Whether the worker has ignored a ping for longer than its patience. A paused worker is never
+    /// frozen, and the time before it was resumed does not count.
     fn is_frozen(&self) -> bool {
         let since = self.state.lock().running_since;
         since.is_some_and(|since| since.elapsed().min(self.lag()) > self.patience)
     }
 
+    /// Handles every line that the worker has written so far, without waiting.
+    ///
+    /// # Errors
+    /// If the worker broke the protocol. The text completes a sentence that begins with "the
+    /// worker".
     fn read(&self) -> Result<Reading, String> {
         let mut state = self.state.lock();
-        let (before, mut heard) = (Instant::now(), Vec::new());
+        let before = Instant::now();
+        let mut heard = Vec::new();
         let reading = state.session.read(|line| heard.push(line));
         for line in heard {
             self.handle(&mut state, line);
         }
+
+        // Any line that is read later was written after `before`.
         state.session.found_empty(self.stamp(before));
         reading.map_err(|e| match e {
             WorkerError::Greeting { why, .. } => why.to_string(),
@@ -220,6 +251,7 @@ impl Worker {
         })
     }
 
+    /// Passes one line of the worker's output on to the cases that it concerns.
     fn handle(&self, state: &mut State, heard: Heard) {
         let instant = |stamp: Stamp| self.epoch + Duration::from_nanos(stamp.time.unsigned_abs());
         match heard {
@@ -269,20 +301,25 @@ impl Worker {
                     case.send(Report::Progress { call: *call, event });
                 }
             }
+            // This is the response to an abandoned request, or to a request for stack traces.
             Heard::Late => {}
         }
     }
 
-    /// Reports the worker's end to its cases, which fail unless it was killed on purpose.
+    /// Kills what is left of the worker, and reports its end to its cases, which fail unless it was
+    /// killed on purpose. `has_exited` is true if the process has been seen to exit, and false if
+    /// it is given up while it may still run, for example because it broke the protocol.
     fn ended(&self, how: String, has_exited: bool) {
         let mut state = self.state.lock();
         self.kill_at_once();
+
         let oldest = state
             .calls
             .values()
             .find_map(|(.., op)| events::operation(*op));
         let during = oldest.map(|f| format!(" during {f}()")).unwrap_or_default();
         let failure = (!state.killed).then(|| self.explain(&format!("{how}{during}")));
+
         state.calls.clear();
         for case in &state.cases {
             case.send(Report::Exit {
@@ -299,6 +336,7 @@ impl Worker {
         let _ = killpg(self.group, Signal::SIGKILL);
     }
 
+    /// If the worker has already ended, reports that to a case that has just joined.
     fn report_exit(&self, subscriber: &Subscriber) {
         if let Status::Gone(how) = &*self.status.borrow() {
             subscriber.send(Report::Exit {
@@ -359,7 +397,7 @@ impl Process for Worker {
 
     fn ping(&self) {
         if self.is_running() {
-            self.tell(|session| session.ping(self.stamp(Instant::now()), i64::MAX));
+            self.tell(|session| session.ping(self.stamp(Instant::now()), NO_TIMEOUT));
         }
     }
 
@@ -436,6 +474,7 @@ impl Drop for Worker {
     }
 }
 
+/// Returns the session's link to the worker, and a copy of the output pipe on which to await data.
 fn pipes(child: &mut Child, log: &std::path::Path) -> std::io::Result<(Link, Receiver)> {
     let pipes = child.stdin.take().zip(child.stdout.take());
     let (stdin, stdout) = pipes.ok_or(std::io::ErrorKind::BrokenPipe)?;
@@ -444,25 +483,36 @@ fn pipes(child: &mut Child, log: &std::path::Path) -> std::io::Result<(Link, Rec
     Ok((link, output))
 }
 
+/// Why the task in [`listen`] has woken up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wakeup {
+    Output,
+    PingDue,
+    Exited,
+}
+
 /// Reads from a worker and pings it, until it ends or is dropped.
 async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child, ping_interval: Duration) {
     let mut pings = tokio::time::interval(ping_interval);
     pings.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     loop {
-        let (ping, exited) = tokio::select! {
+        let wakeup = tokio::select! {
             Ok(()) = output.readable() => {
                 // The session reads from the pipe itself, so this only clears the readiness.
                 let _ = output.try_io(|| Err::<(), _>(std::io::ErrorKind::WouldBlock.into()));
-                (false, false)
+                Wakeup::Output
             }
-            _ = pings.tick() => (true, false),
-            _ = child.wait() => (false, true),
+            _ = pings.tick() => Wakeup::PingDue,
+            _ = child.wait() => Wakeup::Exited,
         };
         let Some(worker) = worker.upgrade() else {
             return;
         };
+
         match worker.read() {
-            Ok(Reading::Drained) if !exited => {}
+            Ok(Reading::Drained) if wakeup != Wakeup::Exited => {}
+            // The worker has exited, or has closed its output and probably exits soon.
             Ok(_) => {
                 let status = tokio::time::timeout(Duration::from_secs(2), child.wait()).await;
                 return match status {
@@ -472,11 +522,13 @@ async fn listen(worker: Weak<Worker>, output: Receiver, mut child: Child, ping_i
             }
             Err(why) => return worker.ended(why, false),
         }
-        if ping && worker.is_frozen() {
-            let seconds = worker.patience.as_secs();
-            let how = format!("stopped responding, even to pings, for {seconds} s");
-            return worker.ended(how, false);
-        } else if ping {
+
+        if wakeup == Wakeup::PingDue {
+            if worker.is_frozen() {
+                let seconds = worker.patience.as_secs();
+                let how = format!("stopped responding, even to pings, for {seconds} s");
+                return worker.ended(how, false);
+            }
             worker.ping();
             worker.trim_log();
         }
