@@ -1,4 +1,15 @@
 //! Runs a test case once: gets its worker processes, performs its actions, and saves its folder.
+//!
+//! One such run is an *attempt*. It has three parts: a warm-up, in which A, the client under test,
+//! uses another lock once; the case's own actions; and the *ending*. The ending is a list of
+//! actions that is appended to every case. It starts with a *probe*, in which a rival tries for the
+//! lock, and then acquires and releases the lock again to expose bad state.
+//!
+//! If an action lacks the evidence that it took place, the case is retried in the next [`Round`]:
+//! first when the machine is less busy, and then with a longer lease.
+//!
+//! A case that runs an operation without a fault *records* that operation's requests. The scheduler
+//! makes further cases from them, each of which disturbs one request.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,6 +51,7 @@ impl Round {
         case.is_alone() && !self.has_spare_servers(case, cx)
     }
 
+    /// The round of the retry that follows this one, or `None` after the last round.
     fn next(self) -> Option<Round> {
         match self {
             Round::First => Some(Round::Quiet),
@@ -68,10 +80,13 @@ pub(super) struct Observed {
     pub next_round: Option<Round>,
 }
 
+/// An order to make one attempt at a case.
 #[derive(Clone)]
 pub(super) struct Job {
     pub case: Case,
     pub round: Round,
+    /// Whether the attempt runs alone, among other cases, or in a replay of the cases that one
+    /// process has served.
     pub setting: Setting,
     /// Cancelling this token ends the attempt early.
     pub stop: CancellationToken,
@@ -105,10 +120,12 @@ pub(super) async fn run(starting: Starting, job: &Job) -> (Attempt, Observed) {
         Setting::Concurrent if round.has_spare_servers(case, &cx) => Demand::SpareServers,
         Setting::Concurrent => round.demand(case),
     };
+
     let mut observed = Observed::default();
     let mut attempt = run_on(starting, job, demand, &mut observed).await;
     attempt.setting = job.setting;
     attempt.can_retry = observed.next_round.is_some() && !observed.was_silent;
+
     if demand == Demand::SpareServers {
         cx.spare.stop().await;
     }
@@ -137,11 +154,14 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
             return attempt;
         }
     };
+
     observed.earlier_cases = cast.earlier_cases();
     let folder = Folder::new(&cx.options, &cx.cluster, &driver.lock, planned, &dir);
     let mut folder = folder.for_client(case, &driver.lock);
     prepare(&mut driver, case, job.round);
     folder.begin(&mut driver.recorder);
+
+    // Perform the warm-up, the actions and the ending, unless the attempt is cancelled first.
     let performing = async {
         let actions = case.actions(&driver.lock);
         let played = match warm_up(&mut driver, case, &observed.earlier_cases).await {
@@ -150,10 +170,14 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
         };
         observed.reached = played.is_ok();
         observed.failed_early = end(cx, &mut driver, case, &actions, &played, &folder).await;
+
+        // The checks take their time limits from the lock's normal timing, which may still be being
+        // measured. A safety violation is reported without waiting for that.
         if !observed.failed_early {
             cx.lock.measured.baseline.wait().await;
         }
     };
+
     let is_finished = job
         .stop
         .run_until_cancelled(Box::pin(performing))
@@ -162,12 +186,18 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
     if !is_finished {
         run::abort(&mut driver);
     }
+
     observed.requests = std::mem::take(&mut driver.seen.requests);
     observed.was_silent = driver.seen.was_silent;
+
+    // A retry skips a round that could not settle what this attempt saw. For example, if only a
+    // longer lease can settle it, the retry on a quiet machine is left out.
     observed.next_round = job
         .round
         .next()
         .map(|next| next.max(driver.attempt.settling_round));
+
+    // Save and check the folder. Only a case that has passed hands its processes on for reuse.
     tokio::task::block_in_place(|| {
         noise::measure_waits(&mut driver);
         noise::record_noise(&mut driver);
@@ -191,8 +221,9 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
     })
 }
 
-/// Runs the case's closing actions, and sends its recorded requests to the scheduler as early as
-/// possible. Returns whether a safety violation had occurred by the first closing action.
+/// Runs the case's ending, and sends its recorded requests to the scheduler as early as possible.
+/// `played` is the result of the case's own `actions`. Returns whether a safety violation had
+/// occurred by the ending's first probe, in which case the rest of the ending is skipped.
 async fn end(
     cx: &Context,
     driver: &mut ClientCase,
@@ -201,7 +232,8 @@ async fn end(
     played: &Result<(), Stop>,
     folder: &Folder<'_>,
 ) -> bool {
-    // The ending can add nothing to a case that did not take place, and could wake a hung call.
+    // The ending runs if the actions succeeded, or if one only lacked evidence and no call hangs.
+    // It can add nothing to a case that did not take place, and could wake a hung call.
     let has_ending = match played {
         Ok(()) => true,
         Err(Stop::Missing(_) | Stop::Doubt(..)) => !run::has_hung_call(driver),
@@ -212,13 +244,16 @@ async fn end(
     if has_ending {
         run::run_ending(driver, first_probe).await;
     }
-    // The proxies of other cases run on this thread, and must not wait for it.
+
+    // The check runs in `block_in_place`, because the proxies of other cases run on this thread and
+    // must not wait for it.
     let is_violated =
         tokio::task::block_in_place(|| folder.is_violated(&driver.recorder.snapshot()));
     let is_recorded = has_recorded(played) && !is_violated;
     if let Some(operation) = case.records().filter(|_| is_recorded) {
         let _ = cx.recorded.send((operation, driver.seen.requests.clone()));
     }
+
     if has_ending && !is_violated {
         run::run_ending(driver, rest).await;
     }
@@ -245,12 +280,9 @@ async fn warm_up(driver: &mut ClientCase, case: &Case, earlier: &[Case]) -> Resu
     if result.is_ok() && case.has_second_caller() {
         result = run::warm_up(driver, Actor::A2).await;
     }
-    if let Some(step) = driver
-        .recorder
-        .evidence
-        .steps
-        .last_mut()
-        .filter(|_| result.is_err())
+
+    if result.is_err()
+        && let Some(step) = driver.recorder.evidence.steps.last_mut()
     {
         let actions = earlier.iter().flat_map(|case| case.actions(&driver.lock));
         step.trigger = actions.filter_map(|action| action.trigger()).max();
@@ -258,6 +290,8 @@ async fn warm_up(driver: &mut ClientCase, case: &Case, earlier: &[Case]) -> Resu
     result
 }
 
+/// Performs the case's own actions. If the case records several requests in exclusive mode, this
+/// also finds out which of them are sent only once, unless the operation needs a crash first.
 async fn play(
     driver: &mut ClientCase,
     case: &Case,
@@ -265,10 +299,13 @@ async fn play(
     starting: Starting,
 ) -> Result<(), Stop> {
     drop(starting);
-    // Waiting for the measurement later would stretch a delay past the client's timeout.
+
+    // `Outlast` waits until a lease has expired, so it needs the measured length of a lease.
+    // Waiting for that measurement later would stretch a delay past the client's timeout.
     if actions.contains(&Action::Outlast) {
         driver.lock.measured.clone().expiry.wait().await;
     }
+
     let played = run::run(driver, actions).await;
     if let Some((Mode::Exclusive, operation)) = case.records()
         && has_recorded(&played)
@@ -294,6 +331,7 @@ async fn mark_one_time_requests(driver: &mut ClientCase, operation: Operation) -
     actions.extend(operation.undisturbed());
     let repeated = run::run(driver, &actions).await;
     let again = &driver.seen.requests;
+    // If no request recurred, the repetition shows nothing, and no request is marked.
     if requests.iter().any(|request| again.contains(request)) {
         for request in &mut requests {
             request.is_one_time = !again.contains(request);

@@ -1,6 +1,10 @@
 //! Measures the lock's normal timing while the first test cases run: how long a waiter takes to get
 //! a released lock, and how long a crashed holder's lock stays taken. The checks and the cases
 //! derive their time limits from these measurements.
+//!
+//! A *handoff* is the time from a release until a waiter has the lock. A *lock-delay* is a time for
+//! which a service, such as Consul, keeps a lock taken after its holder's lease has ended. A is the
+//! client under test, and B is its rival.
 
 use std::time::{Duration, Instant};
 
@@ -18,6 +22,7 @@ const HANDOFFS: usize = 3;
 /// The longest lock-delay that Consul accepts.
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
 
+/// The time in whole milliseconds, plus one so that it is never rounded down.
 fn millis(time: Duration) -> u64 {
     time.as_millis() as u64 + 1
 }
@@ -29,13 +34,20 @@ fn millis(time: Duration) -> u64 {
 /// If the client's lock-delay is longer than promised, so that every crash case would fail.
 pub(super) async fn calibrate(driver: &mut ClientCase, may_be_delayed: bool) -> Result<(), String> {
     let (lock, mut baseline) = (driver.lock.clone(), Baseline::default());
-    // This driver makes the measurement for which the others wait.
+
+    // Other drivers may wait for `needs_watching` before a fault. This one measures it, and so must
+    // not wait.
     driver.lock.may_need_watching = false;
     baseline.uses_quorum = lock.uses_quorum;
     baseline.refusal_ms = lock.refusal.map(millis);
+
+    // Measure the handoff. Each measurement has a lock of its own, and `discover` has used the
+    // locks with the numbers 1 to 3.
     driver.name = driver.other_key(4);
     // If the lock does not work, the cases show why.
     let _ = handoffs(driver, &mut baseline).await;
+
+    // Find out whether A renews its lease without being told to. That completes the baseline.
     driver.name = driver.other_key(5);
     let holds = run::run(driver, &[Action::Acquire(A, Target::LOCK)])
         .await
@@ -43,21 +55,27 @@ pub(super) async fn calibrate(driver: &mut ClientCase, may_be_delayed: bool) -> 
     baseline.renews = lock.facts.self_renewing
         || (lock.renews && holds && run::run(driver, &[Action::Renews]).await.is_ok());
     let _ = lock.measured.baseline.set(baseline);
+
+    // Kill A, and measure how long its lock stays taken. If B's tries never get the lock, B makes
+    // one long wait instead.
     let allowed = lock.expiry() * 2 + 2 * SLACK;
     let delay = if may_be_delayed {
         LONGEST_DELAY
     } else {
         Duration::ZERO
     };
-    let (mut lasted, mut watched) = (None, None);
+    let (mut after_tries, mut after_wait) = (None, None);
     if holds && lock.facts.lease && !lock.measured.expiry.initialized() {
-        lasted = expiry(driver, allowed + delay).await;
-        if lasted.is_none() && lock.may_need_inspection() {
-            watched = watch(driver).await;
+        after_tries = expiry(driver, allowed + delay).await;
+        if after_tries.is_none() && lock.may_need_inspection() {
+            after_wait = watch(driver).await;
         }
     }
-    let _ = lock.measured.needs_watching.set(watched.is_some());
-    if let Some(lasted) = lasted.filter(|lasted| may_be_delayed && *lasted > allowed) {
+    let _ = lock.measured.needs_watching.set(after_wait.is_some());
+
+    // If the lock outlasted what its lease and its known lock-delay allow, the client has a longer
+    // lock-delay than it has declared.
+    if let Some(lasted) = after_tries.filter(|lasted| may_be_delayed && *lasted > allowed) {
         let delay = lasted.saturating_sub(lock.lease).as_secs() + 1;
         return Err(format!(
             "a crashed holder's lock stayed taken for {} s, although its lease is {:?} and its \
@@ -68,9 +86,10 @@ pub(super) async fn calibrate(driver: &mut ClientCase, may_be_delayed: bool) -> 
             lock.facts.lock_delay_ms
         ));
     }
+
     // The time of the rival's own acquire is not part of the lease.
-    let lasted = lasted
-        .or(watched)
+    let lasted = after_tries
+        .or(after_wait)
         .map(|lasted| lasted.saturating_sub(lock.latency));
     let leases = lasted.map(|lasted| lasted.div_duration_f64(lock.lease));
     let _ = lock.measured.expiry.set(leases);
@@ -78,6 +97,8 @@ pub(super) async fn calibrate(driver: &mut ClientCase, may_be_delayed: bool) -> 
     Ok(())
 }
 
+/// Has B release the lock to the waiting A several times. `baseline` gets the median after each
+/// handoff, so that it has a value even if a later one fails.
 async fn handoffs(driver: &mut ClientCase, baseline: &mut Baseline) -> Result<(), Stop> {
     let wait = Action::Wait(vec![A], Target::LOCK, driver.lock.leases(3.0));
     let mut times = Vec::new();

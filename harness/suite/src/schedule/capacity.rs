@@ -31,9 +31,12 @@ const WORKER_MEMORY: u64 = 600 << 20;
 /// Workers besides those under test: two shared rivals, and about two that belong to single cases.
 const OTHER_WORKERS: usize = 4;
 
+/// The limits on concurrent cases, and the estimates from which they follow.
 pub(super) struct Capacity {
+    /// The most cases that may run at once.
     jobs: usize,
     cores: usize,
+    /// The memory that one worker process uses.
     worker_bytes: u64,
     lease: Duration,
     /// How long a case lasts, divided by the processor time of a worker's start.
@@ -95,14 +98,18 @@ impl Capacity {
     }
 
     /// Whether another case may start. `starting` is how many of the `running` cases are not
-    /// connected yet, each of which keeps a core busy.
+    /// connected yet, each of which keeps a core busy. `lag` is how late the rivals or the servers
+    /// respond, or `None` while rivals are starting, which counts as busy.
     pub(super) fn has_room(&self, running: usize, starting: usize, lag: Option<Duration>) -> bool {
-        // A case may need a second process, and new rivals.
+        // There must be memory for two processes per starting case, and for four more, because a
+        // case may need a second process and new rivals.
         let needed = RESERVE + self.worker_bytes * (2 * starting as u64 + 4);
         let has_memory = || running == 0 || free_bytes().is_none_or(|free| free > needed);
+
         let most_lag = LAG.max(self.lease / LAGS_PER_LEASE);
         let has_time = running < FEWEST || lag.is_some_and(|lag| lag < most_lag);
         let is_due = running < AT_ONCE || self.last_start.elapsed() > RAMP;
+
         running < self.jobs && is_due && starting <= self.cores && has_time && has_memory()
     }
 }

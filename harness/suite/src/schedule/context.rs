@@ -16,22 +16,29 @@ use crate::cases::Lock;
 use crate::driver::Cluster;
 use crate::options::Options;
 
+/// The state that all cases of one test share.
 pub(super) struct Context {
     pub options: Options,
     pub cluster: Arc<Cluster>,
     pub lock: Lock,
+    /// The shared processes of B and C, the clients that compete with the client under test.
     pub rivals: Rivals,
     /// The rival processes for attempts that use a longer lease.
     pub slow_rivals: Rivals,
+    /// The idle processes of A, the client under test.
     pub victims: Pool,
+    /// A second set of servers, for a case that would disturb the others.
     pub spare: SpareServers,
+    /// The test's output folder.
     pub dir: PathBuf,
+    /// How many attempts have started. The count gives each attempt a lock name of its own.
     pub started: AtomicUsize,
     /// How many started attempts are still waiting for their workers.
     pub starting: AtomicUsize,
     /// Cancelling this token ends every attempt early.
     pub stop: CancellationToken,
-    /// Receives the requests of each undisturbed operation, before the ending of its case.
+    /// Takes the requests of each undisturbed operation to the scheduler, which makes new cases
+    /// from them. They are sent before the case has finished, so that those cases can start early.
     pub recorded: UnboundedSender<Recording>,
 }
 

@@ -53,12 +53,15 @@ pub(super) fn with_login(error: String, cluster: &Cluster) -> String {
 pub(super) struct FirstGrant {
     /// The reason why the acquire failed, or `None` if it succeeded.
     failure: Option<String>,
+    /// Whether the worker opened any connection through its proxy.
     pub has_connected: bool,
+    /// Whether the proxy replaced a server's address in a response.
     has_rewritten_address: bool,
     tls_error: Option<String>,
 }
 
 impl FirstGrant {
+    /// Combines the acquire's `failure`, if any, with what the worker's proxy has seen.
     pub(super) fn of(driver: &ClientCase, failure: Option<String>) -> FirstGrant {
         let capture = driver.proxy().capture();
         FirstGrant {
@@ -77,6 +80,7 @@ impl FirstGrant {
                 "could not connect with TLS ({error}). {NEEDS_TLS}"
             ));
         }
+
         if launch::is_command_lock(&options.worker) {
             return match &self.failure {
                 Some(why) => format!(
@@ -88,12 +92,17 @@ impl FirstGrant {
             };
         }
         let failure = self.failure.as_ref();
-        // `with_login` explains this.
+
+        // A refused login is returned as it is, because `with_login` adds the advice later.
         if let Some(why) = failure.filter(|why| is_refused_login(why)) {
             return why.clone();
         }
-        let mut sentences =
-            Vec::from_iter(failure.map(|why| format!("does not work on {name} ({why})")));
+
+        // The first sentence has no subject, because `Worker::explain` puts one in front of it.
+        let mut sentences: Vec<String> = Vec::new();
+        if let Some(why) = failure {
+            sentences.push(format!("does not work on {name} ({why})"));
+        }
         if self.has_rewritten_address {
             sentences.push(REWRITTEN.into());
         }

@@ -1,6 +1,15 @@
 //! Tries the lock out before any test case runs, to learn its features, such as renewal, and how
 //! long its operations take. It then chooses a lease that is long enough for this client, unless
 //! the user or the lock has fixed one.
+//!
+//! The trial has these steps. A is the client under test, and B is its rival.
+//!
+//! - A acquires a free lock. The grant shows whether the lock has a lease and a fencing token.
+//! - A acquires, renews and releases alone, which shows the latency and the requests of each call.
+//! - A tries for a lock that B holds, which shows how the client reports a refusal.
+//!
+//! If the lease turns out to be too short, the trial is repeated with a new worker and a longer
+//! lease. A *command* is a lock that is a command-line program, with one process for each hold.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -35,6 +44,7 @@ pub(crate) struct Probe {
     /// The driver of the trial. Its `lock` field holds what was learned.
     pub driver: ClientCase,
     pub worker: Arc<Worker>,
+    /// The worker's response to `init`, with its promises.
     pub hello: Hello,
     /// The shortest lease in which the client can get through a case.
     needed_lease: Duration,
@@ -48,6 +58,8 @@ struct Setting<'a> {
     log: &'a Path,
 }
 
+/// Tries the lock out, and returns the worker and the findings of the last trial.
+///
 /// # Errors
 /// A sentence that says why the worker cannot be tested.
 pub(crate) async fn discover(
@@ -62,6 +74,8 @@ pub(crate) async fn discover(
         rivals,
         log: &dir.join("logs/probe.log"),
     };
+
+    // The lease comes from `--ttl`, or from a measurement if the command has a fixed one.
     let is_fixed = setting.has_fixed_lease();
     let fixed = match options.ttl {
         None if is_fixed => setting.fixed_lease().await?,
@@ -69,18 +83,24 @@ pub(crate) async fn discover(
     };
     let ttl = options.ttl.or(fixed.map(|fixed| fixed.lease));
     let may_choose = ttl.is_none() && !is_fixed;
+
+    // The second argument of `examine` numbers the trials, so that each has its own lock name.
     let mut probe = match setting.examine(ttl, 1).await {
-        // A client may reject a grant whose lease ended before its response arrived.
+        // A client may reject a grant whose lease ended before its response arrived. A slow failure
+        // is therefore tried again, with a lease of four times its duration.
         Err(failure) if may_choose && failure.is_slow => {
             setting.examine(Some(failure.took * 4), 2).await
         }
         examined => examined,
     }
     .map_err(|failure| diagnose::with_login(failure.why, cluster))?;
+
     if may_choose && probe.needed_lease > probe.driver.lock.lease {
         let longer = setting.examine(Some(probe.needed_lease), 3).await;
         probe = longer.map_err(|failure| failure.why)?;
     }
+
+    // The measurement of a fixed lease has already shown how long a crashed holder's lock lasts.
     if let Some(FixedLease { lease, lasted }) = fixed {
         let expiry = &probe.driver.lock.measured.expiry;
         let _ = expiry.set(Some(lasted.div_duration_f64(lease)));
@@ -96,6 +116,7 @@ struct FixedLease {
     lasted: Duration,
 }
 
+/// The reason why a trial failed, and what is needed to decide whether a longer lease may help.
 struct Failure {
     why: String,
     /// How long the last acquire took.
@@ -115,12 +136,15 @@ impl From<String> for Failure {
 }
 
 impl Setting<'_> {
+    /// Whether the lock is a command that is not told which lease to request, on a service that has
+    /// leases.
     fn has_fixed_lease(&self) -> bool {
         let (worker, cluster) = (&self.options.worker, self.cluster);
         let is_untold = launch::is_command_lock(worker) && !launch::takes_lease(worker);
         is_untold && cluster.facts.lease && cluster.endpoints() > 0
     }
 
+    /// Starts a worker for client A. `number` goes into the lock's name.
     async fn open(&self, lock: &Lock, number: u32) -> Result<Probe, String> {
         let name = format!("fp{}-probe{number}", self.cluster.run_id);
         let mut driver = ClientCase::new(lock, &name, None);
@@ -134,7 +158,8 @@ impl Setting<'_> {
         })
     }
 
-    /// Starts a worker, and measures the lock with the lease `ttl` or with the default lease.
+    /// Makes one trial: starts a worker, and measures the lock with the lease `ttl` or with the
+    /// default lease. `number` gives the trial a lock name of its own.
     async fn examine(&self, ttl: Option<Duration>, number: u32) -> Result<Probe, Failure> {
         let (cluster, options) = (self.cluster, self.options);
         // A lease that the test chooses is a whole number of seconds, which every service grants.
@@ -145,11 +170,14 @@ impl Setting<'_> {
         if !options.worker.is_empty() && !launch::is_command_lock(&options.worker) {
             service.ttl = Some(service.lease);
         }
+
+        // The worker's promises can change the lease to request, in which case it starts again.
         let mut probe = self.open(&service, number).await?;
         let mut lock = service.declared(&probe.hello, ttl);
         if lock.ttl != service.ttl {
             probe = self.open(&lock, number).await?;
         }
+
         let shortest = lock.facts.min_ttl_ms;
         if let Some(ttl) = lock.ttl.filter(|ttl| ttl.as_millis() < shortest.into()) {
             let why =
@@ -158,12 +186,18 @@ impl Setting<'_> {
         }
         probe.driver.learn(&lock);
         let (granted, cold) = self.first_grant(&mut probe).await?;
+
+        // A command that does not renew is examined again as such. `discover` uses the trial
+        // numbers up to 3, so adding 3 gives an unused one.
         if self.is_unrenewed_command(&mut probe.driver).await {
             cluster.tell_commands_not_to_renew();
             return Box::pin(self.examine(ttl, number + 3)).await;
         }
+
         self.learn_setting(&mut lock, &probe, &granted);
         probe.driver.learn(&lock);
+
+        // Measure A alone, while new rivals start with what is now known about the lock.
         self.rivals.retire().await;
         let mut times = Times {
             cold,
@@ -176,16 +210,22 @@ impl Setting<'_> {
         if times.was_silent {
             return Err(diagnose::bypass("acquire", &lock, options).into());
         }
+
         seats?.assign(&mut probe.driver);
         // If the lock does not work, the cases show why.
         if measured.is_ok() {
             let _ = measure_refusal(&mut probe.driver, &mut times).await;
         }
+
         if let Some(failure) = calls::await_hung_worker(&mut probe.driver).await {
             return Err(failure.into());
         }
+
         let lock = &mut probe.driver.lock;
-        // With a service's long lease, a wait for the measurement would slow every test down.
+        // Some locks expire only for a waiter that watches them for a whole lease. Cases wait for
+        // `calibrate` to test that only if the client may implement the expiry itself: the service
+        // has no leases, or the client renews a short lease that its requests do not show. With a
+        // service's long lease, a wait for the measurement would slow every test down.
         let hides_short_lease =
             lock.facts.self_renewing && !lock.shows_lease && lock.lease <= SLACK;
         lock.may_need_watching = lock.may_need_inspection()
@@ -202,8 +242,10 @@ impl Setting<'_> {
         if !is_command || !lock.facts.self_renewing || !lock.facts.lease || lock.endpoints == 0 {
             return false;
         }
-        let (mark, end) = (driver.proxy().capture().exchanges.len(), now() + lock.lease);
-        let has_sent = |driver: &ClientCase| driver.proxy().capture().exchanges.len() > mark;
+
+        let sent_before = driver.proxy().capture().exchanges.len();
+        let end = now() + lock.lease;
+        let has_sent = |driver: &ClientCase| driver.proxy().capture().exchanges.len() > sent_before;
         driver.observe(end, has_sent).await == Ok(false)
     }
 
@@ -215,6 +257,7 @@ impl Setting<'_> {
         if let Some(failure) = driver.recorder.failure.clone() {
             return Err(failure.into());
         }
+
         let first = FirstGrant::of(driver, taken.as_ref().err().cloned());
         match taken {
             Ok(granted) if first.has_connected || driver.lock.endpoints == 0 => Ok((granted, took)),
@@ -232,6 +275,7 @@ impl Setting<'_> {
         if !self.options.worker.is_empty() {
             lock.promised = probe.hello.promises.over(Facts::default());
         }
+
         let promised = probe.worker.test_promises();
         lock.synchronised_clocks = promised.synchronised_clocks;
         lock.cannot_wait = promised.cannot_wait;
@@ -244,6 +288,7 @@ impl Setting<'_> {
             lock.has_maintenance = !service.maintenance().is_empty();
         }
         lock.owns_servers = self.cluster.own_nodes > 0;
+
         lock.facts.fence = granted.fence.is_some() || lock.fence_declared;
         lock.facts.lease = granted.ttl_ms.is_some();
         match granted.ttl_ms {
@@ -256,6 +301,9 @@ impl Setting<'_> {
             }
             None => {}
         }
+
+        // A client uses a quorum, as Redlock does, if it sends the lock's name to each of at least
+        // three servers that have no leader.
         let capture = probe.worker.proxy().capture();
         let is_asked = |server| {
             let exchanges = capture.exchanges.iter().filter(|e| e.server == server);
@@ -299,7 +347,8 @@ struct Times {
 
 impl Times {
     /// The shortest usable lease. It must outlast a rival's first acquire and several further
-    /// operations.
+    /// operations: six plain calls, two first acquires, or three refusals (five if the holder
+    /// cannot renew). It must also be twice the time by which the service may end a lease early.
     fn needed_lease(&self, lock: &Lock) -> Duration {
         let refusals = if lock.can_hold() { 3 } else { 5 };
         let needs = [
@@ -312,6 +361,7 @@ impl Times {
     }
 }
 
+/// How long the actor's last call took, or zero if there is none or it has not returned.
 fn last_duration(driver: &ClientCase, actor: Actor) -> Duration {
     let call = driver
         .recorder
@@ -351,11 +401,15 @@ async fn measure_alone(driver: &mut ClientCase, times: &mut Times) -> Result<(),
         driver.lock.polls = find_polls(driver).await?;
     }
     releases::release(driver, A, &driver.name.clone()).await?;
+
+    // `refusals` counts the cycles in which a try without a wait did not get the free lock.
     let (mut latencies, mut refusals) = (Vec::new(), 0);
     for number in 1..=CYCLES {
         let key = driver.other_key(number);
         driver.name = key.clone();
-        let mark = driver.proxy().capture().exchanges.len();
+        let first_exchange = driver.proxy().capture().exchanges.len();
+
+        // The first cycle requests a long lease, to see whether the worker honours that.
         let terms = Terms {
             is_long: number == 1 && !driver.lock.has_fixed_lease,
             ..Terms::USUAL
@@ -369,29 +423,37 @@ async fn measure_alone(driver: &mut ClientCase, times: &mut Times) -> Result<(),
             refusals += 1;
         }
         let acquire = last_duration(driver, A);
-        // If the usual acquire contains the same number, that number is not the long lease.
-        let has_number = names_long_lease(driver, mark);
+
+        // The requests show the lease if the long acquire contains its length. If the usual acquire
+        // contains the same number, that number is not the long lease.
+        let has_number = names_long_lease(driver, first_exchange);
         if terms.is_long {
             driver.lock.shows_lease = has_number && driver.lock.takes_any_lease;
         } else if has_number {
             driver.lock.shows_lease = false;
         }
         times.was_silent =
-            driver.lock.endpoints > 0 && calls::requests_since(driver, mark).is_empty();
+            driver.lock.endpoints > 0 && calls::requests_since(driver, first_exchange).is_empty();
+
+        // Record the requests of a renewal and of a release.
         if driver.lock.renews && !driver.lock.facts.self_renewing {
-            let mark = driver.proxy().capture().exchanges.len();
+            let first_exchange = driver.proxy().capture().exchanges.len();
             request_renewal(driver).await?;
-            driver.lock.renewal = calls::requests_since(driver, mark);
+            driver.lock.renewal = calls::requests_since(driver, first_exchange);
         }
-        let mark = driver.proxy().capture().exchanges.len();
+        let first_exchange = driver.proxy().capture().exchanges.len();
         releases::release(driver, A, &key).await?;
-        driver.lock.release = calls::requests_since(driver, mark);
+        driver.lock.release = calls::requests_since(driver, first_exchange);
         latencies.push(acquire.max(last_duration(driver, A)));
     }
+
+    // If no try got the free lock, every later try is allowed a short wait.
     if refusals == CYCLES {
         driver.lock.least_wait = driver.lock.lease / 4;
     }
     driver.lock.latency = latencies.into_iter().min().unwrap_or_default();
+
+    // The cycles have used the locks 1 and 2.
     driver.name = driver.other_key(3);
     driver.lock.helpers = call_site::find_helpers(driver).await?;
     Ok(())
@@ -402,25 +464,29 @@ async fn measure_alone(driver: &mut ClientCase, times: &mut Times) -> Result<(),
 async fn find_polls(driver: &mut ClientCase) -> Result<Vec<String>, Stop> {
     const PINGS: usize = 5;
     const MOST_RENEWALS_PER_LEASE: f64 = 12.0;
-    let (mark, began) = (driver.proxy().capture().exchanges.len(), now());
+    let (first_exchange, began) = (driver.proxy().capture().exchanges.len(), now());
     for _ in 0..PINGS {
         calls::synchronise(driver, A, now()).await?;
     }
+
+    // A request is a poll if it was sent `often` times: for nearly every ping, and clearly more
+    // often than a renewal could have been in this time.
     let renewals = MOST_RENEWALS_PER_LEASE * (now() - began).div_duration_f64(driver.lock.lease);
     let often = (renewals as usize + 2).max(PINGS - 1);
-    let requests = calls::requests_since(driver, mark).into_iter();
+    let requests = calls::requests_since(driver, first_exchange).into_iter();
     let polls = requests.filter(|request| request.occurrence == often);
     Ok(polls.map(|request| request.signature).collect())
 }
 
-/// Whether a request from index `mark` on contains the long lease, in seconds or milliseconds.
-fn names_long_lease(driver: &ClientCase, mark: usize) -> bool {
+/// Whether a request from the index `first_exchange` on contains the long lease, in seconds or
+/// milliseconds.
+fn names_long_lease(driver: &ClientCase, first_exchange: usize) -> bool {
     let long = driver.lock.ttl.unwrap_or_default() * LONG_LEASE;
     let numbers = [long.as_secs().to_string(), long.as_millis().to_string()];
     let is_lease = |word: &str| numbers.contains(&word.trim_end_matches(['m', 's']).into());
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let capture = driver.proxy().capture();
-    let exchanges = capture.exchanges.iter().skip(mark);
+    let exchanges = capture.exchanges.iter().skip(first_exchange);
     let mut requests = exchanges.filter_map(|exchange| exchange.request.as_ref());
     requests.any(|request| request.text.split(is_separator).any(is_lease))
 }
@@ -438,6 +504,8 @@ async fn renews(driver: &mut ClientCase) -> Result<bool, Stop> {
     if let Answer::Renewed { .. } = answer {
         return Ok(true);
     }
+
+    // The worker did not renew on request, so watch for one lease whether it renews by itself.
     let is_decided = |driver: &ClientCase| driver.recorder.grants.renewals > 0 || !driver.holds(A);
     driver
         .observe(now() + driver.lock.lease, is_decided)
@@ -451,6 +519,8 @@ async fn measure_refusal(driver: &mut ClientCase, times: &mut Times) -> Result<(
     let key = driver.name.clone();
     take(driver, B).await.map_err(Stop::Missing)?;
     times.cold = times.cold.min(last_duration(driver, B));
+
+    // Each refusal is stored with its duration, and with whether it was reported as an error.
     let patience = driver.lock.lease.min(BLOCKS_AFTER) + 4 * driver.lock.latency;
     let mut refusals: Vec<(Duration, bool)> = Vec::new();
     // A slow refusal is measured once, because B's lease may not last for two.
@@ -459,6 +529,7 @@ async fn measure_refusal(driver: &mut ClientCase, times: &mut Times) -> Result<(
         let has_returned = |driver: &ClientCase| driver.recorder.calls.answer(call).is_some();
         driver.observe(now() + patience, has_returned).await?;
         match driver.recorder.calls.answer(call).cloned() {
+            // The client blocks instead of being refused, or it was granted the held lock.
             None | Some(Answer::Granted(_)) => break,
             Some(answer) => {
                 let is_error = Outcome::Returned(answer).is_error();
@@ -466,6 +537,7 @@ async fn measure_refusal(driver: &mut ClientCase, times: &mut Times) -> Result<(
             }
         }
     }
+
     driver.lock.refusal = refusals.iter().map(|(took, _)| *took).min();
     driver.lock.refuses_with_error = refusals.last().is_some_and(|(_, is_error)| *is_error);
     releases::release_all(driver, Some(key)).await.map(drop)

@@ -1,6 +1,9 @@
 //! Saves a finished test case in the folder format of `fencepost run`, so that the same checker can
 //! read it. This module also lists the checks whose violations do not fail a case, because they are
 //! inherent to leases or cost only time. `fencepost test` reports those violations as notes.
+//!
+//! One run of a case is an *attempt*, and each has a folder of its own. The *survey* is the initial
+//! trial of the lock. It is saved in the same way, but its folder is kept only if it goes wrong.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -79,7 +82,8 @@ pub(super) fn assign(test: &Path, planned: &mut CaseResult) -> PathBuf {
     assign_named(test, &name, planned)
 }
 
-/// The same, but the folder is not named after the case.
+/// Like [`assign`], but the folder is named after `name`. If `cases/NAME` exists, the next choices
+/// are `cases/NAME-attempt-2`, `cases/NAME-attempt-3` and so on.
 pub(super) fn assign_named(test: &Path, name: &str, planned: &mut CaseResult) -> PathBuf {
     let name = name.replace(['/', ':'], "-");
     let name: String = name.chars().take(LONGEST_NAME).collect();
@@ -97,8 +101,10 @@ pub(super) struct Folder<'a> {
     cluster: &'a Cluster,
     lock: Lock,
     scenario: Scenario,
+    /// The further checks that do not fail this particular case.
     waiver: Option<Waiver>,
     dir: PathBuf,
+    /// The case's result before it has run, which has its name and description.
     planned: CaseResult,
 }
 
@@ -129,6 +135,7 @@ impl<'a> Folder<'a> {
         }
     }
 
+    /// Adapts the settings to a client case: its mode, its waived checks and its time limits.
     pub(super) fn for_client(mut self, case: &Case, lock: &Lock) -> Folder<'a> {
         self.planned.includes = case.smaller_cases();
         let s = &mut self.scenario;
@@ -136,6 +143,7 @@ impl<'a> Folder<'a> {
         let waived = self.waiver.iter().flat_map(|w| w.checks);
         s.expect
             .extend(waived.map(|check| ((*check).into(), Expected::Any)));
+
         if case.mode == Mode::Semaphore {
             s.permits = PERMITS;
         }
@@ -149,9 +157,13 @@ impl<'a> Folder<'a> {
         self
     }
 
+    /// Adapts the settings to a server case, which checks the service and not its client.
     pub(super) fn for_servers(mut self, lock: &Lock) -> Folder<'a> {
         let s = &mut self.scenario;
-        // If a lock renews automatically, a lost renewal shows only in the client's claims.
+
+        // The checks of client behaviour are waived, with one exception. If a lock renews
+        // automatically, `DOUBLE_HOLDER_CLIENT` still counts, because a lost renewal shows only in
+        // the client's claims.
         let is_of_client =
             |check: &&str| *check != checks::DOUBLE_HOLDER_CLIENT || !lock.facts.self_renewing;
         let of_clients = OF_CLIENTS.into_iter().filter(is_of_client);
@@ -165,6 +177,7 @@ impl<'a> Folder<'a> {
         self
     }
 
+    /// The contents of `run.json` for what has been recorded so far.
     fn run_file(&self, recorded: &Record) -> RunFile {
         let Folder {
             options,
@@ -192,7 +205,9 @@ impl<'a> Folder<'a> {
     /// Whether the history so far has a safety violation.
     pub(super) fn is_violated(&self, recorded: &Record) -> bool {
         let mut verdict = judge_events(&self.run_file(recorded), &recorded.events);
-        // Only the check of the saved folder applies the excuse for a health check.
+
+        // If a health check may excuse an early revocation, that check is ignored here. Only the
+        // check of the saved folder applies the excuse.
         if !self.scenario.excuses().is_empty() {
             verdict.checks.remove(checks::REVOKED_EARLY);
         }
@@ -217,7 +232,8 @@ impl<'a> Folder<'a> {
         }
     }
 
-    /// Saves and checks an attempt.
+    /// Saves and checks an attempt. `is_finished` is false if it was cancelled. If the folder
+    /// cannot be saved or checked, the attempt's status is an error.
     pub(super) fn finish(
         &self,
         mut recorded: Record,
@@ -230,6 +246,7 @@ impl<'a> Folder<'a> {
         let saved = saved.map_err(|e| format!("{}: {e}", self.dir.display()));
         let examined =
             saved.and_then(|()| verdict::examine(&self.dir, planned.clone(), self.waiver));
+
         let mut attempt = examined.unwrap_or_else(|why| {
             (planned.status, planned.reason) = (CaseStatus::Error, why);
             Attempt::of(planned)
@@ -240,6 +257,8 @@ impl<'a> Folder<'a> {
         attempt
     }
 
+    /// Writes the history, the trace, the evidence, this case's part of the reference store's log,
+    /// and finally `run.json`.
     fn save(&self, mut recorded: Record, trace: &[TraceLine], is_finished: bool) -> io::Result<()> {
         let (mut run, dir) = (self.run_file(&recorded), &self.dir);
         run.ended = Some(record::now());
@@ -249,15 +268,18 @@ impl<'a> Folder<'a> {
             Some(_) => Status::Failed,
             None => Status::Complete,
         };
+
+        // The history has a placeholder for the baseline, which is the lock's normal timing.
+        // Replace it with the measurement, or remove it if there is none.
         let baseline = self.lock.measured.baseline.get();
         let events = &mut recorded.events;
-        // Replace the placeholder with the measured baseline, or remove it.
         if let Some(at) = events.iter().position(|e| Baseline::of(e).is_some()) {
             match baseline {
                 Some(measured) => events[at].value = measured.to_event().value,
                 None => drop(events.remove(at)),
             }
         }
+
         let mut lines = Vec::new();
         for event in &recorded.events {
             fencepost_history::json::write_event(&mut lines, event);
@@ -265,6 +287,7 @@ impl<'a> Folder<'a> {
         // Replace the journal atomically, so that a crash never leaves a partial history.
         std::fs::write(dir.join(".history.jsonl"), lines)?;
         std::fs::rename(dir.join(".history.jsonl"), dir.join("history.jsonl"))?;
+
         let mut lines = Vec::new();
         for line in trace {
             serde_json::to_writer(&mut lines, line)?;
@@ -272,6 +295,8 @@ impl<'a> Folder<'a> {
         }
         std::fs::write(dir.join(TRACE_FILE), lines)?;
         recorded.evidence.write(dir)?;
+
+        // All cases share one reference store, so only the lines about this case's locks are kept.
         if self.scenario.load.workload != Workload::Lock {
             let log = std::fs::read_to_string(&self.cluster.store_log)?;
             let lines = log.split_inclusive('\n');
@@ -299,7 +324,9 @@ impl<'a> Folder<'a> {
         test: &Path,
     ) -> Folder<'a> {
         let mut planned = planned_survey(options, "acquire");
-        // A known bug of a basic case fails the survey too, and not by chance.
+
+        // The survey does what the cases `acquire`, `renew` and `release` do. A known bug of one of
+        // them therefore fails the survey too, and not by chance.
         planned.includes = ["acquire", "renew", "release"].map(String::from).into();
         let dir = assign(test, &mut planned);
         let mut folder = Folder::new(options, cluster, &probe.lock, planned, &dir);
@@ -332,6 +359,7 @@ impl<'a> Folder<'a> {
                 .any(|f| f.check == checks::RETURNS_IN_TIME);
             is_proof(&found.result) || (hangs && !had_fault && found.excuse.is_none())
         });
+
         if attempt.violations.is_empty() && !lost_worker {
             let _ = std::fs::remove_dir_all(&self.dir);
             return None;

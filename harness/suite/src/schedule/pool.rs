@@ -42,10 +42,13 @@ impl Victim {
     }
 }
 
+/// The idle processes of client A.
 #[derive(Default)]
 pub(super) struct Pool(Mutex<Vec<Victim>>);
 
 impl Pool {
+    /// Removes and returns the most recently added process. Processes that have ended, or whose
+    /// proxy has no room to record another case, are dropped first.
     pub(super) fn take(&self) -> Option<Victim> {
         let mut idle = self.0.lock();
         idle.retain(|victim| victim.worker.can_serve_again());

@@ -37,10 +37,13 @@ fn names(running: impl ExactSizeIterator<Item = String>) -> String {
     }
 }
 
+/// Shows the progress bar, and prints each finding once while the test runs.
 pub(super) struct Progress {
     bar: ProgressBar,
     started: Instant,
+    /// When the progress was last printed as a line of text.
     printed: Instant,
+    /// One case for each finding that has been printed.
     findings: Vec<CaseResult>,
 }
 

@@ -1,5 +1,9 @@
 //! Runs one whole `fencepost test`: starts the servers, learns the lock's features, runs the cases,
 //! and assembles the results.
+//!
+//! The *survey* is the initial trial of the lock, and the *probe* is the worker that makes it. The
+//! probe goes on to measure the lock's timing while the first cases run. The survey appears among
+//! the results only if it went wrong in a way that no case shows.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,6 +38,7 @@ const EXTERNAL_JOBS: usize = 24;
 /// The default limit for a command with a long lease, which has connections only while it runs.
 const SLEEPING_JOBS: usize = 256;
 
+/// Runs the client cases against `system`, saves them under `dir`, and returns their results.
 pub(crate) async fn test(
     options: Options,
     system: Option<&Arc<dyn System>>,
@@ -45,6 +50,8 @@ pub(crate) async fn test(
     let started = Instant::now();
     let mut interrupts = signals::listen();
     let rivals = Rivals::new(dir.join("logs"));
+
+    // Start the servers and try the lock out, unless the user interrupts that.
     let preparing = async {
         bar.set_message("starting the servers");
         let mut cluster = Cluster::start(&options, system, testbed, run_id, dir).await?;
@@ -59,12 +66,17 @@ pub(crate) async fn test(
         prepared = preparing => prepared?,
         Some(()) = interrupts.recv() => return Err(RunError::Interrupted),
     };
+
     let lock = probe.driver.lock.clone();
     let mut results = empty_results(&options, &lock, bar);
     let stated = probe.worker.test_promises().library;
     results.library = stated.or_else(|| source::library(&probe.driver.seen.sent_from));
     results.worker = Some(probe.hello.name.to_string());
+
+    // A lock-delay keeps a lock taken after its lease. If the service has one and the worker has
+    // not declared its own, the calibration must allow for a longer one.
     let may_be_delayed = lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
+
     let mut capacity = Capacity::new(jobs(&options, &lock, system), &probe.worker, lock.lease);
     if options.jobs.is_none() {
         capacity.limit_memory();
@@ -77,16 +89,12 @@ pub(crate) async fn test(
     bar.set_message("cases");
     let progress = Progress::new(bar);
     let mut schedule = Schedule::new(cx.clone(), capacity, recordings, progress, own_lists);
+
     salvage::begin_test(dir, &results, &cx.options.known)
         .map_err(RunError::io(dir.display().to_string()))?;
-    let ended = supervise(
-        &cx,
-        &mut schedule,
-        (probe.driver, may_be_delayed),
-        interrupts,
-    )
-    .await;
+    let ended = supervise(&cx, &mut schedule, probe.driver, may_be_delayed, interrupts).await;
     cx.spare.stop().await;
+
     results.failure = exited_server(testbed).await.or(schedule.failure.take());
     add_cases(&mut results, &mut schedule, &cx, ended)?;
     source::attach(&mut results.cases);
@@ -111,6 +119,7 @@ fn add_cases(
     };
     let survey = schedule.ledger.result(folder::SURVEY, None).filter(is_new);
     results.cases.extend(survey);
+
     match ended {
         Ok(_) if cx.stop.is_cancelled() => results.interrupted = true,
         Ok(stopped_early) => results.stopped_early = stopped_early,
@@ -123,11 +132,13 @@ fn add_cases(
         }
         Err(why) => return Err(RunError::Wrong(why)),
     }
-    only(results, &cx.options.cases)?;
+
+    keep_selected(results, &cx.options.cases)?;
     schedule.ledger.guard(results);
     Ok(())
 }
 
+/// Whether the case ended in an error or in a crash of its client.
 fn has_lost_worker(case: &CaseResult) -> bool {
     case.status == CaseStatus::Error || case.failure.iter().any(|f| f.check == CLIENT_CRASH)
 }
@@ -139,11 +150,14 @@ fn has_lost_worker(case: &CaseResult) -> bool {
 async fn supervise(
     cx: &Context,
     schedule: &mut Schedule,
-    (mut probe, may_be_delayed): (ClientCase, bool),
+    mut probe: ClientCase,
+    may_be_delayed: bool,
     mut interrupts: UnboundedReceiver<()>,
 ) -> Result<bool, String> {
     let folder = folder::Folder::of_probe(&cx.options, &cx.cluster, &mut probe, &cx.dir);
     let cut_short = cx.stop.child_token();
+
+    // A calibration that fails stops all cases. Cases that must stop cut the calibration short.
     let calibrating = async {
         let calibration = calibrate::calibrate(&mut probe, may_be_delayed);
         let calibrated = cut_short.run_until_cancelled(calibration).await;
@@ -168,22 +182,26 @@ async fn supervise(
         }
         stopped_early
     };
+
     let listening = async {
         if interrupts.recv().await.is_some() {
             cx.stop.cancel();
         }
         std::future::pending().await
     };
+
     let (stopped_early, (calibrated, survey)) = tokio::select! {
         ended = async { tokio::join!(running, calibrating) } => ended,
         never = listening => never,
     };
+
     if let Some(survey) = survey {
         schedule.ledger.append(survey);
     }
     calibrated.map(|()| stopped_early)
 }
 
+/// The most cases that may run at once: `--jobs`, or a default that suits the servers and the lock.
 fn jobs(options: &Options, lock: &Lock, system: Option<&Arc<dyn System>>) -> usize {
     let default = if system.is_some_and(|system| system.running().is_some()) {
         EXTERNAL_JOBS
@@ -195,6 +213,8 @@ fn jobs(options: &Options, lock: &Lock, system: Option<&Arc<dyn System>>) -> usi
     options.jobs.unwrap_or(default)
 }
 
+/// The results before any case has run, which describe the command and the lock. This also warns if
+/// `--ttl` has no effect.
 pub(super) fn empty_results(options: &Options, lock: &Lock, bar: &ProgressBar) -> Results {
     if options.ttl.is_some() && lock.ttl.is_none() {
         let advice = diagnose::NO_LEASE;
@@ -204,6 +224,7 @@ pub(super) fn empty_results(options: &Options, lock: &Lock, bar: &ProgressBar) -
     }
     let mut results = Results::new(options.command(&options.cases.0), lock.facts.clone());
     if let Some(file) = &options.known.file {
+        // The option goes after the first two words, which are `fencepost test`.
         results
             .command
             .splice(2..2, ["--known".into(), file.clone()]);
@@ -219,6 +240,7 @@ pub(super) fn empty_results(options: &Options, lock: &Lock, bar: &ProgressBar) -
     results
 }
 
+/// Describes the first server that has exited, if any has.
 async fn exited_server(testbed: &Testbed) -> Option<String> {
     for node in 0..testbed.nodes.len() {
         if let Some(how) = testbed.host.node_exit(node).await {
@@ -231,7 +253,10 @@ async fn exited_server(testbed: &Testbed) -> Option<String> {
 }
 
 /// Keeps the selected cases, every failed case, and those that prevented the discovery of others.
-fn only(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
+///
+/// # Errors
+/// If a word of `--case` matches no case, although nothing went wrong that could have hidden it.
+fn keep_selected(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
     let has_case = |word: &&String| {
         results
             .cases
@@ -239,12 +264,16 @@ fn only(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
             .any(|case| selection::matches(word, &case.id))
     };
     let missing = selection.0.iter().find(|word| !has_case(word));
-    let is_bad = |case: &CaseResult| {
+
+    // Some cases exist only after another has run. For example, if `release` fails, there are no
+    // cases that disturb its requests, and naming one of those is not the user's mistake.
+    let may_hide_others = |case: &CaseResult| {
         use CaseStatus::{Error, Failed, NotReached};
         case.folder.is_some() && case.status == NotReached || matches!(case.status, Failed | Error)
     };
-    let is_explained =
-        results.interrupted || results.failure.is_some() || results.cases.iter().any(is_bad);
+    let is_explained = results.interrupted
+        || results.failure.is_some()
+        || results.cases.iter().any(may_hide_others);
     if let Some(word) = missing.filter(|_| !is_explained) {
         let advice = match (plan::corrected(word), plan::for_any_request(word)) {
             (Some(near), _) => format!("did you mean {near}?"),
@@ -257,11 +286,14 @@ fn only(results: &mut Results, selection: &Selection) -> Result<(), RunError> {
             "this lock has no case {word:?}; {advice}"
         )));
     }
-    let is_telling = |case: &CaseResult| {
+
+    let is_always_listed = |case: &CaseResult| {
         case.id == folder::SURVEY || matches!(case.status, CaseStatus::Failed | CaseStatus::Unknown)
     };
     results.cases.retain(|case| {
-        selection.has(&case.id) || is_telling(case) || (missing.is_some() && is_bad(case))
+        selection.has(&case.id)
+            || is_always_listed(case)
+            || (missing.is_some() && may_hide_others(case))
     });
     Ok(())
 }

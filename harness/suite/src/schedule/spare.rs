@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 use crate::driver::Cluster;
 use crate::options::Options;
 
+/// The second set of servers, which at most one case uses at a time.
 pub(super) struct SpareServers {
     /// The system to start, or `None` if a second set of servers is impossible or saves no time.
     system: Option<Which>,
@@ -61,6 +62,7 @@ impl SpareServers {
         Ok(Arc::new(cluster))
     }
 
+    /// Stops the servers if they are running. A failure to stop them is only a warning.
     pub(super) async fn stop(&self) {
         let mut slot = self.testbed.lock().await;
         if let Some(testbed) = &*slot

@@ -4,10 +4,15 @@
 use crate::cases::{Case, Lock};
 use crate::driver::Round;
 
+/// A case that is waiting for an attempt.
 pub(super) struct Entry {
     pub case: Case,
+    /// `Round::First` for a first attempt, and a later round for a retry.
     pub round: Round,
+    /// Whether the case kills the process of the client under test or skews its clock, so that no
+    /// later case can reuse that process.
     pub ends_process: bool,
+    /// A case with a lower number starts first.
     priority: u8,
 }
 
@@ -18,10 +23,12 @@ impl Entry {
     }
 }
 
+/// The waiting cases, sorted by [`Entry::rank`].
 #[derive(Default)]
 pub(super) struct Waiting(Vec<Entry>);
 
 impl Waiting {
+    /// Inserts a case behind all those that are at least as urgent.
     pub(super) fn push(&mut self, case: Case, round: Round, lock: &Lock) {
         let ends_process = case.ends_process(lock);
         let entry = Entry {
@@ -51,6 +58,8 @@ impl Waiting {
         self.0.remove(at)
     }
 
+    /// Removes the cases that do everything that `failed` does, because they would only repeat its
+    /// failure.
     pub(super) fn remove_larger(&mut self, failed: &Case) {
         self.0.retain(|entry| !entry.case.contains(failed));
     }

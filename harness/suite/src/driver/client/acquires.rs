@@ -1,5 +1,9 @@
 //! Implements the actions of a test case in which a client acquires, tries, waits for or renews a
 //! lock. The actions that release a lock are in `releases.rs`.
+//!
+//! A is the client under test, and the other clients are its rivals. A *try* is an acquire that
+//! does not wait. A lock has *leaked* if it stays taken although no client believes that it holds
+//! it. Each action returns the evidence that it took place, or the reason why its case must stop.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -59,6 +63,8 @@ pub(crate) async fn acquire(
     mut wait: Duration,
 ) -> Result<Proved, Stop> {
     let since = now();
+
+    // The client gives up when an attempt that began this long after the first has failed.
     let due = case.lock.expiry() * 2 + SLACK / 2;
 
     loop {
@@ -68,7 +74,9 @@ pub(crate) async fn acquire(
             return Ok(proved(actor, &outcome));
         }
 
-        // One refusal after a lease has ended is proof. An error may be a slow reconnection.
+        // One refusal after a lease has ended proves that the lock is stuck. Any other failure may
+        // be a slow reconnection, so the client gets as much extra time as the longest fault
+        // lasted.
         let is_proof = !outcome.is_error()
             && case.mode != Mode::Semaphore
             && case.lock.facts.lease
@@ -122,6 +130,9 @@ pub(super) async fn obtain(case: &mut ClientCase, actor: Actor) -> Result<Proved
             let why = format!(
                 "{actor} got the released lock late, but too soon to tell a leak from a slow handoff"
             );
+
+            // The case is retried with a longer lease, or goes on with a note if it has one
+            // already.
             case.doubt(Round::LongerLease, why).map(|()| granted)
         }
         Err(_) if case.traffic.held.is_some() => Err(Stop::OtherPath(format!(
@@ -311,6 +322,7 @@ fn require_own_hold(case: &ClientCase, actor: Actor, key: &str) -> Result<(), St
     Ok(())
 }
 
+/// The actor's most recent call. It is an error if there is none.
 fn last_call(case: &ClientCase, actor: Actor) -> Result<Call, Stop> {
     let call = case.recorder.calls.last_of(actor);
     call.ok_or_else(|| Stop::Missing(format!("{actor} has made no call")))
@@ -371,8 +383,12 @@ pub(super) async fn served(case: &mut ClientCase) -> Result<Proved, Stop> {
     };
     let winner = case.wait(deadline, "a waiter is served", winner).await?;
 
-    // Without renewal, the wait may have used up the holder's lease, or the waiter's.
+    // Without renewal, the wait may have used up the holder's lease, or the waiter's. Such leases
+    // are marked, so that later actions do not require them to be held.
     probes::let_lapse(case, Duration::ZERO);
+
+    // A worker that renews on behalf of its library gives up a grant that has no lease left when it
+    // arrives. That grant is marked too, and the user gets advice.
     let is_spent =
         |grant: &&mut Grant| Some(grant.actor) == winner && grant.left(grant.granted).is_zero();
     let is_renewed_by_kit = case.lock.renews && !case.lock.facts.self_renewing;
@@ -468,6 +484,7 @@ pub(super) async fn acquire_many(case: &mut ClientCase, count: usize) -> Result<
         case.recorder.notes.push(note);
     }
 
+    // Any lease that is not renewed may expire from here on.
     probes::let_lapse(case, Duration::MAX);
     let text = format!("A was granted {held} locks");
     Ok(Proved(ProofKind::Response, text))

@@ -1,6 +1,10 @@
 //! Sends a lock call, such as an acquire, to one client of a test case, and finds out whether the
 //! call has returned or is blocked. A blocked client often reports nothing, so blocking is also
 //! inferred from how long the client has sent no new command.
+//!
+//! A is the client under test, and the other clients are its rivals. A call is *open* until it
+//! returns. A proxy's *capture* is the list of the *exchanges* that it has seen, each a request
+//! with its response.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -53,7 +57,9 @@ pub(crate) fn start_acquire(
         .send(actor, key, Request::Acquire { mode, leases, wait })
 }
 
-/// The shortest wait in which an acquire can get this lock, if no client holds it.
+/// The shortest wait in which an acquire can get this lock, if no client holds it. After a fault
+/// the lock may be abandoned, and some locks then expire only for a waiter that watches a whole
+/// lease.
 fn least_wait(case: &ClientCase, key: &str) -> Duration {
     let follows_fault = !case.recorder.faults.is_empty() && !case.has_active_fault();
     let may_be_abandoned = follows_fault && case.recorder.grants.holders(key).next().is_none();
@@ -108,8 +114,11 @@ pub(super) fn window(case: &ClientCase, call: Call) -> Duration {
     let record = &case.recorder.calls[call];
     let lock = &case.lock;
     match lock.refusal {
+        // A call with a long wait is expected to block.
         _ if record.wait > lock.lease => lock.silence(),
+        // So is any acquire of a client that blocks instead of being refused.
         None if record.f == F::Acquire => record.wait + lock.silence(),
+        // Any other call should return, and gets half a lease more than it usually takes.
         refusal => record.wait + lock.lease / 2 + refusal.unwrap_or(lock.latency),
     }
 }
@@ -117,22 +126,30 @@ pub(super) fn window(case: &ClientCase, call: Call) -> Duration {
 /// The evidence that an open call waits for something, if there is any yet.
 fn waiting(case: &ClientCase, call: Call, window: Duration) -> Option<&'static str> {
     let record = &case.recorder.calls[call];
+
+    // Only an acquire can wait, unless a fault is holding the call up.
     if record.f != F::Acquire && !case.has_active_fault() {
         return None;
     }
 
+    // A rival's own report counts, unless something that it might react to, such as a release, has
+    // happened since the call began.
     let is_undisturbed = record.invoked >= case.recorder.changed_at;
     if record.is_queued && is_undisturbed && !record.actor.is_under_test() {
         return Some("reported that it is queued");
     }
 
+    // A client that has sent requests waits if it then sends no new command for `window`.
     let since = record.invoked.max(case.recorder.changed_at);
     if let Some(last_command) = last_new_command(case, record.actor, record.mark, &record.key) {
         let is_silent = now() >= since.max(last_command) + window;
         return is_silent.then_some("sent its requests, and has not returned");
     }
 
-    // A worker with one thread cannot respond to pings during a call.
+    // A call that has sent no request counts as waiting only if there is a reason for that, and
+    // after a longer silence. The silence is longer still if no ping shows that the worker has read
+    // the call, which happens because a worker with one thread cannot respond to pings during a
+    // call.
     let has_read = case.recorder.has_read(record.actor, record.invoked);
     let silence = match (may_wait_locally(case, call), has_read) {
         (true, true) => window + case.lock.silence(),
@@ -146,7 +163,9 @@ fn waiting(case: &ClientCase, call: Call, window: Duration) -> Option<&'static s
     (now() >= since + silence).then_some("has not returned, and sent no request")
 }
 
-/// Whether the call may have to wait before the proxy sees a request of it.
+/// Whether the call may have to wait before the proxy sees a request of it. That is so if there is
+/// no server, if the proxy is disturbing the caller's traffic, or if another client in the same
+/// process holds the lock or is in a call.
 fn may_wait_locally(case: &ClientCase, call: Call) -> bool {
     let record = &case.recorder.calls[call];
     let is_neighbour =
@@ -160,12 +179,12 @@ fn may_wait_locally(case: &ClientCase, call: Call) -> bool {
         || open.any(|other| is_neighbour(case.recorder.calls[other].actor))
 }
 
-/// When the actor last sent a command for the first time since `mark`, or got its response.
-/// Repetitions do not count, because a waiter may poll.
+/// When the actor last sent a command for the first time since the exchange `first_exchange`, or
+/// got its response. Repetitions do not count, because a waiter may poll.
 pub(super) fn last_new_command(
     case: &ClientCase,
     actor: Actor,
-    mark: usize,
+    first_exchange: usize,
     key: &str,
 ) -> Option<Instant> {
     let process = case.recorder.process(actor)?;
@@ -181,16 +200,20 @@ pub(super) fn last_new_command(
                 && commands.insert((exchange.server, request.command.clone()))
         })
     };
-    let new = capture.exchanges[mark..]
+    let new = capture.exchanges[first_exchange..]
         .iter()
         .filter(|exchange| is_new(exchange));
     new.map(|exchange| exchange.delivered.unwrap_or(exchange.seen))
         .max()
 }
 
-/// Client A's distinct requests, except keepalives, from index `mark` of its proxy's capture.
-pub(crate) fn requests_since(case: &ClientCase, mark: usize) -> Vec<RequestId> {
-    case.proxy().capture().requests(mark, false)
+/// Client A's distinct requests, except keepalives, from the index `first_exchange` of its proxy's
+/// capture.
+pub(crate) fn requests_since(case: &ClientCase, first_exchange: usize) -> Vec<RequestId> {
+    let with_keepalives = false;
+    case.proxy()
+        .capture()
+        .requests(first_exchange, with_keepalives)
 }
 
 /// Describes a worker's failure, if any. If client A is stuck in a call, this first pings its

@@ -1,4 +1,14 @@
 //! Defines [`ClientCase`], the state of one client case, and the way in which its actions wait.
+//!
+//! A case is a list of actions, such as "A acquires the lock" or "the proxy holds back A's next
+//! request". Each action returns the evidence that it took place, or a [`Stop`] that ends the case.
+//!
+//! - A is the client under test, B and C are its rivals, and D is a holder that crashes. A2, B2 and
+//!   C2 are second callers in the processes of A, B and C.
+//! - A's traffic passes through a proxy. Its *capture* is the list of the *exchanges* so far, each
+//!   a request with its response. A *trap* tells the proxy at which request or response to stop.
+//! - An *attempt* is one run of a case, and its [`Round`] gives the conditions. A case that lacks
+//!   evidence in the first round is retried on a quieter machine, and then with a longer lease.
 
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -25,11 +35,15 @@ const TICK: Duration = Duration::from_millis(25);
 /// Which attempt at its case this is.
 #[derive(Default)]
 pub(crate) struct Attempt {
+    /// The conditions under which this attempt runs.
     pub round: Round,
-    /// The first round in which a busy machine or a short lease cannot explain what this attempt
-    /// saw.
+    /// The earliest round in which a retry is useful, because a busy machine or a short lease
+    /// cannot explain there what this attempt saw. A [`ClientCase::doubt`] that stops the attempt
+    /// raises it. For example, if it is `LongerLease` after the first round, `Quiet` is skipped.
     pub settling_round: Round,
-    /// Whether this is a plain acquire, renew or release, which `Stop::OtherPath` must not skip.
+    /// Whether this is a plain acquire, renew or release. Any other case counts as not applicable
+    /// if the client keeps behaving differently than the case requires, but these three always
+    /// apply.
     pub is_essential: bool,
 }
 
@@ -53,6 +67,7 @@ pub(crate) struct Victim {
 pub(super) struct Traffic {
     /// The index of the proxy's active fault among the recorder's faults.
     pub fault: Option<usize>,
+    /// The request at which the traffic is being held back, if it is.
     pub held: Option<Held>,
     /// The trap of the next [`Hold`](crate::cases::Action::Hold). It must be set before the
     /// action that lets client A send its request.
@@ -64,6 +79,7 @@ pub(super) struct Traffic {
 pub(super) struct Held {
     /// The request's index in the proxy's capture.
     pub exchange: usize,
+    /// Whether the proxy has stopped the request itself or its response.
     pub stop_at: StopAt,
     pub since: Instant,
     /// Whether the proxy must let this traffic pass before client A's call times out.
@@ -77,12 +93,15 @@ pub(super) struct Running {
     pub operation: Operation,
     /// The operation's call. It is `None` for a renewal, which the client's own timer starts.
     pub call: Option<Call>,
-    /// The index of the operation's first exchange in the capture of client A's proxy.
-    pub mark: usize,
-    /// How many renewals client A had reported when the operation began or was last held back.
-    pub renewals: u32,
-    /// How many of client A's connections had been closed before the operation.
-    pub closed: u64,
+    /// The index in the capture of client A's proxy from which exchanges count as the operation's.
+    /// It moves to the end of the capture whenever a fault of the proxy ends.
+    pub first_exchange: usize,
+    /// How many renewals client A had reported when the operation began or was last held back. A
+    /// higher count shows that the renewal under test has ended.
+    pub earlier_renewals: u32,
+    /// How many of client A's connections had been closed before the operation. A higher count
+    /// shows that a connection has closed since, which is how some locks are released.
+    pub closed_before: u64,
     /// The case has let time pass on purpose since the operation began.
     pub was_prolonged: bool,
 }
@@ -100,7 +119,8 @@ pub(crate) struct Seen {
     pub(super) hangs: Vec<(Actor, Hang)>,
     /// Trace lines for what the history does not record, such as the results of nested calls.
     pub(super) extra_lines: Vec<TraceLine>,
-    /// When the warm-up ended, in nanoseconds.
+    /// The time at which the trace begins, in nanoseconds. It is the end of the warm-up, in which A
+    /// uses another lock once, or 0 if the warm-up did not go well and should be shown.
     pub(super) trace_from: i64,
     /// Whether client A was granted the lock that it held, although that is not reentrant.
     pub(super) has_nested: bool,
@@ -111,7 +131,9 @@ pub(crate) struct Seen {
 
 /// One running client case. One task owns it.
 pub(crate) struct ClientCase {
+    /// The clients, their calls and grants, and the history.
     pub recorder: Recorder,
+    /// The features and the timing of the lock under test.
     pub lock: Lock,
     /// The name of the lock that the actions are about.
     pub name: Arc<str>,
@@ -120,8 +142,11 @@ pub(crate) struct ClientCase {
     pub attempt: Attempt,
     pub victim: Victim,
     pub seen: Seen,
+    /// The lock servers, for actions that restart them or start a worker. The initial trial of the
+    /// lock has `None`.
     pub(super) servers: Option<Arc<Cluster>>,
     pub(super) traffic: Traffic,
+    /// The operation under test, once a `Start` action has begun it.
     pub(super) running: Option<Running>,
     /// The acquires that a `Wait` action has started.
     pub(super) waiters: Vec<Call>,
@@ -152,6 +177,7 @@ impl ClientCase {
         self.recorder.grants.granularity = Duration::from_millis(lock.facts.granularity_ms);
     }
 
+    /// The current worker process of client A.
     pub(super) fn process_of_a(&self) -> &Arc<dyn Process> {
         let process = self.recorder.process(Actor::A);
         process.expect("invariant: A is seated before the first action")
@@ -177,6 +203,7 @@ impl ClientCase {
         }
     }
 
+    /// The name of the case's main lock, or of its first extra lock.
     pub(super) fn key(&self, name: Name) -> Arc<str> {
         match name {
             Name::Lock => self.name.clone(),
@@ -200,13 +227,18 @@ impl ClientCase {
         self.recorder.begin_fault(name, kind, targets)
     }
 
+    /// Whether the proxy is disturbing client A's traffic, or A is paused.
     pub(super) fn has_active_fault(&self) -> bool {
         self.traffic.fault.is_some() || self.victim.pause.is_some()
     }
 
-    /// Stops this attempt if it is in an earlier round than `settled_in`, so that the case is
-    /// retried. From that round on, what was seen counts as the client's own behaviour, and the
-    /// action continues with a note.
+    /// Reports an observation that a busy machine or a short lease could explain. `settled_in` is
+    /// the first round that rules those causes out.
+    ///
+    /// In an earlier round, this returns an error, so that the case is retried. From that round on,
+    /// what was seen counts as the client's own behaviour, and the action continues with a note.
+    /// For example, if A's lease has run out when its acquire returns, the case is retried with a
+    /// longer lease. If it happens there too, the case goes on.
     pub(super) fn doubt(&mut self, settled_in: Round, why: impl Into<String>) -> Result<(), Stop> {
         let why = why.into();
         if self.attempt.round < settled_in {
@@ -245,6 +277,7 @@ impl ClientCase {
                 return Err(Stop::Missing(format!("no evidence came that {missing}")));
             }
 
+            // Sleep until a worker reports, the proxy sees traffic, or a tick has passed.
             tokio::select! {
                 () = poll_fn(|cx| self.recorder.poll_report(cx)) => {}
                 () = self.victim.activity.notified() => {}
@@ -267,6 +300,7 @@ impl ClientCase {
         .await
     }
 
+    /// Waits until `end`, and records the workers' reports meanwhile.
     pub(crate) async fn sleep_until(&mut self, end: Instant) -> Result<(), Stop> {
         self.observe(end, |_| false).await.map(drop)
     }

@@ -1,5 +1,9 @@
 //! Records a case's faults in its history, and implements the actions that pause or kill a worker,
 //! skew its clock, or restart the servers.
+//!
+//! A is the client under test. A fault is recorded in up to three steps: `begin_fault` before it is
+//! injected, `confirm_fault` with the evidence that it took effect, and `heal_fault` when it ends.
+//! The closure that `heal_fault` takes undoes the fault, and is empty if nothing is left to undo.
 
 use std::time::Duration;
 
@@ -123,6 +127,7 @@ pub(super) async fn respawn(case: &mut ClientCase) -> Result<Proved, Stop> {
     let actors = &[A, A2][..spec.clients as usize];
     let ttl = case.recorder.client(A).and_then(|client| client.ttl);
 
+    // Any lease that is not renewed may expire while the process starts.
     probes::let_lapse(case, Duration::MAX);
     let (worker, _) = cluster.start_worker(spec).await.map_err(Stop::Missing)?;
 
@@ -179,7 +184,8 @@ pub(super) async fn restart(case: &mut ClientCase) -> Result<Proved, Stop> {
     let host = &cluster.host;
     let nodes = 0..cluster.own_nodes;
 
-    // A holder without a lease learns of its loss only at its next request.
+    // Without a lease, the restart is also recorded as a reset of A's connections, because such a
+    // holder learns of its loss only at its next request.
     if !case.lock.facts.lease {
         begin_proxy_fault(case, "reset");
     }

@@ -4,7 +4,12 @@
 //! is one way to wait, [`ClientCase::wait`], whose timeout is an error. An action therefore either
 //! ends with its evidence, or stops its case.
 //!
+//! An action is one step of a case, such as "B tries for the lock". Its evidence is what shows that
+//! it took place, such as B's response. A is the client under test, and B and C are its rivals.
+//!
 //! | file | job |
+//! |---|---|
+//! | `case` | the state of a case, and how its actions wait |
 //! |---|---|
 //! | `run` | passes each action to its function, and records the evidence |
 //! | `calls` | sends a call, and finds out whether it has returned or is blocked |

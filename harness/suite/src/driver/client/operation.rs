@@ -1,5 +1,13 @@
 //! Implements the actions that start the lock operation that a case tests, such as a release, and
 //! wait for it to end. What the proxy does to its requests in between is in `traffic.rs`.
+//!
+//! A is the client under test, and B and C are its rivals. A case that disturbs a request has
+//! actions such as `Start(Release)`, `Hold`, `Deliver` and `Finish`. `Start` sets a *trap*, which
+//! tells A's proxy at which request to stop, and `Hold` waits for that stop. `Finish` collects the
+//! operation's requests from the proxy's *capture*, the list of all requests and responses.
+//!
+//! `case.doubt(round, why)` has the case retried in that round, such as with a longer lease. If the
+//! attempt is in that round already, it only adds a note.
 
 use std::time::Duration;
 
@@ -39,13 +47,14 @@ pub(super) async fn start_operation(
             .await?;
     }
 
-    let (mark, closed) = {
+    let (first_exchange, closed_before) = {
         let mut capture = case.proxy().capture();
         capture.scope = scope(case, operation);
         (capture.exchanges.len(), capture.closed)
     };
 
-    // A client may connect again as soon as the outage ends, which also sets the trap.
+    // `Connect` begins by ending A's outage, because the client may then connect again at once.
+    // `restore_traffic` sets the trap before it lets the traffic pass.
     match operation {
         Operation::Connect => drop(traffic::restore_traffic(case)),
         _ => arm(case),
@@ -63,9 +72,9 @@ pub(super) async fn start_operation(
     case.running = Some(Running {
         operation,
         call,
-        mark,
-        renewals: case.recorder.grants.renewals,
-        closed,
+        first_exchange,
+        earlier_renewals: case.recorder.grants.renewals,
+        closed_before,
         was_prolonged: false,
     });
 
@@ -164,7 +173,9 @@ pub(super) fn is_trapped(case: &ClientCase) -> bool {
 fn requests_so_far(case: &ClientCase) -> Vec<RequestId> {
     case.running.as_ref().map_or(Vec::new(), |running| {
         let renews = running.operation == Operation::Renew;
-        case.proxy().capture().requests(running.mark, renews)
+        case.proxy()
+            .capture()
+            .requests(running.first_exchange, renews)
     })
 }
 
@@ -300,8 +311,8 @@ fn require_usable_grant(case: &mut ClientCase) -> Result<(), Stop> {
 /// background or close the connection that has the lock, and a renewal may rest on keepalives.
 async fn has_traffic(case: &mut ClientCase) -> Result<bool, Stop> {
     let running = running(case)?;
-    let mark = running.mark;
-    let closed = running.closed;
+    let first_exchange = running.first_exchange;
+    let closed_before = running.closed_before;
     if running.operation.acquires() {
         return Ok(false);
     }
@@ -309,7 +320,9 @@ async fn has_traffic(case: &mut ClientCase) -> Result<bool, Stop> {
     let may_close = case.lock.facts.ends_with_connection || !case.lock.facts.lease;
     let has_traffic = |case: &ClientCase| {
         let capture = case.proxy().capture();
-        (may_close && capture.closed > closed) || !capture.requests(mark, true).is_empty()
+        let has_closed = may_close && capture.closed > closed_before;
+        let with_keepalives = true;
+        has_closed || !capture.requests(first_exchange, with_keepalives).is_empty()
     };
     probes::let_lapse(case, case.lock.lease);
     case.observe(now() + case.lock.lease, has_traffic).await
@@ -317,16 +330,19 @@ async fn has_traffic(case: &mut ClientCase) -> Result<bool, Stop> {
 
 /// Waits for the end of a renewal, which has no call because client A's own timer starts it.
 async fn finish_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let earlier_renewals = running(case)?.renewals;
+    let earlier_renewals = running(case)?.earlier_renewals;
     let lock = &case.lock;
 
+    // If the worker makes the renewal, it reports the result. If the library makes it, the evidence
+    // is the end of its requests, or without a server that A still holds the lock after a lease.
     let text = if !lock.facts.self_renewing {
         let has_ended = |case: &ClientCase| {
             (case.recorder.grants.renewals > earlier_renewals || !case.holds(A)).then_some(())
         };
         let deadline = now() + lock.timeout() + SLACK;
 
-        // While A recovers from a fault, it may free the lock before it gives up its claim.
+        // After a fault, B keeps trying for the lock until the renewal ends. While A recovers, it
+        // may free the lock before it gives up its claim, and only a grant to B would show that.
         while !case.recorder.faults.is_empty() && now() < deadline && !case.holds(B) {
             let next_try = now() + case.lock.leases(BETWEEN_TRIES);
             if case
@@ -360,6 +376,7 @@ async fn finish_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
 /// client stops sending requests.
 async fn await_own_renewal(case: &mut ClientCase) -> Result<(), Stop> {
     if case.recorder.faults.is_empty() {
+        // The wait is a little longer than a lease, within which a renewal must come.
         let has_begun = |case: &ClientCase| !case.holds(A) || !requests_so_far(case).is_empty();
         case.observe(now() + case.lock.leases(1.2), has_begun)
             .await?;
@@ -370,25 +387,26 @@ async fn await_own_renewal(case: &mut ClientCase) -> Result<(), Stop> {
 /// Waits until client A's operation has sent no new command for a while.
 async fn await_silence(case: &mut ClientCase) -> Result<(), Stop> {
     let since = now();
-    let mark = running(case)?.mark;
+    let first_exchange = running(case)?.first_exchange;
     let window = case.lock.leases(AFTER_LAST_REQUEST) + case.lock.latency / 2;
 
     let is_silent = |case: &ClientCase| {
-        let last = calls::last_new_command(case, A, mark, &case.name);
+        let last = calls::last_new_command(case, A, first_exchange, &case.name);
         (now() >= last.map_or(since, |last| last.max(since)) + window).then_some(())
     };
     let deadline = since + case.lock.timeout() + SLACK;
     case.wait(deadline, "A's requests end", is_silent).await
 }
 
-/// Keeps the fault active until the operation has ended, but for no longer than `time`.
+/// Keeps the fault active until the operation has ended, but for no longer than `time`. If the
+/// operation has not ended by then, `note` is added to the case's notes.
 pub(super) async fn endure(
     case: &mut ClientCase,
     time: Duration,
     note: Option<&String>,
 ) -> Result<Proved, Stop> {
     let call = running(case)?.call;
-    let earlier_renewals = running(case)?.renewals;
+    let earlier_renewals = running(case)?.earlier_renewals;
     let has_ended = |case: &ClientCase| match call {
         Some(call) => case.recorder.calls.answer(call).is_some(),
         None => case.recorder.grants.renewals > earlier_renewals || !case.holds(A),

@@ -1,5 +1,8 @@
 //! Implements the actions of an operator, who ends a client's hold or runs the servers'
 //! maintenance.
+//!
+//! A is the client under test. The operator ends A's hold through a *hook*, which the system
+//! defines for that purpose. If the system has none, the proxy closes A's connections instead.
 
 use fencepost_history::FaultKind;
 use fencepost_nemesis::ProcId;
@@ -51,7 +54,8 @@ async fn remove_hold(case: &mut ClientCase, intervention: Intervention) -> Resul
     };
     let removed = service.intervene(&cluster.host, intervention, &case.name);
 
-    // A built-in operator does not fit every client's keys, or every server's login.
+    // If the user's own hook fails, evidence is missing. If a built-in one fails, the case may not
+    // apply, because it does not fit every client's keys, or every server's login.
     removed.await.map_err(|why| {
         if operator.has_hook(intervention) && !operator.has_built_in_hooks {
             Stop::Missing(format!("the hook failed: {why}"))
@@ -86,7 +90,8 @@ pub(super) async fn await_renewal(case: &mut ClientCase) -> Result<Proved, Stop>
 
     let has_noticed = case.observe(now() + time, |case| !case.holds(A)).await?;
     if has_noticed {
-        // A holder that is held up reaches its own deadline, whatever the operator has done.
+        // After an overload, the case is retried with a longer lease if it does not have one yet. A
+        // holder that is held up reaches its own deadline, whatever the operator has done.
         let lease = case.lock.lease;
         if noise::recent_overload(case, lease) > lease / 4 {
             case.doubt(

@@ -1,6 +1,11 @@
 //! Implements the actions in which other clients try to acquire a held lock, either to test that
 //! they are refused (a probe) or to take it over when it expires. It also has the actions that let
 //! time pass, for example until a lease has run out.
+//!
+//! A is the client under test, and the other clients are its rivals. A probe counts only if the
+//! holder provably held the lock when the rival was answered. A worker *claims* a lock when it
+//! reports, in response to a ping, that it still holds it. A lease is *lapsing* if the case lets it
+//! expire on purpose, and a probe does not require such a lease to be held.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,8 +58,8 @@ pub(super) async fn probe(case: &mut ClientCase) -> Result<Proved, Stop> {
     Ok(evidence)
 }
 
-/// Probes one lock. If it is free, the first rival takes it, and the next one probes that
-/// rival's hold.
+/// Probes one lock. If it is free, the first rival takes it, and the next one probes that rival's
+/// hold. A semaphore is probed until a rival is refused or gets a permit too many.
 async fn probe_one(case: &mut ClientCase, key: &Arc<str>) -> Result<Proved, Stop> {
     let grants = case
         .recorder
@@ -102,6 +107,7 @@ async fn probe_one(case: &mut ClientCase, key: &Arc<str>) -> Result<Proved, Stop
 /// Whether this grant must be held throughout for a probe to count. A holder under a fault is
 /// exempt, unless it has just been granted a lease that needs no renewal.
 fn must_hold(case: &ClientCase, grant: &Grant) -> bool {
+    // In a semaphore case, one client outside the rivals keeps a permit throughout.
     let is_kept_permit = !grant.actor.is_under_test() && !case.rivals().contains(&grant.actor);
     let is_fresh = grant.is_held() && grant.left(now()) >= case.lock.lease / 2;
 
@@ -320,6 +326,9 @@ pub(crate) async fn take_over(case: &mut ClientCase, rival: Actor) -> Result<Pro
     // of A can block a rival for good, but a slow rival looks the same.
     let is_blocked = case.lock.refusal.is_some() && matches!(outcome, Outcome::Waiting(_));
     let text = format!("{rival} {outcome}, long after the latest possible expiry");
+
+    // A blocked rival has the case retried with a longer lease, and a refused one on a quiet
+    // machine. If this is that retry already, the case goes on with a note.
     let settled_in = if is_blocked {
         Round::LongerLease
     } else {
@@ -333,8 +342,8 @@ pub(crate) async fn take_over(case: &mut ClientCase, rival: Actor) -> Result<Pro
     Ok(Proved(ProofKind::Time, text))
 }
 
-/// The time at which a takeover is given up. If A's request is held, that is before A's call
-/// times out.
+/// The time at which a takeover is given up. If A's request is held, that is before A's call times
+/// out, which it does after about two leases.
 fn long_after_expiry(case: &ClientCase) -> Instant {
     let last_fault = case.recorder.faults.last();
     let since = last_fault.map_or_else(now, |fault| fault.began);
@@ -346,8 +355,9 @@ fn long_after_expiry(case: &ClientCase) -> Instant {
     }
 }
 
-/// A time that no lease outlasts. A service may grant more than it promises, which is known
-/// once a crashed holder's lease has been measured.
+/// A time that no lease outlasts. A service may grant more than it promises, which is known once a
+/// crashed holder's lease has been measured. The result is 15% more than that measurement, and at
+/// least 30% more than the promised lease.
 pub(super) fn longest_lease(case: &ClientCase) -> Duration {
     let measured = case.lock.measured.expiry.get().copied().flatten();
     case.lock.leases((measured.unwrap_or(0.0) * 1.15).max(1.3))
@@ -359,6 +369,7 @@ pub(super) async fn outlast(case: &mut ClientCase) -> Result<Proved, Stop> {
     let since = last_fault.map_or_else(now, |fault| fault.began);
     let time = match case.traffic.held {
         _ if !case.lock.facts.lease => case.lock.silence(),
+        // A rival's takeover has shown that the lease has ended, so the shortest margin will do.
         Some(_) if case.seen.has_outlasted => case.lock.leases(1.3),
         Some(_) => longest_lease(case),
         None => longest_lease(case).max(case.lock.expiry().mul_f64(1.3)),
@@ -384,7 +395,8 @@ pub(super) async fn expire(case: &mut ClientCase) -> Result<Proved, Stop> {
         return Ok(already("the killed client held no lease"));
     };
 
-    // This is the rival that the ending gives the locks to.
+    // Some locks expire only for a client that has seen them before, so a rival tries each once. It
+    // is the last idle rival, because the actions that close every case give the locks to that one.
     let rival = case
         .rivals()
         .iter()
@@ -405,6 +417,7 @@ pub(super) async fn expire(case: &mut ClientCase) -> Result<Proved, Stop> {
     Ok(waited(killed))
 }
 
+/// Lets `time` pass, during which unrenewed leases may expire.
 pub(super) async fn sleep(case: &mut ClientCase, time: Duration) -> Result<Proved, Stop> {
     let since = now();
     let_lapse(case, time);
@@ -412,7 +425,9 @@ pub(super) async fn sleep(case: &mut ClientCase, time: Duration) -> Result<Prove
     Ok(waited(since))
 }
 
-/// Marks the unrenewed leases that may expire while the case deliberately lets `time` pass.
+/// Marks the unrenewed leases that may expire while the case deliberately lets `time` pass. These
+/// are the leases that would have less than half of their length left afterwards. `Duration::MAX`
+/// marks them all, and `Duration::ZERO` marks those that are more than half over already.
 pub(super) fn let_lapse(case: &mut ClientCase, time: Duration) {
     if let Some(running) = &mut case.running {
         running.was_prolonged = true;
@@ -472,6 +487,7 @@ pub(super) async fn keep(case: &mut ClientCase) -> Result<Proved, Stop> {
         return Ok(already("the lock is not renewed"));
     }
 
+    // By then a lease that was not renewed has expired, with a margin.
     let time = case.lock.leases(1.2);
     let_lapse(case, time);
     case.observe(now() + time, |case| !claims(case)).await?;

@@ -1,6 +1,10 @@
 //! Implements the actions in which clients race, such as a timeout against a release. The server
 //! decides who wins, so each race is repeated many times. A race counts as tested only if it had
 //! more than one outcome.
+//!
+//! A is the client under test, and B and C are its rivals. A *round* is one repetition of a race.
+//! It is unrelated to [`Round`], which gives the conditions under which a whole case is retried. A
+//! *handoff* is the passing of a released lock to a waiter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,12 +53,16 @@ const WAIT: Duration = Duration::from_millis(5);
 struct Aim {
     offset: f64,
     step: f64,
+    /// The largest step, and the largest offset in either direction.
     limit: f64,
+    /// Whether the last step increased the offset, or `None` before the first step.
     rising: Option<bool>,
+    /// Whether the direction has ever changed.
     has_turned: bool,
 }
 
 impl Aim {
+    /// The smallest step, in seconds.
     const FINEST: f64 = 0.0001;
 
     fn new(offset: Duration, limit: Duration) -> Aim {
@@ -146,15 +154,18 @@ pub(super) async fn race(case: &mut ClientCase, race: Race) -> Result<Proved, St
         let why = format!("the race had only one outcome in {text}");
         return Err(Stop::Suspect(why));
     }
+
+    // A race of any kind with so few rounds is retried once on a quieter machine.
     if score.rounds < CONTENTIONS {
         case.doubt(Round::Quiet, format!("the race had only {text}"))?;
     }
     Ok(Proved(ProofKind::Rounds, text))
 }
 
-/// Repeats a wait that ends just as the lock is handed over. A timeout cannot be moved, so the
-/// release is timed to meet it. A cancellation is timed to meet the grant, which for a polling
-/// client comes at its next attempt.
+/// Repeats a wait that ends just as the lock is handed over: by a cancellation if `cancels` is
+/// true, and otherwise by its timeout. A timeout cannot be moved, so the release is timed to meet
+/// it. A cancellation is timed to meet the grant, which for a polling client comes at its next
+/// attempt.
 async fn race_at_handoff(
     case: &mut ClientCase,
     cancels: bool,
@@ -229,6 +240,7 @@ async fn cancel_at_release(case: &mut ClientCase, offset: f64) -> Result<(Call, 
 /// releases it while the others try again. A winner keeps the lock until all have a response.
 async fn contend(case: &mut ClientCase, score: &mut Score) -> Result<(), Stop> {
     let mut racers = [A, B, C];
+    // The last winner, and how many times in a row it has won again.
     let mut streak = None;
 
     while !score.is_over(CONTENTIONS, RACING) {
@@ -246,7 +258,8 @@ async fn contend(case: &mut ClientCase, score: &mut Score) -> Result<(), Stop> {
             .map(|grant| grant.actor);
         score.add_winner(winner);
 
-        // A loser may need more requests than the winner, for example for a new session.
+        // A client that keeps winning is held back for one more request each time. The loser may
+        // need more requests than the winner, for example for a new session.
         streak = match streak {
             Some((last, wins)) if Some(last) == winner => Some((last, wins + 1)),
             _ => winner.map(|winner| (winner, 0)),

@@ -1,6 +1,11 @@
 //! The main loop of a test case. It passes each action to the function that implements it, and
 //! records the evidence that the action took place. It also warms up the client's connections
 //! before the case, and releases the remaining locks afterwards.
+//!
+//! A is the client under test. A *step* is the entry for one action in the case's evidence. It ends
+//! with a proof, or with a *gap* that says why there is none. The *ending* is the list of actions
+//! that is appended to every case, which uses the lock again to expose bad state. A *trap* tells
+//! A's proxy at which request to stop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,6 +99,9 @@ pub(crate) fn has_hung_call(case: &ClientCase) -> bool {
 /// Performs an action, and records it in the evidence at the position `step`.
 async fn step(case: &mut ClientCase, step: usize, action: &Action) -> Result<(), Stop> {
     case.recorder.absorb();
+
+    // The trigger is the kind of fault to which a failure in this step is attributed. A release
+    // that has been held back for a whole lease counts as an expired lease.
     let expiry = traffic::holds_release_past_lease(case).then_some(Trigger::ExpiredLease);
     case.recorder.evidence.steps[step].trigger = action.trigger().max(expiry);
     case.recorder.begin_step(step);
@@ -116,6 +124,9 @@ pub(super) fn conclude(
         Err(stop) => stop,
     };
 
+    // If the client behaves differently than the case requires, that first counts as missing
+    // evidence, so that the case is retried. If it happens in a retry, it is final, except in a
+    // plain acquire, renew or release.
     let kind = match stop {
         Stop::NotApplicable(_) => GapKind::Impossible,
         Stop::Unsupported(_) => GapKind::Unsupported,
@@ -125,6 +136,8 @@ pub(super) fn conclude(
         Stop::Suspect(_) if case.attempt.round > Round::First && !case.attempt.is_essential => {
             GapKind::Suspect
         }
+
+        // The retry must be in at least this round, such as the one with a longer lease.
         Stop::Doubt(round, _) => {
             case.attempt.settling_round = case.attempt.settling_round.max(round);
             GapKind::Missing
@@ -233,6 +246,7 @@ fn require(case: &ClientCase, actor: Actor, holds: bool, otherwise: &str) -> Res
     }
 }
 
+/// Adds `note` to the case's notes, unless client A holds the lock.
 fn note_unless_held(case: &mut ClientCase, note: &str) -> Proved {
     if case.holds(Actor::A) {
         return already("A held the lock");
@@ -257,6 +271,7 @@ pub(crate) async fn close(case: &mut ClientCase) {
     // This also releases the other permit of a semaphore.
     case.mode = Mode::Exclusive;
 
+    // After an error, the calls that hang are abandoned, and the remaining locks are released.
     while releases::release_all(case, None).await.is_err() {
         let open: Vec<Call> = case.recorder.calls.open().collect();
         let mut has_abandoned = false;

@@ -12,6 +12,7 @@ use fencepost_reports::suite::{LineKind, TraceLine};
 
 use crate::cases::Actor;
 
+/// For each client, by its index in `Actor::ALL`, whether it is in a call or holds a lock.
 type Active = [bool; Actor::ALL.len()];
 
 /// Names the second client of a process on each line at whose time only that client was active.
@@ -30,6 +31,7 @@ pub(super) fn name_second_clients(lines: &mut [TraceLine], events: &[Event]) {
             continue;
         };
 
+        // `Actor::ALL` lists the two clients of each process next to each other.
         for [first, second] in Actor::ALL.as_chunks::<2>().0 {
             let is_alone = active[second.slot()] && !active[first.slot()];
             if is_alone && line.actor == first.to_string() {

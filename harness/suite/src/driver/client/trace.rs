@@ -1,5 +1,8 @@
 //! Builds a case's `trace.jsonl`, the timeline that a report shows for a failure. It merges the
 //! network requests that the proxies saw with the lock calls and faults in the case's history.
+//!
+//! A is the client under test. An *exchange* is a request with its response, or a notification from
+//! a server. A worker *claims* a lock when it reports that it still holds it.
 
 use std::collections::HashMap;
 
@@ -39,6 +42,7 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
     lines.extend(stale_claims(events));
     lines.extend(case.seen.extra_lines.iter().cloned());
 
+    // Add the requests of every process, including those that A had before a restart.
     let current = [Actor::A, Actor::B, Actor::C, Actor::D].into_iter();
     let current = current.filter_map(|actor| Some((actor, case.recorder.process(actor)?)));
     let predecessors = case
@@ -53,7 +57,10 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
         let is_private = worker.is_private();
         let capture = worker.proxy().capture();
 
-        // A rival's process may serve other cases too. Then only requests that name the lock count.
+        // The first matching rule decides. Left out are exchanges from before the case,
+        // notifications for other cases, a successful warm-up, and handshakes unless the case is
+        // about A's. A rival's process may serve other cases too, and then only requests that name
+        // the lock count.
         let concerns_case = |exchange: &&Exchange| match &exchange.request {
             _ if case.recorder.history.time(exchange.seen) == 0 => false,
             _ if is_of_other_case(exchange, &case.recorder.prefix) => false,
@@ -72,7 +79,7 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
 
         let excess = exchanges.len().saturating_sub(MAX_REQUESTS);
         if excess > 0 {
-            // The requests before a busy loop show its cause.
+            // The middle is dropped, because the requests before a busy loop show its cause.
             exchanges.drain(MAX_REQUESTS / 2..MAX_REQUESTS / 2 + excess);
         }
         let omitted = capture.omitted + excess;
@@ -98,6 +105,12 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
     lines
 }
 
+/// The first client of the worker process with this number: A for 0, B for 1, and so on.
+/// `Actor::ALL` lists two clients for each process, such as A and A2.
+fn first_client(worker: usize) -> Option<Actor> {
+    Actor::ALL.get(2 * worker).copied()
+}
+
 /// Whether this is a notification about another case's lock. A reused process may still be
 /// subscribed to it.
 fn is_of_other_case(exchange: &Exchange, case: &str) -> bool {
@@ -111,13 +124,14 @@ fn is_of_other_case(exchange: &Exchange, case: &str) -> bool {
 fn of_history(events: &[Event]) -> Vec<TraceLine> {
     let mut invoked: HashMap<u64, i64> = HashMap::new();
     let mut lines = Vec::new();
+    // The client, the lock and the owner id of each grant so far.
     let mut owners = Vec::new();
 
     for event in events {
         let line = |actor: Actor, kind, text: String| {
             TraceLine::new(event.time, actor.to_string(), kind, text)
         };
-        let of_worker = |name: &str| Actor::ALL.get(2 * name.parse::<usize>().ok()?).copied();
+        let of_worker = |name: &str| first_client(name.parse::<usize>().ok()?);
 
         match (&event.process, Body::decode(event)) {
             (Process::Client(process), Body::Call(_)) => drop(invoked.insert(*process, event.time)),
@@ -148,9 +162,8 @@ fn of_history(events: &[Event]) -> Vec<TraceLine> {
                 lines.push(line);
             }
             (Process::Named(name), body) => {
-                let worker =
-                    worker_named(name).and_then(|number| Actor::ALL.get(2 * number as usize));
-                let Some(mut actor) = worker.copied() else {
+                let worker = worker_named(name).and_then(|number| first_client(number as usize));
+                let Some(mut actor) = worker else {
                     continue;
                 };
 
@@ -219,6 +232,7 @@ fn of_fault(
 /// A line for each claim of a lock that has since been granted to another worker.
 fn stale_claims(events: &[Event]) -> Vec<TraceLine> {
     let mut lines = Vec::new();
+    // For each lock, the worker that was granted it last.
     let mut holders = HashMap::new();
 
     for event in events {
@@ -230,9 +244,7 @@ fn stale_claims(events: &[Event]) -> Vec<TraceLine> {
                 let worker = worker_named(name).unwrap_or_default() as usize;
                 let is_stale =
                     |claim: &Claim| holders.get(&claim.key).is_some_and(|last| *last != worker);
-                let actor = Actor::ALL
-                    .get(2 * worker)
-                    .filter(|_| grants.iter().any(is_stale));
+                let actor = first_client(worker).filter(|_| grants.iter().any(is_stale));
 
                 let text = "still claims to hold the lock";
                 lines.extend(actor.map(|actor| {

@@ -1,6 +1,13 @@
 //! Implements the actions in which the proxy holds back, delivers or drops the traffic of A, the
 //! client under test. The proxy's own record is the evidence that a request or a response was held
 //! back, delivered or dropped.
+//!
+//! That record is the *capture*, a list of *exchanges*, each a request with its response. A *trap*
+//! tells the proxy at which request or response to stop. [`hold`] waits for that stop, and a later
+//! action decides what happens to the held traffic, such as [`deliver`], [`discard`] or [`refuse`].
+//!
+//! `case.doubt(round, why)` has the case retried in that round, such as with a longer lease. If the
+//! attempt is in that round already, it only adds a note.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -24,6 +31,7 @@ fn captured(case: &ClientCase, position: usize) -> Exchange {
     case.proxy().capture().exchanges[position].clone()
 }
 
+/// The request at which the proxy has stopped. It is an error if there is none.
 fn held_request(case: &ClientCase) -> Result<Held, Stop> {
     case.traffic
         .held
@@ -52,7 +60,7 @@ pub(super) async fn hold(case: &mut ClientCase, trap: &Trap) -> Result<Proved, S
     });
     let renewals = case.recorder.grants.renewals;
     if let Some(running) = &mut case.running {
-        running.renewals = renewals;
+        running.earlier_renewals = renewals;
     }
 
     if let Some(name) = trap.fault {
@@ -78,6 +86,7 @@ async fn trapped(case: &mut ClientCase, trap: &Trap) -> Result<usize, Stop> {
     };
     let end = match call {
         Some(call) => calls::deadline(case, call),
+        // A renewal has no call. It must come within a lease, and half a lease is the margin.
         None => now() + case.lock.leases(1.5),
     };
 
@@ -94,7 +103,10 @@ async fn trapped(case: &mut ClientCase, trap: &Trap) -> Result<usize, Stop> {
         ..trap.clone()
     };
     // If the call ended, or the renewal kept the lock, the client did not need this request.
-    let took_other_path = has_ended(case) == call.is_some();
+    let took_other_path = match call {
+        Some(_) => has_ended(case),
+        None => case.holds(A),
+    };
     match case.proxy().capture().trapped {
         Some(position) => Ok(position),
         None if took_other_path => Err(Stop::OtherPath(format!(
@@ -128,7 +140,8 @@ async fn await_response(case: &mut ClientCase, exchange: usize) -> Result<String
         }
     }
 
-    // A's other responses are held meanwhile, so a long wait is a fault in any case.
+    // A slow response is recorded as a fault of its own, unless a fault is active already, because
+    // A's other responses are held meanwhile.
     let end = now() + case.lock.silence();
     let is_slow = !case.observe(end, has_responded).await?;
     let is_own_fault = is_slow && case.traffic.fault.is_none();
@@ -205,9 +218,9 @@ pub(super) async fn await_timeout(case: &mut ClientCase, time: Duration) -> Resu
 /// Ends the proxy's fault by calling `undo`, and records the operation's requests from here on.
 fn end_proxy_fault(case: &mut ClientCase, undo: impl FnOnce(&Proxy)) {
     operation::arm(case);
-    let mark = case.proxy().capture().exchanges.len();
+    let next_exchange = case.proxy().capture().exchanges.len();
     if let Some(running) = &mut case.running {
-        running.mark = mark;
+        running.first_exchange = next_exchange;
     }
 
     case.traffic.held = None;
@@ -219,8 +232,8 @@ fn end_proxy_fault(case: &mut ClientCase, undo: impl FnOnce(&Proxy)) {
 /// Ignores client A's requests so far. After a reset, only new ones show that it waits again.
 fn forget_requests(case: &mut ClientCase) {
     if let Some(call) = case.recorder.calls.open_of(A) {
-        let mark = case.proxy().capture().exchanges.len();
-        case.recorder.calls[call].mark = mark;
+        let next_exchange = case.proxy().capture().exchanges.len();
+        case.recorder.calls[call].mark = next_exchange;
     }
 }
 
@@ -232,14 +245,16 @@ pub(super) async fn deliver(case: &mut ClientCase) -> Result<Proved, Stop> {
     let pending = held.exchange..case.proxy().capture().exchanges.len();
     end_proxy_fault(case, Proxy::resume);
 
-    // A call that has timed out never acts on the late message.
+    // A call that has timed out never acts on the late message, so such a delay tests nothing. The
+    // attempt lacks its evidence if a delay past the lease could have fitted well within the
+    // timeout.
     let is_too_late = held.must_be_brief && delay >= timeout;
     let can_be_brief = probes::longest_lease(case) < timeout * 4 / 5;
     let why = "the delay outlasted A's timeout";
     if is_too_late && can_be_brief {
         return Err(Stop::Missing(why.into()));
     }
-    // A busy machine inflates the measured lease.
+    // Otherwise a release is retried on a quiet machine, because load inflates the measured lease.
     if is_too_late && operation::running(case)?.operation == Operation::Release {
         case.doubt(Round::Quiet, why)?;
     }
@@ -307,7 +322,8 @@ pub(super) async fn discard(case: &mut ClientCase) -> Result<Proved, Stop> {
 
     end_proxy_fault(case, |proxy| proxy.reset(Vec::new()));
     forget_requests(case);
-    await_reset(case, accepted, 0).await?;
+    let first_server = 0;
+    await_reset(case, accepted, first_server).await?;
 
     let exchange = captured(case, held.exchange);
     let text = match (exchange.forwarded, exchange.delivered) {

@@ -24,6 +24,7 @@ fn start_write(case: &mut ClientCase, actor: Actor, is_slow: bool) -> Result<Cal
 pub(super) async fn begin_write(case: &mut ClientCase) -> Result<Proved, Stop> {
     let call = start_write(case, A, true)?;
 
+    // The result is `Some(true)` if the write has stopped, and `Some(false)` if it has returned.
     let is_at_point = |case: &ClientCase| {
         let record = &case.recorder.calls[call];
         (record.is_at_point || record.result.is_some()).then_some(record.result.is_none())
@@ -41,6 +42,7 @@ pub(super) async fn begin_write(case: &mut ClientCase) -> Result<Proved, Stop> {
     }
 }
 
+/// Has the actor write to the store, and requires a response that is not an error.
 pub(super) async fn write(case: &mut ClientCase, actor: Actor) -> Result<Proved, Stop> {
     let call = start_write(case, actor, false)?;
     let outcome = Outcome::Returned(calls::response(case, call).await?);
