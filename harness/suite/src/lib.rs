@@ -10,8 +10,10 @@
 //! | [`findings`] | Derives results from saved folders, through the ledger of attempts. |
 //! | [`schedule`] | Decides which case runs when, in which processes, and what is repeated. |
 //!
-//! A case leaves an ordinary run folder, and the ordinary checks examine its history. It passes
-//! only if they find no violation and every action has its evidence.
+//! An attempt is one execution of a case, and the ledger is the list of all attempts. An attempt
+//! leaves an ordinary run folder, and the ordinary checks examine its history. It passes only if
+//! they find no violation and every action has its evidence, which is a record that the action
+//! really took place.
 //!
 //! This crate is internal to `fencepost`, and its API may change in any release.
 
@@ -62,6 +64,8 @@ pub fn run<'a>(
     Box::pin(run_test(options, system, bar))
 }
 
+/// Creates the test's folder, runs the server cases or the client cases in it, and then reports
+/// what the user asked for but the test did not cover.
 async fn run_test(
     options: Options,
     system: Option<&Arc<dyn System>>,
@@ -82,6 +86,7 @@ async fn run_test(
         Some(dir) => RunFolder::at(dir)?,
         None => RunFolder::fresh(Path::new("runs"), "test", &run_id)?,
     };
+
     let request = gaps::Request {
         cases: options.cases.0.clone(),
         has_search: options.budget.is_some(),
@@ -91,12 +96,16 @@ async fn run_test(
     } else {
         test_client(options, system, &run_id, &folder, bar).await
     };
+
+    // Passwords are masked in the logs even if the test has ended in an error.
     fencepost_secrets::passwords::mask_logs(&folder.file("cases"));
     let mut results = results?;
     gaps::add(&mut results, &request);
     Ok((folder.dir, results))
 }
 
+/// Opens the host for the servers, runs the client cases, and stops the servers again, even after
+/// an error. If the servers cannot be stopped, the results record that as a failure of the test.
 async fn test_client(
     options: Options,
     system: Option<&Arc<dyn System>>,
@@ -115,7 +124,9 @@ async fn test_client(
     };
     let mut testbed = Testbed::open(options.host, host_options).await?;
     let logs = LogLimiter::start(folder.file("logs"));
+
     let results = schedule::test(options, system, &mut testbed, run_id, &folder.dir, bar).await;
+
     let stopped = testbed.host.stop().await;
     for warning in logs.stop().await {
         eprintln!("warning: {warning}");

@@ -12,34 +12,46 @@ use fencepost_systems::system::{Params, Which};
 use super::cases::selection::Selection;
 use super::rendezvous::Rendezvous;
 
+/// The settings of one test. Most fields hold the command-line flag of the same name.
 pub struct Options {
     /// The lock service, or `None` for a lock that needs no server.
     pub system: Option<Which>,
+    /// The parameters of the lock service and its client.
     pub params: Params,
+    /// Where the servers run.
     pub host: HostKind,
+    /// The Docker image of the servers, if the user has chosen one.
     pub image: Option<String>,
     /// The worker's command line. If it is empty, the system's own client is tested.
     pub worker: Vec<String>,
+    /// The lease to request, if the user has chosen one.
     pub ttl: Option<Duration>,
+    /// How long a worker may take to respond to `init`.
     pub start_timeout: Duration,
     /// The most cases that run at once, if the user has set a limit.
     pub jobs: Option<usize>,
+    /// Stop at the first finding.
     pub fail_fast: bool,
     /// Test the service instead of the client.
     pub servers: bool,
     /// How long `--servers` keeps searching for failures.
     pub budget: Option<Duration>,
+    /// The seed for the random choices of `--servers`.
     pub seed: u64,
     pub cases: Selection,
     /// How many times each selected case runs alone, to measure how often it fails.
     pub repeat: Option<u32>,
     /// Only list the cases. The cases that record requests still run, to discover the others.
     pub only_lists: bool,
+    /// The failures and untested cases that the user has accepted with `--known`.
     pub known: KnownFindings,
     /// Also run the cases that combine two faults or sequences, and longer generated cases.
     pub thorough: bool,
+    /// The folder for the results, which must be empty or absent. The default is a new one in
+    /// `runs/`.
     pub out: Option<PathBuf>,
-    /// Where the cases meet the run under all faults, if there is one.
+    /// With `--servers --thorough`, the means to signal to the parent process, which starts a run
+    /// with all faults while the server cases are running.
     pub rendezvous: Option<Rendezvous>,
     /// The words between `fencepost test` and `--` that select the lock.
     pub flags: Vec<String>,

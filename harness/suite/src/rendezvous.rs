@@ -1,5 +1,10 @@
-//! Lets the server cases and the run under all faults, which are separate processes, tell each
-//! other how far they are. They do so with files in a temporary folder.
+//! Lets the two sides of `fencepost test --servers --thorough` signal to each other. One side runs
+//! the server cases. The other starts one run with all faults, on a second cluster. The sides are
+//! separate processes, so each signal is a file in a temporary folder, for which the receiver
+//! polls.
+//!
+//! There are two signals. The cases announce when the run may start, and either side announces a
+//! finding that ends the test, so that the other side stops too.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -14,6 +19,7 @@ const STARTED: &str = "started";
 /// The file that exists once either side has a finding which ends the test.
 const FINDING: &str = "finding";
 
+/// The temporary folder that both sides share.
 #[derive(Clone, Debug)]
 pub struct Rendezvous(PathBuf);
 
@@ -23,6 +29,7 @@ impl Rendezvous {
         Rendezvous(dir.into())
     }
 
+    /// Signals that the run may start, and passes it `test`, the folder of the test.
     pub(crate) fn announce_start(&self, test: &Path) -> io::Result<()> {
         // The rename keeps the other side from reading half a path.
         let staged = self.0.join("staged");
@@ -49,6 +56,7 @@ impl Rendezvous {
         self.read(FINDING).await;
     }
 
+    /// Waits until the file `name` exists, and returns its contents.
     async fn read(&self, name: &str) -> Vec<u8> {
         loop {
             if let Ok(contents) = fs::read(self.0.join(name)) {

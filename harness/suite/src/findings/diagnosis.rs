@@ -1,6 +1,13 @@
 //! Diagnoses a failed test case from its saved folder alone. A diagnosis names the symptom, such as
 //! two holders, and the operation that caused it, such as a release. It also has the circumstances
 //! from which `fixes.rs` chooses a fix, such as the last fault before the failure.
+//!
+//! The diagnosis draws on the checker's result, on the history of calls and faults up to the
+//! failure (`Past`), and on the trace, which lists the requests and responses that the proxy saw. A
+//! is the client under test, and its rivals are the clients that compete with it. A stale release
+//! or renewal is one by a client that no longer holds the lock. The affected grant is the first
+//! that the checker cites, which is the earlier holder's. A race is a case whose clients call at
+//! the same time.
 
 use std::ops::Range;
 use std::path::Path;
@@ -53,26 +60,32 @@ pub(super) struct Diagnosis {
     pub was_cut_off: bool,
     /// Whether the client uses a quorum, so that a request may have failed on only some servers.
     pub uses_quorum: bool,
+    /// The name of the case, such as `work-throws`.
     pub case: String,
     /// Whether the server applied a renewal by the client under test while a rival held the lock.
     pub has_foreign_renewal: bool,
     /// Whether the blamed call passed its owner check with the next holder's token.
     pub shares_token: bool,
+    /// What the client already does right, and must therefore not be suggested as a fix.
     pub precautions: Precautions,
 }
 
 impl Diagnosis {
-    /// Corrects which operation is blamed, using the server's responses in the trace.
+    /// Completes the diagnosis from the trace. It records the client's precautions, and uses the
+    /// server's responses to correct which operation is blamed.
     fn with_requests(mut self, dir: &Path, run: &RunFile, past: &Past) -> Diagnosis {
         let failure = &mut self.failure;
         let mut trace = read_trace(dir).unwrap_or_default();
         trace.retain(|line| line.time <= failure.time);
         self.precautions = Precautions::of(&trace, past);
+
+        // A release that the server rejected has freed nobody's lock, so it loses the blame.
         if foreign_write::is_release_rejected(&trace, past) {
             self.role.take_if(|role| *role == Role::StaleRelease);
         }
 
-        // A refused attempt can end a hold only through a request that changes the lock.
+        // A refused acquire can end another client's hold only through a request that changes the
+        // lock. If it sent none, the holder's renewal is blamed for the loss instead.
         let blames_refusal = failure.symptom == Some(Symptom::Lost)
             && failure.method == Operation::Acquire.method()
             && past.faults.is_empty();
@@ -80,9 +93,12 @@ impl Diagnosis {
             failure.method = Operation::Renew.method().into();
         }
 
+        // The history does not show a library's automatic renewals as calls, so search the trace
+        // for one that changed a rival's lock. This needs a lock with a single owner, and a fault.
+        // An operator's deletion of the lock does not count as one, because a renewal after it may
+        // extend only the holder's own session.
         let has_one_owner =
             run.mode == Mode::Exclusive && !run.modes.contains(&Mode::Shared) && !past.uses_quorum;
-        // After an operator has deleted a lock, a renewal may extend only the holder's own session.
         let follows_fault = (past.faults.last()).is_some_and(|(name, _)| name != INTERVENTION);
         let may_be_renewal = run.system.self_renewing && has_one_owner && follows_fault;
         let is_taken_away = failure.is_loss() || failure.check == checks::DOUBLE_HOLDER_CLIENT;
@@ -100,7 +116,8 @@ impl Diagnosis {
     }
 }
 
-/// Diagnoses one violated check of `verdict`. `dir` is the folder of `case`.
+/// Diagnoses one violated check of `verdict`. `check` is its name, `result` is what the checker
+/// found, and `dir` is the folder of `case`.
 pub(super) fn diagnose(
     dir: &Path,
     run: &RunFile,
@@ -110,40 +127,19 @@ pub(super) fn diagnose(
 ) -> Diagnosis {
     let time = time_of(result);
     let (past, details) = (Past::read(dir, time), &result.details);
-    let is_race = plan::is_race(&case.id);
-    let role = blamed_role(result, &past, is_race);
+    let role = blamed_role(result, &past, plan::is_race(&case.id));
     let grant = details.grants.first();
-    let was_cut_short = past.was_cut_short(time);
-    let outlived_waiter = past.has_outlived_waiter(time);
-    let operation = match (role, details.symptom) {
-        (Some(Role::StaleRelease), _) => Some(Operation::Release),
-        (Some(Role::StaleRenewal), _) => Some(Operation::Renew),
-        _ if check == checks::RETURNS_IN_TIME => hung_call(dir, result),
-        (_, Some(Symptom::Timeout | Symptom::EarlyTimeout)) => Some(Operation::Acquire),
-        (_, Some(Symptom::Refused)) if past.fails_after_good_release(time) => {
-            Some(Operation::Acquire)
-        }
-        _ if case.request.is_some() && past.may_blame_fault(details.symptom, grant) => None,
-        _ if !is_race && grant.is_some_and(|g| past.follows_release(g, time)) => {
-            Some(Operation::Release)
-        }
-        _ if was_cut_short => Some(Operation::Acquire),
-        // A grant at the moment when another waiter gave up is no sign of an expiry.
-        (Some(Role::IgnoredRenewal), _) if !outlived_waiter => Some(Operation::Renew),
-        (_, Some(symptom @ (Symptom::Lost | Symptom::Leak))) => {
-            grant.map(|grant| past.suspect(symptom, grant, time))
-        }
-        _ if past.faults.is_empty() && is_leak(check, verdict) => {
-            grant.map(|grant| past.suspect(Symptom::Leak, grant, time))
-        }
-        _ => None,
-    };
+
+    // Describe the failure. Without a better suspect, it is in the method that the case is about.
+    let operation = blamed_operation(dir, verdict, (check, result), case, &past, role);
     let method = operation.map_or(&*case.method, |operation| operation.method());
     let mut failure = Failure::new(check, method, result.reason.clone(), time);
     failure.symptom = details.symptom;
     focus_on_last_round(&mut failure, &case.id, &past, &details.grants);
     classify(&mut failure, run, &past, &details.grants);
     refine(&mut failure, dir, verdict, result, &past);
+
+    // Collect the circumstances from which a fix is chosen.
     let fault = past.likeliest_fault(grant);
     let diagnosis = Diagnosis {
         counts_from_response: failure.holder_was_killed
@@ -155,19 +151,71 @@ pub(super) fn diagnose(
         is_later_hold: grant.is_some_and(|grant| past.is_later_hold(grant)),
         was_silent: grant.is_some_and(|grant| is_silent(dir, grant.granted.time..time)),
         follows_refusal: grant.is_some_and(|grant| past.has_refusal_beside(grant, i64::MIN..time)),
-        was_cut_short,
+        was_cut_short: past.was_cut_short(time),
         ends_in_late_grant: check.starts_with(checks::FREED_IN_TIME)
             && (past.call_ending_at(time)).is_some_and(|c| c.is(F::Acquire, EventType::Ok)),
         is_within_process: is_within_process(&details.grants) && !past.was_kept_waiting(time),
         fault: fault.map(|(name, _)| name.clone()),
         has_error: past.calls_of_a().any(|c| c.is(F::Release, EventType::Info)),
         hit_acquire: fault.is_some_and(|(_, at)| past.was_acquiring(*at)),
-        outlived_waiter,
+        outlived_waiter: past.has_outlived_waiter(time),
         case: case.id.clone(),
         shares_token: foreign_write::shares_token(dir, &past, details.operation.as_ref()),
         ..Diagnosis::default()
     };
     diagnosis.with_requests(dir, run, &past)
+}
+
+/// The operation that caused the violation. The first rule that applies decides. `None` leaves the
+/// blame on the operation that the case is about. `role` is the result of [`blamed_role`].
+fn blamed_operation(
+    dir: &Path,
+    verdict: &VerdictFile,
+    (check, result): (&str, &CheckResult),
+    case: &CaseResult,
+    past: &Past,
+    role: Option<Role>,
+) -> Option<Operation> {
+    let (time, details) = (time_of(result), &result.details);
+    let grant = details.grants.first();
+    let is_race = plan::is_race(&case.id);
+
+    match (role, details.symptom) {
+        // The violation itself shows which call went wrong.
+        (Some(Role::StaleRelease), _) => Some(Operation::Release),
+        (Some(Role::StaleRenewal), _) => Some(Operation::Renew),
+        _ if check == checks::RETURNS_IN_TIME => hung_call(dir, result),
+        (_, Some(Symptom::Timeout | Symptom::EarlyTimeout)) => Some(Operation::Acquire),
+        (_, Some(Symptom::Refused)) if past.fails_after_good_release(time) => {
+            Some(Operation::Acquire)
+        }
+
+        // If the case disturbs a request and that can be the cause, its operation keeps the blame.
+        _ if case.request.is_some() && past.may_blame_fault(details.symptom, grant) => None,
+
+        // Another holder's release, such as a second reader's, has ended this hold too.
+        _ if !is_race && grant.is_some_and(|g| past.follows_release(g, time)) => {
+            Some(Operation::Release)
+        }
+
+        // Of two acquires with unequal leases, the shorter lease has replaced the longer one.
+        _ if past.was_cut_short(time) => Some(Operation::Acquire),
+
+        // The lock was granted again within a renewed lease. That points to the renewal, unless
+        // another waiter gave up during the wait, which can explain the grant without an expiry.
+        (Some(Role::IgnoredRenewal), _) if !past.has_outlived_waiter(time) => {
+            Some(Operation::Renew)
+        }
+
+        // For a lock that was lost or stayed taken, the calls around its hold decide.
+        (_, Some(symptom @ (Symptom::Lost | Symptom::Leak))) => {
+            grant.map(|grant| past.suspect(symptom, grant, time))
+        }
+        _ if past.faults.is_empty() && is_leak(check, verdict) => {
+            grant.map(|grant| past.suspect(Symptom::Leak, grant, time))
+        }
+        _ => None,
+    }
 }
 
 /// The role of the operation that the checker blames, unless that operation only looks stale
@@ -178,6 +226,9 @@ fn blamed_role(result: &CheckResult, past: &Past, is_race: bool) -> Option<Role>
         .calls
         .iter()
         .find(|call| call.invoked == culprit.invoke.time);
+
+    // Suppose that the last fault hit A's acquire, and no lease expired. If a rival's call then
+    // looks stale, the real bug is that A was granted the rival's lock.
     let is_of_rival = call.is_some_and(|call| !call.actor.is_under_test());
     let hit_acquire = past
         .faults
@@ -185,6 +236,7 @@ fn blamed_role(result: &CheckResult, past: &Past, is_race: bool) -> Option<Role>
         .is_some_and(|(_, at)| past.was_acquiring(*at));
     let follows_wrong_grant =
         is_of_rival && hit_acquire && !past.has_expiry(&result.details.grants);
+
     match culprit.role {
         Role::StaleRelease | Role::StaleRenewal if follows_wrong_grant => None,
         // No live holder outlasts its lease in a race, so a stale release follows a double grant.
@@ -193,7 +245,9 @@ fn blamed_role(result: &CheckResult, past: &Past, is_race: bool) -> Option<Role>
     }
 }
 
-/// Leaves the rounds that passed out of the trace of a case that repeats its calls.
+/// Shortens the trace of a case that repeats the same calls in rounds, so that it begins with the
+/// round that failed. This applies to races, and to `many-calls` once A has made more calls than
+/// two rounds have. So late a failure of `many-calls` suggests a leak, and the explanation says so.
 fn focus_on_last_round(failure: &mut Failure, case: &str, past: &Past, grants: &[GrantRecord]) {
     const CALLS_OF_TWO_ROUNDS: usize = 6;
     let calls = past.calls_of_a().count();
@@ -214,7 +268,10 @@ fn classify(failure: &mut Failure, run: &RunFile, past: &Past, grants: &[GrantRe
         failure.trigger = Some(Trigger::ExpiredLease);
     }
     failure.is_semaphore = run.mode == Mode::Semaphore;
-    // Any of the permits that a library renews by itself may be the one that the service has lost.
+
+    // If a library renews a semaphore's permits by itself, any of them may be the one that the
+    // service has lost. Without a fault, an extra holder is therefore attributed to the service,
+    // and not to one client.
     let is_unattributed =
         failure.is_semaphore && run.system.self_renewing && past.faults.is_empty();
     if is_unattributed && failure.check == checks::DOUBLE_HOLDER_CLIENT {
@@ -222,16 +279,20 @@ fn classify(failure: &mut Failure, run: &RunFile, past: &Past, grants: &[GrantRe
     }
 }
 
+/// Reads the `run.json` in `dir`, which describes the lock and how the attempt ended.
 pub(super) fn run_file(dir: &Path) -> Option<RunFile> {
     RunFile::parse(&std::fs::read_to_string(dir.join("run.json")).ok()?).ok()
 }
 
+/// When a violation occurred. If the checker gives no time, this is that of the last step of its
+/// counterexample, or else `i64::MAX`.
 fn time_of(violation: &CheckResult) -> i64 {
     let last_step = violation.story.iter().map(|step| step.time).max();
     let time = violation.details.at.map(|at| at.time);
     time.or(last_step).unwrap_or(i64::MAX)
 }
 
+/// Whether A's process, which includes its second caller A2, sent no request during `period`.
 fn is_silent(dir: &Path, period: Range<i64>) -> bool {
     let is_of_a = |line: &TraceLine| line.kind == LineKind::Request && line.actor.starts_with('A');
     let trace = read_trace(dir).unwrap_or_default();
@@ -240,6 +301,7 @@ fn is_silent(dir: &Path, period: Range<i64>) -> bool {
         .any(|line| is_of_a(line) && period.contains(&line.time))
 }
 
+/// Whether there are exactly two grants, and both went to callers in one process.
 fn is_within_process(grants: &[GrantRecord]) -> bool {
     let worker = |grant: &GrantRecord| Actor::of_process(grant.who.process).worker();
     matches!(grants, [a, b] if worker(a) == worker(b))
@@ -272,7 +334,9 @@ fn refine(
     );
     let name = |grant: &GrantRecord| Actor::of_process(grant.who.process);
     let is_dead = |grant: &GrantRecord| past.dead.contains(&name(grant).worker());
+
     match &grants[..] {
+        // If tokens that were issued out of order would explain the violation, report those.
         [holder, .., rival] if result.details.assumes_token_order => {
             let token = |grant: &GrantRecord| {
                 let fence = grant.fence.unwrap_or_default();
@@ -287,6 +351,7 @@ fn refine(
                 token(rival)
             );
         }
+        // A killed holder no longer uses its lock, so the failure is that its lease ended early.
         [holder, .., rival] if is_double && is_dead(holder) => {
             failure.holder_was_killed = true;
             failure.method = Operation::Acquire.method().into();
@@ -306,6 +371,8 @@ fn refine(
         }
         _ => {}
     }
+
+    // For a call that hung, record where it is stuck, and whether it slept through a release.
     if failure.check == checks::RETURNS_IN_TIME {
         let trace = read_trace(dir).unwrap_or_default().into_iter();
         let hang = trace
@@ -314,6 +381,8 @@ fn refine(
         failure.hang.insert(hang.unwrap_or_default()).missed_release =
             past.has_missed_release(failure.time);
     }
+
+    // A lock that seems to have stayed taken may have been free, and refused only by this client.
     let is_taken =
         failure.check.starts_with(checks::FREED_IN_TIME) || failure.symptom == Some(Symptom::Leak);
     if is_taken && let Some(evidence) = free_lock::evidence(dir, failure.time) {

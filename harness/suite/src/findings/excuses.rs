@@ -1,5 +1,10 @@
 //! Decides whether noise, such as an overloaded machine or a step of the wall clock, can explain a
-//! violation. Such an explanation is called an excuse. All those of `fencepost test` are here.
+//! violation. Such an explanation is called an excuse. All those of `fencepost test` are here. An
+//! excuse does not discard a violation: `ledger.rs` runs the case again alone to see if it recurs.
+//!
+//! Two related questions are also answered here: whether timing alone can have acted like an
+//! injected fault (`chance`), and whether an expired lease makes a bad write unavoidable
+//! (`follows_expiry`). All times are in nanoseconds.
 
 use std::ops::Range;
 
@@ -21,7 +26,8 @@ fn lease(evidence: &Evidence) -> i64 {
     (evidence.lease_ms.unwrap_or(1000) as i64).saturating_mul(MILLISECOND)
 }
 
-/// The period from the first event that is involved in a violation until the violation occurred.
+/// The period from the first event that is involved in a violation until the violation occurred. If
+/// a server did not recover, the period begins with the last action that the case began.
 fn period(failure: &Failure, check: &CheckResult, evidence: &Evidence) -> Range<i64> {
     let start = if failure.symptom == Some(Symptom::NoRecovery) {
         evidence.steps.iter().filter_map(|step| step.began).max()
@@ -37,7 +43,8 @@ fn period(failure: &Failure, check: &CheckResult, evidence: &Evidence) -> Range<
     start.unwrap_or(0)..failure.time
 }
 
-/// Describes the noise that can explain the failure of `result`, or returns `None`.
+/// Describes the noise that can explain the failure of `result`, or returns `None`. `check` is the
+/// checker's result for the violated check. The first rule that applies decides.
 pub(super) fn of_violation(
     result: &CaseResult,
     check: &CheckResult,
@@ -45,6 +52,9 @@ pub(super) fn of_violation(
 ) -> Option<String> {
     let (failure, noise) = (result.failure.as_ref()?, &evidence.noise);
     let period = period(failure, check, evidence);
+
+    // A step of the wall clock is the only excuse for a safety violation or a crash, which
+    // `is_proof` recognises. No delay can cause those.
     let explains = |step: &&ClockStep| {
         (period.start..=period.end).contains(&step.time) && can_cause(step, failure, check)
     };
@@ -54,13 +64,18 @@ pub(super) fn of_violation(
     if is_proof(result) {
         return None;
     }
+
+    // A server without free connections can explain any other failure except a call that hangs.
+    // Connections that a case has reset can explain only a lost lock.
     if noise.connection_limit && failure.check != checks::RETURNS_IN_TIME {
         return Some(CONNECTION_LIMIT.into());
     }
     if noise.stale_connections && failure.symptom == Some(Symptom::Lost) {
         return Some("A's renewals failed on pooled connections that a case had reset".into());
     }
-    // A slow service frees a lock late, but it does not go on refusing that lock to the end.
+
+    // If nobody could acquire the lock until the end of the case, an overload is no excuse for
+    // freeing it late. A slow service frees a lock late, but it does not go on refusing that lock.
     let is_stuck = evidence
         .gap
         .as_ref()
@@ -68,8 +83,9 @@ pub(super) fn of_violation(
     if is_stuck && failure.check.starts_with(checks::FREED_IN_TIME) {
         return None;
     }
-    // These checks prove that nothing happened throughout the period. The others can be violated
-    // by a recent delay of about half a lease.
+
+    // A call that hangs or a server that stops working shows that nothing happened throughout the
+    // period. Only a delay as long as the whole period could cause that.
     if [checks::RETURNS_IN_TIME, checks::SERVERS_RUN_ON].contains(&&*failure.check) {
         return overload(
             evidence,
@@ -77,6 +93,9 @@ pub(super) fn of_violation(
             period.end.saturating_sub(period.start),
         );
     }
+
+    // Any other check can be violated by a delay of about half a lease, if it came within the last
+    // two leases before the failure.
     let start = period
         .start
         .max(period.end.saturating_sub(lease(evidence).saturating_mul(2)));
@@ -88,6 +107,8 @@ pub(super) fn of_violation(
 }
 
 /// Describes an overload if workers or servers lost more than half of `delay` during `period`.
+/// `delay` is about how long they would have to be held up to cause the failure. For example, if
+/// that is 500 ms, a loss of more than 250 ms is an excuse.
 fn overload(evidence: &Evidence, period: Range<i64>, delay: i64) -> Option<String> {
     let lost = evidence.noise.lost_in(period);
     let ms = lost / MILLISECOND;
@@ -97,15 +118,23 @@ fn overload(evidence: &Evidence, period: Range<i64>, delay: i64) -> Option<Strin
 /// Whether a server or a client that trusts the wall clock could fail in this way after `step`.
 fn can_cause(step: &ClockStep, failure: &Failure, check: &CheckResult) -> bool {
     let lease = check.details.grants.first().and_then(|grant| grant.lease);
+
+    // Tokens that come from the clock fall only if it steps back.
     if failure.check == checks::FENCE_MONOTONIC {
         return step.size < 0;
     }
+
+    // A step can explain any liveness failure, except a call that hangs or a server that stops
+    // working.
     if !is_safety(&failure.check) {
         return ![checks::RETURNS_IN_TIME, checks::SERVERS_RUN_ON].contains(&&*failure.check);
     }
-    let seen = failure.time.saturating_add(step.size);
+
+    // Any other safety violation needs a lease. Either a forward step made that lease seem expired,
+    // or a step in either direction misled a client about how long it held the lock.
+    let stepped_time = failure.time.saturating_add(step.size);
     lease.is_some_and(|lease| {
-        let ends_lease = step.size > 0 && seen >= lease.earliest_expiry.time;
+        let ends_lease = step.size > 0 && stepped_time >= lease.earliest_expiry.time;
         ends_lease || failure.check == checks::DOUBLE_HOLDER_CLIENT
     })
 }
@@ -116,7 +145,9 @@ pub(super) fn describe(step: &ClockStep) -> String {
     format!("the machine's wall clock stepped {direction} by {seconds:.1} s")
 }
 
-/// Describes the noise that can explain an error or a lock that seemed stuck, if there was any.
+/// Describes the noise that can explain why an attempt had this `status`, if there was any. A
+/// server without free connections explains any status. A clock step or an overload explains only
+/// an unknown outcome, such as a lock that seemed stuck.
 pub(super) fn of_outcome(status: CaseStatus, evidence: &Evidence) -> Option<String> {
     if evidence.noise.connection_limit {
         return Some(CONNECTION_LIMIT.into());
@@ -126,8 +157,9 @@ pub(super) fn of_outcome(status: CaseStatus, evidence: &Evidence) -> Option<Stri
     noise.filter(|_| status == CaseStatus::Unknown)
 }
 
-/// The trigger, such as a fault, that timing alone may have imitated in a client case. A race or a
-/// stalled process acts like a delayed request, and a long stall can let a lease expire.
+/// The trigger that timing alone may have supplied in a client case. A trigger is the condition
+/// that a bug needs in order to show, such as a fault or an expired lease. `is_race` says whether
+/// the case lets its clients race on purpose.
 pub(super) fn chance(
     failure: &Failure,
     check: &CheckResult,
@@ -135,24 +167,28 @@ pub(super) fn chance(
     is_race: bool,
 ) -> Option<Trigger> {
     let period = period(failure, check, evidence);
-    let delays = evidence
+    let stalls = evidence
         .noise
         .stalls()
         .filter(|d| d.start < period.end && d.end > period.start);
-    let longest = delays.map(|delay| delay.waited).max().unwrap_or(0);
+    let longest_stall = stalls.map(|stall| stall.waited).max().unwrap_or(0);
     let have_raced = match &check.details.grants[..] {
         [holder, .., rival] => rival.acquire.time < holder.granted.time,
         _ => false,
     };
-    // If the rival's grant came within the recorded lease, that lease cannot have expired.
-    if longest > lease(evidence) / 2 && failure.check != checks::DOUBLE_HOLDER_SERVICE {
+
+    // A stall of more than half a lease can let the lease expire. That is ruled out if the service
+    // granted the lock twice, because the rival's grant then came within the recorded lease.
+    if longest_stall > lease(evidence) / 2 && failure.check != checks::DOUBLE_HOLDER_SERVICE {
         return Some(Trigger::ExpiredLease);
     }
-    (is_race || have_raced || longest > lease(evidence) / 20).then_some(Trigger::Fault)
+
+    // A race, or a stall of more than 5% of the lease, acts like a delayed request.
+    (is_race || have_raced || longest_stall > lease(evidence) / 20).then_some(Trigger::Fault)
 }
 
-/// Whether a recorded pause or expiry explains a lost update or an accepted stale token. No lock
-/// can prevent those.
+/// Whether an expired lease can explain a lost update or an accepted stale token. No lock can
+/// prevent those after an expiry.
 pub(super) fn follows_expiry(check: &CheckResult, run: &RunFile) -> bool {
     let details = &check.details;
     let end = details.at.map_or(i64::MAX, |at| at.time);
@@ -161,6 +197,9 @@ pub(super) fn follows_expiry(check: &CheckResult, run: &RunFile) -> bool {
             .lease
             .is_some_and(|lease| lease.earliest_expiry.time <= end)
     };
+
+    // Either a lease may have run out before the violation, or a fault may have ended a hold
+    // without its holder noticing. If the lock ends with its connection, any fault can do that.
     details.grants.iter().any(has_expired)
         || details.faults.iter().any(|fault| {
             let pauses_client = fault.kind == Some(FaultKind::Pause) && !fault.servers;

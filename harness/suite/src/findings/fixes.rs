@@ -1,6 +1,12 @@
 //! Chooses the fix that `fencepost test` suggests for a failed case, such as "check the owner and
 //! release the lock in one atomic step". All fixes are in one table, and the first row that fits
 //! the case's diagnosis applies. If no row fits, no fix is printed.
+//!
+//! A row tests three main facts: the symptom (`shows`), the operation that is blamed (`is_in`) and
+//! the likeliest fault (`follows`). For example, two holders after an acquire that a rival
+//! interleaved get the fix `atomic-acquire`. A row that tests `precautions` avoids suggesting what
+//! the client already does. In the texts, to "promise" something is to declare it as a property of
+//! the lock.
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Role;
@@ -13,26 +19,33 @@ use crate::cases::INTERVENTION;
 use crate::cases::Operation::{self, Acquire, Release, Renew};
 use crate::cases::plan::is_cancel_race;
 
+/// One row of the table. Several rows may have the same name.
 pub(super) struct Fix {
     /// The name of the fix in `test.json` and in the track record.
     pub name: &'static str,
+    /// Whether this fix applies to a diagnosis.
     fits: fn(&Diagnosis) -> bool,
+    /// The advice that is printed for the user.
     pub text: &'static str,
 }
 
+/// Faults that make a response arrive late.
 const LATE_RESPONSES: &[&str] = &["delay-response", "slow-response", "slow-servers"];
 /// Faults in which a rival acts between two requests.
 const INTERLEAVINGS: &[&str] = &["interleave", "interleave-cycle"];
 
 impl Diagnosis {
+    /// Whether the failure has this symptom, as named in a file of known findings.
     fn shows(&self, symptom: &str) -> bool {
         self.failure.symptom_name() == symptom
     }
 
+    /// Whether `operation` is blamed for the failure.
     fn is_in(&self, operation: Operation) -> bool {
         self.failure.method == operation.method()
     }
 
+    /// Whether the fault that most likely caused the failure is one of `faults`.
     fn follows(&self, faults: &[&str]) -> bool {
         self.fault.as_deref().is_some_and(|f| faults.contains(&f))
     }
@@ -54,6 +67,8 @@ impl Diagnosis {
     }
 }
 
+/// This fix has two rows. It comes first if the trace shows a renewal that changed a rival's lock.
+/// With the weaker condition given here, it comes after the other fixes for renewals.
 const ATOMIC_RENEWAL: Fix = Fix {
     name: "atomic-renewal",
     fits: |d| {
@@ -292,6 +307,7 @@ const FIXES: &[Fix] = &[
     },
 ];
 
+/// The first fix that fits `diagnosis`, if any.
 pub(super) fn choose(diagnosis: &Diagnosis) -> Option<&'static Fix> {
     FIXES.iter().find(|fix| (fix.fits)(diagnosis))
 }

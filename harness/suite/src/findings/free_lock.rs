@@ -17,15 +17,18 @@ pub(super) fn evidence(dir: &Path, time: i64) -> Option<&'static str> {
     is_free_for_others(dir, time).then_some("another client then got the lock at its first attempt")
 }
 
-/// Whether a client refused the lock without asking the server, although the trace has other
-/// requests of its process. It examines the first refusal from `time` on, and that of the next
-/// call.
+/// Whether a client refused the lock without sending a request. This counts only if the trace has
+/// other requests of its process, because otherwise its requests may just be invisible.
+///
+/// Two refusals are examined: the first that ended at or after `time`, and the first whose call
+/// began at or after `time`. They can be the same.
 fn refuses_itself(trace: &[TraceLine], time: i64) -> bool {
     let refusals = || trace.iter().filter(|line| line.kind == LineKind::Refusal);
     let first = refusals().find(|line| line.time >= time);
     let next = refusals().find(|line| line.invoked >= Some(time));
     first.into_iter().chain(next).any(|refusal| {
         let call = refusal.invoked.unwrap_or(i64::MIN)..=refusal.time;
+        // The first letter of a client's name identifies its process: B and B2 share one.
         let is_own = |line: &&TraceLine| {
             line.kind == LineKind::Request && refusal.actor.get(..1) == line.actor.get(..1)
         };
@@ -37,22 +40,28 @@ fn refuses_itself(trace: &[TraceLine], time: i64) -> bool {
 /// Whether another client got the lock at its first try, just after the last of the refusals that
 /// follow `time`. The lock was then free, so the refused client is the cause.
 fn is_free_for_others(dir: &Path, time: i64) -> bool {
+    /// How soon after the last refusal the successful acquire must begin: 50 ms, in nanoseconds.
     const JUST_AFTER: i64 = 50_000_000;
     let Ok(records) = Reader::open(&dir.join("history.jsonl")) else {
         return false;
     };
-    let (mut refused, mut last, mut tried) = (Vec::new(), i64::MIN, i64::MAX);
+
+    // The first grant decides. If a release comes before it, the lock may have been taken until
+    // then.
+    let mut refused = Vec::new();
+    let mut last_refusal = i64::MIN;
+    let mut last_invocation = i64::MAX;
     let events = records.flatten().map(|record| record.event);
     for event in events.filter(|event| event.time >= time) {
         match (Operation::of(&event.f), event.kind) {
-            (Some(Operation::Acquire), EventType::Invoke) => tried = event.time,
+            (Some(Operation::Acquire), EventType::Invoke) => last_invocation = event.time,
             (Some(Operation::Acquire), EventType::Fail) => {
-                last = event.time;
+                last_refusal = event.time;
                 refused.push(event.process);
             }
             (Some(Operation::Acquire), EventType::Ok) => {
                 return !refused.contains(&event.process)
-                    && tried < last.saturating_add(JUST_AFTER);
+                    && last_invocation < last_refusal.saturating_add(JUST_AFTER);
             }
             (Some(Operation::Release), _) => return false,
             _ => {}

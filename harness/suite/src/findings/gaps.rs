@@ -1,4 +1,10 @@
-//! Finds the gaps that only the test as a whole shows. The others come from each case's evidence.
+//! Finds the gaps that only the test as a whole shows. A gap is something that a test should have
+//! covered but did not, and it can keep the test from passing. Most gaps come from the evidence of
+//! a single case. This module adds three more:
+//!
+//! - The user has named a case that is not applicable.
+//! - The user has given a `--budget` for a search, but the search ran no case.
+//! - The test stopped early, and would pass all the same.
 
 use fencepost_checker::exit;
 use fencepost_reports::suite::{CaseResult, CaseStatus, GapCause, Results};
@@ -12,10 +18,14 @@ pub(super) const REMAINING: &str = "remaining";
 pub(crate) struct Request {
     /// The values of `--case`.
     pub cases: Vec<String>,
+    /// Whether `--budget` was given, which asks for generated cases after the fixed ones.
     pub has_search: bool,
 }
 
+/// Adds to `results` the gaps between what the test did and what `request` asked for.
 pub(crate) fn add(results: &mut Results, request: &Request) {
+    // A case that is not applicable becomes a gap if `--case` names it exactly, and not through a
+    // pattern. If this machine cannot run the case, it is a gap already and keeps that cause.
     for case in &mut results.cases {
         let is_of_machine = case.gap_cause == Some(GapCause::Machine);
         if case.status == CaseStatus::NotApplicable
@@ -25,6 +35,8 @@ pub(crate) fn add(results: &mut Results, request: &Request) {
             case.gap_cause = Some(GapCause::Named);
         }
     }
+
+    // An empty search is a gap only if all cases were selected and the test reached its end.
     let has_searched = results
         .reached
         .iter()
@@ -37,6 +49,8 @@ pub(crate) fn add(results: &mut Results, request: &Request) {
             reason,
         ));
     }
+
+    // A test that stopped early must not pass, because its remaining cases never ran.
     if results.stopped_early && results.exit_code() == exit::OK {
         let reason = "a known finding hangs or ends the client in every case, so the test stopped";
         results.cases.push(not_reached(
@@ -47,6 +61,7 @@ pub(crate) fn add(results: &mut Results, request: &Request) {
     }
 }
 
+/// A placeholder result that reports a gap. A new result has the status "not reached".
 fn not_reached(id: &str, description: &str, reason: &str) -> CaseResult {
     let mut case = CaseResult::new(id, description.into(), "test");
     case.reason = reason.into();

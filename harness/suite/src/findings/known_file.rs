@@ -1,5 +1,9 @@
 //! Reads the file of known findings, which lists the violations and gaps that a team has accepted.
 //! An entry that could never match a failure, such as one with a misspelt symptom, is an error.
+//!
+//! A gap is something that a test did not cover, and its entry has the symptom `not-reached`. An
+//! entry selects failures by their symptom, and by case names, triggers (conditions such as
+//! `expired-lease`) or server faults.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,6 +18,8 @@ use super::gaps::{REMAINING, SEARCH};
 use crate::cases::selection::is_pattern;
 use crate::cases::{FAILOVER, List, NO_SYSTEM, Operation, ServerFault, ServerStep, plan};
 
+/// Reads and validates the file at `path`.
+///
 /// # Errors
 /// A message with the place in the file.
 pub fn read(path: &Path) -> Result<KnownFindings, String> {
@@ -35,6 +41,11 @@ pub fn of_options(path: Option<&Path>, is_strict: bool) -> Result<KnownFindings,
     Ok(KnownFindings { is_strict, ..known })
 }
 
+/// Parses and validates `text`, the contents of the file `name`. It also collects the names of the
+/// systems that the entries mention and that are not built in.
+///
+/// # Errors
+/// As [`read`].
 pub fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
     let mut known: KnownFindings = refusal::read(name, text).map_err(|e| e.to_string())?;
     for (number, entry) in (1..).zip(&known.entries) {
@@ -65,12 +76,15 @@ fn mistake(entry: &Entry) -> Option<String> {
             "has a `cause`, which only the symptom {NOT_REACHED} takes"
         ));
     }
+
     let is_method = |name: &str| Operation::of(name).is_some_and(|op| op.method() == name);
     if let Some(name) = entry.operation.as_deref().filter(|name| !is_method(name)) {
         return Some(format!(
             "has the unknown operation {name:?}; use acquire, renew or release"
         ));
     }
+
+    // `fault` joins kinds of fault with `+`, as in `kill+partition`.
     let kinds = ServerFault::ALL.iter().map(|fault| fault.kind());
     let kinds: BTreeSet<&str> = kinds.chain(RUN_KINDS).chain([FAILOVER, NO_FAULT]).collect();
     let mut named = entry.fault.iter().flat_map(|fault| fault.split('+'));
@@ -78,30 +92,38 @@ fn mistake(entry: &Entry) -> Option<String> {
         let kinds = Vec::from_iter(kinds).join(", ");
         return Some(format!("has the unknown fault {name:?}; use {kinds}"));
     }
-    let is_word = |word: &str| {
-        ["N", RUN, SEARCH, REMAINING, "shared", "semaphore"]
-            .into_iter()
-            .chain(plan::words())
-            .any(|own| own == word)
-            || word.parse::<u32>().is_ok()
-            || is_pattern(word)
-            || word.parse::<List>().is_ok()
-            || word.parse::<ServerStep>().is_ok()
-    };
-    // The cases under server/ are named after scenarios, and the gaps of a run after its parts.
-    let is_wrong = |id: &&String| {
-        glob::Pattern::new(id).is_err()
-            || !(id.starts_with("server/")
-                || id.starts_with("run/")
-                || id.split(['/', '+']).all(is_word))
-    };
-    match entry.cases.iter().find(is_wrong) {
-        Some(id) => Some(format!(
+
+    if let Some(id) = entry.cases.iter().find(|id| !can_name_case(id)) {
+        return Some(format!(
             "lists {id:?}, which matches no case; `fencepost test --list-cases` prints their names"
-        )),
-        None => (entry.cases.is_empty() && entry.triggers.is_empty() && entry.fault.is_none())
-            .then(|| "lists no trigger and no case; use cases = [\"*\"] for all".into()),
+        ));
     }
+
+    (entry.cases.is_empty() && entry.triggers.is_empty() && entry.fault.is_none())
+        .then(|| "lists no trigger and no case; use cases = [\"*\"] for all".into())
+}
+
+/// Whether `id` is a valid pattern that could match a case, such as `release/N/outage`.
+fn can_name_case(id: &str) -> bool {
+    // Any word is allowed below these two prefixes. The cases under server/ are named after
+    // scenarios, and the gaps of a run after its parts.
+    glob::Pattern::new(id).is_ok()
+        && (id.starts_with("server/")
+            || id.starts_with("run/")
+            || id.split(['/', '+']).all(is_case_word))
+}
+
+/// Whether `word` can be one part of a case's name. It may be a fixed word, the number of a request
+/// or `N` for any number, a pattern, the name of a generated case, or a step of a server case.
+fn is_case_word(word: &str) -> bool {
+    ["N", RUN, SEARCH, REMAINING, "shared", "semaphore"]
+        .into_iter()
+        .chain(plan::words())
+        .any(|own| own == word)
+        || word.parse::<u32>().is_ok()
+        || is_pattern(word)
+        || word.parse::<List>().is_ok()
+        || word.parse::<ServerStep>().is_ok()
 }
 
 #[cfg(test)]

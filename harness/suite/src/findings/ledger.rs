@@ -2,6 +2,11 @@
 //! removed. [`Ledger::next`] chooses a case's next attempt, and [`Ledger::result`] derives its
 //! result. Both are pure, and client cases, server cases and gates share them.
 //!
+//! An attempt is one execution of a case. An excuse is noise that can explain what an attempt
+//! showed, such as an overloaded machine. A known failure is one that the user has accepted in the
+//! file of known findings. A gap is an action without evidence that it took place. To run alone is
+//! to run in fresh processes while no other case runs.
+//!
 //! | an attempt showed | with an excuse | result |
 //! |---|---|---|
 //! | any violation | no | It fails. |
@@ -18,9 +23,11 @@ use fencepost_findings::causes::is_safety;
 use fencepost_findings::known::{Cover, KnownFindings};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Known, Repeats, Results};
 
+/// The excuse for a known failure in a case that the failure's entry does not list.
 const UNLISTED: &str = "a known bug may have struck by chance";
 
-/// Whether a case has failed with a safety violation or a crash.
+/// Whether a case has failed with a safety violation or a crash. Either proves a bug, because no
+/// delay can cause it.
 pub(crate) fn is_proof(result: &CaseResult) -> bool {
     let failure = result.failure.as_ref();
     failure.is_some_and(|failure| is_safety(&failure.check) || failure.is_crash())
@@ -33,9 +40,11 @@ pub(crate) enum Setting {
     Alone,
     /// No other case ran, but the process under test had first served earlier cases again.
     Replay,
+    /// Other cases may have run at the same time.
     Concurrent,
 }
 
+/// One failure that an attempt showed.
 #[derive(Clone, Debug)]
 pub(crate) struct Violation {
     /// The result of the case if this were its only failure.
@@ -44,6 +53,7 @@ pub(crate) struct Violation {
     pub excuse: Option<String>,
 }
 
+/// What one execution of a case showed.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
     /// The attempt's result if its violations are ignored.
@@ -88,6 +98,7 @@ impl Attempt {
         self.outcome.reason = "unfinished, with no violation so far".into();
     }
 
+    /// Whether this attempt has a failure like that of `result`, with the same symptom and cause.
     fn shows(&self, result: &CaseResult) -> bool {
         let Some(wanted) = &result.failure else {
             return false;
@@ -96,6 +107,7 @@ impl Attempt {
         failures.any(|failure| failure.is_like(wanted))
     }
 
+    /// Whether the attempt finished without a violation, but with an error or an unknown outcome.
     fn is_undecided(&self) -> bool {
         self.is_finished
             && self.violations.is_empty()
@@ -114,8 +126,10 @@ pub(crate) enum Next {
     Reproduce(Setting),
 }
 
+/// Whether a violation counts, given all attempts at its case.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing<'a> {
+    /// The violation has no excuse, has recurred, or is accepted as a known finding.
     Counts,
     /// The violation has this excuse, and its case has not run alone since.
     Unconfirmed(&'a str),
@@ -125,9 +139,18 @@ enum Standing<'a> {
     KnownByChance,
 }
 
+/// A violation, with the setting of its attempt and the decision whether it counts.
+struct Weighed<'a> {
+    found: &'a CaseResult,
+    setting: Setting,
+    standing: Standing<'a>,
+}
+
+/// The attempts at all cases of a test, in the order in which they were appended.
 pub(crate) struct Ledger {
     attempts: Vec<Attempt>,
     known: KnownFindings,
+    /// The name of the lock service, by which a known finding can be restricted.
     system: String,
 }
 
@@ -154,10 +177,13 @@ impl Ledger {
         self.attempts.iter().filter(is_own).collect()
     }
 
+    /// Whether a known finding accepts the failure or the gap of `result`.
     pub(crate) fn is_accepted(&self, result: &CaseResult) -> bool {
         self.known.of(&self.system, result).is_some()
     }
 
+    /// The known finding that covers a violation. An entry that does not list the violation's case
+    /// covers it only if it did not recur alone.
     fn known_as(&self, result: &CaseResult, standing: Standing<'_>) -> Option<Known> {
         match self.known.cover(&self.system, result) {
             Cover::Accepted(known) => Some(known),
@@ -166,6 +192,8 @@ impl Ledger {
         }
     }
 
+    /// Whether an attempt has no violation, but a gap that is not accepted and that a retry may
+    /// close.
     fn needs_retry(&self, attempt: &Attempt) -> bool {
         let has_gap = attempt.outcome.status == CaseStatus::NotReached;
         has_gap
@@ -179,20 +207,25 @@ impl Ledger {
         attempt.is_finished && attempt.setting != Setting::Replay && !self.needs_retry(attempt)
     }
 
+    /// Whether one of `attempts` is a whole run of its case alone.
     fn has_run_alone(&self, attempts: &[&Attempt]) -> bool {
         attempts
             .iter()
             .any(|a| a.setting == Setting::Alone && self.is_run(a))
     }
 
-    /// Each violation of these attempts with its attempt's setting, and whether it counts.
-    fn weigh<'a>(&self, attempts: &[&'a Attempt]) -> Vec<(&'a CaseResult, Setting, Standing<'a>)> {
+    /// Decides for each violation in `attempts`, which are all those of one case, whether it
+    /// counts.
+    fn weigh<'a>(&self, attempts: &[&'a Attempt]) -> Vec<Weighed<'a>> {
         let mut weighed = Vec::new();
         for (nth, attempt) in attempts.iter().enumerate() {
             for Violation { result, excuse } in &attempt.violations {
+                // A failure recurs if an attempt after the first that showed it shows it too, while
+                // no other case runs.
                 let mut again = attempts.iter().filter(|other| other.shows(result)).skip(1);
                 let recurs = again.any(|other| other.setting != Setting::Concurrent);
                 let was_repeated = self.has_run_alone(&attempts[nth + 1..]);
+
                 let standing = match (self.known.cover(&self.system, result), excuse) {
                     (Cover::Accepted(_), _) | (Cover::New, None) => Standing::Counts,
                     _ if recurs => Standing::Counts,
@@ -201,7 +234,11 @@ impl Ledger {
                     (Cover::New, Some(why)) if was_repeated => Standing::Excused(why),
                     (Cover::New, Some(why)) => Standing::Unconfirmed(why),
                 };
-                weighed.push((result, attempt.setting, standing));
+                weighed.push(Weighed {
+                    found: result,
+                    setting: attempt.setting,
+                    standing,
+                });
             }
         }
         weighed
@@ -214,24 +251,33 @@ impl Ledger {
         if last.is_some_and(|last| self.needs_retry(last)) {
             return Some(Next::Retry);
         }
+
+        // The case runs alone to confirm a violation that has an excuse, to decide a first run that
+        // ended in an error or an unknown outcome, or to reach the count of `--repeat`.
         let weighed = self.weigh(&attempts);
         let runs = attempts.iter().filter(|a| self.is_run(a)).count();
-        let is_unconfirmed = |standing| matches!(standing, Standing::Unconfirmed(_));
-        if weighed
+        let has_unconfirmed = weighed
             .iter()
-            .any(|(.., standing)| is_unconfirmed(*standing))
+            .any(|violation| matches!(violation.standing, Standing::Unconfirmed(_)));
+        if has_unconfirmed
             || (runs == 1 && last.is_some_and(|last| last.is_undecided()))
             || runs < repeat.unwrap_or(0) as usize
         {
             return Some(Next::Alone);
         }
+
+        // If a new failure has shown only while other cases ran, the user still needs a way to
+        // reproduce it. Each of the two other settings is tried once.
         let is_unrepeated = |result: &CaseResult| {
             let mut showing = attempts.iter().filter(|attempt| attempt.shows(result));
             !self.is_accepted(result) && showing.all(|a| a.setting == Setting::Concurrent)
         };
-        weighed.iter().find(|(result, _, standing)| {
-            *standing != Standing::KnownByChance && is_unrepeated(result)
-        })?;
+        let needs_reproduction = weighed.iter().any(|violation| {
+            violation.standing != Standing::KnownByChance && is_unrepeated(violation.found)
+        });
+        if !needs_reproduction {
+            return None;
+        }
         let is_untried = |setting: &Setting| attempts.iter().all(|a| a.setting != *setting);
         [Setting::Alone, Setting::Replay]
             .into_iter()
@@ -243,16 +289,23 @@ impl Ledger {
     pub(crate) fn result(&self, id: &str, repeat: Option<u32>) -> Option<CaseResult> {
         let attempts = self.of(id);
         let (mut result, mut notes) = self.outcome(&attempts)?;
-        let (mut weighed, mut failed) = (self.weigh(&attempts), Vec::<CaseResult>::new());
-        weighed.sort_by_key(|(found, setting, standing)| {
+
+        // New failures come before known ones. Within each group, safety violations and crashes
+        // come first, and then the failures from the most reproducible setting.
+        let mut weighed = self.weigh(&attempts);
+        weighed.sort_by_key(|violation| {
             (
-                self.known_as(found, *standing).is_some(),
-                !is_proof(found),
-                *setting,
+                self.known_as(violation.found, violation.standing).is_some(),
+                !is_proof(violation.found),
+                violation.setting,
             )
         });
+
+        // Collect the distinct failures that count. Every other violation becomes a note.
+        let mut failed = Vec::<CaseResult>::new();
         let mut is_undecided = false;
-        for (found, _, standing) in weighed {
+        for violation in weighed {
+            let (found, standing) = (violation.found, violation.standing);
             match standing {
                 Standing::Counts | Standing::KnownByChance => {
                     let mut found = found.clone();
@@ -262,6 +315,8 @@ impl Ledger {
                     }
                 }
                 Standing::Excused(why) if !is_proof(found) => notes.push(excused(found, why)),
+                // An excused safety violation or crash, or any violation whose case has not run
+                // alone since, makes the result unknown.
                 Standing::Excused(why) | Standing::Unconfirmed(why) => {
                     notes.push(excused(found, why));
                     is_undecided = true;
@@ -273,7 +328,9 @@ impl Ledger {
                 }
             }
         }
-        // An accepted failure must not hide one that is undecided.
+
+        // The first failure becomes the result, and the others are attached to it. But a known
+        // failure must not hide one that is undecided, so it does not replace an unknown result.
         if failed
             .first()
             .is_some_and(|first| first.known.is_none() || !is_undecided)
@@ -287,9 +344,14 @@ impl Ledger {
     }
 
     /// The case's result if violations are ignored, and a note for each attempt that noise spoiled.
+    /// Returns `None` if there is no attempt.
     fn outcome(&self, attempts: &[&Attempt]) -> Option<(CaseResult, Vec<String>)> {
+        // Normally the last finished attempt that is no replay decides, or else the last of all.
         let is_whole = |a: &&&Attempt| a.is_finished && a.setting != Setting::Replay;
         let mut chosen = *attempts.iter().rfind(is_whole).or(attempts.last())?;
+
+        // An error or an unknown outcome without an excuse overrides that choice. One with an
+        // excuse becomes a note, unless the chosen attempt is undecided too.
         let mut notes = Vec::new();
         for attempt in attempts.iter().filter(|attempt| attempt.is_undecided()) {
             match &attempt.excuse {
@@ -298,11 +360,13 @@ impl Ledger {
                 Some(_) => {}
             }
         }
+
         let mut outcome = chosen.outcome.clone();
         outcome.known = self.known.of(&self.system, &outcome);
         Some((outcome, notes))
     }
 
+    /// Counts the whole runs of a case and those with a violation, for `--repeat`.
     fn repeats(&self, attempts: &[&Attempt]) -> Repeats {
         let mut repeats = Repeats::default();
         for attempt in attempts.iter().filter(|attempt| self.is_run(attempt)) {
@@ -327,8 +391,9 @@ impl Ledger {
         let ids: BTreeSet<&str> = self.attempts.iter().map(|a| &*a.outcome.id).collect();
         let mut weighed = ids.into_iter().flat_map(|id| self.weigh(&self.of(id)));
         if results.exit_code() == exit::OK
-            && let Some((lost, ..)) = weighed.find(|(found, _, standing)| {
-                is_proof(found) && self.known_as(found, *standing).is_none()
+            && let Some(Weighed { found: lost, .. }) = weighed.find(|violation| {
+                is_proof(violation.found)
+                    && self.known_as(violation.found, violation.standing).is_none()
             })
         {
             results.cases.retain(|case| case.id != lost.id);

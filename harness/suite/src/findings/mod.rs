@@ -2,6 +2,15 @@
 //! failure, the cause, the likely fix and the client's source line. It adds what needs the proxy or
 //! a case's name to the model of `fencepost_findings`. Nothing here needs a running worker or
 //! server.
+//!
+//! Each attempt at a case is processed in this order:
+//!
+//! - `verdict` runs the checker on the attempt's folder.
+//! - `violations` separates the checker's results into distinct failures.
+//! - `diagnosis` and `fixes` explain the failure of a client case, and `server_failure` describes
+//!   that of a server case.
+//! - `excuses` decides whether noise, such as an overloaded machine, can explain a failure.
+//! - `ledger` collects the attempts, and derives the case's result from all of them.
 
 mod diagnosis;
 mod excuses;

@@ -1,6 +1,11 @@
 //! Reads a failed case's history up to the moment of the failure, and answers questions about its
 //! calls and faults. `diagnosis.rs` uses the answers to decide whether an acquire, a renewal or a
 //! release caused the failure.
+//!
+//! A is the client under test, and its rivals are the clients that compete with it. A hold lasts
+//! from a grant until its release. A `GrantRecord` is a grant that the checker cites in the
+//! violation. A call ends as `Ok`, as `Fail` if it was refused, or as `Info` if an error left its
+//! outcome unknown. Times are in nanoseconds, and a parameter `end` is the time of the failure.
 
 use std::ops::Range;
 use std::path::Path;
@@ -27,17 +32,21 @@ pub(super) const ERRORS: &[&str] = &[
 /// An acquire, renewal or release of the history.
 pub(super) struct Call {
     pub actor: Actor,
+    /// The operation, such as `F::Acquire`.
     pub f: F,
+    /// The name of the lock.
     pub key: Option<String>,
     pub invoked: i64,
     /// When and how the call returned, if it did so before the failure.
     result: Option<(i64, EventType)>,
     /// The lease that the call was granted, if it is a successful acquire.
     pub ttl_ms: Option<u64>,
+    /// Whether the call was refused because the lock was held.
     is_busy: bool,
 }
 
 impl Call {
+    /// Whether this is a call of the operation `f` that ended as `kind`.
     pub(super) fn is(&self, f: F, kind: EventType) -> bool {
         self.f == f && self.result.is_some_and(|(_, own)| own == kind)
     }
@@ -46,6 +55,7 @@ impl Call {
         (self.invoked..=self.ended()).contains(&time)
     }
 
+    /// When the call returned, or `i64::MAX` if it had not returned by the time of the failure.
     pub(super) fn ended(&self) -> i64 {
         self.result.map_or(i64::MAX, |(time, _)| time)
     }
@@ -54,20 +64,22 @@ impl Call {
 /// The history of a case up to its failure.
 pub(super) struct Past {
     pub calls: Vec<Call>,
-    /// The name and start of each fault.
+    /// The name and start of each fault. Consecutive faults with the same name count as one.
     pub faults: Vec<(String, i64)>,
     /// When the last fault ended, or `None` if it is still active.
     healed: Option<i64>,
     /// The numbers of the workers that have exited.
     pub dead: Vec<usize>,
-    /// The worker, the lock and the time of each renewal that succeeded.
+    /// The worker, the lock and the time of each successful renewal that a worker made by itself.
     renewals: Vec<(usize, Option<String>, i64)>,
     /// When a client first reported that it had lost a lock.
     pub first_loss: Option<i64>,
+    /// Whether the client sends its requests to several servers, and needs a quorum of them.
     pub uses_quorum: bool,
 }
 
 impl Past {
+    /// Reads the history in `dir` up to the time `end`. An unreadable history counts as empty.
     pub(super) fn read(dir: &Path, end: i64) -> Past {
         let records = Reader::open(&dir.join("history.jsonl"))
             .into_iter()
@@ -100,6 +112,7 @@ impl Past {
                 ttl_ms: None,
                 is_busy: false,
             }),
+            // Any other event of a client completes that client's last call.
             (Process::Client(process), body) => {
                 let actor = Actor::of_process(*process);
                 if let Some(call) = self.calls.iter_mut().rfind(|call| call.actor == actor) {
@@ -148,6 +161,8 @@ impl Past {
         })
     }
 
+    /// Whether the acquire `new` took the lock from the live holder of `old`, who had not released
+    /// it and whose lease had run out.
     fn takes_expired(&self, old: &Call, new: &Call) -> bool {
         let (hold, worker) = (old.ended()..=new.ended(), old.actor.worker());
         let mut calls = self.calls.iter();
@@ -155,12 +170,16 @@ impl Past {
             let is_own = call.actor == old.actor && call.key == old.key && call.f == F::Release;
             is_own && hold.contains(&call.ended())
         });
+
+        // The lease is counted from the last automatic renewal, or else from the grant.
         let mut renewals = self.renewals.iter();
         let renewal = renewals
             .rfind(|(of, key, time)| *of == worker && *key == old.key && hold.contains(time));
         let confirmed = renewal.map_or(old.ended(), |(.., time)| *time);
-        // The lease began a little before the response that confirmed it.
+        // Nine tenths of the lease are enough, because the lease began a little before the response
+        // that confirmed it.
         let has_run_out = |ms| new.ended() - confirmed > millis(ms) / 10 * 9;
+
         let is_rival = new.actor != old.actor && new.key == old.key;
         is_rival
             && !is_released
@@ -168,8 +187,9 @@ impl Past {
             && old.ttl_ms.is_some_and(has_run_out)
     }
 
-    /// Whether the call that ended at `end` had an error, although that client's last release, if
-    /// any, had succeeded.
+    /// Whether the call that ended at `end` was not refused as busy, and that client's last
+    /// release, if any, had succeeded. The caller knows that the call failed, so it must have had
+    /// an error.
     pub(super) fn fails_after_good_release(&self, end: i64) -> bool {
         self.call_ending_at(end).is_some_and(|failed| {
             let mut own = self.calls.iter().filter(|call| call.actor == failed.actor);
@@ -178,7 +198,8 @@ impl Past {
         })
     }
 
-    /// The calls of other clients that overlapped the hold of `grant`, oldest first.
+    /// The calls of other clients on the same lock that overlapped the hold of `grant`, oldest
+    /// first.
     fn beside(&self, grant: &GrantRecord) -> impl DoubleEndedIterator<Item = &Call> {
         let holder = Actor::of_process(grant.who.process);
         let end = self.calls.iter().find(|call| {
@@ -204,6 +225,7 @@ impl Past {
         calls.any(|call| call.f == F::Acquire && call.is_open_at(grant.granted.time))
     }
 
+    /// Whether another client's acquire overlapped the hold of `grant`, and ended in an error.
     fn has_error_beside(&self, grant: &GrantRecord) -> bool {
         let mut calls = self.beside(grant);
         calls.any(|call| call.is(F::Acquire, EventType::Info))
@@ -213,6 +235,7 @@ impl Past {
         self.calls.iter().filter(|call| call.actor == Actor::A)
     }
 
+    /// Whether client A was inside an acquire at `time`.
     pub(super) fn was_acquiring(&self, time: i64) -> bool {
         self.calls_of_a()
             .any(|call| call.f == F::Acquire && call.is_open_at(time))
@@ -243,6 +266,7 @@ impl Past {
         let Some(wait) = self.call_ending_at(end).filter(|call| call.f == F::Acquire) else {
             return false;
         };
+
         let mut earlier = self
             .calls
             .iter()
@@ -252,13 +276,17 @@ impl Past {
                 .faults
                 .iter()
                 .any(|(name, _)| ERRORS.contains(&&**name));
+
+        // The last call that succeeded on this lock must be a release that ended during the wait.
         let last = earlier.rfind(|call| call.is(call.f, EventType::Ok));
         let is_released =
             last.is_some_and(|call| call.f == F::Release && wait.is_open_at(call.ended()));
         is_released && !has_error && self.dead.is_empty()
     }
 
-    /// Whether another holder, such as a second reader, released the lock just before `end`.
+    /// Whether another holder, such as a second reader, released the lock during the hold of
+    /// `grant` and just before `end`, which means within half of the shortest lease. This is false
+    /// after any fault.
     pub(super) fn follows_release(&self, grant: &GrantRecord, end: i64) -> bool {
         let shortest = self.calls.iter().filter_map(|call| call.ttl_ms).min();
         let recently = shortest.map_or(i64::MIN, |ms| end - millis(ms) / 2);
@@ -267,14 +295,16 @@ impl Past {
         self.faults.is_empty() && calls.any(|call| call.f == F::Release && call.invoked > since)
     }
 
-    /// When the earliest of `grants` was requested. Without any, uses the history's last grant.
+    /// When the failed round began, in a case that repeats the same calls in rounds. That is when
+    /// the earliest of `grants` was requested, or the history's last grant if `grants` is empty.
     pub(super) fn start_of_round(&self, grants: &[GrantRecord]) -> Option<i64> {
         let last = self.calls.iter().rfind(|c| c.is(F::Acquire, EventType::Ok));
         let first = grants.iter().map(|grant| grant.acquire.time).min();
         first.or(last.map(|call| call.invoked))
     }
 
-    /// Whether a lock was refused just after a hold during which nothing else had happened.
+    /// Whether a lock was refused just after a hold during which nothing else had happened: a
+    /// grant, a release and a refusal of one lock are consecutive calls.
     fn has_plain_leak(&self) -> bool {
         self.calls.windows(3).any(|calls| {
             calls.iter().all(|call| call.key == calls[0].key)
@@ -284,6 +314,7 @@ impl Past {
         })
     }
 
+    /// Whether `grant` was requested after the last fault had ended.
     pub(super) fn is_later_hold(&self, grant: &GrantRecord) -> bool {
         self.healed.is_some_and(|end| end < grant.acquire.time)
     }
@@ -311,8 +342,9 @@ impl Past {
         !self.faults.is_empty() && !is_later_loss
     }
 
-    /// Whether two holds of one lock, such as those of a re-entry, had unequal leases, of which
-    /// only the shorter one had run out by `end`.
+    /// Whether two holds of one lock had unequal leases, of which only one had run out by `end`.
+    /// For example, a holder with a lease of 6 s acquires its lock again for 1 s, and the failure
+    /// comes after 2 s. This is false after any fault, or if a release came between the two grants.
     pub(super) fn was_cut_short(&self, end: i64) -> bool {
         let grants: Vec<&Call> = self.calls.iter().filter(|c| c.ttl_ms.is_some()).collect();
         let has_expired = |call: &Call| call.invoked + millis(call.ttl_ms.unwrap_or(0)) < end;
@@ -336,33 +368,43 @@ impl Past {
         last.is_some_and(|(call, lease)| call.is_open_at(time - lease.length))
     }
 
-    /// The operation that made a holder lose its lock, or that left a released lock taken.
+    /// The operation that made the holder of `grant` lose its lock (`Symptom::Lost`), or that left
+    /// the lock taken after its release (`Symptom::Leak`). The first rule of the `match` that
+    /// applies decides.
     pub(super) fn suspect(&self, symptom: Symptom, grant: &GrantRecord, end: i64) -> Operation {
         let holder = Actor::of_process(grant.who.process);
         let last_of_holder = self.calls.iter().rfind(|call| call.actor == holder);
-        // A client that has used another lock since may be renewing that one instead.
         let has_moved_on = last_of_holder.is_some_and(|c| c.key.as_deref() != Some(&grant.lock));
-        let last_of_holder = last_of_holder.filter(|call| call.f == F::Release);
-        let has_failed = last_of_holder.is_some_and(|call| !call.is(F::Release, EventType::Ok));
-        // A holder notices a loss at its next renewal, so an earlier refusal is not the cause.
+        let final_release = last_of_holder.filter(|call| call.f == F::Release);
+        let has_release_failed =
+            final_release.is_some_and(|call| !call.is(F::Release, EventType::Ok));
+
+        // For a loss, only a refusal within the last half lease counts. A holder notices a loss at
+        // its next renewal, so an earlier refusal is not the cause.
         let since = match grant.lease {
             Some(lease) if symptom == Symptom::Lost => end - lease.length / 2,
             _ => i64::MIN,
         };
+
         let stale = self.beside(grant).rfind(|call| call.f != F::Acquire);
         match stale.and_then(|call| Operation::of(call.f.name())) {
+            // Another client released or renewed the lock during the hold.
             Some(operation) if symptom == Symptom::Lost => operation,
-            _ if has_failed || (symptom == Symptom::Leak && self.has_plain_leak()) => {
+            // The holder's release did not succeed, or nothing else can have left the lock taken.
+            _ if has_release_failed || (symptom == Symptom::Leak && self.has_plain_leak()) => {
                 Operation::Release
             }
+            // A client that has used another lock since may be renewing that one instead.
             _ if symptom == Symptom::Lost && has_moved_on => Operation::Renew,
+            // A refused acquire may have left an entry behind, or removed the holder's.
             _ if self.has_refusal_beside(grant, since..i64::MAX) => Operation::Acquire,
             // An acquire that ended in an error may have taken the lock just after the release.
             _ if symptom == Symptom::Leak && self.has_error_beside(grant) => Operation::Acquire,
-            _ if symptom == Symptom::Lost && last_of_holder.is_none_or(|c| c.ended() != end) => {
+            // If it was not the holder's release that showed the loss, the renewals are to blame.
+            _ if symptom == Symptom::Lost && final_release.is_none_or(|c| c.ended() != end) => {
                 Operation::Renew
             }
-            // The holder's release has only revealed the loss.
+            // If a rival raced for the grant, the holder's release has only revealed the loss.
             _ if symptom == Symptom::Lost && self.was_contested(grant) => Operation::Acquire,
             _ => Operation::Release,
         }

@@ -1,5 +1,6 @@
-//! Reads from a trace which precautions the client under test already takes, so that a finding does
-//! not suggest one of them as its fix.
+//! Reads from a trace, the list of requests and responses that the proxy saw, which precautions the
+//! client under test (A) already takes. A finding must not suggest one of them as its fix. For
+//! example, a client that sends `SET … PX` is not told to set the expiry with the grant.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +15,7 @@ use super::past::Past;
 /// The words with which a request to Redis sets an expiry.
 const EXPIRIES: [&str; 6] = ["PX", "EX", "PEXPIRE", "EXPIRE", "PSETEX", "SETEX"];
 
+/// What the client was seen to do. A field is also false if the trace does not show the answer.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Precautions {
     /// The acquire that the last fault hit sent only one request.
@@ -26,19 +28,23 @@ pub(super) struct Precautions {
     pub renews_atomically: bool,
     /// The server applied a write of the last release.
     pub releases: bool,
-    /// The process's last two grants were requested with different tokens.
+    /// The last two grants in A's process were requested with different owner tokens.
     pub varies_token: bool,
 }
 
 impl Precautions {
+    /// Reads the precautions from the trace and the history, both of which end at the failure.
     pub(super) fn of(trace: &[TraceLine], past: &Past) -> Precautions {
         let requests = |call: Option<_>| call.map_or(Vec::new(), |call| requests_in(trace, call));
         let last = |f: F| requests(past.calls_of_a().rfind(|call| call.f == f));
+
+        // These are the requests of the acquire that A had open when the last fault began.
         let struck_at = past.faults.last().map_or(i64::MIN, |(_, time)| *time);
         let acquire = requests(
             past.calls_of_a()
                 .rfind(|call| call.f == F::Acquire && call.is_open_at(struck_at)),
         );
+
         let own_calls = past.calls.iter().filter(|call| call.actor.is_under_test());
         let mut grants = own_calls.filter(|call| call.is(F::Acquire, EventType::Ok));
         Precautions {
@@ -57,6 +63,7 @@ impl Precautions {
     }
 }
 
+/// Whether the server applied any of `requests`, and each one that it applied had an expiry.
 fn sets_expiry(requests: &[&TraceLine]) -> bool {
     let mut writes = requests
         .iter()
@@ -66,6 +73,7 @@ fn sets_expiry(requests: &[&TraceLine]) -> bool {
         && writes.all(|line| line.text.split(' ').any(|word| EXPIRIES.contains(&word)))
 }
 
+/// Whether A sent its first disturbed request to the same server again, and the server applied it.
 fn retries(trace: &[TraceLine]) -> bool {
     let mut requests = requests_of_a(trace);
     let Some(failed) = requests.find(|line| line.disturbed.is_some()) else {
@@ -76,6 +84,7 @@ fn retries(trace: &[TraceLine]) -> bool {
     })
 }
 
+/// Whether there are requests, and each is a script that checks the owner before it writes.
 fn checks_owner(requests: &[&TraceLine]) -> bool {
     let is_checking = |line: &&TraceLine| {
         CHECKING_SCRIPTS

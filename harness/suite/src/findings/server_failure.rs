@@ -9,13 +9,15 @@ use fencepost_reports::suite::{Evidence, Failure, SERVICE};
 
 use crate::cases::{FAILOVER, ServerFault};
 
-/// Builds the `Failure` for a check that a server case violated on `lock`.
+/// Builds the `Failure` for a check that a server case violated on `lock`. `check` is the check's
+/// name, and `result` is what the checker found.
 pub(super) fn describe(
     run: &RunFile,
     (check, result): (&str, &CheckResult),
     lock: Option<&str>,
     evidence: &Evidence,
 ) -> Failure {
+    // If the checker gives no time for the violation, the last step of its counterexample counts.
     let time = result.details.at.map(|at| at.time);
     let time = time.or(result.story.iter().map(|step| step.time).max());
     let mut failure = Failure::new(
@@ -24,7 +26,9 @@ pub(super) fn describe(
         result.reason.clone(),
         time.unwrap_or(i64::MAX),
     );
-    // Without a lease, a release that finds the lock held proves that it was held all along.
+
+    // Without a lease, a release that finds the lock held proves that it was held all along. The
+    // failure is therefore reported as two holders.
     if check == checks::OWNER_ONLY && !run.system.lease {
         failure.check = checks::DOUBLE_HOLDER_SERVICE.into();
     }
@@ -34,6 +38,9 @@ pub(super) fn describe(
         .clone()
         .filter(|_| check == checks::SERVERS_RUN_ON);
     failure.lock = lock.map(Into::into);
+
+    // Record the last crash point and the last power cut before the failure. A crash point is a
+    // disk operation at which a server was made to crash.
     let mut points = evidence.crash_points.iter();
     failure.crash_point = points.rfind(|point| point.time <= failure.time).cloned();
     let last_cut = evidence
@@ -42,20 +49,26 @@ pub(super) fn describe(
         .rfind(|(time, _)| *time <= failure.time);
     failure.lost = last_cut.map(|(_, lost)| lost.clone());
     failure.services.clone_from(&evidence.services);
-    let kinds = evidence.faults_at(failure.time);
-    let mut struck = kinds.clone();
+
+    // Name the kinds of fault before the failure, as in `kill+partition`. The case's own come
+    // first. They are followed by those that the audit, the final check of all locks, injected to
+    // change the leader.
+    let case_kinds = evidence.faults_at(failure.time);
+    let mut all_kinds = case_kinds.clone();
     for (time, kind) in &evidence.audit_faults {
-        if *time <= failure.time && !struck.contains(&kind.as_str()) {
-            struck.push(kind);
+        if *time <= failure.time && !all_kinds.contains(&kind.as_str()) {
+            all_kinds.push(kind);
             failure.audit_faults.push(kind.clone());
         }
     }
-    failure.fault = Some(if struck.is_empty() {
+    failure.fault = Some(if all_kinds.is_empty() {
         NO_FAULT.into()
     } else {
-        struck.join("+")
+        all_kinds.join("+")
     });
-    failure.unpromised = unpromised(run, &kinds)
+
+    // If a lost write would explain the failure, name the guarantee that would have prevented it.
+    failure.unpromised = unpromised(run, &case_kinds)
         .filter(|_| failure.is_loss())
         .map(Into::into);
     failure

@@ -1,5 +1,10 @@
-//! Finds a client that mistook a late response for the response to its next request. If the late
-//! response looks like a grant, the checker sees two holders. An error shows only in the trace.
+//! Finds a client that mistook a late response for the response to its next request. For example, a
+//! handshake times out, the client sends an acquire on the same connection, and it reports the
+//! handshake's error as the result of the acquire.
+//!
+//! If the late response looks like a grant, the checker sees two holders. If it is an error, the
+//! bug shows only in the trace, which lists the clients' requests, responses and results in order.
+//! This module looks for the second kind.
 
 use fencepost_reports::suite::{Effect, Failure, LineKind, STALE_RESPONSE, TraceLine};
 
@@ -9,30 +14,40 @@ const SHORTEST_RESPONSE: usize = 16;
 /// The failure of the first operation that reported a delayed response as its own error.
 pub(super) fn find(trace: &[TraceLine], method: &str) -> Option<Failure> {
     let mut delayed = (0..trace.len()).filter(|&at| trace[at].effect == Some(Effect::Delays));
-    delayed.find_map(|at| {
-        let late = &trace[at];
-        let response = (late.response.as_deref()).filter(|r| r.len() >= SHORTEST_RESPONSE)?;
-        let (requests, result) = rest_of_operation(&trace[at..])?;
-        let last = requests.last()?;
-        let own_response = last.response.as_deref().filter(|own| *own != response)?;
-        if !result.text.contains(response) || !is_ignored_when_prompt(trace, late, response) {
-            return None;
-        }
-        let explanation = format!(
-            "{} reported \"{response}\", the late response to {}, although the server answered \
-             its last request with {own_response}",
-            late.actor, late.text
-        );
-        Some(Failure::new(
-            STALE_RESPONSE,
-            method,
-            explanation,
-            result.time,
-        ))
-    })
+    delayed.find_map(|at| mistaken_response(trace, at, method))
 }
 
-/// The requests that the actor of the first line sends until its next result, and that result.
+/// The failure, if the client mistook the delayed response of line `at` for that of a later
+/// request.
+fn mistaken_response(trace: &[TraceLine], at: usize, method: &str) -> Option<Failure> {
+    let late = &trace[at];
+    let response = (late.response.as_deref()).filter(|r| r.len() >= SHORTEST_RESPONSE)?;
+
+    // The operation's last request must have got a different response.
+    let (requests, result) = rest_of_operation(&trace[at..])?;
+    let last = requests.last()?;
+    let own_response = last.response.as_deref().filter(|own| *own != response)?;
+
+    // The operation must have reported the late response, and only because of the delay.
+    if !result.text.contains(response) || !is_ignored_when_prompt(trace, late, response) {
+        return None;
+    }
+
+    let explanation = format!(
+        "{} reported \"{response}\", the late response to {}, although the server answered \
+         its last request with {own_response}",
+        late.actor, late.text
+    );
+    Some(Failure::new(
+        STALE_RESPONSE,
+        method,
+        explanation,
+        result.time,
+    ))
+}
+
+/// The requests that the client of the first line sends until its call returns, and the line with
+/// the result of that call. Returns `None` if the call never returns.
 fn rest_of_operation(lines: &[TraceLine]) -> Option<(Vec<&TraceLine>, &TraceLine)> {
     let actor = &lines.first()?.actor;
     let mut requests = Vec::new();

@@ -1,5 +1,11 @@
-//! Turns the saved folder of one attempt into an entry of the ledger. It runs the checker on the
-//! history, and looks for actions without evidence that they took place.
+//! Turns the saved folder of one attempt, which is one execution of a case, into an `Attempt` for
+//! the ledger that collects them. It runs the checker on the history, and adds the failures that
+//! the checker cannot see and the notes for the user.
+//!
+//! It also reads the attempt's evidence, which records a proof for each action that took place. An
+//! action without a proof is called a gap, and an attempt with a gap does not pass.
+//!
+//! `check_again` repeats this work for a saved result, on behalf of `fencepost check`.
 
 use std::path::Path;
 
@@ -17,7 +23,8 @@ use super::ledger::{Attempt, Violation};
 use super::{excuses, stale_response, violations, waste};
 use crate::cases::Waiver;
 
-/// Checks the folder of an attempt at the case `planned`. If a check that `waiver` names is
+/// Checks the folder of an attempt. `planned` is the result to complete, which names and describes
+/// the case. A `waiver` names checks that no client can satisfy in this case. If one of them is
 /// violated, the result gets the waiver's note.
 pub(crate) fn examine(
     dir: &Path,
@@ -26,12 +33,17 @@ pub(crate) fn examine(
 ) -> Result<Attempt, String> {
     let evidence = Evidence::read(dir).map_err(|e| e.to_string())?;
     planned.evidence = Some(evidence.tally_of(&planned.id));
+
+    // The first gap decides why the case left something untested. A cause that is already recorded
+    // stays, unless this machine cannot inject the fault.
     planned.gap_cause = match evidence.first_gap().map(|gap| gap.kind) {
         Some(GapKind::Unsupported) => Some(GapCause::Machine),
         Some(GapKind::Undeclared) => planned.gap_cause.or(Some(GapCause::Setup)),
         Some(GapKind::Suspect) => planned.gap_cause.or(Some(GapCause::Client)),
         _ => planned.gap_cause,
     };
+
+    // The first gap also decides the status that the attempt has if it shows no violation.
     (planned.status, planned.reason) = match evidence.first_gap() {
         None => (CaseStatus::Passed, String::new()),
         Some(gap) => match gap.kind {
@@ -42,10 +54,12 @@ pub(crate) fn examine(
             _ => (CaseStatus::NotReached, gap.reason),
         },
     };
+
     check_history(dir, planned, &evidence, waiver)
 }
 
-/// Runs the checker, writes `verdict.json`, and combines its violations with `outcome`.
+/// Runs the checker, writes `verdict.json`, and builds the attempt. `outcome` is the attempt's
+/// result if violations are ignored.
 fn check_history(
     dir: &Path,
     mut outcome: CaseResult,
@@ -58,7 +72,10 @@ fn check_history(
     if let Err(e) = std::fs::write(dir.join("verdict.json"), verdict.to_json()) {
         tracing::warn!("{}", failed(&e));
     }
-    // A history without a grant counts as a harness failure, and a gap in the evidence says more.
+
+    // If the checker could not use the history, the attempt is an error. The exception is an
+    // attempt that has a gap although no worker and no part of the harness failed. The checker
+    // calls any history without a grant a harness failure, and the gap explains that better.
     let is_broken = matches!(
         verdict.outcome,
         Outcome::HarnessFailure | Outcome::Malformed
@@ -66,25 +83,16 @@ fn check_history(
     if is_broken && (has_failed(dir) || outcome.status == CaseStatus::Passed) {
         (outcome.status, outcome.reason) = (CaseStatus::Error, verdict.reason.clone());
     }
+
     let is_server_case = outcome.method == SERVICE;
     let mut notes = notes(&verdict, waiver, is_server_case);
     let mut violations = violations::find(dir, verdict, evidence, &outcome);
-    // The checker cannot see these two failures.
-    let method = &outcome.method;
-    let outside = match evidence.crash.clone().filter(|_| !is_server_case) {
-        Some(crash) => {
-            let output = Vec::from_iter(evidence.crash_output.iter().map(String::as_str));
-            let mut failure = Failure::new(CLIENT_CRASH, method, crash.text, crash.time);
-            failure.fingerprint = (!output.is_empty()).then(|| fingerprint::of_crash(&output, ""));
-            Some(failure)
-        }
-        None if is_server_case || outcome.evidence.is_none() || !violations.is_empty() => None,
-        None => stale_response::find(&read_trace(dir).unwrap_or_default(), method),
-    };
-    violations.extend(outside.map(|failure| Violation {
+    let unchecked = unchecked_failure(dir, &outcome, evidence, !violations.is_empty());
+    violations.extend(unchecked.map(|failure| Violation {
         result: violations::failed(&outcome, failure, evidence),
         excuse: None,
     }));
+
     if violations.is_empty() {
         notes.extend(waste::note(dir, &outcome.id));
     }
@@ -92,6 +100,8 @@ fn check_history(
     notes.extend(steps.map(|step| format!("During an attempt, {step}.")));
     notes.retain(|note| !outcome.notes.contains(note));
     outcome.notes.extend(notes);
+
+    // These two fields describe a failure, and each violation already has its own copy of them.
     outcome.source = None;
     outcome.includes.clear();
     Ok(Attempt {
@@ -101,7 +111,35 @@ fn check_history(
     })
 }
 
-/// Derives a saved result from its folder again. `test` is the folder of the test.
+/// Finds one of the two failures of a client case that the checker cannot see: a crash of the
+/// client, or a late response that the client mistook for the response to another request.
+fn unchecked_failure(
+    dir: &Path,
+    outcome: &CaseResult,
+    evidence: &Evidence,
+    has_violations: bool,
+) -> Option<Failure> {
+    if outcome.method == SERVICE {
+        return None;
+    }
+
+    let method = &outcome.method;
+    if let Some(crash) = evidence.crash.clone() {
+        let output = Vec::from_iter(evidence.crash_output.iter().map(String::as_str));
+        let mut failure = Failure::new(CLIENT_CRASH, method, crash.text, crash.time);
+        failure.fingerprint = (!output.is_empty()).then(|| fingerprint::of_crash(&output, ""));
+        return Some(failure);
+    }
+
+    // A mistaken response is reported only for a case that has evidence and no other violation.
+    if outcome.evidence.is_none() || has_violations {
+        return None;
+    }
+    stale_response::find(&read_trace(dir).unwrap_or_default(), method)
+}
+
+/// Derives a saved result from its folder again, and likewise the case's further failures. `test`
+/// is the folder of the test. A result without a folder stays as it is.
 pub(crate) fn check_again(test: &Path, saved: &mut CaseResult) -> Result<(), String> {
     for further in &mut saved.further {
         check_again(test, further)?;
@@ -109,6 +147,8 @@ pub(crate) fn check_again(test: &Path, saved: &mut CaseResult) -> Result<(), Str
     let Some(dir) = saved.dir(test) else {
         return Ok(());
     };
+
+    // The earlier failure is removed, so that the case fails only if the new check finds one.
     let mut planned = saved.clone();
     (planned.failure, planned.fix, planned.advice) = (None, None, None);
     if planned.status == CaseStatus::Failed {
@@ -122,6 +162,9 @@ pub(crate) fn check_again(test: &Path, saved: &mut CaseResult) -> Result<(), Str
     if saved.evidence.is_some() && is_unfinished(&dir) {
         attempt.cut_short();
     }
+
+    // Prefer the violation with the time and the check of the saved failure, and otherwise take the
+    // first one. This works because `false` sorts before `true`.
     let identity = |case: &CaseResult| case.failure.as_ref().map(|f| (f.time, f.check.clone()));
     let found = attempt.violations.into_iter().map(|found| found.result);
     let same = found.min_by_key(|found| identity(found) != identity(saved));
@@ -129,6 +172,7 @@ pub(crate) fn check_again(test: &Path, saved: &mut CaseResult) -> Result<(), Str
     Ok(())
 }
 
+/// Whether the attempt in `dir` was interrupted or killed before it reached its end.
 pub(super) fn is_unfinished(dir: &Path) -> bool {
     run_file(dir).is_some_and(|run| matches!(run.status, Status::Running | Status::Interrupted))
 }
@@ -138,6 +182,9 @@ fn has_failed(dir: &Path) -> bool {
     run_file(dir).is_some_and(|run| run.failure.is_some())
 }
 
+/// At most one note about a violated check that need not fail the case, such as a late write that
+/// no lock can prevent. The first rule that applies wins, and only the first three apply to server
+/// cases.
 fn notes(verdict: &VerdictFile, waiver: Option<Waiver>, is_server_case: bool) -> Vec<String> {
     let violated = |check: &str| {
         verdict

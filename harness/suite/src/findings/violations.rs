@@ -1,9 +1,16 @@
-//! Lists the distinct violations in the folder of one attempt.
+//! Lists the distinct violations in the folder of one attempt, which is one execution of a case.
 //!
-//! A verdict has one example for each check, so one violation can hide another. A history that has
-//! failed is therefore checked again up to each new trigger, and without the locks that have failed
-//! already. What else goes wrong with such a lock is a consequence only if its violation can cause
-//! that.
+//! The checker's verdict has only one example for each check, so one violation can hide another. If
+//! a history has failed, parts of it are therefore checked again, in two ways:
+//!
+//! - Without the locks that have failed already. This finds the same check violated on another
+//!   lock.
+//! - Up to each action that adds a new trigger or kind of fault. A trigger is the condition that a
+//!   bug needs in order to show, such as an expired lease. This finds a violation that needed less
+//!   than the example in the verdict did.
+//!
+//! If an earlier violation of the same lock can cause a new one, the new one is only listed as its
+//! consequence. For example, two holders explain a falling token on their lock.
 
 use std::path::Path;
 
@@ -23,14 +30,18 @@ use crate::cases::plan::is_race;
 /// The maximum number of times that a history is checked again without the locks that failed.
 const PASSES: usize = 4;
 
+/// The state of the search for the violations of one attempt.
 struct Search<'a> {
     dir: &'a Path,
     run: RunFile,
     events: &'a [Event],
     evidence: &'a Evidence,
+    /// The attempt's result if violations are ignored.
     outcome: &'a CaseResult,
     /// The verdict on the whole history. Verdicts on parts ignore a system's declared excuses.
     whole: &'a VerdictFile,
+    /// The locks with a violation in `found`. It is emptied before each prefix of the history is
+    /// checked, so that a violation in a prefix is no consequence of one found earlier.
     failed_locks: Vec<String>,
     found: Vec<Violation>,
     /// The lock of each violation in `found`.
@@ -47,6 +58,9 @@ pub(super) fn find(
     let Some(run) = run_file(dir) else {
         return Vec::new();
     };
+
+    // A case tolerates these two violations, because no lock can prevent them after a lease has
+    // expired. If no expiry explains one, it does fail the case.
     for name in [checks::LOST_UPDATE, checks::STALE_FENCE_ACCEPTED] {
         if let Some(check) = verdict.checks.get_mut(name)
             && outcome.evidence.is_some()
@@ -58,6 +72,7 @@ pub(super) fn find(
     if most_telling(&verdict).is_none() {
         return Vec::new();
     }
+
     let records = Reader::open(&history_of(dir)).into_iter().flatten();
     let events: Vec<Event> = records.map_while(Result::ok).map(|r| r.event).collect();
     let mut search = Search {
@@ -72,6 +87,8 @@ pub(super) fn find(
         locks: Vec::new(),
     };
     search.add(verdict.clone());
+
+    // Leave out the locks that have failed, until no further lock fails.
     for _ in 0..PASSES {
         let failed = search.failed_locks.clone();
         search.add_part(|event| !failed.iter().any(|lock| event.key.as_deref() == Some(lock)));
@@ -79,6 +96,8 @@ pub(super) fn find(
             break;
         }
     }
+
+    // Check each prefix of the history that ends where an action changes the trigger or the faults.
     let condition = |time| (evidence.trigger_at(time), evidence.faults_at(time));
     let starts = evidence.steps.iter().filter_map(|step| step.began);
     for end in starts.filter(|time| condition(*time) != condition(time.saturating_sub(1))) {
@@ -88,13 +107,16 @@ pub(super) fn find(
     search.found
 }
 
+/// The name and result of the unexpectedly violated check that reports would show first, if any.
 fn most_telling(verdict: &VerdictFile) -> Option<(&str, &CheckResult)> {
     let named = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
     told(named).into_iter().find(|(_, c)| !c.as_expected())
 }
 
 impl Search<'_> {
-    /// Adds the safety violations that a part of the history proves by itself.
+    /// Checks only the events for which `is_kept` is true, and adds the safety violations that they
+    /// prove by themselves. A check counts only if it also failed on the whole history, and if
+    /// tokens that were issued out of order could not explain its violation.
     fn add_part(&mut self, is_kept: impl Fn(&Event) -> bool) {
         let mut verdict = judge_events(&self.run, self.events.iter().filter(|e| is_kept(e)));
         verdict.checks.retain(|name, check| {
@@ -108,15 +130,22 @@ impl Search<'_> {
         self.add(verdict);
     }
 
+    /// Adds each unexpected violation of `verdict`, with the most informative first.
     fn add(&mut self, mut verdict: VerdictFile) {
         while let Some((name, check)) = most_telling(&verdict) {
+            // The failure of a server belongs to no lock.
             let lock = self
                 .lock_of(check)
                 .filter(|_| name != checks::SERVERS_RUN_ON);
+
+            // A summary check, such as `linearizable`, only repeats what a more specific check
+            // finds. It is added only if nothing else has been found.
             if self.found.is_empty() || !is_summary(name) {
                 let violation = self.describe(&verdict, name, check, lock.as_deref());
                 self.record(violation, lock);
             }
+
+            // Mark the check as tolerated, so that the loop moves on to the next one.
             let name = name.to_owned();
             verdict
                 .checks
@@ -128,22 +157,27 @@ impl Search<'_> {
     /// Adds a violation by itself, or as a consequence of one that its lock already has.
     fn record(&mut self, violation: Violation, lock: Option<String>) {
         let has_failed = lock.as_ref().is_some_and(|l| self.failed_locks.contains(l));
-        let earlier = self.found.iter_mut().zip(&self.locks);
-        let earlier = earlier.filter(|(_, other)| has_failed && **other == lock);
-        let mut earlier = earlier.flat_map(|(found, _)| &mut found.result.failure);
+        let with_locks = self.found.iter_mut().zip(&self.locks);
+        let of_same_lock = with_locks.filter(|(_, other)| has_failed && **other == lock);
+        let mut earlier = of_same_lock.flat_map(|(found, _)| &mut found.result.failure);
         if let Some(new) = &violation.result.failure
             && let Some(cause) = earlier.find(|cause| can_cause(cause, new))
         {
+            // The cause's own check is not listed as a consequence, and nor is its parent, as
+            // `double-holder` is for `double-holder.service`.
             if !cause.check.starts_with(&new.check) && !cause.consequences.contains(&new.check) {
                 cause.consequences.push(new.check.clone());
             }
             return;
         }
+
         self.found.push(violation);
         self.locks.push(lock.clone());
         self.failed_locks.extend(lock);
     }
 
+    /// The lock that a violation is about: that of its last grant, or else that of the first event
+    /// with a lock in its counterexample.
     fn lock_of(&self, check: &CheckResult) -> Option<String> {
         // If tokens are compared across locks, the later grant is the wrong one.
         if let Some(grant) = check.details.grants.last() {
@@ -156,6 +190,8 @@ impl Search<'_> {
         cited.find_map(|event| event.key.as_deref().map(Into::into))
     }
 
+    /// Builds the violation for the check `name`, with its fingerprint and its excuse, if noise can
+    /// explain it. A client case also gets a diagnosis and a suggested fix.
     fn describe(
         &self,
         verdict: &VerdictFile,
@@ -180,6 +216,7 @@ impl Search<'_> {
             failure.chance = chance.filter(|_| self.outcome.evidence.is_some());
             failure
         };
+
         failure.fingerprint = fingerprint::of(&failure, check, lock, self.events);
         let mut result = failed(self.outcome, failure, evidence);
         result.fix = fix.map(|fix| fix.name.into());
@@ -196,17 +233,23 @@ pub(super) fn failed(
     evidence: &Evidence,
 ) -> CaseResult {
     let mut result = outcome.clone();
+    // Only client cases have a trigger, because a server case names its faults instead. The greater
+    // of two triggers is the less ordinary one, such as an expired lease rather than a fault.
     if failure.fault.is_none() && outcome.evidence.is_some() {
         failure.trigger = failure.trigger.max(Some(evidence.trigger_at(failure.time)));
         failure.follows_stall = evidence.stall_is_fault;
     }
+
+    // If the failure points to another method than the one that the case is about, the source line
+    // of the disturbed request says nothing about it. Such a failure may have come in the case's
+    // ending, the acquires and releases that are appended to every case.
     if failure.method != result.method {
-        // The disturbed request says nothing about a failure that points to another method.
         result.source = None;
         if let Some(action) = evidence.ending_at(failure.time) {
             failure.explanation += &format!("; this came in the case's ending, at \"{action}\"");
         }
     }
+
     (result.status, result.reason) = (CaseStatus::Failed, String::new());
     result.failure = Some(failure);
     result
