@@ -43,8 +43,8 @@ impl Tried {
             // A case that failed before it had completed its own actions comes later, unless it
             // only records an operation's requests.
             failure.is_some() && !self.observed.reached && case.records().is_none(),
-            // A basic case that failed in its own operation comes first. The others may have failed
-            // only because their endings contain that operation too.
+            // A basic case that failed in its own operation comes first. The others may have
+            // failed only because their endings contain that operation too.
             !failed_early,
             case.records().filter(|_| failed_early).map(|(_, op)| op),
             // Otherwise the case that is easiest to understand comes first.

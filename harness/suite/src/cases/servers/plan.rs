@@ -71,7 +71,7 @@ pub(crate) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerList> {
     lists.insert(1, Vec::new());
 
     if thorough {
-        lists.extend(slow(servers).into_iter().map(|list| list.0));
+        lists.extend(slow(servers).map(|list| list.0));
         lists.extend(with_second_fault(servers));
     }
 
@@ -166,20 +166,22 @@ fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
     for (fault, role, phase) in targets {
         lists.push(vec![At(fault, role, Moment::of(phase))]);
     }
+
+    // This list deposes a leader while it sets itself up, at more points than the tries reach. It
+    // is long, so it must not be among the last to start.
+    if servers.has_peers() {
+        let pause = At(Pause, follower, Moment::of(Phase::Takeover));
+        lists.insert(2, vec![pause]);
+    }
     lists
 }
 
-/// The lists that try many points of a slow phase with one fault. The tries of those phases find
-/// most of the same bugs in less time, so only a thorough test or a search runs these.
-pub(crate) fn slow(servers: &Servers) -> Vec<ServerList> {
-    if !servers.keeps_writes || !servers.has_peers() {
-        return Vec::new();
-    }
-
+/// The list that kills a server at many points while it installs a snapshot. `tries@install` finds
+/// most of the same bugs in less time, so only a thorough test or a search runs it.
+pub(crate) fn slow(servers: &Servers) -> Option<ServerList> {
     let [_, follower, _] = single_roles(servers);
-    [(Kill, Phase::Install), (Pause, Phase::Takeover)]
-        .map(|(fault, phase)| ServerList(vec![At(fault, follower, Moment::of(phase))]))
-        .into()
+    let kill = At(Kill, follower, Moment::of(Phase::Install));
+    (servers.keeps_writes && servers.has_peers()).then(|| ServerList(vec![kill]))
 }
 
 /// The lists in which two servers miss different writes, and return in either order. The first to

@@ -119,8 +119,8 @@ pub(crate) struct Seen {
     pub(super) hangs: Vec<(Actor, Hang)>,
     /// Trace lines for what the history does not record, such as the results of nested calls.
     pub(super) extra_lines: Vec<TraceLine>,
-    /// The time at which the trace begins, in nanoseconds. It is the end of the warm-up, in which A
-    /// uses another lock once, or 0 if the warm-up did not go well and should be shown.
+    /// The time at which the trace begins, in nanoseconds. It is the end of the warm-up, in which
+    /// A uses another lock once, or 0 if the warm-up did not go well and should be shown.
     pub(super) trace_from: i64,
     /// Whether client A was granted the lock that it held, although that is not reentrant.
     pub(super) has_nested: bool,

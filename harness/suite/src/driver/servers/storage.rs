@@ -302,6 +302,7 @@ async fn serves(case: &Arc<SharedCase>, node: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]
