@@ -90,8 +90,8 @@ pub(crate) enum Action {
     /// A client provably holds a lock now.
     Holds(Actor, Name),
     /// The case applies only if the client now holds the lock. The text is the reason to skip it.
-    NeedsHolder(Actor, &'static str),
-    /// Like `NeedsHolder`, but a bug can be the reason, so skipping the case leaves a gap.
+    SkipUnlessHolds(Actor, &'static str),
+    /// Like `SkipUnlessHolds`, but a bug can be the reason, so skipping the case leaves a gap.
     ExpectsHolder(Actor, &'static str),
     /// The case applies only if the client now does not hold the lock.
     NeedsNonHolder(Actor, &'static str),
@@ -127,9 +127,12 @@ pub(crate) enum Action {
     Reconnect,
     /// Waits until client A's operation returns, or is waiting for another client's lock.
     Finish,
-    /// Waits at most this long for client A's operation to return. If it does not, the case goes
-    /// on, and the text, if there is one, becomes a note in its result.
-    Endure(Duration, Option<String>),
+    /// Waits at most `limit` for client A's operation to return. If it does not, the case goes
+    /// on, and `note`, if there is one, is added to its result.
+    FinishWithin {
+        limit: Duration,
+        note: Option<String>,
+    },
     /// The proxy holds back all of client A's traffic, starting at the given request or response.
     /// For a response, the evidence includes that the server has sent it.
     Hold(Trap),
@@ -146,7 +149,7 @@ pub(crate) enum Action {
     /// The proxy discards the traffic that it held back, and resets client A's connections.
     Discard,
     /// The held request gets an error reply. With `is_lasting`, so does every later request.
-    Refuse {
+    ReplyWithError {
         is_lasting: bool,
     },
     /// The held request gets an error reply, or a reset if its protocol has none. A held response

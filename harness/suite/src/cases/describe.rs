@@ -85,7 +85,7 @@ fn of_client(action: &Action) -> Option<String> {
         Action::Renew => "A may renew its last grant".into(),
         Action::Renews => "A renews its lease".into(),
         Action::Holds(actor, name) => format!("{actor} still holds {name}"),
-        Action::NeedsHolder(actor, _) | Action::ExpectsHolder(actor, _) => {
+        Action::SkipUnlessHolds(actor, _) | Action::ExpectsHolder(actor, _) => {
             format!("{actor} holds the lock")
         }
         Action::NeedsNonHolder(actor, _) => format!("{actor} does not hold the lock"),
@@ -96,7 +96,9 @@ fn of_client(action: &Action) -> Option<String> {
         Action::GiveUp(time) => format!("A gives the request up, or {} pass", seconds(time)),
         Action::FailCalls => "A makes calls that fail".into(),
         Action::Finish => "A's operation ends".into(),
-        Action::Endure(time, _) => format!("A's operation ends, or {} pass", seconds(time)),
+        Action::FinishWithin { limit: time, .. } => {
+            format!("A's operation ends, or {} pass", seconds(time))
+        }
         Action::ReleaseOrTry => "B releases the lock, or else C tries it".into(),
         _ => return None,
     })
@@ -118,8 +120,8 @@ fn of_proxy(action: &Action) -> Option<String> {
         Action::Admit(Passage::Responses) => "A gets its responses, and its requests are held",
         Action::Deliver => "The proxy delivers what it held",
         Action::Discard => "The proxy discards what it held, and resets A's connections",
-        Action::Refuse { is_lasting: false } => "The request gets an error reply",
-        Action::Refuse { is_lasting: true } => "Every request gets an error reply",
+        Action::ReplyWithError { is_lasting: false } => "The request gets an error reply",
+        Action::ReplyWithError { is_lasting: true } => "Every request gets an error reply",
         Action::Fail => "The request fails",
         Action::Cancel => "A's acquire is cancelled",
         Action::Disconnect(Reach::Nothing) => "A can reach no server",

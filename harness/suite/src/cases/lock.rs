@@ -128,7 +128,7 @@ pub(crate) struct Lock {
     /// waiting.
     pub least_wait: Duration,
     /// Whether the lock's name is visible in the requests of an acquire.
-    pub shows_name: bool,
+    pub requests_contain_key: bool,
     /// The requests that an explicit renewal sends.
     pub renewal: Vec<RequestId>,
     /// The requests that a release sends.
@@ -221,14 +221,14 @@ impl Lock {
     }
 
     /// How long an acquire must wait to take over an abandoned lock, or `None` if a try suffices.
-    pub(crate) fn watching(&self) -> Option<Duration> {
+    pub(crate) fn takeover_wait(&self) -> Option<Duration> {
         (self.measured.needs_watching.get() == Some(&true)).then(|| self.lease * WATCHED_LEASES)
     }
 
     /// Whether rivals should try a dead holder's lock before its takeover. A client that blocks
     /// until the lock is free must not, because its try would be the takeover.
     pub(crate) fn may_need_inspection(&self) -> bool {
-        let can_try = self.refusal.is_some() && self.watching().is_none();
+        let can_try = self.refusal.is_some() && self.takeover_wait().is_none();
         self.facts.lease && !self.facts.ends_with_connection && can_try
     }
 

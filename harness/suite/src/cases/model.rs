@@ -158,7 +158,7 @@ impl Model {
             Intervene(intervention),
             AwaitRenewal,
             TakeOver(C),
-            NeedsHolder(C, "the operator's action does not free the lock"),
+            SkipUnlessHolds(C, "the operator's action does not free the lock"),
             Notice,
             Release(C, Name::Lock),
         ])
@@ -207,7 +207,7 @@ impl Model {
         Ok(match stale {
             Some(_) => vec![
                 TryFor(who, next.target(), lock.leases(2.0)),
-                NeedsHolder(who, NO_TAKEOVER_IN_PROCESS),
+                SkipUnlessHolds(who, NO_TAKEOVER_IN_PROCESS),
             ],
             None => vec![Acquire(who, next.target())],
         })
@@ -327,7 +327,7 @@ impl Model {
             // Some locks expire only when a rival takes them over.
             None if can_be_taken_over => vec![
                 TakeOver(C),
-                NeedsHolder(C, "the lock does not expire during its holder's fault"),
+                SkipUnlessHolds(C, "the lock does not expire during its holder's fault"),
                 Release(C, Name::Lock),
             ],
             None => vec![Outlast],

@@ -198,8 +198,8 @@ pub(crate) fn disturbed(
             operation,
             is_first: Some(&number) == numbers.first(),
             is_last: Some(&number) == numbers.last(),
-            is_new: number > covered && !operation.is_special(),
-            follows_refusable: (requests[..number - 1].iter().filter(regular))
+            needs_own_case: number > covered && !operation.is_special(),
+            earlier_can_get_error: (requests[..number - 1].iter().filter(regular))
                 .any(|earlier| earlier.has_error_reply),
             is_read: injection.request.is_read(),
             follows_read: previous.filter(regular).is_some_and(RequestId::is_read),
@@ -257,16 +257,18 @@ pub(crate) fn after_steps(case: &Case, lock: &Lock) -> Vec<Case> {
 
 /// The cases that add a second disturbance to `case`, given the `requests` that followed its first.
 /// For example, `release/1/drop-response/1/interleave` delays the retry of a release. There are
-/// none unless `case` consists of one disturbance that has `starts_pair`.
+/// none unless `case` consists of one disturbance that has `allows_second_fault`.
 pub(crate) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
     match (case.operation(), &case.injections[..]) {
         (Some((mode, operation)), [first])
-            if first.disturbance.about().starts_pair
+            if first.disturbance.about().allows_second_fault
                 && case.sequences.is_empty()
                 && case.list.is_none() =>
         {
             injections(&without_polls(operation, requests))
-                .filter(|second| second.disturbance.about().ends_pair && omission(second).is_none())
+                .filter(|second| {
+                    second.disturbance.about().can_be_second_fault && omission(second).is_none()
+                })
                 .map(|second| Case::of_operation((mode, operation), vec![first.clone(), second]))
                 .collect()
         }

@@ -12,15 +12,15 @@ use procfs::{Current, Meminfo, WithCurrentSystemInfo};
 use crate::driver::{Process as _, Worker, cores};
 
 /// The number of cases that may run at once even on an overloaded machine.
-pub(super) const FEWEST: usize = 4;
-/// How many cases may start at once. Further ones start one per `RAMP`, so that their load has time
-/// to show as late responses.
-const AT_ONCE: usize = 12;
+pub(super) const MIN_JOBS: usize = 4;
+/// While fewer cases than this run, new ones start without a pause. Further ones start one per
+/// `RAMP`, so that their load has time to show as late responses.
+const RAMP_FROM_JOBS: usize = 12;
 const RAMP: Duration = Duration::from_millis(80);
-/// No new case starts while the rivals or the servers lag by more than this. With a long lease, the
-/// threshold is `1 / LAGS_PER_LEASE` of the lease instead.
+/// No new case starts while the rivals or the servers respond later than a threshold. The threshold
+/// is `LAG`, or the lease divided by `LEASE_TO_LAG_RATIO` if that is longer.
 const LAG: Duration = Duration::from_millis(25);
-const LAGS_PER_LEASE: u32 = 100;
+const LEASE_TO_LAG_RATIO: u32 = 100;
 /// How many leases a typical case lasts.
 const CASE_LEASES: f64 = 4.0;
 /// Memory that is left to the servers and to other programs.
@@ -30,6 +30,9 @@ const RESERVE: u64 = 256 << 20;
 const WORKER_MEMORY: u64 = 600 << 20;
 /// Workers besides those under test: two shared rivals, and about two that belong to single cases.
 const OTHER_WORKERS: usize = 4;
+/// Memory is kept free for this many further processes, because a running case may need a second
+/// process and new rivals.
+const SPARE_PROCESSES: u64 = 4;
 
 /// The limits on concurrent cases, and the estimates from which they follow.
 pub(super) struct Capacity {
@@ -40,7 +43,7 @@ pub(super) struct Capacity {
     worker_bytes: u64,
     lease: Duration,
     /// How long a case lasts, divided by the processor time of a worker's start.
-    starts_per_case: f64,
+    case_to_start_ratio: f64,
     last_start: Instant,
     /// The most cases that have run at once.
     peak: usize,
@@ -55,7 +58,7 @@ impl Capacity {
             cores: cores(),
             worker_bytes: usage.bytes,
             lease,
-            starts_per_case: CASE_LEASES * lease.div_duration_f64(usage.time),
+            case_to_start_ratio: CASE_LEASES * lease.div_duration_f64(usage.time),
             last_start: Instant::now(),
             peak: 0,
         }
@@ -67,7 +70,7 @@ impl Capacity {
         let workers = (budget / self.worker_bytes.max(1)) as usize;
         self.jobs = self
             .jobs
-            .min(workers.saturating_sub(OTHER_WORKERS).max(FEWEST));
+            .min(workers.saturating_sub(OTHER_WORKERS).max(MIN_JOBS));
     }
 
     /// Whether client A has more worker `processes` than there are cases that may run at once.
@@ -81,34 +84,43 @@ impl Capacity {
         self.peak = self.peak.max(running);
     }
 
-    /// Halves the concurrency, and returns false if it is too low for that.
-    pub(super) fn halve(&mut self) -> bool {
+    /// Limits the cases to half of the most that have run at once, or to half of the current limit
+    /// if that is lower. Returns false and changes nothing if the result is below `MIN_JOBS`.
+    pub(super) fn try_halve_jobs(&mut self) -> bool {
         let half = self.peak.min(self.jobs) / 2;
-        if half >= FEWEST {
-            self.jobs = half;
+        if half < MIN_JOBS {
+            return false;
         }
-        half >= FEWEST
+        self.jobs = half;
+        true
     }
 
-    /// Whether one more process would save more time than its start takes. With n processes, the
-    /// waiting cases take `waiting / n` case times, so the next one saves `waiting / n²` of them.
+    /// Whether one more process would save more time than its start takes.
     pub(super) fn is_worth_starting(&self, running: usize, waiting: usize) -> bool {
-        let saved_starts = waiting as f64 * self.starts_per_case * self.cores as f64;
-        running < FEWEST || saved_starts > (running * running) as f64
+        if running < MIN_JOBS {
+            return true;
+        }
+
+        // The unit of time is the processor time of one start. With n processes, the waiting cases
+        // take `serial_time / n`, so one more process saves about `serial_time / n²`.
+        let serial_time = waiting as f64 * self.case_to_start_ratio;
+        let time_saved = serial_time / (running * running) as f64;
+        // A start occupies only one of the cores.
+        let start_cost = 1.0 / self.cores as f64;
+        time_saved > start_cost
     }
 
     /// Whether another case may start. `starting` is how many of the `running` cases are not
     /// connected yet, each of which keeps a core busy. `lag` is how late the rivals or the servers
     /// respond, or `None` while rivals are starting, which counts as busy.
     pub(super) fn has_room(&self, running: usize, starting: usize, lag: Option<Duration>) -> bool {
-        // There must be memory for two processes per starting case, and for four more, because a
-        // case may need a second process and new rivals.
-        let needed = RESERVE + self.worker_bytes * (2 * starting as u64 + 4);
+        // Each starting case may need two processes.
+        let needed = RESERVE + self.worker_bytes * (2 * starting as u64 + SPARE_PROCESSES);
         let has_memory = || running == 0 || free_bytes().is_none_or(|free| free > needed);
 
-        let most_lag = LAG.max(self.lease / LAGS_PER_LEASE);
-        let has_time = running < FEWEST || lag.is_some_and(|lag| lag < most_lag);
-        let is_due = running < AT_ONCE || self.last_start.elapsed() > RAMP;
+        let most_lag = LAG.max(self.lease / LEASE_TO_LAG_RATIO);
+        let has_time = running < MIN_JOBS || lag.is_some_and(|lag| lag < most_lag);
+        let is_due = running < RAMP_FROM_JOBS || self.last_start.elapsed() > RAMP;
 
         running < self.jobs && is_due && starting <= self.cores && has_time && has_memory()
     }
@@ -133,7 +145,9 @@ impl Usage {
         }
     }
 
-    /// Whether a second set of these processes fits in memory, and can start within half a lease.
+    /// Whether the machine can afford a second set of these processes. The free memory must exceed
+    /// twice the sum of their memory and `RESERVE`. Their processor time so far, spread over all
+    /// cores, must be less than half a lease.
     pub(super) fn is_affordable(self, lease: Duration) -> bool {
         let has_memory = free_bytes().is_some_and(|free| free > 2 * (RESERVE + self.bytes));
         has_memory && self.time / (cores() as u32) < lease / 2
@@ -142,16 +156,24 @@ impl Usage {
 
 /// The memory that both the machine and this process's container have left.
 fn free_bytes() -> Option<u64> {
-    let of_container = |file: &str| {
-        let text = std::fs::read_to_string(format!("/sys/fs/cgroup/{file}")).ok()?;
-        // The page cache can be reclaimed, so only anonymous memory counts as used.
-        let number = text.trim_start_matches("anon ").split_whitespace().next()?;
-        number.parse::<u64>().ok()
-    };
-    let limit = of_container("memory.max").zip(of_container("memory.stat"));
-    let in_container = limit.map(|(most, used)| most.saturating_sub(used));
+    let in_container = free_bytes_in_container();
     let on_machine = Meminfo::current().ok().and_then(|info| info.mem_available);
     on_machine.into_iter().chain(in_container).min()
+}
+
+/// The memory that this process's container has left, or `None` if it has no known limit.
+fn free_bytes_in_container() -> Option<u64> {
+    // This file holds a number, or `max` if there is no limit.
+    let max = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok()?;
+    let limit: u64 = max.trim().parse().ok()?;
+
+    // This file begins with `anon BYTES`. The page cache can be reclaimed, so only that anonymous
+    // memory counts as used.
+    let stat = std::fs::read_to_string("/sys/fs/cgroup/memory.stat").ok()?;
+    let anonymous = stat.trim_start_matches("anon ").split_whitespace().next()?;
+    let used: u64 = anonymous.parse().ok()?;
+
+    Some(limit.saturating_sub(used))
 }
 
 #[cfg(test)]
@@ -173,7 +195,7 @@ mod tests {
             cores: 2,
             worker_bytes,
             lease: Duration::from_secs(1),
-            starts_per_case: 2.0,
+            case_to_start_ratio: 2.0,
             last_start: Instant::now(),
             peak: jobs,
         }
@@ -186,7 +208,7 @@ mod tests {
             capacity.limit_memory();
             capacity.jobs
         };
-        assert_eq!([jobs(20), jobs(120), jobs(2000)], [48, 6, FEWEST]);
+        assert_eq!([jobs(20), jobs(120), jobs(2000)], [48, 6, MIN_JOBS]);
     }
 
     #[test]
@@ -194,11 +216,11 @@ mod tests {
         let mut capacity = capacity(10, 0);
         assert!(capacity.is_worth_starting(9, 25) && !capacity.is_worth_starting(10, 25));
         let (idle, busy) = (Some(Duration::ZERO), Some(LAG));
-        assert!(capacity.has_room(FEWEST - 1, 0, busy) && !capacity.has_room(FEWEST, 0, busy));
+        assert!(capacity.has_room(MIN_JOBS - 1, 0, busy) && !capacity.has_room(MIN_JOBS, 0, busy));
         assert!(capacity.has_room(9, 2, idle) && !capacity.has_room(9, 3, idle));
-        assert!(capacity.halve() && !capacity.has_room(5, 0, idle));
-        assert!(!capacity.halve() && capacity.has_room(4, 0, idle));
+        assert!(capacity.try_halve_jobs() && !capacity.has_room(5, 0, idle));
+        assert!(!capacity.try_halve_jobs() && capacity.has_room(4, 0, idle));
         capacity.lease = Duration::from_secs(30);
-        assert!(capacity.has_room(FEWEST, 0, busy));
+        assert!(capacity.has_room(MIN_JOBS, 0, busy));
     }
 }

@@ -217,7 +217,7 @@ impl Setting<'_> {
             let _ = measure_refusal(&mut probe.driver, &mut times).await;
         }
 
-        if let Some(failure) = calls::await_hung_worker(&mut probe.driver).await {
+        if let Some(failure) = calls::diagnose_worker(&mut probe.driver).await {
             return Err(failure.into());
         }
 
@@ -313,7 +313,7 @@ impl Setting<'_> {
         let is_leaderless = self.cluster.service.as_ref().is_some_and(|s| !s.leads());
         lock.uses_quorum =
             is_leaderless && lock.endpoints >= 3 && (0..lock.endpoints).all(is_asked);
-        lock.shows_name = (0..probe.worker.proxy().addresses().len()).any(is_asked);
+        lock.requests_contain_key = (0..probe.worker.proxy().addresses().len()).any(is_asked);
     }
 
     /// Measures the command's own lease. Returns `None` if the command cannot acquire a free lock.

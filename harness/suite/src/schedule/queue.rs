@@ -25,7 +25,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::{Id, JoinSet};
 
 use super::attempt::{self, Job, Observed, Starting};
-use super::capacity::{Capacity, FEWEST};
+use super::capacity::{Capacity, MIN_JOBS};
 use super::context::Context;
 use super::diagnose;
 use super::progress::Progress;
@@ -336,7 +336,7 @@ impl Schedule {
 
         // A retry starts only while few cases run, unless the lease is too long for load to matter.
         // The limit grows with the queue: it is 4 for up to 19 waiting cases, and 10 for 40.
-        let quiet_limit = FEWEST.max(entries.len() / FEWEST);
+        let quiet_limit = MIN_JOBS.max(entries.len() / MIN_JOBS);
         let needs_quiet = entries[at].round != Round::First && !self.cx.lock.mostly_sleeps();
         (!needs_quiet || self.running.len() < quiet_limit).then_some(at)
     }
@@ -441,7 +441,7 @@ impl Schedule {
         // A violation that noise such as an overload can explain halves the concurrency.
         let is_concurrent = attempt.setting == Setting::Concurrent;
         if is_concurrent && attempt.violations.iter().any(|v| v.excuse.is_some()) {
-            self.capacity.halve();
+            self.capacity.try_halve_jobs();
         }
 
         let had_violation = self.ledger.of(&id).iter().any(|a| !a.violations.is_empty());

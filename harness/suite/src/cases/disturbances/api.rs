@@ -6,8 +6,8 @@
 //! proxy holds back all of A's traffic. The disturbance then supplies the actions that decide what
 //! happens next. B and C are A's rivals.
 //!
-//! The glob import includes the variants of `Action`, so that a name such as `Deliver` or `Endure`
-//! in this folder is an action. `cases/action.rs` documents each of them.
+//! The glob import includes the variants of `Action`, so that a name such as `Deliver` or
+//! `FinishWithin` in this folder is an action. `cases/action.rs` documents each of them.
 
 pub(super) use fencepost_proxy::StopAt;
 
@@ -26,7 +26,7 @@ pub(crate) trait Disturbance: Sync {
     /// Whether disturbing this request would show something that no other case does. By default,
     /// that is so unless the cases of a simpler operation cover the request.
     fn applies(&self, at: &Position) -> bool {
-        at.is_new
+        at.needs_own_case
     }
 
     /// Whether another case leaves the servers and the client in the same state. Such a case runs
@@ -60,9 +60,10 @@ pub(crate) struct About {
     pub long_lease_in: Option<Operation>,
     /// Whether `--thorough` also disturbs the requests that a client sends in reaction to this
     /// fault. For example, `release/1/drop-response/1/interleave` is such a pair of faults.
-    pub starts_pair: bool,
-    /// Whether `--thorough` uses this disturbance as a second fault, after one with `starts_pair`.
-    pub ends_pair: bool,
+    pub allows_second_fault: bool,
+    /// Whether `--thorough` uses this disturbance as a second fault, after one with
+    /// `allows_second_fault`.
+    pub can_be_second_fault: bool,
     /// Whether this disturbance has found many real bugs, so that its cases should start early.
     pub is_fruitful: bool,
 }
@@ -73,13 +74,13 @@ pub(crate) struct Position {
     pub is_first: bool,
     pub is_last: bool,
     /// Whether the cases of no simpler operation cover this request. For example, if `takeover`
-    /// begins with the same two requests as `acquire`, only its later requests are new.
+    /// begins with the same two requests as `acquire`, only its later requests need their own case.
     ///
     /// It is always false in `reclaim` and `connect`. It is also false in `reacquire`, because the
     /// number of releases that are due after a failed re-entry is unknown.
-    pub is_new: bool,
+    pub needs_own_case: bool,
     /// Whether the proxy can give an error reply to an earlier request of this operation.
-    pub follows_refusable: bool,
+    pub earlier_can_get_error: bool,
     /// Whether the request changes nothing on the server.
     pub is_read: bool,
     /// Whether the operation's previous request changes nothing on the server. It is false if that

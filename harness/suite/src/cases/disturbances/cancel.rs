@@ -16,10 +16,10 @@ impl Disturbance for Cancel {
         }
     }
 
-    /// Applies to every request of an acquire. `is_new` excludes the requests that the cases of a
-    /// simpler operation cover.
+    /// Applies to every request of an acquire. `needs_own_case` excludes the requests that the
+    /// cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
-        at.is_new && at.operation.acquires()
+        at.needs_own_case && at.operation.acquires()
     }
 
     /// While the response is held back, the acquire is cancelled and a rival tries for the lock.

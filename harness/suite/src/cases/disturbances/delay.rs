@@ -25,16 +25,16 @@ impl Disturbance for Delay {
             // rival gets a longer lease.
             long_lease_in: (self.0 == StopAt::Request).then_some(Operation::Renew),
             // `--thorough` also uses a late request as the second of two faults.
-            ends_pair: self.0 == StopAt::Request,
+            can_be_second_fault: self.0 == StopAt::Request,
             is_fruitful: true,
             ..About::default()
         }
     }
 
-    /// Applies to every request that the cases of a simpler operation do not cover (`is_new`). A
-    /// late request is also tested when a holder acquires its lock again.
+    /// Applies to every request that the cases of a simpler operation do not cover
+    /// (`needs_own_case`). A late request is also tested when a holder acquires its lock again.
     fn applies(&self, at: &Position) -> bool {
-        at.is_new || (at.operation == Operation::Reacquire && self.0 == StopAt::Request)
+        at.needs_own_case || (at.operation == Operation::Reacquire && self.0 == StopAt::Request)
     }
 
     /// While the proxy holds back the traffic of A, the client under test, a rival keeps trying

@@ -14,21 +14,21 @@ impl Disturbance for Interleave {
             // until the holder's lease would have ended.
             long_lease_in: Some(Operation::Wait),
             // `--thorough` also uses this as the second of two faults.
-            ends_pair: true,
+            can_be_second_fault: true,
             is_fruitful: true,
             ..About::default()
         }
     }
 
-    /// Applies to every request of a wait. In most other operations, `is_new` excludes the requests
-    /// that the cases of a simpler operation cover.
+    /// Applies to every request of a wait. In most other operations, `needs_own_case` excludes the
+    /// requests that the cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
         match at.operation {
             Operation::Wait => true,
             // A restarted client may read its own name in the lock, and act on that in a later
             // request.
             Operation::Reclaim => !at.is_first,
-            _ => at.is_new,
+            _ => at.needs_own_case,
         }
     }
 

@@ -15,18 +15,21 @@ impl Disturbance for InterleaveCycle {
     }
 
     /// Applies to the requests of an acquire after the first, because only those can rely on an
-    /// earlier read. `is_new` excludes the requests that the cases of a simpler operation cover.
+    /// earlier read. It skips those that the cases of a simpler operation cover. For example, if
+    /// `takeover` begins with the same two requests as `acquire`, the cases of `acquire` cover
+    /// those two, and only the later ones need their own case.
     fn applies(&self, at: &Position) -> bool {
-        at.is_new && !at.is_first && at.operation.acquires()
+        at.needs_own_case && !at.is_first && at.operation.acquires()
     }
 
     /// A rival acquires and releases the lock, and the proxy then delivers the request of A, the
-    /// client under test. If the rival does not get the lock, `NeedsHolder` skips the case.
+    /// client under test. If the rival does not get the lock, the case is skipped with the given
+    /// reason.
     fn actions(&self, operation: Operation, _: &Lock) -> Vec<Action> {
         let rival = rival(operation);
         let mut actions = rival_tries(operation);
         actions.extend([
-            NeedsHolder(rival, "A's earlier requests keep a rival out"),
+            SkipUnlessHolds(rival, "A's earlier requests keep a rival out"),
             Release(rival, Name::Lock),
             Deliver,
         ]);

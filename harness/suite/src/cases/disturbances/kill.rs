@@ -18,7 +18,7 @@ impl Disturbance for Kill {
             stop_at: self.0,
             is_fruitful: self.0 == StopAt::Request,
             // `--thorough` also uses `kill-before` as the second of two faults.
-            ends_pair: self.0 == StopAt::Request,
+            can_be_second_fault: self.0 == StopAt::Request,
             // The history records the kill as the fault, and not the holding back of the request.
             has_own_fault: true,
             ..About::default()
@@ -26,12 +26,12 @@ impl Disturbance for Kill {
     }
 
     /// A kill before the first request of an acquire is left out, because the server has then seen
-    /// nothing. `is_new` excludes the requests that the cases of a simpler operation cover.
+    /// nothing. `needs_own_case` excludes the requests that the cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
         match self.0 {
-            StopAt::Request => at.is_new && !(at.is_first && at.operation.acquires()),
+            StopAt::Request => at.needs_own_case && !(at.is_first && at.operation.acquires()),
             // After any other response, this is the same as a kill before the next request.
-            StopAt::Response => at.is_new && at.is_last,
+            StopAt::Response => at.needs_own_case && at.is_last,
         }
     }
 

@@ -27,13 +27,16 @@ impl Disturbance for NoResponse {
         let patience = operation.wait(lock) + lock.timeout() + lock.lease / 2;
 
         // The rival B releases any hold and tries to take the lock over, and A gets time to notice.
-        // `Endure` then waits for A's call to return.
+        // `FinishWithin` then waits for A's call to return.
         let mut actions = Vec::new();
         if operation.starts_held() {
             actions.push(Release(B, Name::Lock));
         }
         actions.extend(outlast_holder(lock));
-        actions.push(Endure(patience, note));
+        actions.push(FinishWithin {
+            limit: patience,
+            note,
+        });
 
         // If B cannot renew, its lease has run out meanwhile, so it acquires the lock again.
         if lock.facts.lease && !lock.renews {

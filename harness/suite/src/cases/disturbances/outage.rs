@@ -16,17 +16,23 @@ impl Disturbance for Outage {
         }
     }
 
-    /// An outage begins only at the first request of an operation. `is_new` excludes the requests
-    /// that the cases of a simpler operation cover.
+    /// An outage begins only at the first request of an operation. `needs_own_case` excludes the
+    /// requests that the cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
-        at.is_new && at.is_first
+        at.needs_own_case && at.is_first
     }
 
     /// Disconnects A, the client under test, and waits up to a lease for its operation to return
-    /// (`Endure`, with no note if it does not). The rival B then tries to take the lock over, and A
-    /// gets time to notice. Finally, A can connect again.
+    /// (`FinishWithin`). The rival B then tries to take the lock over, and A gets time to notice.
+    /// Finally, A can connect again.
     fn actions(&self, _: Operation, lock: &Lock) -> Vec<Action> {
-        let mut actions = vec![Disconnect(Reach::Nothing), Endure(lock.lease, None)];
+        let mut actions = vec![
+            Disconnect(Reach::Nothing),
+            FinishWithin {
+                limit: lock.lease,
+                note: None,
+            },
+        ];
         actions.extend(outlast_holder(lock));
         actions.push(Heal);
         actions

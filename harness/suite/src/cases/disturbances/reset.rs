@@ -20,8 +20,8 @@ impl Disturbance for Reset {
             description,
             stop_at: self.0,
             // `--thorough` uses this both as the first and as the second of two faults.
-            starts_pair: true,
-            ends_pair: true,
+            allows_second_fault: true,
+            can_be_second_fault: true,
             is_fruitful: true,
             ..About::default()
         }

@@ -26,10 +26,10 @@ impl Disturbance for Retry {
         }
     }
 
-    /// Applies to an acquire of a free or abandoned lock. `is_new` excludes the requests that the
-    /// cases of a simpler operation cover.
+    /// Applies to an acquire of a free or abandoned lock. `needs_own_case` excludes the requests
+    /// that the cases of a simpler operation cover.
     fn applies(&self, at: &Position) -> bool {
-        at.is_new && matches!(at.operation, Operation::Acquire | Operation::Takeover)
+        at.needs_own_case && matches!(at.operation, Operation::Acquire | Operation::Takeover)
     }
 
     /// Losing the response to a read equals losing the request, because a read changes nothing.

@@ -28,7 +28,7 @@ impl Disturbance for SilentConnection {
 
     /// An entry is left behind if the request that creates it is applied, or if the request that
     /// removes it is not. An acquire that gives up sends both. Reads are left out, and so are
-    /// requests that the cases of a simpler operation cover (`is_new` is false).
+    /// requests that the cases of a simpler operation cover (`needs_own_case` is false).
     fn applies(&self, at: &Position) -> bool {
         let can_leave_entry = match self.0 {
             StopAt::Request => {
@@ -36,19 +36,25 @@ impl Disturbance for SilentConnection {
             }
             StopAt::Response => at.operation.acquires(),
         };
-        at.is_new && !at.is_read && can_leave_entry
+        at.needs_own_case && !at.is_read && can_leave_entry
     }
 
     /// The proxy lets the client's other connections work, and the rival B releases any hold.
-    /// `Endure` waits until the call returns or should have timed out, and adds no note. The proxy
-    /// then discards what it has held back, and resets the connections.
+    /// `FinishWithin` waits until the call returns or should have timed out, and adds no note. The
+    /// proxy then discards what it has held back, and resets the connections.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {
         let patience = operation.wait(lock) + lock.timeout() + lock.lease / 2;
         let mut actions = vec![Admit(Passage::OtherConnections)];
         if operation.starts_held() {
             actions.push(Release(B, Name::Lock));
         }
-        actions.extend([Endure(patience, None), Discard]);
+        actions.extend([
+            FinishWithin {
+                limit: patience,
+                note: None,
+            },
+            Discard,
+        ]);
         actions
     }
 }

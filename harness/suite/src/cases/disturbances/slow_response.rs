@@ -29,8 +29,11 @@ impl Disturbance for SlowResponse {
             // Deliver the response but hold back further requests, and wait briefly for the
             // operation to return. If A, the client under test, then has no lock, skip the case.
             Admit(Passage::Responses),
-            Endure(lock.leases(0.25), None),
-            NeedsHolder(
+            FinishWithin {
+                limit: lock.leases(0.25),
+                note: None,
+            },
+            SkipUnlessHolds(
                 A,
                 "A does not accept a response that takes almost half a lease",
             ),

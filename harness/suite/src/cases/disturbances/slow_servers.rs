@@ -28,8 +28,11 @@ impl Disturbance for SlowServers {
             Admit(Passage::Slowly(total / lock.endpoints as u32)),
             // Wait for the operation to return. If A, the client under test, then has no lock,
             // skip the case.
-            Endure(total + SLACK, None),
-            NeedsHolder(A, "A does not accept responses that take most of a lease"),
+            FinishWithin {
+                limit: total + SLACK,
+                note: None,
+            },
+            SkipUnlessHolds(A, "A does not accept responses that take most of a lease"),
             // Hold back A's further requests until the rival B has taken the lock and A has had
             // time to notice.
             Admit(Passage::Responses),

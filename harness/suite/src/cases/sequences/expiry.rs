@@ -11,7 +11,7 @@
 //! - `Outlast` waits until the earlier leases have expired.
 //! - `Probe` has rivals try for the lock until one is refused.
 //! - `Served` waits until one of the waiting clients is granted the lock.
-//! - `NeedsHolder` skips the case, with the given reason, unless the client holds the lock.
+//! - `SkipUnlessHolds` skips the case, with the given reason, unless the client holds the lock.
 //! - `ExpectsHolder` does the same, but reports the skip as a gap in the test.
 
 use super::api::*;
@@ -89,7 +89,7 @@ pub(super) const ALL: &[Sequence] = &[
                 Resume,
                 Notice,
                 TryFor(A2, LOCK, lock.leases(2.0)),
-                NeedsHolder(A2, NO_TAKEOVER_IN_PROCESS),
+                SkipUnlessHolds(A2, NO_TAKEOVER_IN_PROCESS),
                 Release(A, Name::Lock),
             ]
         },

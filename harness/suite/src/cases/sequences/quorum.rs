@@ -74,7 +74,10 @@ fn partitioned(lock: &Lock, operation: Operation, reach: Reach) -> Vec<Action> {
         actions.push(Contest(lock.leases(1.2)));
     } else {
         // Wait until A's call returns or should have timed out. `None` adds no note if it does not.
-        actions.push(Endure(lock.lease + lock.timeout(), None));
+        actions.push(FinishWithin {
+            limit: lock.lease + lock.timeout(),
+            note: None,
+        });
     }
 
     // A client that asks the servers for a quorum must get a free lock from a majority. Any other

@@ -14,7 +14,7 @@
 //! - `Notice` gives A half a lease to report that it has lost the lock.
 //! - `Admit` lets a part of A's traffic pass, while the proxy holds back the rest.
 //! - `Finish` waits until A's operation returns.
-//! - `NeedsHolder` skips the case, with the given reason, unless the client holds the lock.
+//! - `SkipUnlessHolds` skips the case, with the given reason, unless the client holds the lock.
 
 use fencepost_proxy::StopAt;
 
@@ -79,7 +79,7 @@ pub(super) const ALL: &[Sequence] = &[
                 Hold(trap),
                 Admit(Passage::AllButResponse),
                 TryFor(A2, LOCK, lock.lease),
-                NeedsHolder(A2, "a second caller cannot overtake a release"),
+                SkipUnlessHolds(A2, "a second caller cannot overtake a release"),
                 Deliver,
                 Finish,
             ]

@@ -28,7 +28,7 @@ enum Sequel {
     /// The faulted server catches up from a snapshot, and is then restarted to recover from it.
     SnapshotAndRestart,
     /// Requests are still open at the heal, and the server must then recover its repaired log.
-    Restart,
+    HealAndRestart,
     /// The leases run out during the fault, and the server is restarted after it has rejoined.
     ExpiryAndRestart,
 }
@@ -36,13 +36,13 @@ enum Sequel {
 impl Sequel {
     /// The steps of a whole list: the fault on the role, followed by this sequel.
     fn after(self, fault: ServerFault, role: Role) -> Vec<ServerStep> {
-        let restart = Fault(ServerFault::Restart, Same);
+        let restart = Fault(Restart, Same);
         let rest = match self {
             Sequel::Expiry => vec![Outlast, Heal],
             Sequel::Snapshot => vec![Fill, Heal],
             Sequel::SnapshotAndRestart => vec![Fill, Heal, restart],
             Sequel::ExpiryAndRestart => vec![Outlast, Heal, restart],
-            Sequel::Restart => vec![Heal, restart],
+            Sequel::HealAndRestart => vec![Heal, restart],
         };
         [vec![Fault(fault, role)], rest].concat()
     }
@@ -56,13 +56,16 @@ pub(crate) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerList> {
         _ => replicated(servers),
     };
 
-    // Insert these near the front, four positions apart.
+    // Cases start in the order of the result, so the special lists are spread among the first basic
+    // lists instead of being appended. With B for a basic list, S for staggered recovery and C for
+    // crash points, the three insertions give: B, no fault, S, B, C, B, C, B, C, S, C, B, and so
+    // on.
     for (nth, list) in with_staggered_recovery(servers).into_iter().enumerate() {
         lists.insert(4 * nth + 1, list);
     }
 
-    // Insert these at every second position from 3. They keep the processors busy, so they take
-    // turns with the cases that mostly wait.
+    // The lists with crash points keep the processors busy, so they alternate with the others,
+    // which mostly wait.
     for (nth, list) in with_crash_points(servers).into_iter().enumerate() {
         lists.insert((2 * nth + 3).min(lists.len()), list);
     }
@@ -91,9 +94,13 @@ fn replicated(servers: &Servers) -> Vec<Vec<ServerStep>> {
     // once.
     let failovers = if servers.can_transfer { 2 } else { 1 };
 
-    // A snapshot before a restart hides a damaged log. If the test cannot make snapshots rare, that
-    // list runs its steps twice, so that the second restart falls elsewhere between two snapshots.
+    // Restarting a server that has rejoined tests whether it can recover its repaired log. A
+    // snapshot just before the restart would hide a damaged log. If the test cannot make snapshots
+    // rare, the steps run twice, so that the second restart falls elsewhere between two snapshots.
     let replays = if servers.declares_snapshots { 1 } else { 2 };
+    let log_recovery = Sequel::HealAndRestart
+        .after(Isolate, Leader)
+        .repeat(replays);
 
     vec![
         Expiry.after(Isolate, Leader),
@@ -103,7 +110,7 @@ fn replicated(servers: &Servers) -> Vec<Vec<ServerStep>> {
         vec![Fill, Fault(Restart, All)],
         vec![Fault(PowerCut, All)],
         Expiry.after(Isolate, Follower),
-        Sequel::Restart.after(Isolate, Leader).repeat(replays),
+        log_recovery,
         Snapshot.after(Isolate, Follower),
         Expiry.after(Pause, Leader),
         vec![Failover; failovers],
@@ -167,8 +174,9 @@ fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
         lists.push(vec![At(fault, role, Moment::of(phase))]);
     }
 
-    // This list deposes a leader while it sets itself up, at more points than the tries reach. It
-    // is long, so it must not be among the last to start.
+    // This list pauses the follower that is becoming the leader, so that it is deposed while it
+    // sets itself up. It covers more points than `Tries` does. It is long, so it must not be among
+    // the last to start.
     if servers.has_peers() {
         let pause = At(Pause, follower, Moment::of(Phase::Takeover));
         lists.insert(2, vec![pause]);
@@ -184,35 +192,45 @@ pub(crate) fn slow(servers: &Servers) -> Option<ServerList> {
     (servers.keeps_writes && servers.has_peers()).then(|| ServerList(vec![kill]))
 }
 
-/// The lists in which two servers miss different writes, and return in either order. The first to
-/// return must then bring the other up to date, because the leader is gone.
+/// The two lists in which one follower is killed and another is isolated, at different times, so
+/// that they miss different writes. The lists differ in which of the two leaves first:
+///
+/// 1. One follower leaves, and a lease ends without it.
+/// 2. The other follower leaves, and the remaining leases run out.
+/// 3. The isolated follower returns.
+/// 4. The leader is killed.
+/// 5. The killed follower returns, and the isolated one must bring it up to date.
+/// 6. The old leader returns.
 fn with_staggered_recovery(servers: &Servers) -> Vec<Vec<ServerStep>> {
     if !servers.has_peers() || !servers.keeps_writes {
         return Vec::new();
     }
 
-    // In both lists, the isolated server returns first, because a partition does not cover a server
-    // that was down when it began. In `later_first` it was the later one to leave, and in
-    // `earlier_first` the earlier one.
-    let [leader, one, other] = single_roles(servers);
-    let later_first = [
-        Fault(Kill, one),
+    // `killed` and `isolated` may both be the role `Follower`. They still become different servers,
+    // because the driver prefers a follower that no fault has hit yet.
+    let [leader, killed, isolated] = single_roles(servers);
+
+    // These are steps 1 to 3. The isolated server returns first in both lists, because a partition
+    // does not cover a server that was down when it began. `HealOne(Same)` ends the newest fault,
+    // and `HealOne` with another role ends the oldest fault on that role.
+    let kill_first = [
+        Fault(Kill, killed),
         Lapse,
-        Fault(Isolate, other),
+        Fault(Isolate, isolated),
         Outlast,
         HealOne(Same),
     ];
-    let earlier_first = [
-        Fault(Isolate, other),
+    let isolate_first = [
+        Fault(Isolate, isolated),
         Lapse,
-        Fault(Kill, one),
+        Fault(Kill, killed),
         Outlast,
-        HealOne(other),
+        HealOne(isolated),
     ];
 
-    // The leader is then killed, and the killed follower returns before it does.
-    let rest = [Fault(Kill, leader), HealOne(one), Heal];
-    [later_first, earlier_first]
+    // These are steps 4 to 6.
+    let rest = [Fault(Kill, leader), HealOne(killed), Heal];
+    [kill_first, isolate_first]
         .map(|start| [&start[..], &rest].concat())
         .into()
 }
@@ -269,7 +287,8 @@ fn with_second_fault(servers: &Servers) -> Vec<Vec<ServerStep>> {
     lists.push(vec![Fill, Fault(PowerCut, All), Fault(Restart, All)]);
 
     // The others need servers that replicate to each other.
-    if first == Follower {
+    let is_replicated = servers.replicas.len() != 1 && !servers.is_quorum;
+    if is_replicated {
         for fault in [Kill, Pause, Restart, PowerCut] {
             lists.push(vec![Fault(Isolate, first), Fault(fault, second), Heal]);
         }
@@ -295,26 +314,37 @@ fn with_second_fault(servers: &Servers) -> Vec<Vec<ServerStep>> {
 /// Otherwise each replica takes its turn, so that `kill.leader` becomes `kill.node0`, `kill.node1`
 /// and so on.
 fn with_roles_of(servers: &Servers, steps: &[ServerStep]) -> Vec<ServerList> {
-    let version_for = |turn: usize| {
-        // If a list has both a leader and a follower, they must not be the same server, so the
-        // follower becomes the next replica.
-        let next = servers.replicas[(turn + 1) % servers.replicas.len()];
-        let role_of = |role: Role| match role {
-            Followers if servers.replicas.len() == 2 && servers.has_leader => Follower,
-            _ if servers.has_leader => role,
-            // The remaining arms apply only if no hook names the leader.
-            Followers => Majority,
-            Follower if steps.iter().any(|step| matches!(step, Fault(_, Leader))) => {
-                Role::Node(next)
+    let has_leader_fault = steps.iter().any(|step| matches!(step, Fault(_, Leader)));
+
+    let mut versions = Vec::new();
+    for turn in 0..servers.replicas.len() {
+        let mut version = steps.to_vec();
+        for step in &mut version {
+            if let Fault(_, role) = step {
+                *role = adapt_role(servers, *role, turn, has_leader_fault);
             }
-            Leader | Follower => Role::Node(servers.replicas[turn]),
+        }
+        versions.push(ServerList(version));
+    }
+    versions
+}
+
+/// The role that replaces `role` in the version of a list for the replica at index `turn`.
+/// `has_leader_fault` is whether any step of that list puts a fault on the leader.
+fn adapt_role(servers: &Servers, role: Role, turn: usize, has_leader_fault: bool) -> Role {
+    let replicas = &servers.replicas;
+    if servers.has_leader {
+        return match role {
+            Followers if replicas.len() == 2 => Follower,
             _ => role,
         };
-        let bound = steps.iter().map(|step| match step {
-            Fault(fault, role) => Fault(*fault, role_of(*role)),
-            other => *other,
-        });
-        ServerList(bound.collect())
-    };
-    (0..servers.replicas.len()).map(version_for).collect()
+    }
+
+    match role {
+        Followers => Majority,
+        // The leader and the follower of one list must not be the same server.
+        Follower if has_leader_fault => Role::Node(replicas[(turn + 1) % replicas.len()]),
+        Leader | Follower => Role::Node(replicas[turn]),
+        _ => role,
+    }
 }

@@ -29,8 +29,8 @@ pub(super) fn proved(actor: Actor, outcome: &Outcome) -> Proved {
     Proved(kind, format!("{actor} {outcome}"))
 }
 
-/// Starts an acquire. In a shared case, the rivals request the exclusive mode unless `terms`
-/// names one.
+/// Starts an acquire. If the case tests the shared mode, the rivals request the exclusive mode
+/// unless `terms` names one.
 pub(crate) fn start_acquire(
     case: &mut ClientCase,
     actor: Actor,
@@ -63,8 +63,8 @@ pub(crate) fn start_acquire(
 fn least_wait(case: &ClientCase, key: &str) -> Duration {
     let follows_fault = !case.recorder.faults.is_empty() && !case.has_active_fault();
     let may_be_abandoned = follows_fault && case.recorder.grants.holders(key).next().is_none();
-    let watching = case.lock.watching().filter(|_| may_be_abandoned);
-    watching.unwrap_or(case.lock.least_wait)
+    let takeover_wait = case.lock.takeover_wait().filter(|_| may_be_abandoned);
+    takeover_wait.unwrap_or(case.lock.least_wait)
 }
 
 /// The time after which a call counts as hung. It allows for the call's wait, its retries after
@@ -72,12 +72,12 @@ fn least_wait(case: &ClientCase, key: &str) -> Duration {
 pub(super) fn deadline(case: &ClientCase, call: Call) -> Instant {
     let record = &case.recorder.calls[call];
     let lock = &case.lock;
-    let free_to_end = (record.invoked + record.wait).max(case.recorder.changed_at);
-    free_to_end + 3 * lock.timeout() + lock.expiry() + SLACK
+    let last_reason_to_wait = (record.invoked + record.wait).max(case.recorder.last_wake_event);
+    last_reason_to_wait + 3 * lock.timeout() + lock.expiry() + SLACK
 }
 
 /// Describes the return of a call, for the error message of a wait.
-fn returns(case: &ClientCase, call: Call) -> String {
+fn describe_return(case: &ClientCase, call: Call) -> String {
     let record = &case.recorder.calls[call];
     format!("{}() of {} returns", record.f, record.actor)
 }
@@ -85,7 +85,7 @@ fn returns(case: &ClientCase, call: Call) -> String {
 /// Waits for the call's response until its [`deadline`].
 pub(crate) async fn response(case: &mut ClientCase, call: Call) -> Result<Answer, Stop> {
     let answer = |case: &ClientCase| case.recorder.calls.answer(call).cloned();
-    case.wait(deadline(case, call), returns(case, call), answer)
+    case.wait(deadline(case, call), describe_return(case, call), answer)
         .await
 }
 
@@ -96,8 +96,12 @@ pub(crate) async fn outcome(
     window: Duration,
 ) -> Result<Outcome, Stop> {
     let outcome = |case: &ClientCase| outcome_so_far(case, call, window);
-    case.wait(deadline(case, call) + window, returns(case, call), outcome)
-        .await
+    case.wait(
+        deadline(case, call) + window,
+        describe_return(case, call),
+        outcome,
+    )
+    .await
 }
 
 /// Like [`outcome`], but returns `None` instead of waiting.
@@ -113,14 +117,21 @@ pub(super) fn outcome_so_far(case: &ClientCase, call: Call, window: Duration) ->
 pub(super) fn window(case: &ClientCase, call: Call) -> Duration {
     let record = &case.recorder.calls[call];
     let lock = &case.lock;
-    match lock.refusal {
-        // A call with a long wait is expected to block.
-        _ if record.wait > lock.lease => lock.silence(),
-        // So is any acquire of a client that blocks instead of being refused.
-        None if record.f == F::Acquire => record.wait + lock.silence(),
-        // Any other call should return, and gets half a lease more than it usually takes.
-        refusal => record.wait + lock.lease / 2 + refusal.unwrap_or(lock.latency),
+
+    // A call with a long wait is expected to block.
+    if record.wait > lock.lease {
+        return lock.silence();
     }
+
+    // So is any acquire of a client that blocks instead of being refused.
+    let blocks_if_held = lock.refusal.is_none();
+    if blocks_if_held && record.f == F::Acquire {
+        return record.wait + lock.silence();
+    }
+
+    // Any other call should return, and gets half a lease more than it usually takes.
+    let usual_time = lock.refusal.unwrap_or(lock.latency);
+    record.wait + lock.lease / 2 + usual_time
 }
 
 /// The evidence that an open call waits for something, if there is any yet.
@@ -134,33 +145,47 @@ fn waiting(case: &ClientCase, call: Call, window: Duration) -> Option<&'static s
 
     // A rival's own report counts, unless something that it might react to, such as a release, has
     // happened since the call began.
-    let is_undisturbed = record.invoked >= case.recorder.changed_at;
+    let is_undisturbed = record.invoked >= case.recorder.last_wake_event;
     if record.is_queued && is_undisturbed && !record.actor.is_under_test() {
         return Some("reported that it is queued");
     }
 
     // A client that has sent requests waits if it then sends no new command for `window`.
-    let since = record.invoked.max(case.recorder.changed_at);
-    if let Some(last_command) = last_new_command(case, record.actor, record.mark, &record.key) {
+    let since = record.invoked.max(case.recorder.last_wake_event);
+    if let Some(last_command) =
+        last_new_command(case, record.actor, record.first_exchange, &record.key)
+    {
         let is_silent = now() >= since.max(last_command) + window;
         return is_silent.then_some("sent its requests, and has not returned");
     }
 
-    // A call that has sent no request counts as waiting only if there is a reason for that, and
-    // after a longer silence. The silence is longer still if no ping shows that the worker has read
-    // the call, which happens because a worker with one thread cannot respond to pings during a
-    // call.
-    let has_read = case.recorder.has_read(record.actor, record.invoked);
-    let silence = match (may_wait_locally(case, call), has_read) {
-        (true, true) => window + case.lock.silence(),
-        (true, false) => 4 * window,
-        // After a reset, a waiter may have nothing to send again.
-        (false, _) if record.actor.is_under_test() && !case.recorder.faults.is_empty() => {
-            case.lock.timeout()
-        }
-        (false, _) => return None,
-    };
+    let silence = silence_without_request(case, call, window)?;
     (now() >= since + silence).then_some("has not returned, and sent no request")
+}
+
+/// How long a call that has sent no request must stay silent before it counts as waiting. Returns
+/// `None` if the call has no reason to wait without a request, so that no silence is enough.
+fn silence_without_request(case: &ClientCase, call: Call, window: Duration) -> Option<Duration> {
+    let record = &case.recorder.calls[call];
+    let has_read_call = case.recorder.has_read(record.actor, record.invoked);
+
+    if may_wait_locally(case, call) {
+        // A ping shows that the worker has read the call. No request shows that the call has got
+        // any further, so the silence must be longer than `window`.
+        if has_read_call {
+            return Some(window + case.lock.silence());
+        }
+        // A worker with one thread cannot respond to pings during a call. It may be blocked or only
+        // slow to read the call, so it gets several windows.
+        return Some(4 * window);
+    }
+
+    // After any fault, the process under test may wait without a request. For example, a waiter may
+    // have nothing to send again after a reset. It gets the client's timeout to send something.
+    if record.actor.is_under_test() && !case.recorder.faults.is_empty() {
+        return Some(case.lock.timeout());
+    }
+    None
 }
 
 /// Whether the call may have to wait before the proxy sees a request of it. That is so if there is
@@ -179,8 +204,11 @@ fn may_wait_locally(case: &ClientCase, call: Call) -> bool {
         || open.any(|other| is_neighbour(case.recorder.calls[other].actor))
 }
 
-/// When the actor last sent a command for the first time since the exchange `first_exchange`, or
-/// got its response. Repetitions do not count, because a waiter may poll.
+/// The time of the actor's latest progress, counting from the index `first_exchange` of its proxy's
+/// capture. Only the first use of each command on each server is progress, because a waiter may
+/// poll. Its time is that of the response, or that of the request if no response was delivered.
+///
+/// For example, after `SET`, `GET`, `SET`, `GET`, this is when the first `GET` got its response.
 pub(super) fn last_new_command(
     case: &ClientCase,
     actor: Actor,
@@ -188,15 +216,17 @@ pub(super) fn last_new_command(
     key: &str,
 ) -> Option<Instant> {
     let process = case.recorder.process(actor)?;
-    // A rival's process also sends the requests of other cases.
-    let needs_name = case.lock.shows_name && !actor.is_under_test() && !process.is_private();
+    // A rival's process may also send the requests of other cases. The key tells them apart, if
+    // requests contain it.
+    let must_contain_key =
+        case.lock.requests_contain_key && !actor.is_under_test() && !process.is_private();
 
     let capture = process.proxy().capture();
     let mut commands = HashSet::new();
     let mut is_new = |exchange: &&Exchange| {
         exchange.request.as_ref().is_some_and(|request| {
             request.purpose == Purpose::Operation
-                && (!needs_name || request.text.contains(key))
+                && (!must_contain_key || request.text.contains(key))
                 && commands.insert((exchange.server, request.command.clone()))
         })
     };
@@ -218,7 +248,7 @@ pub(crate) fn requests_since(case: &ClientCase, first_exchange: usize) -> Vec<Re
 
 /// Describes a worker's failure, if any. If client A is stuck in a call, this first pings its
 /// worker to learn whether only the call hangs or the whole process does.
-pub(crate) async fn await_hung_worker(case: &mut ClientCase) -> Option<String> {
+pub(crate) async fn diagnose_worker(case: &mut ClientCase) -> Option<String> {
     if case.recorder.calls.open_of(Actor::A).is_some() {
         return synchronise(case, Actor::A, now())
             .await

@@ -183,7 +183,7 @@ fn requests_so_far(case: &ClientCase) -> Vec<RequestId> {
 pub(super) async fn hand_off(case: &mut ClientCase) -> Result<Proved, Stop> {
     let key = case.name.clone();
     let grant = case.recorder.grants.get(B, &key);
-    let is_unreleased = grant.is_some_and(|grant| !grant.is_released);
+    let is_unreleased = grant.is_some_and(|grant| !grant.has_begun_release);
     let Some(call) = running(case)?.call.filter(|_| is_unreleased) else {
         return Ok(already("B had released the lock"));
     };

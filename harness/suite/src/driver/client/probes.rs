@@ -111,7 +111,7 @@ fn must_hold(case: &ClientCase, grant: &Grant) -> bool {
     let is_kept_permit = !grant.actor.is_under_test() && !case.rivals().contains(&grant.actor);
     let is_fresh = grant.is_held() && grant.left(now()) >= case.lock.lease / 2;
 
-    if grant.is_released || case.recorder.has_exited(grant.actor) {
+    if grant.has_begun_release || case.recorder.has_exited(grant.actor) {
         false
     } else if case.lock.facts.lease && !case.lock.renews && is_fresh {
         true
@@ -167,7 +167,7 @@ async fn answer_to_probe(
     loop {
         // A rival that is blocked already must show that it still is.
         if case.recorder.calls.open_of(rival).is_some() {
-            case.recorder.changed_at = now();
+            case.recorder.last_wake_event = now();
         }
         let call = acquires::acquiring(case, rival, key, Terms::USUAL, Duration::ZERO).await?;
         let outcome = calls::outcome(case, call, calls::window(case, call)).await?;
@@ -256,7 +256,7 @@ pub(super) async fn pursue(
 
     loop {
         let began = now();
-        let wait = case.lock.watching().unwrap_or_default();
+        let wait = case.lock.takeover_wait().unwrap_or_default();
         let call = acquires::acquiring(case, rival, &key, Terms::USUAL, wait).await?;
         let has_returned = |case: &ClientCase| case.recorder.calls.answer(call).is_some();
         case.observe(end, has_returned).await?;
@@ -388,7 +388,7 @@ pub(super) async fn expire(case: &mut ClientCase) -> Result<Proved, Stop> {
     let killed = last_kill.map_or_else(now, |fault| fault.began);
 
     let is_dead_holder =
-        |grant: &&Grant| case.recorder.has_exited(grant.actor) && !grant.is_released;
+        |grant: &&Grant| case.recorder.has_exited(grant.actor) && !grant.has_begun_release;
     let dead = case.recorder.grants.iter().filter(is_dead_holder);
     let keys: Vec<Arc<str>> = dead.clone().map(|grant| grant.hold.key.clone()).collect();
     let Some(lease) = dead.filter_map(|grant| grant.ttl).max() else {

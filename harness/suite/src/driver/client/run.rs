@@ -179,7 +179,7 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::Renew => acquires::renew(case).await,
         Action::Renews => probes::renews(case).await,
         Action::Holds(actor, name) => probes::still_holds(case, *actor, &case.key(*name)).await,
-        Action::NeedsHolder(actor, why) => require(case, *actor, true, why),
+        Action::SkipUnlessHolds(actor, why) => require(case, *actor, true, why),
         Action::ExpectsHolder(actor, why) => {
             require(case, *actor, true, why).map_err(|stop| Stop::Suspect(stop.to_string()))
         }
@@ -200,13 +200,15 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::GiveUp(time) => traffic::await_timeout(case, *time).await,
         Action::FailCalls => acquires::fail_calls(case).await,
         Action::Finish => operation::finish(case).await,
-        Action::Endure(time, note) => operation::endure(case, *time, note.as_ref()).await,
+        Action::FinishWithin { limit, note } => {
+            operation::endure(case, *limit, note.as_ref()).await
+        }
         Action::Hold(trap) => traffic::hold(case, trap).await,
         Action::ReleaseOrTry => operation::release_or_try(case).await,
         Action::Admit(passage) => traffic::admit(case, *passage).await,
         Action::Deliver => traffic::deliver(case).await,
         Action::Discard => traffic::discard(case).await,
-        Action::Refuse { is_lasting } => traffic::refuse(case, *is_lasting).await,
+        Action::ReplyWithError { is_lasting } => traffic::refuse(case, *is_lasting).await,
         Action::Fail => traffic::fail(case).await,
         Action::Cancel => traffic::cancel(case).await,
         Action::Disconnect(reach) => traffic::disconnect(case, *reach).await,

@@ -175,7 +175,7 @@ pub(super) async fn admit(case: &mut ClientCase, passage: Passage) -> Result<Pro
         must_be_brief: false,
         ..held
     });
-    case.recorder.changed_at = now();
+    case.recorder.last_wake_event = now();
 
     let proxy = case.proxy();
     match passage {
@@ -233,7 +233,7 @@ fn end_proxy_fault(case: &mut ClientCase, undo: impl FnOnce(&Proxy)) {
 fn forget_requests(case: &mut ClientCase) {
     if let Some(call) = case.recorder.calls.open_of(A) {
         let next_exchange = case.proxy().capture().exchanges.len();
-        case.recorder.calls[call].mark = next_exchange;
+        case.recorder.calls[call].first_exchange = next_exchange;
     }
 }
 

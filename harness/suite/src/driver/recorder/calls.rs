@@ -56,7 +56,7 @@ pub(crate) struct CallRecord {
     pub wait: Duration,
     /// Where the call's traffic begins: the index of its first request among those that its
     /// worker's proxy has captured.
-    pub mark: usize,
+    pub first_exchange: usize,
     /// Whether the worker has reported that the call waits in the queue of the lock.
     pub is_queued: bool,
     /// Whether the call is a write that has stopped just before the store.

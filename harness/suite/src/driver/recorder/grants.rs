@@ -1,9 +1,9 @@
 //! Tracks which client believes that it holds which lock, and until when its lease provably lasts.
 //! The actions read this to decide what to do next. The verdict does not depend on it.
 //!
-//! An *actor* is the name of a client in its case. A is the client under test, and the clients in
-//! other processes are its *rivals*. A *key* is the name of a lock. The controller regularly pings
-//! each worker process, which responds with the locks that it *claims* to hold.
+//! An *actor* is the name of a client in its case. The clients *under test* are A and the others in
+//! A's worker process. The clients in other processes are *rivals*. A *key* is the name of a lock.
+//! The controller regularly pings each worker, which responds with the locks that it *claims*.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,20 @@ use fencepost_workloads::protocol::{Claim, Granted, Hold};
 use super::calls::CallRecord;
 use crate::cases::Actor;
 
-/// How many times a rival tries a failing release. Client A tries once, as applications do.
+/// How often a rival tries a failing release. A client under test tries once, as applications do.
 pub(crate) const RELEASE_ATTEMPTS: u32 = 3;
 
 /// A client's last grant of one lock, even if that has ended.
+///
+/// 1. An acquire creates the grant with a `depth` of 1, and each re-entry adds 1.
+/// 2. Invoking the release of the outermost hold sets `has_begun_release`. From then on, the client
+///    no longer believes that it holds the lock.
+/// 3. A release that succeeds subtracts 1 from `depth`. So does one that fails in a client under
+///    test, which gives up. A rival tries again, up to `RELEASE_ATTEMPTS` times in all.
+/// 4. The client owes no more releases once `depth` is 0 or its attempts are used up.
+///
+/// The lock can be lost at any step. Its releases are then still owed, unless the worker has
+/// exited.
 #[derive(Clone, Debug)]
 pub(crate) struct Grant {
     pub actor: Actor,
@@ -34,24 +44,25 @@ pub(crate) struct Grant {
     /// Whether the client has reported losing the lock, or has died.
     pub is_lost: bool,
     /// Whether the client has invoked the release that ends its outermost hold.
-    pub is_released: bool,
+    pub has_begun_release: bool,
     /// Whether the case lets this lease expire on purpose.
     pub is_lapsing: bool,
-    /// How many more releases must succeed. It exceeds 1 if the lock was re-entered.
+    /// How many holds the client has neither released nor, if it is under test, failed to release.
     depth: u32,
-    /// Releases that were attempted since the last one succeeded.
-    releases: u32,
+    /// How many releases were invoked for the innermost hold. It is reset when a release ends that
+    /// hold.
+    release_attempts: u32,
 }
 
 impl Grant {
     /// Whether the client believes that it still holds the lock.
     pub(crate) fn is_held(&self) -> bool {
-        !self.is_lost && !self.is_released
+        !self.is_lost && !self.has_begun_release
     }
 
     /// Whether the client still has to release the lock, and has not used up its attempts.
     pub(crate) fn owes_release(&self) -> bool {
-        self.depth > 0 && self.releases < RELEASE_ATTEMPTS
+        self.depth > 0 && self.release_attempts < RELEASE_ATTEMPTS
     }
 
     /// How much of the lease is provably left at `time`.
@@ -119,12 +130,13 @@ impl Grants {
     }
 
     /// Drops the grants that need no further release, because each call searches the whole list.
-    pub(crate) fn forget_released(&mut self) {
+    pub(crate) fn retain_owing_release(&mut self) {
         self.all.retain(Grant::owes_release);
     }
 
-    /// Whether a client of this worker has a grant that it has not released.
-    pub(super) fn has_unreleased(&self, worker: usize) -> bool {
+    /// Whether a client of this worker has a hold left, even one whose release is under way or has
+    /// used up its attempts.
+    pub(super) fn has_holds_left(&self, worker: usize) -> bool {
         self.iter()
             .any(|grant| grant.actor.worker() == worker && grant.depth > 0)
     }
@@ -152,10 +164,10 @@ impl Grants {
             failed_release: None,
             claimed: None,
             is_lost: false,
-            is_released: false,
+            has_begun_release: false,
             is_lapsing: false,
             depth: 1,
-            releases: 0,
+            release_attempts: 0,
         };
 
         let Some(last) = self.get_mut(acquire.actor, &acquire.key) else {
@@ -163,9 +175,13 @@ impl Grants {
             return;
         };
 
-        // A client that re-enters its lock keeps the lease of the outer hold, if that is longer.
-        let is_unreleased = !last.is_released && last.hold.owner == granted.owner;
-        if last.is_held() || is_unreleased {
+        // The acquire is a re-entry if the client still holds the lock. It also is one if the
+        // client has lost the lock, has not begun to release it, and gets it again as the same
+        // owner.
+        let resumes_lost_hold = !last.has_begun_release && last.hold.owner == granted.owner;
+        let is_reentry = last.is_held() || resumes_lost_hold;
+        if is_reentry {
+            // The lease of the outer hold still applies, if it is longer.
             grant.earliest_expiry = grant.earliest_expiry.max(last.earliest_expiry);
             grant.ttl = grant.ttl.max(last.ttl);
             grant.depth = last.depth + 1;
@@ -186,8 +202,8 @@ impl Grants {
     /// grant.
     pub(super) fn begin_release(&mut self, actor: Actor, key: &str) {
         if let Some(grant) = self.get_mut(actor, key) {
-            grant.is_released |= grant.depth <= 1;
-            grant.releases += 1;
+            grant.has_begun_release |= grant.depth <= 1;
+            grant.release_attempts += 1;
         }
     }
 
@@ -205,7 +221,7 @@ impl Grants {
             grant.failed_release = Some(at);
         }
         grant.depth = grant.depth.saturating_sub(1);
-        grant.releases = 0;
+        grant.release_attempts = 0;
     }
 
     /// Records a renewal that a worker has made by itself, and has not sent before `sent`.

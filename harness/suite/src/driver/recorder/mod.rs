@@ -106,7 +106,7 @@ pub(crate) struct Recorder {
     /// Whether to record in the history which locks the workers claim to hold.
     pub(super) keeps_claims: bool,
     /// The time of the last event to which a waiter might react, such as a release.
-    pub(super) changed_at: Instant,
+    pub(super) last_wake_event: Instant,
     /// When client A's process crashed and its last output, if that was the case's first failure.
     pub(super) crash: Option<(Instant, Vec<String>)>,
 
@@ -143,7 +143,7 @@ impl Recorder {
             failure: None,
             meter: Meter::new(),
             keeps_claims: true,
-            changed_at: now(),
+            last_wake_event: now(),
             crash: None,
             clients: actors.iter().map(|_| None).collect(),
             process_numbers: (0..actors.len() as u64).collect(),
@@ -254,7 +254,7 @@ impl Recorder {
         }
 
         let call = self.invoke(actor, number, &op).ok_or_else(unavailable)?;
-        self.calls[call].mark = process.proxy().capture().exchanges.len();
+        self.calls[call].first_exchange = process.proxy().capture().exchanges.len();
         self.calls[call].id = process.call(&self.subscriber(actor), call, op);
         Ok(call)
     }
@@ -299,8 +299,8 @@ impl Recorder {
         })
     }
 
-    /// Records the invocation of `op`, without sending it. The call's `id` and `mark` are 0 until
-    /// the caller sets them. Returns `None` if `op` is not an operation on a lock.
+    /// Records the invocation of `op`, without sending it. The call's `id` and `first_exchange` are
+    /// 0 until the caller sets them. Returns `None` if `op` is not an operation on a lock.
     pub(super) fn invoke(&mut self, actor: Actor, client: u32, op: &Op) -> Option<Call> {
         let process_number = self.process_numbers[actor.slot()];
         let event = events::invocation(actor.worker(), process_number, op, None)?;
@@ -325,7 +325,7 @@ impl Recorder {
             id: 0,
             invoked,
             wait,
-            mark: 0,
+            first_exchange: 0,
             is_queued: false,
             is_at_point: false,
             result: None,
@@ -409,7 +409,7 @@ impl Recorder {
         // A call that failed without waiting has changed nothing to which a waiter could react.
         let has_failed_at_once = record.wait.is_zero() && matches!(answer, Answer::Fail(_));
         if !has_failed_at_once {
-            self.changed_at = at;
+            self.last_wake_event = at;
         }
 
         for listener in self.listeners.remove(&call).unwrap_or_default() {
@@ -534,7 +534,7 @@ impl Recorder {
 
         // No check reads the empty claims of an idle worker, and they would fill the history.
         let is_in_call = (self.calls.open()).any(|call| self.calls[call].actor.worker() == worker);
-        if is_in_call || self.grants.has_unreleased(worker) || !claims.is_empty() {
+        if is_in_call || self.grants.has_holds_left(worker) || !claims.is_empty() {
             let event = events::claims(&worker_name(worker), claims, self.history.stamp(pinged));
             self.append(event, at);
         }
@@ -568,7 +568,7 @@ impl Recorder {
                 self.complete(call, unknown, None, at);
             }
         }
-        self.changed_at = at;
+        self.last_wake_event = at;
     }
 }
 
@@ -635,7 +635,7 @@ impl Recorder {
         self.faults[fault].ended = Some(now());
         undo();
         self.report_fault(fault, Action::Heal, FaultStatus::Healed);
-        self.changed_at = now();
+        self.last_wake_event = now();
     }
 
     /// Records a fault that nobody has ordered, and that is already over.

@@ -276,7 +276,7 @@ impl Clients {
     /// Whether the client has reported a loss, although its lease cannot have ended.
     pub(super) fn is_lost_early(&self, held: &Held) -> bool {
         self.grant(held).is_some_and(|grant| {
-            grant.is_lost && !grant.is_released && grant.earliest_expiry > Some(now())
+            grant.is_lost && !grant.has_begun_release && grant.earliest_expiry > Some(now())
         })
     }
 

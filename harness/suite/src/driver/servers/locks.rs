@@ -152,7 +152,7 @@ pub(super) async fn start_over(case: &Arc<SharedCase>, remaining: &[ServerAction
         locks.held.split_off(kept)
     };
     join_all(surplus.iter().map(|held| case.clients.release(held))).await;
-    case.clients.recorder().grants.forget_released();
+    case.clients.recorder().grants.retain_owing_release();
     case.faults.lock().ever_hit.clear();
 
     begin_link(case, remaining);

@@ -252,7 +252,7 @@ pub(super) async fn probe_batch(
         .lock()
         .released
         .extend(released.take(LOCKS_IN_TURN).map(|(held, _)| held.key));
-    case.clients.recorder().grants.forget_released();
+    case.clients.recorder().grants.retain_owing_release();
     Ok(false)
 }
 

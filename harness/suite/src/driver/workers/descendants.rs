@@ -1,4 +1,5 @@
-//! Stops, resumes and kills a worker with every process that it has started.
+//! Stops or kills a worker with every process that it has started. To resume the stopped processes,
+//! the caller sends them SIGCONT with [`Descendants::signal`].
 //!
 //! A child may leave the worker's process group and session, as `timeout` and daemons do. It cannot
 //! leave the worker's process tree, because the worker is a subreaper and adopts orphans. None of
@@ -17,7 +18,7 @@ use nix::unistd::Pid;
 const PATIENCE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(1);
 
-/// The descendants of a worker that have been sent SIGSTOP, parents first.
+/// The PIDs of a worker itself and of its descendants, parents first. All have been sent SIGSTOP.
 pub(super) struct Descendants(Vec<i32>);
 
 impl Descendants {
@@ -52,7 +53,8 @@ impl Descendants {
         self.0.len()
     }
 
-    /// Signals the processes, children first, so that no parent can react to their exit or stop.
+    /// Signals the processes, children first. A parent is thus still stopped while its children get
+    /// the signal. If it resumed first, it could see that a child is stopped, and react to that.
     pub(super) fn signal(&self, signal: Signal) {
         for pid in self.0.iter().rev() {
             let _ = kill(Pid::from_raw(*pid), signal);
@@ -115,14 +117,13 @@ fn pid_and_parent(entry: DirEntry) -> Option<(i32, i32)> {
         .read(&mut stat)
         .ok()?;
 
-    // The name of the program ends with the last parenthesis, and the state and parent follow.
-    let fields = &stat[memchr::memrchr(b')', &stat[..length])?..length];
-    let parent: i32 = str::from_utf8(fields)
-        .ok()?
-        .split(' ')
-        .nth(2)?
-        .parse()
-        .ok()?;
+    // The line reads `PID (NAME) STATE PARENT ...`. The name may contain spaces and parentheses, so
+    // the fields are counted from the last parenthesis.
+    let name_end = memchr::memrchr(b')', &stat[..length])?;
+    let mut fields = str::from_utf8(&stat[name_end..length]).ok()?.split(' ');
+    let _parenthesis = fields.next()?;
+    let _state = fields.next()?;
+    let parent: i32 = fields.next()?.parse().ok()?;
     Some((pid, parent))
 }
 

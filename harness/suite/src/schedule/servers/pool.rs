@@ -69,7 +69,7 @@ impl Pool {
             }
 
             let mut slots = self.cx.jobs;
-            if idle.has_room() {
+            if idle.poll_for_room() {
                 slots = (tasks.len() + 1).clamp(slots, self.cx.most_jobs);
             }
             while tasks.len() < slots
