@@ -74,7 +74,8 @@ pub(crate) struct Position {
     pub is_first: bool,
     pub is_last: bool,
     /// Whether the cases of no simpler operation cover this request. For example, if `takeover`
-    /// begins with the same two requests as `acquire`, only its later requests need their own case.
+    /// begins with the same two requests as `acquire`, only its later requests need their own
+    /// case.
     ///
     /// It is always false in `reclaim` and `connect`. It is also false in `reacquire`, because the
     /// number of releases that are due after a failed re-entry is unknown.

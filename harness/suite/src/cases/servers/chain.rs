@@ -54,10 +54,9 @@ fn can_share(one: &ServerList, other: &ServerList, servers: &Servers) -> bool {
 fn can_be_link(list: &ServerList, servers: &Servers) -> bool {
     let changes_cluster = list.has(|fault| fault == ServerFault::Replace)
         || (list.0.contains(&ServerStep::Failover) && !servers.can_transfer);
-    let has_crash_points = list.0.iter().any(|step| step.phase().is_some());
 
     // The list without a fault stays alone, because it shows that a bug needs no fault.
-    servers.keeps_writes && !list.0.is_empty() && !changes_cluster && !has_crash_points
+    servers.keeps_writes && !list.0.is_empty() && !changes_cluster && !list.has_crash_points()
 }
 
 /// Divides the lists at these positions into chains of about equal weight. The first lists, which

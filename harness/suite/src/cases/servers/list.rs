@@ -154,8 +154,17 @@ impl ServerList {
 
     /// Whether the servers' data must be on the FUSE disk, through which the test controls it.
     pub(crate) fn needs_fuse(&self) -> bool {
-        self.has(|fault| fault.about().needs == Capability::Disk)
-            || self.0.iter().any(|step| step.phase().is_some())
+        self.has(|fault| fault.about().needs == Capability::Disk) || self.has_crash_points()
+    }
+
+    pub(crate) fn has_crash_points(&self) -> bool {
+        self.0.iter().any(|step| step.phase().is_some())
+    }
+
+    /// Orders lists from the simplest. A step at crash points injects many faults, so a list with
+    /// one comes after every list without.
+    pub(crate) fn complexity(&self) -> (bool, usize) {
+        (self.has_crash_points(), self.0.len())
     }
 
     /// Whether the list restarts a server to test the log that the server has repaired. That is so

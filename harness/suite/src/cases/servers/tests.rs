@@ -536,3 +536,11 @@ fn each_frequent_operation_is_made_to_fail() {
         }
     }
 }
+
+#[test]
+fn a_list_with_crash_points_is_less_simple_than_a_longer_one_without() {
+    let plain = list("pause.leader+outlast+heal");
+
+    assert!(plain.complexity() < list("pause.follower@load").complexity());
+    assert!(plain.complexity() > list("pause.leader").complexity());
+}

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, Reached};
 use tokio::task::JoinSet;
@@ -45,6 +45,8 @@ pub(super) struct Pool {
     /// The jobs that come before those which a caller of `run` passes.
     pub queue: VecDeque<(Job, Purpose)>,
     pub failed_chains: Vec<FailedChain>,
+    /// After this time, no job starts, and the running ones are cut short.
+    pub deadline: Option<Instant>,
 }
 
 impl Pool {
@@ -64,7 +66,8 @@ impl Pool {
         let mut idle = IdleMeter::start();
 
         loop {
-            if rendezvous.is_some_and(Rendezvous::has_finding) {
+            let is_overdue = self.deadline.is_some_and(|end| Instant::now() >= end);
+            if is_overdue || rendezvous.is_some_and(Rendezvous::has_finding) {
                 stop.cancel();
             }
 

@@ -90,6 +90,7 @@ pub(crate) async fn test(
         done: 0,
         queue: VecDeque::new(),
         failed_chains: Vec::new(),
+        deadline: None,
     };
 
     results.stopped_early = pool
@@ -123,10 +124,13 @@ fn is_hopeless(survey: &CaseResult) -> bool {
     failures.any(|result| is_outage(result) && needs_no_fault(result))
 }
 
-/// Sorts the cases so that a finding begins with its shortest one.
+/// Sorts the cases so that a finding begins with its simplest one.
 fn sort(cases: &mut [CaseResult], lists: &[ServerList]) {
     let position = |case: &CaseResult| lists.iter().position(|list| list.to_string() == case.id);
-    let length = |case: &CaseResult| case.id.parse().map_or(0, |list: ServerList| list.0.len());
+    let complexity = |case: &CaseResult| {
+        let list: ServerList = case.id.parse().unwrap_or_default();
+        list.complexity()
+    };
     let faults = |case: &CaseResult| {
         case.failure
             .as_ref()
@@ -137,7 +141,7 @@ fn sort(cases: &mut [CaseResult], lists: &[ServerList]) {
         (
             faults(case),
             case.repeats.is_none(),
-            length(case),
+            complexity(case),
             position(case),
         )
     });

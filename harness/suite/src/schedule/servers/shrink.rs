@@ -8,7 +8,7 @@ use fencepost_reports::suite::{CaseResult, Repeats};
 use super::attempt::Job;
 use super::pool::{Pool, Purpose};
 
-/// The time limit of the search for shorter lists. No case starts after it.
+/// The time limit of the search for shorter lists. Cases that still run then are cut short.
 const LIMIT: Duration = Duration::from_secs(90);
 /// How many more times the shortest failing list runs, to count how often it fails.
 const REPEATS: usize = 2;
@@ -26,15 +26,11 @@ fn fails_alike(finding: &CaseResult, other: &CaseResult) -> bool {
 
 /// Returns the shortest failed case of each finding, with how often it ran and failed.
 pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
-    let end = Instant::now() + LIMIT;
-    let in_time = |jobs: Vec<Job>| {
-        let jobs = jobs.into_iter().take_while(move |_| Instant::now() < end);
-        jobs.map(|job| (job, Purpose::Shrink))
-    };
+    pool.deadline = Some(Instant::now() + LIMIT);
 
     let mut failed = pool.listed.clone();
     failed.retain(|(_, result)| result.is_new_failure());
-    failed.sort_by_key(|(job, _)| job.list.0.len());
+    failed.sort_by_key(|(job, _)| job.list.complexity());
     let mut tried: Vec<_> = pool
         .listed
         .iter()
@@ -58,11 +54,11 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
             shorter.extend(point.and_then(|point| point.case.as_ref()?.parse().ok()));
 
             let untried = shorter.iter().filter(|list| !tried.contains(list)).cloned();
-            let untried = untried.map(|list| Job::new(list, seed)).collect();
+            let untried = untried.map(|list| (Job::new(list, seed), Purpose::Shrink));
             let needs_no_fault = |other: &CaseResult| {
                 other.id == shorter[0].to_string() && fails_alike(&result, other)
             };
-            pool.run(in_time(untried), needs_no_fault, None).await;
+            pool.run(untried, needs_no_fault, None).await;
 
             let listed = pool.listed.iter();
             let failing = listed
@@ -80,7 +76,8 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
         }
 
         let before = pool.listed.len();
-        let runs = pool.run(in_time(vec![job; REPEATS]), |_| false, None).await;
+        let again = std::iter::repeat_n((job, Purpose::Shrink), REPEATS);
+        let runs = pool.run(again, |_| false, None).await;
         let failures = pool.listed[before..]
             .iter()
             .filter(|(_, again)| fails_alike(&result, again))
