@@ -91,7 +91,7 @@ const RUBBISH: &[Case] = &[
     (
         "acquire",
         "says",
-        r#"{"id":@,"type":"ok","value":{"owner":"o","fence":-1}}"#,
+        r#"{"id":@,"type":"ok","value":{"owner":"o","fence":1.5}}"#,
         "a fence: an integer",
     ),
     (
