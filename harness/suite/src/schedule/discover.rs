@@ -25,7 +25,7 @@ use super::rivals::Rivals;
 use super::{calibrate, seating};
 use crate::cases::Actor::{A, B};
 use crate::cases::{Actor, LONG_LEASE, Lock, SLACK, Terms};
-use crate::driver::client::{call_site, calls, releases, request_renewal};
+use crate::driver::client::{call_site, calls, cleanup, releases, request_renewal};
 use crate::driver::{ClientCase, Cluster, Outcome, Process, Stop, Worker, now};
 use crate::options::Options;
 
@@ -540,5 +540,5 @@ async fn measure_refusal(driver: &mut ClientCase, times: &mut Times) -> Result<(
 
     driver.lock.refusal = refusals.iter().map(|(took, _)| *took).min();
     driver.lock.refuses_with_error = refusals.last().is_some_and(|(_, is_error)| *is_error);
-    releases::release_all(driver, Some(key)).await.map(drop)
+    cleanup::release_all(driver, Some(key)).await.map(drop)
 }

@@ -14,7 +14,7 @@ use fencepost_workloads::protocol::Answer;
 
 use super::calls::proved;
 use super::case::ClientCase;
-use super::{calls, faults, probes, releases};
+use super::{calls, faults, leases, releases};
 use crate::cases::Actor::{self, A};
 use crate::cases::{SLACK, Target, Terms};
 use crate::driver::proof::{Proved, Round, Stop, already};
@@ -210,17 +210,6 @@ pub(super) fn has_most_of_lease(case: &ClientCase, actor: Actor) -> bool {
     case.lock.can_hold() || grant.is_some_and(|grant| grant.left(now()) >= case.lock.leases(0.6))
 }
 
-/// Ensures that client A holds the lock with most of its lease left. If A does not, all clients
-/// release the lock and A acquires it again.
-pub(super) async fn regain(case: &mut ClientCase) -> Result<Proved, Stop> {
-    if case.holds(A) && has_most_of_lease(case, A) {
-        return Ok(already("A held the lock"));
-    }
-
-    releases::release_all(case, Some(case.name.clone())).await?;
-    take(case, A, Target::LOCK).await
-}
-
 /// Makes one attempt to acquire the lock, which may wait for `wait`.
 pub(super) async fn try_once(
     case: &mut ClientCase,
@@ -385,7 +374,7 @@ pub(super) async fn served(case: &mut ClientCase) -> Result<Proved, Stop> {
 
     // Without renewal, the wait may have used up the holder's lease, or the waiter's. Such leases
     // are marked, so that later actions do not require them to be held.
-    probes::let_lapse(case, Duration::ZERO);
+    leases::let_lapse(case, Duration::ZERO);
 
     // A worker that renews on behalf of its library gives up a grant that has no lease left when it
     // arrives. That grant is marked too, and the user gets advice.
@@ -436,7 +425,7 @@ pub(crate) async fn request_renewal(case: &mut ClientCase) -> Result<Answer, Sto
 /// lease instead.
 pub(super) async fn renew(case: &mut ClientCase) -> Result<Proved, Stop> {
     if case.lock.facts.self_renewing {
-        return probes::sleep(case, case.lock.lease / 2).await;
+        return leases::sleep(case, case.lock.lease / 2).await;
     }
 
     match request_renewal(case).await? {
@@ -485,7 +474,7 @@ pub(super) async fn acquire_many(case: &mut ClientCase, count: usize) -> Result<
     }
 
     // Any lease that is not renewed may expire from here on.
-    probes::let_lapse(case, Duration::MAX);
+    leases::let_lapse(case, Duration::MAX);
     let text = format!("A was granted {held} locks");
     Ok(Proved(ProofKind::Response, text))
 }

@@ -9,7 +9,7 @@ use fencepost_reports::suite::Frame;
 use fencepost_testbed::worker::stack::Stack;
 
 use super::case::ClientCase;
-use super::{calls, operation};
+use super::{calls, trap};
 use crate::cases::Actor::A;
 use crate::cases::{Operation, Terms};
 use crate::driver::proof::Stop;
@@ -170,10 +170,10 @@ pub(crate) async fn find_helpers(case: &mut ClientCase) -> Result<Vec<Frame>, St
         };
 
         let has_stopped = |case: &ClientCase| {
-            operation::is_trapped(case) || case.recorder.calls.answer(call).is_some()
+            trap::is_trapped(case) || case.recorder.calls.answer(call).is_some()
         };
         case.observe(now() + case.lock.lease, has_stopped).await?;
-        if operation::is_trapped(case) {
+        if trap::is_trapped(case) {
             sites.push(call_site(case, operation).await?);
         }
 

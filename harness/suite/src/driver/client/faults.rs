@@ -16,7 +16,7 @@ use fencepost_systems::host::DataFate;
 use futures_util::future::try_join_all;
 
 use super::case::ClientCase;
-use super::{calls, probes};
+use super::{calls, leases};
 use crate::cases::Actor::{self, A, A2};
 use crate::cases::SLACK;
 use crate::driver::proof::{Proved, Stop};
@@ -128,7 +128,7 @@ pub(super) async fn respawn(case: &mut ClientCase) -> Result<Proved, Stop> {
     let ttl = case.recorder.client(A).and_then(|client| client.ttl);
 
     // Any lease that is not renewed may expire while the process starts.
-    probes::let_lapse(case, Duration::MAX);
+    leases::let_lapse(case, Duration::MAX);
     let (worker, _) = cluster.start_worker(spec).await.map_err(Stop::Missing)?;
 
     case.recorder.absorb();

@@ -14,8 +14,9 @@
 //! | `run` | passes each action to its function, and records the evidence |
 //! | `calls` | sends a call, and finds out whether it has returned or is blocked |
 //! | `acquires`, `nested`, `releases`, `writes` | acquire, wait, release and write |
-//! | `probes` | other clients try for a held lock or take it over, and leases run out |
-//! | `operation`, `traffic` | the operation under test, and what the proxy does to its requests |
+//! | `probes` | other clients try for a held lock or take it over |
+//! | `leases`, `cleanup` | lets leases run out, and releases every lock |
+//! | `operation`, `trap`, `traffic` | the operation under test, and what the proxy does to its requests |
 //! | `faults` | kills, pauses, clocks and restarts |
 //! | `operator` | a hold that is ended from outside, and maintenance |
 //! | `races` | loops whose order is left to chance |
@@ -26,8 +27,10 @@ mod acquires;
 pub(crate) mod call_site;
 pub(crate) mod calls;
 mod case;
+pub(crate) mod cleanup;
 mod faults;
 mod hang;
+mod leases;
 mod nested;
 pub(crate) mod noise;
 mod operation;
@@ -43,6 +46,7 @@ mod sender;
 pub(super) mod tests;
 pub(crate) mod trace;
 mod traffic;
+mod trap;
 #[cfg(test)]
 mod trigger_tests;
 mod writes;

@@ -14,7 +14,7 @@ use tokio::time::timeout_at;
 
 use super::calls::proved;
 use super::case::ClientCase;
-use super::{calls, faults, releases, run};
+use super::{calls, cleanup, faults};
 use crate::cases::Actor::A;
 use crate::driver::proof::{Proved, Stop, already};
 use crate::driver::recorder::{Outcome, Request};
@@ -102,8 +102,8 @@ pub(super) async fn unnest(case: &mut ClientCase) -> Result<Proved, Stop> {
 
     case.recorder.notes.push(LOST_OUTER_GRANT.into());
     faults::kill(case, A).await?;
-    releases::release_all(case, None).await?;
-    run::rename(case);
+    cleanup::release_all(case, None).await?;
+    rename(case);
     faults::respawn(case).await
 }
 
@@ -165,4 +165,10 @@ async fn next_answer(
         }
     }
     None
+}
+
+/// Gives the lock a new name for the following actions.
+pub(super) fn rename(case: &mut ClientCase) -> Proved {
+    case.name = format!("{}-again", case.name).into();
+    already("nobody has used this name")
 }

@@ -16,11 +16,11 @@ use fencepost_reports::suite::ProofKind;
 
 use super::calls::proved;
 use super::case::{ClientCase, Running};
-use super::{acquires, calls, probes, releases, traffic};
+use super::{acquires, calls, leases, probes, releases, traffic, trap};
 use crate::cases::Actor::{A, B, C};
 use crate::cases::{Operation, SLACK, Target, Terms};
 use crate::driver::proof::{Proved, Round, Stop, already};
-use crate::driver::recorder::{Call, Outcome, Request};
+use crate::driver::recorder::{Outcome, Request};
 use crate::driver::workers::now;
 
 /// The time after a grant, in leases, during which a request does not count as a renewal. A library
@@ -57,7 +57,7 @@ pub(super) async fn start_operation(
     // `restore_traffic` sets the trap before it lets the traffic pass.
     match operation {
         Operation::Connect => drop(traffic::restore_traffic(case)),
-        _ => arm(case),
+        _ => trap::arm(case),
     }
 
     let key = case.name.clone();
@@ -120,10 +120,10 @@ pub(super) async fn reconnect(case: &mut ClientCase) -> Result<Proved, Stop> {
     let key = case.name.clone();
     let end = now() + case.lock.timeout();
 
-    while let Some(call) = running(case)?.call {
+    while let Some(call) = trap::running(case)?.call {
         let outcome =
             |case: &ClientCase| calls::outcome_so_far(case, call, calls::window(case, call));
-        let has_stopped = |case: &ClientCase| is_trapped(case) || outcome(case).is_some();
+        let has_stopped = |case: &ClientCase| trap::is_trapped(case) || outcome(case).is_some();
         case.observe(calls::deadline(case, call), has_stopped)
             .await?;
 
@@ -133,40 +133,18 @@ pub(super) async fn reconnect(case: &mut ClientCase) -> Result<Proved, Stop> {
         }
 
         let next_try = now() + case.lock.leases(BETWEEN_TRIES);
-        case.observe(next_try, is_trapped).await?;
+        case.observe(next_try, trap::is_trapped).await?;
         let call = calls::start_acquire(case, A, &key, Terms::USUAL, Duration::ZERO)?;
         if let Some(running) = &mut case.running {
             running.call = Some(call);
         }
-        if is_trapped(case) {
+        if trap::is_trapped(case) {
             break;
         }
     }
 
     let accepted = case.proxy().capture().accepted;
     Ok(already(format!("A has opened {accepted} connections")))
-}
-
-/// Tells the proxy at which request to stop for the next `Hold` action, if there is one.
-pub(super) fn arm(case: &mut ClientCase) {
-    match case.traffic.next_trap.take() {
-        Some(trap) => match trap.request {
-            Some((_, request)) => case.proxy().set_trap(Some((request, trap.stop_at))),
-            None => case.proxy().trap_next(trap.stop_at),
-        },
-        None => case.proxy().set_trap(None),
-    }
-}
-
-/// The state of the operation under test. It is an error if no operation has been started.
-pub(super) fn running(case: &ClientCase) -> Result<&Running, Stop> {
-    let running = case.running.as_ref();
-    running.ok_or_else(|| Stop::Missing("no operation has been started".into()))
-}
-
-/// Whether the proxy has stopped client A's traffic at its trap.
-pub(super) fn is_trapped(case: &ClientCase) -> bool {
-    case.proxy().capture().trapped.is_some()
 }
 
 /// The distinct requests of the operation since its last disturbance.
@@ -184,14 +162,14 @@ pub(super) async fn hand_off(case: &mut ClientCase) -> Result<Proved, Stop> {
     let key = case.name.clone();
     let grant = case.recorder.grants.get(B, &key);
     let is_unreleased = grant.is_some_and(|grant| !grant.has_begun_release);
-    let Some(call) = running(case)?.call.filter(|_| is_unreleased) else {
+    let Some(call) = trap::running(case)?.call.filter(|_| is_unreleased) else {
         return Ok(already("B had released the lock"));
     };
 
     // The result is `Some(None)` if the proxy has stopped A.
     let silence = case.lock.silence();
     let outcome = |case: &ClientCase| {
-        if is_trapped(case) {
+        if trap::is_trapped(case) {
             return Some(None);
         }
         calls::outcome_so_far(case, call, silence).map(Some)
@@ -227,30 +205,19 @@ pub(super) async fn release_or_try(case: &mut ClientCase) -> Result<Proved, Stop
     }
 }
 
-/// The outcome of client A's call so far. Waiting counts as an outcome only while another
-/// client holds the lock or a fault is active. Otherwise the call must return.
-pub(super) fn end_of(case: &ClientCase, call: Call, window: Duration) -> Option<Outcome> {
-    let mut holders = case.recorder.grants.holders(&case.name);
-    let is_kept_out = holders.any(|grant| grant.actor != A);
-    let may_wait = is_kept_out || case.has_active_fault();
-
-    let outcome = calls::outcome_so_far(case, call, window);
-    outcome.filter(|outcome| may_wait || matches!(outcome, Outcome::Returned(_)))
-}
-
 /// Waits until client A's operation returns or is waiting, and records the requests that it made.
 pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let (evidence, has_succeeded) = match running(case)?.call {
+    let (evidence, has_succeeded) = match trap::running(case)?.call {
         Some(call) => {
             let window = calls::window(case, call);
-            let outcome = |case: &ClientCase| end_of(case, call, window);
+            let outcome = |case: &ClientCase| trap::end_of(case, call, window);
             let ending = case.wait(calls::deadline(case, call), "A's operation ends", outcome);
             let outcome = ending.await?;
             if outcome.is_grant() {
                 require_usable_grant(case)?;
             }
 
-            let is_release = running(case)?.operation == Operation::Release;
+            let is_release = trap::running(case)?.operation == Operation::Release;
             if is_release && case.recorder.faults.is_empty() && outcome.is_error() {
                 case.seen.requests = requests_so_far(case);
                 // Only a longer lease can show whether the failed release freed the lock.
@@ -274,7 +241,7 @@ pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
 /// Adds the requests that an undisturbed release sends after it has returned. Adds a note if
 /// the operation sent no request.
 async fn complete_recording(case: &mut ClientCase) -> Result<(), Stop> {
-    let operation = running(case)?.operation;
+    let operation = trap::running(case)?.operation;
     if case.seen.requests.is_empty() {
         case.seen.was_silent = !has_traffic(case).await?;
     }
@@ -295,7 +262,7 @@ async fn complete_recording(case: &mut ClientCase) -> Result<(), Stop> {
 /// hold and release the lock, which is what reveals the state on the server. A slow client may
 /// need a longer lease for that.
 fn require_usable_grant(case: &mut ClientCase) -> Result<(), Stop> {
-    let running = running(case)?;
+    let running = trap::running(case)?;
     let is_brief = running.operation == Operation::Acquire && !running.was_prolonged;
     let grant = case.recorder.grants.get(A, &case.name);
     let is_spent = grant.is_some_and(|grant| grant.left(now()) <= case.lock.latency);
@@ -310,7 +277,7 @@ fn require_usable_grant(case: &mut ClientCase) -> Result<(), Stop> {
 /// Whether an operation without requests relies on other traffic. A release may finish in the
 /// background or close the connection that has the lock, and a renewal may rest on keepalives.
 async fn has_traffic(case: &mut ClientCase) -> Result<bool, Stop> {
-    let running = running(case)?;
+    let running = trap::running(case)?;
     let first_exchange = running.first_exchange;
     let closed_before = running.closed_before;
     if running.operation.acquires() {
@@ -324,13 +291,13 @@ async fn has_traffic(case: &mut ClientCase) -> Result<bool, Stop> {
         let with_keepalives = true;
         has_closed || !capture.requests(first_exchange, with_keepalives).is_empty()
     };
-    probes::let_lapse(case, case.lock.lease);
+    leases::let_lapse(case, case.lock.lease);
     case.observe(now() + case.lock.lease, has_traffic).await
 }
 
 /// Waits for the end of a renewal, which has no call because client A's own timer starts it.
 async fn finish_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
-    let earlier_renewals = running(case)?.earlier_renewals;
+    let earlier_renewals = trap::running(case)?.earlier_renewals;
     let lock = &case.lock;
 
     // If the worker makes the renewal, it reports the result. If the library makes it, the evidence
@@ -387,7 +354,7 @@ async fn await_own_renewal(case: &mut ClientCase) -> Result<(), Stop> {
 /// Waits until client A's operation has sent no new command for a while.
 async fn await_silence(case: &mut ClientCase) -> Result<(), Stop> {
     let since = now();
-    let first_exchange = running(case)?.first_exchange;
+    let first_exchange = trap::running(case)?.first_exchange;
     let window = case.lock.leases(AFTER_LAST_REQUEST) + case.lock.latency / 2;
 
     let is_silent = |case: &ClientCase| {
@@ -405,8 +372,8 @@ pub(super) async fn endure(
     time: Duration,
     note: Option<&String>,
 ) -> Result<Proved, Stop> {
-    let call = running(case)?.call;
-    let earlier_renewals = running(case)?.earlier_renewals;
+    let call = trap::running(case)?.call;
+    let earlier_renewals = trap::running(case)?.earlier_renewals;
     let has_ended = |case: &ClientCase| match call {
         Some(call) => case.recorder.calls.answer(call).is_some(),
         None => case.recorder.grants.renewals > earlier_renewals || !case.holds(A),
@@ -415,7 +382,7 @@ pub(super) async fn endure(
     let end = now() + time;
     let was_over = has_ended(case);
     if !was_over {
-        probes::let_lapse(case, time);
+        leases::let_lapse(case, time);
     }
     if !case.observe(end, has_ended).await? {
         case.recorder.notes.extend(note.cloned());

@@ -15,7 +15,7 @@ use fencepost_reports::suite::ProofKind;
 
 use super::calls::proved;
 use super::case::ClientCase;
-use super::{acquires, calls, faults, releases};
+use super::{acquires, calls, faults, leases, releases};
 use crate::cases::Actor::{self, A, B};
 use crate::cases::{PERMITS, SLACK, Target, Terms};
 use crate::driver::proof::{Proved, Round, Stop, already};
@@ -24,12 +24,6 @@ use crate::driver::workers::now;
 
 /// How many of A's other locks one probe tries.
 const PROBED_OTHERS: usize = 4;
-
-/// The evidence for an action that only lets time pass.
-fn waited(since: Instant) -> Proved {
-    let text = format!("{:.2} s passed", (now() - since).as_secs_f64());
-    Proved(ProofKind::Time, text)
-}
 
 /// Probes the lock, and the other locks that A's process holds.
 pub(super) async fn probe(case: &mut ClientCase) -> Result<Proved, Stop> {
@@ -284,7 +278,7 @@ fn next_attempt(case: &ClientCase, last: Instant) -> Instant {
 
 /// Has client B keep trying to acquire the lock for `time`.
 pub(super) async fn contest(case: &mut ClientCase, time: Duration) -> Result<Proved, Stop> {
-    let_lapse(case, time);
+    leases::let_lapse(case, time);
     if case.holds(B) {
         return Ok(already("B held the lock"));
     }
@@ -350,17 +344,11 @@ fn long_after_expiry(case: &ClientCase) -> Instant {
     let expiry = case.lock.expiry();
 
     match case.traffic.held {
-        Some(held) if held.must_be_brief => since + expiry.mul_f64(1.7).max(longest_lease(case)),
+        Some(held) if held.must_be_brief => {
+            since + expiry.mul_f64(1.7).max(leases::longest_lease(case))
+        }
         _ => since + 3 * expiry + SLACK,
     }
-}
-
-/// A time that no lease outlasts. A service may grant more than it promises, which is known once a
-/// crashed holder's lease has been measured. The result is 15% more than that measurement, and at
-/// least 30% more than the promised lease.
-pub(super) fn longest_lease(case: &ClientCase) -> Duration {
-    let measured = case.lock.measured.expiry.get().copied().flatten();
-    case.lock.leases((measured.unwrap_or(0.0) * 1.15).max(1.3))
 }
 
 /// Waits until every lease that began before the last fault has expired.
@@ -371,13 +359,13 @@ pub(super) async fn outlast(case: &mut ClientCase) -> Result<Proved, Stop> {
         _ if !case.lock.facts.lease => case.lock.silence(),
         // A rival's takeover has shown that the lease has ended, so the shortest margin will do.
         Some(_) if case.seen.has_outlasted => case.lock.leases(1.3),
-        Some(_) => longest_lease(case),
-        None => longest_lease(case).max(case.lock.expiry().mul_f64(1.3)),
+        Some(_) => leases::longest_lease(case),
+        None => leases::longest_lease(case).max(case.lock.expiry().mul_f64(1.3)),
     };
 
-    let_lapse(case, time);
+    leases::let_lapse(case, time);
     case.sleep_until(since + time).await?;
-    Ok(waited(since))
+    Ok(leases::waited(since))
 }
 
 /// Waits until the leases of a killed client have expired. A dead client cannot be a second
@@ -412,34 +400,9 @@ pub(super) async fn expire(case: &mut ClientCase) -> Result<Proved, Stop> {
         }
     }
 
-    let_lapse(case, lease);
+    leases::let_lapse(case, lease);
     case.sleep_until(killed + lease).await?;
-    Ok(waited(killed))
-}
-
-/// Lets `time` pass, during which unrenewed leases may expire.
-pub(super) async fn sleep(case: &mut ClientCase, time: Duration) -> Result<Proved, Stop> {
-    let since = now();
-    let_lapse(case, time);
-    case.sleep_until(since + time).await?;
-    Ok(waited(since))
-}
-
-/// Marks the unrenewed leases that may expire while the case deliberately lets `time` pass. These
-/// are the leases that would have less than half of their length left afterwards. `Duration::MAX`
-/// marks them all, and `Duration::ZERO` marks those that are more than half over already.
-pub(super) fn let_lapse(case: &mut ClientCase, time: Duration) {
-    if let Some(running) = &mut case.running {
-        running.was_prolonged = true;
-    }
-    if case.lock.can_hold() {
-        return;
-    }
-
-    let needed = time.saturating_add(case.lock.lease / 2);
-    for grant in case.recorder.grants.iter_mut() {
-        grant.is_lapsing |= grant.left(now()) < needed;
-    }
+    Ok(leases::waited(killed))
 }
 
 /// Waits for a lease after the last fault, because the checks excuse the loss of a lock that
@@ -452,14 +415,14 @@ pub(super) async fn recover(case: &mut ClientCase) -> Result<Proved, Stop> {
     };
 
     case.sleep_until(healed + case.lock.expiry()).await?;
-    Ok(waited(healed))
+    Ok(leases::waited(healed))
 }
 
 /// Waits until client A reports losing the lock, or still claims it half a lease later.
 pub(super) async fn notice(case: &mut ClientCase) -> Result<Proved, Stop> {
     let end = now() + case.lock.lease / 2;
     if !case.observe(end, |case| !case.holds(A)).await? {
-        let_lapse(case, Duration::ZERO);
+        leases::let_lapse(case, Duration::ZERO);
         calls::synchronise(case, A, end).await?;
     }
 
@@ -489,7 +452,7 @@ pub(super) async fn keep(case: &mut ClientCase) -> Result<Proved, Stop> {
 
     // By then a lease that was not renewed has expired, with a margin.
     let time = case.lock.leases(1.2);
-    let_lapse(case, time);
+    leases::let_lapse(case, time);
     case.observe(now() + time, |case| !claims(case)).await?;
     probe(case).await
 }

@@ -14,7 +14,7 @@ use fencepost_proxy::StopAt;
 use fencepost_reports::suite::ProofKind;
 
 use super::case::ClientCase;
-use super::{acquires, calls, operation, releases};
+use super::{acquires, calls, cleanup, operation, releases};
 use crate::cases::Actor::{self, A, B, C};
 use crate::cases::{Operation, Race, Target, Terms};
 use crate::driver::proof::{Proved, Round, Stop};
@@ -266,7 +266,7 @@ async fn contend(case: &mut ClientCase, score: &mut Score) -> Result<(), Stop> {
         };
 
         act_together(case, &racers, None).await?;
-        releases::release_all(case, None).await?;
+        cleanup::release_all(case, None).await?;
     }
     Ok(())
 }
@@ -378,7 +378,7 @@ async fn race_for_stale_locks(case: &mut ClientCase, score: &mut Score) -> Resul
         case.observe(end, have_returned).await?;
 
         score.add_winner(winner(case).map(|call| case.recorder.calls[call].actor));
-        releases::release_all(case, Some(key)).await?;
+        cleanup::release_all(case, Some(key)).await?;
     }
     Ok(())
 }

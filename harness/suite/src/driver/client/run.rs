@@ -17,8 +17,8 @@ use fencepost_workloads::protocol::Answer;
 
 use super::case::ClientCase;
 use super::{
-    acquires, calls, faults, hang, nested, operation, operator, probes, races, releases, traffic,
-    writes,
+    acquires, calls, cleanup, faults, hang, leases, nested, operation, operator, probes, races,
+    releases, traffic, writes,
 };
 use crate::cases::{Action, Actor, Terms};
 use crate::driver::proof::{Proved, Round, Stop, already};
@@ -156,7 +156,7 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::Acquire(actor, target) => acquires::take(case, *actor, *target).await,
         Action::Obtain(actor) => acquires::obtain(case, *actor).await,
         Action::ObtainOthers(actor) => acquires::obtain_others(case, *actor).await,
-        Action::Regain => acquires::regain(case).await,
+        Action::Regain => cleanup::regain(case).await,
         Action::Try(actor, target) => {
             acquires::try_lock(case, *actor, *target, Duration::ZERO).await
         }
@@ -174,8 +174,8 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::Nest => nested::nest(case).await,
         Action::Unnest => nested::unnest(case).await,
         Action::Throw => releases::throw(case).await,
-        Action::Free => releases::release_all(case, Some(case.name.clone())).await,
-        Action::ReleaseAll => releases::release_all(case, None).await,
+        Action::Free => cleanup::release_all(case, Some(case.name.clone())).await,
+        Action::ReleaseAll => cleanup::release_all(case, None).await,
         Action::Renew => acquires::renew(case).await,
         Action::Renews => probes::renews(case).await,
         Action::Holds(actor, name) => probes::still_holds(case, *actor, &case.key(*name)).await,
@@ -190,7 +190,7 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::TakeOver(actor) => probes::take_over(case, *actor).await,
         Action::Notice => probes::notice(case).await,
         Action::Keep => probes::keep(case).await,
-        Action::Sleep(time) => probes::sleep(case, *time).await,
+        Action::Sleep(time) => leases::sleep(case, *time).await,
         Action::Outlast => probes::outlast(case).await,
         Action::Expire => probes::expire(case).await,
         Action::Recover => probes::recover(case).await,
@@ -228,14 +228,8 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::AcquireMany(count) => acquires::acquire_many(case, *count).await,
         Action::RepeatCalls => acquires::repeat_calls(case).await,
         Action::Race(race) => races::race(case, *race).await,
-        Action::Rename => Ok(rename(case)),
+        Action::Rename => Ok(nested::rename(case)),
     }
-}
-
-/// Gives the lock a new name for the following actions.
-pub(super) fn rename(case: &mut ClientCase) -> Proved {
-    case.name = format!("{}-again", case.name).into();
-    already("nobody has used this name")
 }
 
 /// Requires that the actor holds the lock if `holds` is true, and that it does not if it is false.
@@ -274,7 +268,7 @@ pub(crate) async fn close(case: &mut ClientCase) {
     case.mode = Mode::Exclusive;
 
     // After an error, the calls that hang are abandoned, and the remaining locks are released.
-    while releases::release_all(case, None).await.is_err() {
+    while cleanup::release_all(case, None).await.is_err() {
         let open: Vec<Call> = case.recorder.calls.open().collect();
         let mut has_abandoned = false;
         for call in open {

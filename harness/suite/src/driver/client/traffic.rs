@@ -17,7 +17,7 @@ use fencepost_reports::suite::ProofKind;
 
 use super::case::{ClientCase, Held};
 use super::noise::NOTABLE_DELAYS_PER_LEASE;
-use super::{call_site, calls, faults, operation, probes, releases};
+use super::{call_site, calls, faults, leases, releases, trap};
 use crate::cases::Actor::{A, B};
 use crate::cases::{Operation, Passage, Reach, SLACK, Trap};
 use crate::driver::proof::{Proved, Round, Stop};
@@ -73,15 +73,15 @@ pub(super) async fn hold(case: &mut ClientCase, trap: &Trap) -> Result<Proved, S
     let evidence = case.recorder.confirm_fault(case.traffic.fault, evidence)?;
 
     case.proxy().hold();
-    case.seen.sent_from = call_site::call_site(case, operation::running(case)?.operation).await?;
+    case.seen.sent_from = call_site::call_site(case, trap::running(case)?.operation).await?;
     Ok(evidence)
 }
 
 /// Waits until the proxy has stopped a request at `trap`, and returns its index in the capture.
 async fn trapped(case: &mut ClientCase, trap: &Trap) -> Result<usize, Stop> {
-    let call = operation::running(case)?.call;
+    let call = trap::running(case)?.call;
     let has_ended = |case: &ClientCase| match call {
-        Some(call) => operation::end_of(case, call, case.lock.lease).is_some(),
+        Some(call) => trap::end_of(case, call, case.lock.lease).is_some(),
         None => !case.holds(A),
     };
     let end = match call {
@@ -90,11 +90,11 @@ async fn trapped(case: &mut ClientCase, trap: &Trap) -> Result<usize, Stop> {
         None => now() + case.lock.leases(1.5),
     };
 
-    case.observe(end, |case| operation::is_trapped(case) || has_ended(case))
+    case.observe(end, |case| trap::is_trapped(case) || has_ended(case))
         .await?;
-    if operation::running(case)?.operation == Operation::Release {
+    if trap::running(case)?.operation == Operation::Release {
         // A release may go on in the background.
-        case.observe(now() + case.lock.lease / 2, operation::is_trapped)
+        case.observe(now() + case.lock.lease / 2, trap::is_trapped)
             .await?;
     }
 
@@ -217,7 +217,7 @@ pub(super) async fn await_timeout(case: &mut ClientCase, time: Duration) -> Resu
 
 /// Ends the proxy's fault by calling `undo`, and records the operation's requests from here on.
 fn end_proxy_fault(case: &mut ClientCase, undo: impl FnOnce(&Proxy)) {
-    operation::arm(case);
+    trap::arm(case);
     let next_exchange = case.proxy().capture().exchanges.len();
     if let Some(running) = &mut case.running {
         running.first_exchange = next_exchange;
@@ -249,13 +249,13 @@ pub(super) async fn deliver(case: &mut ClientCase) -> Result<Proved, Stop> {
     // attempt lacks its evidence if a delay past the lease could have fitted well within the
     // timeout.
     let is_too_late = held.must_be_brief && delay >= timeout;
-    let can_be_brief = probes::longest_lease(case) < timeout * 4 / 5;
+    let can_be_brief = leases::longest_lease(case) < timeout * 4 / 5;
     let why = "the delay outlasted A's timeout";
     if is_too_late && can_be_brief {
         return Err(Stop::Missing(why.into()));
     }
     // Otherwise a release is retried on a quiet machine, because load inflates the measured lease.
-    if is_too_late && operation::running(case)?.operation == Operation::Release {
+    if is_too_late && trap::running(case)?.operation == Operation::Release {
         case.doubt(Round::Quiet, why)?;
     }
 
@@ -296,7 +296,7 @@ async fn late_response(case: &mut ClientCase, late: Range<usize>) -> Result<Stri
         let mut late = capture.exchanges[late.clone()].iter();
         late.all(|exchange| capture.is_done(exchange))
     };
-    let may_wait = operation::running(case)?.operation.acquires();
+    let may_wait = trap::running(case)?.operation.acquires();
     case.observe(now() + case.lock.silence(), are_done).await?;
 
     let is_done = |case: &ClientCase| {
@@ -354,7 +354,7 @@ async fn await_reset(
 /// Requires that the proxy has not held a library's own renewal for long. A late error would
 /// excuse a library that never tries again.
 fn require_time_to_retry(case: &mut ClientCase) -> Result<(), Stop> {
-    let is_renewal = operation::running(case)?.operation == Operation::Renew;
+    let is_renewal = trap::running(case)?.operation == Operation::Renew;
     let is_late = now() - held_request(case)?.since > case.lock.lease / NOTABLE_DELAYS_PER_LEASE;
     if is_renewal && case.lock.facts.self_renewing && is_late {
         let why = "the error reply left A too little time to renew again";

@@ -13,6 +13,7 @@ use fencepost_history::{F, Mode, Refusal};
 use fencepost_workloads::protocol::{Answer, Item};
 
 use crate::cases::Actor;
+use crate::driver::workers::Call;
 
 /// What a client is told to do with a lock. All but `Acquire` use its last grant of that lock.
 pub(crate) enum Request {
@@ -35,10 +36,6 @@ pub(crate) enum Request {
         is_slow: bool,
     },
 }
-
-/// The handle of one call to a client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Call(pub(in crate::driver) usize);
 
 /// What is known about one call.
 pub(crate) struct CallRecord {

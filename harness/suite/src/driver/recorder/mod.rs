@@ -37,12 +37,13 @@ use fencepost_workloads::protocol::{
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-pub(crate) use self::calls::{Call, CallRecord, Calls, Outcome, Request};
+pub(crate) use self::calls::{CallRecord, Calls, Outcome, Request};
 use self::grants::Reported;
 pub(super) use self::grants::{Grant, Grants, RELEASE_ATTEMPTS};
 pub(super) use self::history::History;
 use super::overload::Meter;
 use super::proof::{Proved, Stop};
+pub(crate) use super::workers::Call;
 use super::workers::{Envelope, Process, Report, Subscriber, now};
 use crate::cases::{Actor, PERMITS};
 

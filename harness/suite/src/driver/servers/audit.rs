@@ -6,7 +6,6 @@
 
 use std::mem::take;
 use std::sync::Arc;
-use std::time::Duration;
 
 use fencepost_reports::suite::ProofKind;
 use futures_util::future::{join_all, try_join_all};
@@ -17,13 +16,11 @@ use tokio::time::{sleep, timeout};
 use super::clients::{Attempt, Held};
 use super::roles::{Lease, renews_on_request};
 use super::shared::SharedCase;
-use super::{faults, locks, monitor, recovery};
-use crate::cases::{FAILOVER, FREED_FACTOR, Role, SLACK, ServerFault};
+use super::{faults, injection, locks, monitor, probes, recovery};
+use crate::cases::{FAILOVER, Role, SLACK, ServerFault};
 use crate::driver::proof::{Proved, Stop, already};
 use crate::driver::workers::now;
 
-/// The most locks that are checked at once.
-const AT_ONCE: usize = 6;
 /// How often a server is given the chance to become the leader.
 const ELECTIONS: usize = 4;
 
@@ -93,10 +90,6 @@ async fn audit_free(case: &SharedCase, through: Through) -> Result<usize, Stop> 
     Ok(freed)
 }
 
-pub(super) fn at_once(case: &SharedCase) -> usize {
-    AT_ONCE.min(case.roles.clients as usize)
-}
-
 /// Acquires each released lock again. The newest comes first, because every grant brings a
 /// token counter that was reset closer to its old value.
 async fn audit_released(case: &SharedCase) -> Result<usize, Stop> {
@@ -106,12 +99,12 @@ async fn audit_released(case: &SharedCase) -> Result<usize, Stop> {
         .rev()
         .zip(case.served_workers().into_iter().cycle());
     let retake_one = |(key, worker): (Arc<str>, usize)| async move {
-        let is_free = retake(case, worker, &key).await;
+        let is_free = probes::retake(case, worker, &key).await;
         is_free.map(|is_free| is_free.then_some(key))
     };
     let results: Vec<_> = stream::iter(tries)
         .map(retake_one)
-        .buffered(at_once(case))
+        .buffered(probes::at_once(case))
         .collect()
         .await;
 
@@ -134,56 +127,16 @@ async fn compare_servers(case: &SharedCase, key: &Arc<str>, through: Through) ->
     let mut is_free = false;
     for worker in through.rivals(case, None) {
         let attempt = case.try_lock(worker, key, Lease::Ordinary);
-        match timeout(refusal_limit(case), attempt).await {
+        match timeout(probes::refusal_limit(case), attempt).await {
             Ok(Attempt::Granted(held)) => is_free = case.clients.release(&held).await,
             _ => refused.push(worker),
         }
     }
 
     for worker in refused.into_iter().filter(|_| is_free) {
-        retake(case, worker, key).await?;
+        probes::retake(case, worker, key).await?;
     }
     Ok(())
-}
-
-/// Acquires and releases a lock that should be free, and returns whether it then provably is.
-/// It tries for long enough that the checks can call the lock stuck. An error starts that time
-/// again, because the acquire may have taken the lock.
-pub(super) async fn retake(case: &SharedCase, worker: usize, key: &Arc<str>) -> Result<bool, Stop> {
-    let began = now();
-    let patience = expiry_limit(case);
-    let mut is_certain = true;
-    let mut end = began + patience;
-
-    while now() < began + patience + case.servers.recovery {
-        let sent = now();
-        let is_last = now() > end;
-        let attempt = case.try_lock(worker, key, Lease::Ordinary);
-        match timeout(patience + 3 * case.lock.timeout(), attempt).await {
-            Ok(Attempt::Granted(held)) => {
-                return Ok(case.clients.release(&held).await && is_certain);
-            }
-            Ok(Attempt::Refused) if is_last => break,
-            // Each acquire of the load that fails would restart the time that the checks allow.
-            Ok(Attempt::Refused) => case.locks.lock().is_quiet = true,
-            Ok(Attempt::Skipped) => {}
-            Ok(Attempt::Failed) => (is_certain, end) = (false, now() + patience),
-            Err(_) => break,
-        }
-
-        // The checks discount the time that slow responses take.
-        sleep((case.lock.lease / 8).max(4 * sent.elapsed()).min(2 * SLACK)).await;
-    }
-
-    Err(Stop::Stuck(
-        "a lock that nobody held could not be acquired".into(),
-    ))
-}
-
-/// How long to wait for a lock to become free. It is longer than the check `freed-in-time`
-/// allows.
-fn expiry_limit(case: &SharedCase) -> Duration {
-    case.lock.expiry() * FREED_FACTOR + case.lock.lease + 2 * SLACK
 }
 
 /// Has rivals try every held lock, and counts the refusals while the lock was provably held.
@@ -194,7 +147,7 @@ pub(super) async fn audit_held(case: &SharedCase, through: Through) -> usize {
     };
 
     let each = stream::iter(locks).map(|held| audit_one(case, held, through));
-    let counts: Vec<usize> = each.buffer_unordered(at_once(case)).collect().await;
+    let counts: Vec<usize> = each.buffer_unordered(probes::at_once(case)).collect().await;
     counts.into_iter().sum()
 }
 
@@ -207,26 +160,18 @@ pub(super) async fn audit_oldest(case: &SharedCase) {
     }
 }
 
-/// How long to wait for the response to a try of a held lock.
-pub(super) fn refusal_limit(case: &SharedCase) -> Duration {
-    match case.lock.refusal {
-        Some(usual) => usual + case.lock.timeout(),
-        None => case.lock.queueing() + SLACK,
-    }
-}
-
 async fn audit_one(case: &SharedCase, held: Held, through: Through) -> usize {
     let rivals = through.rivals(case, Some(held.actor.worker()));
     if !case.clients.is_held(&held) {
         return 0;
     }
 
-    let patience = refusal_limit(case);
+    let patience = probes::refusal_limit(case);
     // A client whose try blocks has been refused if it is still waiting.
     let try_blocks = case.lock.refusal.is_none();
     let probes = rivals
         .iter()
-        .map(|rival| timeout(patience, locks::probe(case, *rival, &held)));
+        .map(|rival| timeout(patience, probes::probe(case, *rival, &held)));
     let is_refusal = |probe: &Result<Attempt, _>| match probe {
         Ok(attempt) => matches!(attempt, Attempt::Refused),
         Err(_) => try_blocks,
@@ -336,7 +281,7 @@ async fn force_election(case: &Arc<SharedCase>, leader: usize, node: usize) -> R
     let cut = async |followers: &[usize]| {
         for follower in followers {
             let partition = ("partition", json!({"shape": "halves"}));
-            faults::inject(case, partition, &[leader, *follower]).await?;
+            injection::inject(case, partition, &[leader, *follower]).await?;
         }
         Ok::<(), Stop>(())
     };
@@ -367,7 +312,7 @@ async fn force_election(case: &Arc<SharedCase>, leader: usize, node: usize) -> R
     }
 
     case.announce(&[leader], "no longer isolated");
-    faults::undo_all(case).await?;
+    injection::undo_all(case).await?;
     case.faults.lock().end_all(now());
     Ok(())
 }
@@ -384,7 +329,8 @@ pub(super) async fn audit_outlasted(case: &SharedCase) -> Result<Proved, Stop> {
     };
 
     let workers = case.steady_workers().into_iter().cycle();
-    let retakes = (outlasted.iter().zip(workers)).map(|(key, worker)| retake(case, worker, key));
+    let retakes =
+        (outlasted.iter().zip(workers)).map(|(key, worker)| probes::retake(case, worker, key));
     try_join_all(retakes).await?;
 
     let text = format!("{} of those locks were granted again", outlasted.len());
@@ -410,12 +356,15 @@ pub(super) async fn audit_expiry(case: &SharedCase) -> Result<Proved, Stop> {
             sleep(case.lock.lease / 20).await;
         }
     };
-    let waiters = timeout(locks::longest_wait(case) + expiry_limit(case), waiters);
+    let waiters = timeout(
+        locks::longest_wait(case) + probes::expiry_limit(case),
+        waiters,
+    );
 
     // A server that answers from its own state may be the only one that has kept a lock.
     let expiries = dead.iter().map(async |key| {
         for worker in case.steady_workers() {
-            retake(case, worker, key).await?;
+            probes::retake(case, worker, key).await?;
         }
         Ok(())
     });

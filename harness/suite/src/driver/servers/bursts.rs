@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::clients::{Attempt, Held};
 use super::roles::{HOLDER, Lease};
 use super::shared::SharedCase;
-use super::{audit, locks, recovery, walks};
+use super::{probes, recovery, visitor};
 use crate::cases::Actor;
 
 /// How many of the newest held locks are tried while a new leader takes over.
@@ -60,7 +60,7 @@ async fn try_until_served(case: &SharedCase, rival: usize, held: &Held) {
         if answers == ANSWERS || !case.clients.is_held(held) {
             return;
         }
-        match locks::probe(case, rival, held).await {
+        match probes::probe(case, rival, held).await {
             Attempt::Refused => answers += 1,
             Attempt::Failed => answers = 0,
             Attempt::Skipped => {}
@@ -80,7 +80,7 @@ pub(super) async fn aim_at_end_of_lease(case: &Arc<SharedCase>, rng: &mut ChaCha
         sleep(silence.saturating_sub(HEAD_START)).await;
         join_all((0..LAST_ACQUIRES).map(|_| acquire_at_end_of_lease(case))).await;
     };
-    tokio::join!(walks::delay_visitor(case, silence), acquires);
+    tokio::join!(visitor::delay_visitor(case, silence), acquires);
 }
 
 async fn acquire_at_end_of_lease(case: &SharedCase) {
@@ -89,8 +89,8 @@ async fn acquire_at_end_of_lease(case: &SharedCase) {
 
     match attempt.await {
         Attempt::Granted(held) => {
-            let probe = locks::probe(case, HOLDER, &held);
-            let _ = timeout(audit::refusal_limit(case), probe).await;
+            let probe = probes::probe(case, HOLDER, &held);
+            let _ = timeout(probes::refusal_limit(case), probe).await;
             case.clients.release(&held).await;
         }
         Attempt::Failed => {}

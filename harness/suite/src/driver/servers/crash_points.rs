@@ -3,69 +3,29 @@
 //! fault, lets the server recover, and probes the locks that were written meanwhile.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fencepost_checker::checks::plural;
-use fencepost_nemesis::fuse_disk::breakpoint::{Breakpoint, Operation, Recording, Request};
-use fencepost_reports::suite::{CrashPoint, Gap, GapKind, ProofKind};
+use fencepost_nemesis::fuse_disk::breakpoint::{Breakpoint, Operation, Request};
+use fencepost_reports::suite::{Gap, GapKind, ProofKind};
 use fencepost_systems::system::SNAPSHOT_WRITES;
 use rand::RngExt;
 use tokio::sync::RwLockWriteGuard;
 use tokio::time::sleep;
 
-use super::disks::Disk;
+use super::aim::{Aim, Pass};
 use super::shared::{PhaseRecording, SharedCase};
 use super::writers::Batch;
-use super::{audit, disks, faults, monitor, phases, recovery, storage, strike, writers};
+use super::{aim, audit, disks, faults, monitor, phases, recovery, storage, strike, writers};
 use crate::cases::servers::{
     Choices, Moment, Parts, Peers, Phase, Points, crash_points, is_structural, rescaled,
 };
-use crate::cases::{Role, SLACK, ServerFault, ServerStep};
+use crate::cases::{Role, SLACK, ServerFault};
 use crate::driver::proof::{Proved, Stop, already};
 use crate::driver::workers::now;
 
 /// How long a server keeps running after its disk is frozen, before the fault is injected.
 const RUN_AHEAD: Duration = Duration::from_millis(50);
-const POLL: Duration = Duration::from_millis(20);
-/// How many of the operations before a crash point are saved with it.
-const PRECEDING: usize = 6;
-
-/// A fault, the server that it strikes, and the phase in which it does.
-#[derive(Clone, Copy)]
-pub(super) struct Aim {
-    pub fault: ServerFault,
-    pub role: Role,
-    pub moment: Moment,
-}
-
-/// What one pass of a phase has shown.
-pub(super) struct Pass {
-    pub operations: Vec<Operation>,
-    pub has_struck: bool,
-    pub has_received_snapshot: bool,
-    /// Whether no pass can follow, because a lock has had a second holder or the server is lost.
-    pub is_last: bool,
-}
-
-/// Runs the phase until it ends or the disk freezes, and returns whether the disk froze.
-pub(super) async fn run_until_frozen(
-    case: &Arc<SharedCase>,
-    phase: Phase,
-    disk: &Disk,
-    batch: &Arc<Batch>,
-) -> Result<bool, Stop> {
-    let frozen = async {
-        while disk.ask(&Request::Poll)?.frozen_at.is_none() {
-            sleep(POLL).await;
-        }
-        Ok(true)
-    };
-
-    tokio::select! {
-        ended = phases::run_phase(case, phase, disk, batch) => ended.map(|()| false),
-        frozen = frozen => frozen,
-    }
-}
 
 /// Records the phase, and then injects the fault at each of the chosen points.
 pub(super) async fn strike_at(case: &Arc<SharedCase>, aim: Aim) -> Result<Proved, Stop> {
@@ -187,7 +147,7 @@ pub(super) fn require_snapshot(case: &SharedCase) {
 /// The operations with which a server starts. They end at its last creation, rename or removal,
 /// because the writes and syncs after that already store what it has missed.
 async fn record_start(case: &Arc<SharedCase>, aim: Aim) -> Result<Vec<Operation>, Stop> {
-    let node = bind_again(case, aim).await?;
+    let node = aim::bind_again(case, aim).await?;
     let disk = disks::disk_of(case, node)?;
 
     faults::begin(case, (ServerFault::Kill, Role::Node(node)), &[node]).await?;
@@ -208,7 +168,7 @@ async fn pass(
     point: Option<(usize, &Breakpoint)>,
 ) -> Result<Pass, Stop> {
     let began = now();
-    let node = bind_again(case, aim).await?;
+    let node = aim::bind_again(case, aim).await?;
     let disk = disks::disk_of(case, node)?;
     let Moment {
         phase,
@@ -233,7 +193,7 @@ async fn pass(
     if choices.peers == Peers::Behind {
         strike::take_out(case, ServerFault::Isolate, &parts.lagging).await?;
     }
-    let is_frozen = run_until_frozen(case, phase, &disk, &batch).await?;
+    let is_frozen = aim::run_until_frozen(case, phase, &disk, &batch).await?;
     drop(no_tries);
 
     // A try with only one point strikes at the end of a phase that has not reached that point.
@@ -244,7 +204,7 @@ async fn pass(
         batch.stop.cancel();
         let time = now();
         recording = strike::strike(case, aim.fault, &parts, node, &disk).await?;
-        save_point(case, aim, node, number, time, &recording);
+        aim::save_point(case, aim, node, number, time, &recording);
 
         if matches!(aim.fault, ServerFault::Pause | ServerFault::Isolate) {
             // This is long enough for the others to elect a leader.
@@ -288,54 +248,10 @@ async fn quieten(
     Some(case.suspend_tries().await)
 }
 
-/// Chooses the server to hit, if possible the same follower each time, so that one audit covers
-/// every crash point.
-pub(super) async fn bind_again(case: &SharedCase, aim: Aim) -> Result<usize, Stop> {
-    let role = if aim.role == Role::Follower {
-        Role::Followers
-    } else {
-        aim.role
-    };
-    let mut nodes = faults::bind(case, aim.fault, role).await?;
-    Ok(nodes.pop().unwrap_or_default())
-}
-
 async fn assign_parts(case: &SharedCase, choices: Choices, node: usize) -> Result<Parts, Stop> {
     let mut leader = None;
     if case.servers.has_leader && choices != Choices::default() {
         leader = Some(faults::require_leader(case).await?);
     }
     Ok(choices.parts(&case.servers.replicas, node, leader))
-}
-
-/// Adds a crash point to the evidence. `number` is its position in the recording of its phase.
-pub(super) fn save_point(
-    case: &SharedCase,
-    aim: Aim,
-    node: usize,
-    number: usize,
-    time: Instant,
-    recording: &Recording,
-) {
-    let reached = recording
-        .frozen_at
-        .as_ref()
-        .or(recording.failed_at.as_ref());
-    let operation = reached.map(ToString::to_string).unwrap_or_default();
-    let mut before = Vec::from_iter(recording.operations.iter().map(ToString::to_string));
-    before.dedup();
-
-    let mut point = CrashPoint::new(aim.moment.phase.name(), number, operation);
-    point.server = node;
-    point.was_missed = reached.is_none();
-    point.preceding = before.split_off(before.len().saturating_sub(PRECEDING));
-    if matches!(aim.moment.points, Points::Ranked(_)) {
-        let step = ServerStep::At(aim.fault, aim.role, aim.moment);
-        point.case = Some(step.to_string());
-        point.description = Some(step.describe());
-    }
-
-    let mut recorder = case.clients.recorder();
-    point.time = recorder.history.time(time);
-    recorder.evidence.crash_points.push(point);
 }

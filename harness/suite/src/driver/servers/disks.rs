@@ -6,7 +6,7 @@ use fencepost_nemesis::fuse_disk::breakpoint::{Recording, Request};
 use fencepost_nemesis::fuse_disk::control::Control;
 use serde_json::json;
 
-use super::faults;
+use super::injection;
 use super::shared::SharedCase;
 use crate::driver::proof::Stop;
 
@@ -45,14 +45,14 @@ pub(super) async fn track_writes(case: &Arc<SharedCase>, nodes: &[usize]) -> Res
     }
 
     let tracking =
-        faults::inject(case, ("disk-lost-fsync", json!({"honest": true})), nodes).await?;
+        injection::inject(case, ("disk-lost-fsync", json!({"honest": true})), nodes).await?;
     case.faults.lock().write_tracking = Some(tracking.id);
     Ok(())
 }
 
 pub(super) async fn stop_tracking_writes(case: &Arc<SharedCase>) -> Result<(), Stop> {
     let tracking = case.faults.lock().write_tracking.take();
-    faults::undo(case, move |id| Some(id) == tracking.as_deref()).await
+    injection::undo(case, move |id| Some(id) == tracking.as_deref()).await
 }
 
 /// Cuts the power of killed servers, and records what they lose. With a seed, a random part of

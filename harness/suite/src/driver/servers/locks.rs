@@ -22,10 +22,10 @@ use fencepost_reports::suite::ProofKind;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::clients::{Attempt, Caller, Held};
+use super::clients::{Caller, Held};
 use super::roles::{HOLDER, KEEPER, Lease, RIVAL, renews_on_request};
 use super::shared::{Locks, SharedCase};
-use super::{walks, writers};
+use super::{probes, shared, walks, writers};
 use crate::cases::{ServerAction, ServerStep};
 use crate::driver::proof::{Proved, Stop, already};
 use crate::driver::recorder::Grants;
@@ -182,7 +182,7 @@ async fn keep_renewing(
     let mut turn = holder;
     while case
         .settled
-        .run_until_cancelled(until_noisy(&case))
+        .run_until_cancelled(shared::until_noisy(&case))
         .await
         .is_some()
     {
@@ -199,10 +199,10 @@ async fn keep_renewing(
                 let rival = rival_of(&case, holder, turn);
                 let is_due = !case.locks.lock().has_few_tries || turn.is_multiple_of(TRY_INTERVAL);
                 if case.clients.is_lost_early(&held) {
-                    probe(&case, rival, &held).await;
+                    probes::probe(&case, rival, &held).await;
                 } else if is_due && !case.settled.is_cancelled() {
                     let (shared, held) = (case.clone(), held.clone());
-                    case.spawn(async move { drop(probe(&shared, rival, &held).await) });
+                    case.spawn(async move { drop(probes::probe(&shared, rival, &held).await) });
                 }
             }
 
@@ -228,44 +228,19 @@ async fn keep_in_first_lease(case: Arc<SharedCase>, holder: usize, offset: Durat
 
     sleep(offset).await;
     loop {
-        until_noisy(&case).await;
+        shared::until_noisy(&case).await;
         let is_wanted = !case.locks.lock().has_few_tries;
         if is_wanted && let Some(held) = case.take(holder, "brief", Lease::Ordinary).await.held() {
             for turn in 0..TRIES {
                 sleep(case.lock.lease / 6).await;
                 if case.clients.is_held(&held) {
-                    probe(&case, rival_of(&case, holder, turn), &held).await;
+                    probes::probe(&case, rival_of(&case, holder, turn), &held).await;
                 }
             }
             case.clients.release(&held).await;
         }
         sleep(case.lock.lease / 10).await;
     }
-}
-
-/// Has a rival try a held lock. If it gets the lock too early, it writes to the store, and then
-/// the old holder does. The store's response shows whether tokens protect the data.
-pub(super) async fn probe(case: &SharedCase, rival: usize, held: &Held) -> Attempt {
-    let attempt = case.try_lock(rival, &held.key, Lease::Ordinary).await;
-    if let Attempt::Granted(second) = &attempt {
-        let is_early = case.clients.is_held(held) || case.clients.is_lost_early(held);
-        if is_early && case.lock.facts.self_renewing {
-            case.clients.ask_for_claims(held.actor).await;
-        }
-
-        // A late write after an ordinary expiry would say nothing about the service.
-        if !is_early {
-            case.clients.finish_slow_write(held).await;
-        }
-        case.clients.write(second).await;
-        if is_early && !case.clients.finish_slow_write(held).await {
-            case.clients.write(held).await;
-        }
-
-        case.clients.release(held).await;
-        case.clients.release(second).await;
-    }
-    attempt
 }
 
 /// Renews one batch of locks after another just as they expire. A service notices an expiry
@@ -276,7 +251,7 @@ async fn renew_late(case: Arc<SharedCase>, offset: Duration) {
     loop {
         let is_due = |locks: &Locks| locks.has_races && !locks.is_audited;
         if !is_due(&case.locks.lock()) {
-            until(&case, is_due).await;
+            shared::until(&case, is_due).await;
             sleep(offset).await;
         }
 
@@ -314,17 +289,6 @@ async fn renew_one_late(case: &SharedCase, delay: Duration, takes_over: bool) ->
         case.clients.release(grant).await;
     }
     Some(is_renewed)
-}
-
-/// Waits until background tasks may take new locks.
-pub(super) async fn until_noisy(case: &SharedCase) {
-    until(case, |locks| !locks.is_quiet).await;
-}
-
-pub(super) async fn until(case: &SharedCase, is_met: impl Fn(&Locks) -> bool) {
-    while !is_met(&case.locks.lock()) {
-        sleep(case.lock.lease / 20).await;
-    }
 }
 
 fn can_queue(case: &SharedCase) -> bool {

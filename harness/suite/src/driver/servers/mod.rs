@@ -9,19 +9,20 @@
 //! | `clients` | sends the tasks' requests through the recorder |
 //! | `roles` | which worker plays which part |
 //! | `locks` | keeps locks in every state |
-//! | `walks` | has clients wait, give up and go silent |
+//! | `walks`, `visitor` | has clients wait, give up and go silent |
 //! | `writers` | writes as fast as the service allows |
-//! | `phases`, `crash_points` | puts a server through a phase, and strikes at its disk operations |
+//! | `phases`, `aim`, `crash_points` | puts a server through a phase, and strikes at its disk operations |
 //! | `strike`, `disks` | injects the fault of one try, and lets the weakest majority decide |
 //! | `storage` | fails a disk operation, or damages a file |
 //! | `bursts` | aims many requests at a new leader, or at the end of a lease |
 //! | `measure` | measures a healthy service before the cases |
-//! | `faults`, `recovery` | injects and heals faults, and waits until the service serves |
-//! | `audit` | checks every lock under each leader |
+//! | `injection`, `faults`, `recovery` | injects and heals faults, and waits until the service serves |
+//! | `probes`, `audit` | tries one lock, and checks every lock under each leader |
 //! | `health` | notices a service that fails without a fault, and tries the hooks |
 //! | `monitor` | records crashes, leader changes and the growth of the logs |
 //! | `run`, `trace` | performs the actions in order, and builds the trace |
 
+mod aim;
 mod audit;
 mod bursts;
 mod clients;
@@ -29,10 +30,12 @@ mod crash_points;
 mod disks;
 mod faults;
 mod health;
+mod injection;
 mod locks;
 mod measure;
 mod monitor;
 mod phases;
+mod probes;
 mod recovery;
 mod roles;
 mod run;
@@ -40,6 +43,7 @@ mod shared;
 mod storage;
 mod strike;
 mod trace;
+mod visitor;
 mod walks;
 mod writers;
 

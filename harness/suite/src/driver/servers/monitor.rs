@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fencepost_history::FaultKind;
+use fencepost_nemesis::env::Restart;
 use fencepost_nemesis::{Env, ProcId};
 use fencepost_testbed::record::events;
 use tokio::time::{sleep, timeout};
 
-use super::shared::SharedCase;
-use super::storage;
+use super::shared::{SharedCase, Unreliable};
 use crate::driver::overload::Waits;
 use crate::driver::workers::now;
 
@@ -37,7 +38,7 @@ async fn watch_for_exits(case: Arc<SharedCase>) {
         case.env.logs.measure();
         for node in case.env.dead_nodes() {
             if case.faults.lock().is_unreliable(node) {
-                storage::record_stop(&case, node);
+                record_stop(&case, node);
                 continue;
             }
 
@@ -116,4 +117,23 @@ pub(super) async fn await_leader(case: &SharedCase, within: Duration) -> Option<
         }
     };
     timeout(within, ask).await.ok()
+}
+
+/// Records that the unreliable server has stopped by itself. The history gets a brief fault instead
+/// of a crash, because the stop is allowed and can delay the clients as a kill does.
+fn record_stop(case: &SharedCase, node: usize) {
+    let id = ProcId::Node(node as u32);
+    case.env.expect_exit(id);
+    take_out_for_good(case, node);
+    case.announce(&[node], "seen to have stopped by itself");
+
+    (case.clients.recorder()).record_past_fault("kill", FaultKind::Kill, id);
+}
+
+/// Makes the case treat the unreliable server as down, unless a try starts it again.
+pub(super) fn take_out_for_good(case: &SharedCase, node: usize) {
+    case.faults.lock().unreliable = Some(Unreliable {
+        node,
+        has_stopped: true,
+    });
 }

@@ -12,7 +12,7 @@ use super::disks::Disk;
 use super::roles::Lease;
 use super::shared::SharedCase;
 use super::writers::Batch;
-use super::{faults, monitor, recovery, writers};
+use super::{faults, injection, monitor, recovery, writers};
 use crate::cases::servers::Phase;
 use crate::cases::{Role, ServerFault};
 use crate::driver::proof::Stop;
@@ -75,7 +75,7 @@ pub(super) async fn prepare_phase(
 async fn restart(case: &Arc<SharedCase>, nodes: &[usize]) -> Result<(), Stop> {
     let injected = faults::begin(case, (ServerFault::Restart, Role::Same), nodes).await?;
     let id = injected.id;
-    faults::undo(case, move |own| own == id).await
+    injection::undo(case, move |own| own == id).await
 }
 
 /// Begins a phase with the steps that must not be interrupted.

@@ -20,14 +20,16 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::aim::Aim;
 use super::audit::Through;
 use super::clients::Clients;
-use super::crash_points::Aim;
 use super::faults::Effect;
 use super::health::Unhealthy;
 use super::roles::{KEEPER, Lease, WorkerRoles};
 use super::shared::SharedCase;
-use super::{audit, crash_points, disks, faults, health, locks, measure, monitor, trace, writers};
+use super::{
+    audit, crash_points, disks, faults, health, injection, locks, measure, monitor, trace, writers,
+};
 use crate::cases::servers::Timing;
 use crate::cases::{
     Actor, FAILOVER, Lock, Routing, SLACK, ServerAction, ServerFault, ServerList, ServerStep,
@@ -323,7 +325,7 @@ fn new_recorder(cluster: &Cluster, lock: &Lock, roles: &WorkerRoles) -> Recorder
 
 /// Heals every fault, and has the clients release what they hold.
 async fn clean_up(case: &Arc<SharedCase>) {
-    if let Err(stop) = faults::undo(case, |_| true).await {
+    if let Err(stop) = injection::undo(case, |_| true).await {
         case.clients
             .note(format!("A fault could not be healed: {stop}."));
     }

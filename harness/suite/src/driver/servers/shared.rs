@@ -10,6 +10,7 @@ use fencepost_testbed::env::FaultEnv;
 use parking_lot::Mutex;
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard, SetOnce};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::clients::{Attempt, Caller, Clients, Held};
@@ -309,6 +310,17 @@ impl SharedCase {
 
     pub(super) fn named(&self, nodes: &[usize]) -> String {
         fencepost_reports::suite::name_servers(nodes, &self.servers.services)
+    }
+}
+
+/// Waits until background tasks may take new locks.
+pub(super) async fn until_noisy(case: &SharedCase) {
+    until(case, |locks| !locks.is_quiet).await;
+}
+
+pub(super) async fn until(case: &SharedCase, is_met: impl Fn(&Locks) -> bool) {
+    while !is_met(&case.locks.lock()) {
+        sleep(case.lock.lease / 20).await;
     }
 }
 

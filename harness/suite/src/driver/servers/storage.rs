@@ -24,13 +24,13 @@ use serde_json::json;
 use tokio::time::sleep;
 use walkdir::WalkDir;
 
+use super::aim::{Aim, Pass};
 use super::audit::Through;
-use super::crash_points::{self, Aim, Pass};
 use super::disks::{self, Disk};
 use super::roles::Lease;
 use super::shared::{SharedCase, Unreliable};
 use super::writers::{self, Batch};
-use super::{audit, faults, phases, recovery, strike};
+use super::{aim, audit, faults, monitor, phases, recovery, strike};
 use crate::cases::{Role, ServerFault};
 use crate::driver::proof::Stop;
 use crate::driver::workers::now;
@@ -64,7 +64,7 @@ pub(super) async fn pass(
     };
     let has_struck = aim.fault == ServerFault::Damage || recording.failed_at.is_some();
     if has_struck {
-        crash_points::save_point(case, aim, node, number, time, &recording);
+        aim::save_point(case, aim, node, number, time, &recording);
     }
 
     // A healthy leader would hide what the server has lost.
@@ -84,7 +84,7 @@ pub(super) async fn pass(
     }
     if !is_serving {
         case.clients.note(STAYS_OUT.into());
-        take_out_for_good(case, node);
+        monitor::take_out_for_good(case, node);
     }
 
     Ok(Pass {
@@ -102,7 +102,7 @@ async fn choose_server(case: &SharedCase, aim: Aim) -> Result<usize, Stop> {
         return Ok(node);
     }
 
-    let node = crash_points::bind_again(case, aim).await?;
+    let node = aim::bind_again(case, aim).await?;
     case.faults.lock().unreliable = Some(Unreliable {
         node,
         has_stopped: false,
@@ -164,7 +164,7 @@ async fn damage_file(
     })?;
 
     disk.ask(&Request::Arm(Some(point.clone())))?;
-    crash_points::run_until_frozen(case, aim.moment.phase, disk, batch).await?;
+    aim::run_until_frozen(case, aim.moment.phase, disk, batch).await?;
     batch.stop.cancel();
 
     let params = json!({"files": files, "bits": FLIPPED_BITS});
@@ -222,25 +222,6 @@ fn open_inodes(pids: &[i32]) -> HashSet<(u64, u64)> {
         .collect()
 }
 
-/// Records that the unreliable server has stopped by itself. The history gets a brief fault instead
-/// of a crash, because the stop is allowed and can delay the clients as a kill does.
-pub(super) fn record_stop(case: &SharedCase, node: usize) {
-    let id = ProcId::Node(node as u32);
-    case.env.expect_exit(id);
-    take_out_for_good(case, node);
-    case.announce(&[node], "seen to have stopped by itself");
-
-    (case.clients.recorder()).record_past_fault("kill", FaultKind::Kill, id);
-}
-
-/// Makes the case treat the unreliable server as down, unless `restart` starts it.
-fn take_out_for_good(case: &SharedCase, node: usize) {
-    case.faults.lock().unreliable = Some(Unreliable {
-        node,
-        has_stopped: true,
-    });
-}
-
 /// Restarts the unreliable server, whether or not it has stopped by itself.
 async fn restart(case: &Arc<SharedCase>, node: usize) -> Result<(), Stop> {
     if !case.faults.lock().is_down(node) {
@@ -270,7 +251,7 @@ async fn restart(case: &Arc<SharedCase>, node: usize) -> Result<(), Stop> {
 async fn start_again(case: &Arc<SharedCase>, node: usize) {
     if faults::end_fault(case, Role::Node(node)).await.is_err() {
         case.faults.lock().end_all(now());
-        take_out_for_good(case, node);
+        monitor::take_out_for_good(case, node);
     }
 }
 

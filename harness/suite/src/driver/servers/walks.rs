@@ -6,8 +6,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_history::{FaultKind, names};
-use fencepost_nemesis::ProcId;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -17,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::clients::{Attempt, Caller, Held};
 use super::roles::{HOLDER, KEEPER, Lease};
 use super::shared::SharedCase;
-use super::{bursts, locks};
+use super::{bursts, shared, visitor};
 use crate::cases::{Actor, Move, Verb, walk};
 
 /// How long a waiter waits. It is short, so that many waits end during one case.
@@ -58,7 +56,7 @@ pub(super) fn start_walks(case: &Arc<SharedCase>) {
 async fn keep_walking(case: Arc<SharedCase>, first: usize, mut rng: ChaCha8Rng) {
     let mut kept = Vec::<Held>::new();
     loop {
-        locks::until(&case, |locks| !locks.is_audited).await;
+        shared::until(&case, |locks| !locks.is_audited).await;
         if kept.len() >= KEPT {
             let held = kept.swap_remove(rng.random_range(0..kept.len()));
             case.locks.lock().held.retain(|other| other.key != held.key);
@@ -84,7 +82,7 @@ async fn keep_walking(case: Arc<SharedCase>, first: usize, mut rng: ChaCha8Rng) 
         // A fault that begins or ends starts the next walk at once.
         let pause = case.lock.lease.mul_f64(rng.random_range(0.0..0.2));
         let _ = timeout(pause, case.transition.notified()).await;
-        locks::until_noisy(&case).await;
+        shared::until_noisy(&case).await;
     }
 }
 
@@ -104,7 +102,7 @@ async fn play(
         if is_visitor && rng.random() {
             bursts::aim_at_end_of_lease(case, rng).await;
         } else if is_visitor {
-            delay_visitor(case, case.lock.expiry() + case.lock.lease / 4).await;
+            visitor::delay_visitor(case, case.lock.expiry() + case.lock.lease / 4).await;
         }
         return;
     }
@@ -133,7 +131,7 @@ async fn play(
         .insert(worker, AbortOnDropHandle::new(acquire));
 
     if is_visitor && rng.random() {
-        delay_visitor(case, delay).await;
+        visitor::delay_visitor(case, delay).await;
     }
     let patience = if verb == Verb::Wait { delay } else { 2 * WAIT };
     let _ = timeout(patience, answer).await;
@@ -176,31 +174,4 @@ async fn finish(case: &SharedCase, mut walk: Walk, workers: &[usize], keeps: boo
         }
     }
     None
-}
-
-/// Holds the visitor's requests back for this long, and records that as a fault.
-pub(super) async fn delay_visitor(case: &Arc<SharedCase>, time: Duration) {
-    let worker = case.roles.visitor();
-    let visitor = Actor::numbered(worker, 0);
-    let Some(process) = case.clients.recorder().process(visitor).cloned() else {
-        return;
-    };
-
-    let fault = {
-        let mut recorder = case.clients.recorder();
-        let name = format!("{}delay", names::PROXY);
-        let targets = vec![ProcId::Worker(worker as u32)];
-        let fault = Some(recorder.begin_fault(name, FaultKind::Cut, targets));
-        process.proxy().hold_requests();
-        let _ = recorder.confirm_fault(fault, Ok(String::new()));
-        fault
-    };
-
-    // The fault must end even if the load is stopped meanwhile.
-    let shared = case.clone();
-    case.spawn(async move {
-        shared.settled.run_until_cancelled(sleep(time)).await;
-        (shared.clients.recorder()).heal_fault(fault, || process.proxy().resume());
-    });
-    sleep(time).await;
 }

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::clients::{Attempt, Caller, Held};
 use super::roles::{HOLDER, KEEPER, Lease, RIVAL};
 use super::shared::SharedCase;
-use super::{audit, locks, recovery};
+use super::{probes, recovery};
 use crate::cases::servers::Phase;
 use crate::driver::proof::{Proved, Stop};
 use crate::driver::workers::now;
@@ -209,12 +209,16 @@ pub(super) async fn probe_held(case: &SharedCase, batch: &Batch, node: usize) ->
             rival
         };
         let was_held = case.clients.is_held(&held) && !case.lock.facts.ends_with_connection;
-        let attempt = timeout(audit::refusal_limit(case), locks::probe(case, rival, &held)).await;
+        let attempt = timeout(
+            probes::refusal_limit(case),
+            probes::probe(case, rival, &held),
+        )
+        .await;
         was_held && matches!(attempt, Ok(Attempt::Granted(_)))
     });
 
     let granted: Vec<bool> = probes
-        .buffer_unordered(audit::at_once(case))
+        .buffer_unordered(probes::at_once(case))
         .collect()
         .await;
     granted.contains(&true)
@@ -236,9 +240,9 @@ pub(super) async fn probe_batch(
 
     let free = std::mem::take(&mut *batch.free.lock());
     let retakes = stream::iter(free)
-        .map(|key| async move { audit::retake(case, rival, &key).await.map(drop) });
+        .map(|key| async move { probes::retake(case, rival, &key).await.map(drop) });
     retakes
-        .buffer_unordered(audit::at_once(case))
+        .buffer_unordered(probes::at_once(case))
         .try_collect::<()>()
         .await?;
 

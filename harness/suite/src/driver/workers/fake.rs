@@ -18,8 +18,7 @@ use fencepost_workloads::protocol::{Acquire, Answer, Granted, Hold, Op, WorkerEv
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::process::{Process, Report, Subscriber, now};
-use crate::driver::recorder::Call;
+use super::process::{Call, Process, Report, Subscriber, now};
 
 /// The owner and the expiry of each key.
 pub(crate) type Server = Arc<Mutex<HashMap<Arc<str>, (Arc<str>, Instant)>>>;

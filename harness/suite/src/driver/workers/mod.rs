@@ -6,9 +6,9 @@ pub(super) mod fake;
 mod process;
 mod worker;
 
+pub(crate) use self::process::{Call, Process, now};
 pub(super) use self::process::{
     Envelope, Report, Subscriber, describe_processes, names_connection_limit,
 };
-pub(crate) use self::process::{Process, now};
 pub(crate) use self::worker::Worker;
 pub(super) use self::worker::{PING, patience};

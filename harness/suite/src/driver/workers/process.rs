@@ -15,7 +15,9 @@ use fencepost_testbed::worker::stack::Stack;
 use fencepost_workloads::protocol::{Answer, Claim, Op, WorkerEvent};
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::driver::recorder::Call;
+/// The handle of one call to a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Call(pub(in crate::driver) usize);
 
 /// The time on tokio's clock, which a test can pause.
 pub(crate) fn now() -> Instant {

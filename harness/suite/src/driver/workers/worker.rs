@@ -33,8 +33,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::descendants::Descendants;
-use super::process::{Process, Report, Subscriber, names_connection_limit};
-use crate::driver::recorder::Call;
+use super::process::{Call, Process, Report, Subscriber, names_connection_limit};
 
 /// How often a worker is usually asked which locks it holds.
 pub(crate) const PING: Duration = Duration::from_millis(100);

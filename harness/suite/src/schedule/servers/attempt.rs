@@ -247,3 +247,16 @@ async fn play(
         Some(folder.finish(recorded, &trace, is_finished))
     }))
 }
+
+/// Why a case runs, which decides whether its folders are kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// A planned or selected case, which always appears in the results.
+    Fixed,
+    /// Several planned cases on one cluster. They appear in the results, and the chain does not.
+    Chain,
+    /// A random case of `--budget`, which appears in the results only if it shows something new.
+    Search,
+    /// A shortened or repeated failed case, which appears in the results only if it fails.
+    Shrink,
+}

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::{self, Context, Job};
+use super::attempt::{self, Context, Job, Purpose};
 use super::chains::{self, FailedChain};
 use super::idle::IdleMeter;
 use crate::cases::ServerList;
@@ -19,19 +19,6 @@ use crate::schedule::progress::Progress;
 
 /// How often the progress is updated.
 const TICK: Duration = Duration::from_millis(250);
-
-/// Why a case runs, which decides whether its folders are kept.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
-    /// A planned or selected case, which always appears in the results.
-    Fixed,
-    /// Several planned cases on one cluster. They appear in the results, and the chain does not.
-    Chain,
-    /// A random case of `--budget`, which appears in the results only if it shows something new.
-    Search,
-    /// A shortened or repeated failed case, which appears in the results only if it fails.
-    Shrink,
-}
 
 pub(super) struct Pool {
     pub cx: Arc<Context>,

@@ -13,10 +13,10 @@ use tokio::sync::{RwLock, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::attempt::{self, Context, Job};
-use super::chains;
+use super::attempt::{self, Context, Job, Purpose};
 use super::deployment::Site;
-use super::pool::{Pool, Purpose};
+use super::pool::Pool;
+use super::settle;
 use super::shrink::shrink;
 use super::survey::{Survey, is_outage, survey};
 use crate::cases::ServerList;
@@ -230,7 +230,7 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
         }
     }
     pool.run(std::iter::empty(), |_| false, None).await;
-    chains::settle(pool).await;
+    settle::settle(pool).await;
 
     let shrunk = if is_own_plan {
         shrink(pool).await

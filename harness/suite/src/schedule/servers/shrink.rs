@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use fencepost_reports::suite::{CaseResult, Repeats};
 
-use super::attempt::Job;
-use super::pool::{Pool, Purpose};
+use super::attempt::{Job, Purpose};
+use super::pool::Pool;
 
 /// The time limit of the search for shorter lists. Cases that still run then are cut short.
 const LIMIT: Duration = Duration::from_secs(90);
