@@ -27,6 +27,10 @@ class IgnoresDamagedSnapshot(Node):
             super().write("position", [{"index": rows[0]["index"], "term": rows[0]["term"]}])
         super().write(name, rows, append, sync)
 
+        # Like most servers, this one keeps its log open, so the fault chooses the snapshot.
+        if name == "wal":
+            self.open_log = (self.data / name).open()
+
     def read(self, name):
         try:
             return super().read(name)
