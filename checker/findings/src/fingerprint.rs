@@ -3,7 +3,7 @@
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::CheckResult;
-use fencepost_history::body::{Body, NodeExit, worker_named};
+use fencepost_history::body::{Body, FaultStatus, NodeExit, worker_named};
 use fencepost_history::{Event, F, Process};
 
 use crate::failure::Failure;
@@ -51,17 +51,25 @@ pub fn of(
     Some(if has_ended { ENDS } else { LASTS }.into())
 }
 
-/// Whether `worker` was told to release `lock` within a third of a lease after `time`. A client
-/// that notices a loss at its next renewal then looks like one that never does.
+/// Whether `worker` was told to release `lock` within a third of a lease after `time`, or after a
+/// later heal, before which it may not have reached a server. A client that notices a loss at its
+/// next renewal then looks like one that never does.
 fn is_released_early(events: &[Event], time: i64, lock: Option<&str>, worker: Option<u32>) -> bool {
     let mut lease_ms = None;
-    for event in events.iter().filter(|event| event.key.as_deref() == lock) {
+    let mut can_notice_from = time;
+
+    for event in events {
+        let is_on_lock = event.key.as_deref() == lock;
+        let is_later_release = is_on_lock && event.time >= time && F::Release.is(&event.f);
         match Body::decode(event) {
-            Body::Granted(granted) if event.time <= time => lease_ms = granted.ttl_ms.flatten(),
-            Body::Call(call)
-                if event.time >= time && F::Release.is(&event.f) && call.worker == worker =>
-            {
-                let waited_ms = (event.time - time) as f64 / 1e6;
+            Body::Fault(fault) if fault.status == Some(FaultStatus::Healed) => {
+                can_notice_from = can_notice_from.max(event.time);
+            }
+            Body::Granted(granted) if is_on_lock && event.time <= time => {
+                lease_ms = granted.ttl_ms.flatten();
+            }
+            Body::Call(call) if is_later_release && call.worker == worker => {
+                let waited_ms = (event.time - can_notice_from) as f64 / 1e6;
                 return lease_ms.is_some_and(|lease_ms| waited_ms < lease_ms / 3.0);
             }
             _ => {}
@@ -145,9 +153,11 @@ mod tests {
 
     #[test]
     fn a_hold_that_the_case_ends_at_once_does_not_show_whether_it_lasts() {
-        for (released_ms, is_early) in [(30, true), (600, false)] {
+        for (healed_ms, released_ms, is_early) in [(0, 30, true), (0, 600, false), (500, 600, true)]
+        {
             let history = [
                 r#"{"time":0,"process":0,"type":"ok","f":"acquire","key":"a","value":{"owner":"o","ttl_ms":1000}}"#.to_owned(),
+                format!(r#"{{"time":{},"process":"nemesis","type":"info","f":"fault","value":{{"id":"f1","fault":"cut","kind":"cut","action":"heal","targets":["worker:0"],"status":"healed"}}}}"#, healed_ms * 1_000_000),
                 format!(r#"{{"time":{released_ms}000000,"process":0,"type":"invoke","f":"release","key":"a","value":{{"worker":0,"owner":"o"}}}}"#),
             ];
             let file = tempfile::NamedTempFile::with_suffix(".jsonl").unwrap();
