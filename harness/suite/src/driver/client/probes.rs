@@ -1,6 +1,6 @@
 //! Implements the actions in which other clients try to acquire a held lock, either to test that
-//! they are refused (a probe) or to take it over when it expires. It also has the actions that let
-//! time pass, for example until a lease has run out.
+//! they are refused (a probe) or to take it over when it expires. It also has the actions that wait
+//! until a lease has run out.
 //!
 //! A is the client under test, and the other clients are its rivals. A probe counts only if the
 //! holder provably held the lock when the rival was answered. A worker *claims* a lock when it
