@@ -54,6 +54,12 @@ fn a_known_bug_of_a_basic_case_is_known_in_the_survey() {
     assert_eq!(code(&out), 0, "{}", told(&out));
     // The accepted failure of `release` must not keep its requests from being disturbed.
     assert!(dir.join("gate/cases/release-1-drop-response").exists());
+
+    // That also holds if a second bug leaves the first attempt at `release` without evidence.
+    let known = "--case release/1/drop-response --known known-findings.toml --out second";
+    let out = test(dir, known, "RepeatsTokenAndFailsRelease");
+    let disturbed = dir.join("second/cases/release-1-drop-response");
+    assert!(disturbed.exists(), "{}", told(&out));
 }
 
 #[test]

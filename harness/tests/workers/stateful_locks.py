@@ -59,6 +59,12 @@ class RepeatsToken(Correct):
         return held and Held(held.owner, fence=1, ttl=ask.ttl)
 
 
+class RepeatsTokenAndFailsRelease(RepeatsToken):
+    def release(self, held):
+        super().release(held)
+        raise RuntimeError("the response was not understood")
+
+
 class CrashesOnError(Correct):
     def release(self, held):
         try:

@@ -192,14 +192,16 @@ impl Ledger {
         }
     }
 
-    /// Whether an attempt has no violation, but a gap that is not accepted and that a retry may
-    /// close.
+    /// Whether an attempt has a gap that is not accepted and that a retry may close. A new
+    /// violation makes the retry needless, and a crash would end it at the same point. Any other
+    /// accepted violation must not hide what the missing action would show.
     fn needs_retry(&self, attempt: &Attempt) -> bool {
         let has_gap = attempt.outcome.status == CaseStatus::NotReached;
-        has_gap
-            && attempt.can_retry
-            && attempt.violations.is_empty()
-            && !self.is_accepted(&attempt.outcome)
+        let is_decided = attempt.violations.iter().any(|violation| {
+            let failure = violation.result.failure.as_ref();
+            !self.is_accepted(&violation.result) || failure.is_some_and(|own| own.is_crash())
+        });
+        has_gap && attempt.can_retry && !is_decided && !self.is_accepted(&attempt.outcome)
     }
 
     /// Whether an attempt counts as one whole run of its case.
