@@ -101,6 +101,9 @@ pub(super) struct Postgres {
     /// The prepared statements, each with the parameter types that the client or the server
     /// declared.
     statements: HashMap<String, (Statement, Vec<i32>)>,
+    /// Whether a statement with a secret has been bound. An Execute can follow its Bind in a later
+    /// batch, and may then run that statement.
+    has_bound_secret: bool,
     batch: Batch,
     pending: VecDeque<Pending>,
 }
@@ -247,8 +250,11 @@ impl Postgres {
             b'P' => {
                 let name = name(fields.c_string());
                 self.statements.remove(&name);
+
+                // The server's error can quote a statement that is only prepared.
+                let statement = Statement::new(fields.c_string());
+                self.batch.secret |= statement.secret;
                 if self.statements.len() < MAX_STATEMENTS {
-                    let statement = Statement::new(fields.c_string());
                     self.statements
                         .insert(name, (statement, parameter_types(fields)));
                 }
@@ -281,9 +287,11 @@ impl Postgres {
                     parameters = format!(" [{parameters}]");
                 }
                 self.batch.add(&statement, &parameters);
+                self.has_bound_secret |= statement.secret;
             }
             b'E' if self.batch.command.is_empty() => {
-                self.batch.add(&Statement::new(b"EXECUTE"), "")
+                self.batch.add(&Statement::new(b"EXECUTE"), "");
+                self.batch.secret |= self.has_bound_secret;
             }
             _ => {}
         }

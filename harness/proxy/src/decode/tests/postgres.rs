@@ -224,6 +224,31 @@ fn passwords_are_hidden() {
 }
 
 #[test]
+fn passwords_are_hidden_across_batches() {
+    let sync = message('S', "");
+    let parse = message('P', "\0ALTER ROLE a PASSWORD 'pw'\0\0\0");
+    let error = message('E', "C42601\0Mnear pw\0\0");
+    check_session(
+        &[
+            client([parse, sync.clone()].concat()),
+            ready(std::slice::from_ref(&error)),
+            client([message('B', [0; 8]), sync.clone()].concat()),
+            ready(&[message('2', "")]),
+            client([message('E', [0; 5]), sync].concat()),
+            ready(&[error]),
+        ],
+        &[
+            "4 handshake [PREPARE] PREPARE",
+            "4 -> ERROR 42601",
+            "5 [ALTER ROLE a PASSWORD ?] ALTER ROLE a PASSWORD '***'",
+            "5 -> OK",
+            "6 [EXECUTE] EXECUTE",
+            "6 -> ERROR 42601",
+        ],
+    );
+}
+
+#[test]
 fn the_command_does_not_depend_on_values() {
     for value in [
         "12",
