@@ -1,4 +1,4 @@
-//! Lets the two sides of `fencepost test --servers --thorough` signal to each other. One side runs
+//! Lets the two sides of `fencepost test --servers` signal to each other. One side runs
 //! the server cases. The other starts one run with all faults, on a second cluster. The sides are
 //! separate processes, so each signal is a file in a temporary folder, for which the receiver
 //! polls.
@@ -11,6 +11,8 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
+
+use tokio_util::sync::CancellationToken;
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -54,6 +56,12 @@ impl Rendezvous {
     /// Waits until either side has announced a finding.
     pub async fn finding(&self) {
         self.read(FINDING).await;
+    }
+
+    /// Cancels `stop` once either side has announced a finding.
+    pub(crate) async fn cancel_at_finding(self, stop: CancellationToken) {
+        self.finding().await;
+        stop.cancel();
     }
 
     /// Waits until the file `name` exists, and returns its contents.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, Reached};
 use tokio::task::JoinSet;
@@ -14,7 +14,6 @@ use super::chains::{self, FailedChain};
 use super::idle::IdleMeter;
 use crate::cases::ServerList;
 use crate::findings::ledger::{Attempt, Ledger};
-use crate::rendezvous::Rendezvous;
 use crate::schedule::progress::Progress;
 
 /// How often the progress is updated.
@@ -32,32 +31,25 @@ pub(super) struct Pool {
     /// The jobs that come before those which a caller of `run` passes.
     pub queue: VecDeque<(Job, Purpose)>,
     pub failed_chains: Vec<FailedChain>,
-    /// After this time, no job starts, and the running ones are cut short.
-    pub deadline: Option<Instant>,
 }
 
 impl Pool {
-    /// Runs the queue and then the jobs, and returns how many cases ran to their end. If a result
-    /// `is_decisive`, the other jobs are cut short. A `rendezvous` shares that decision with the
-    /// run under all faults, in both directions.
+    /// Runs the queue and then the jobs, and returns how many cases ran to their end.
+    ///
+    /// Once `stop` is cancelled, no job starts, and the running ones are cut short. A result that
+    /// `is_decisive` cancels it.
     pub(super) async fn run(
         &mut self,
         mut jobs: impl Iterator<Item = (Job, Purpose)>,
         is_decisive: impl Fn(&CaseResult) -> bool,
-        rendezvous: Option<&Rendezvous>,
+        stop: CancellationToken,
     ) -> usize {
-        let stop = self.cx.site.stop.child_token();
         let mut tasks = JoinSet::new();
         let mut running = Vec::<ServerList>::new();
         let done_before = self.done;
         let mut idle = IdleMeter::start();
 
         loop {
-            let is_overdue = self.deadline.is_some_and(|end| Instant::now() >= end);
-            if is_overdue || rendezvous.is_some_and(Rendezvous::has_finding) {
-                stop.cancel();
-            }
-
             let mut slots = self.cx.jobs;
             if idle.poll_for_room() {
                 slots = (tasks.len() + 1).clamp(slots, self.cx.most_jobs);
@@ -87,7 +79,6 @@ impl Pool {
             };
             if is_decisive(&result) {
                 stop.cancel();
-                rendezvous.inspect(|rendezvous| rendezvous.announce_finding());
             }
 
             if purpose == Purpose::Chain {
@@ -102,7 +93,8 @@ impl Pool {
     pub(super) async fn run_to_end(&mut self, job: Job, purpose: Purpose) {
         let is_interrupted = self.cx.site.stop.is_cancelled();
         if !is_interrupted {
-            self.run(std::iter::once((job, purpose)), |_| false, None)
+            let stop = self.cx.site.stop.clone();
+            self.run(std::iter::once((job, purpose)), |_| false, stop)
                 .await;
             return;
         }

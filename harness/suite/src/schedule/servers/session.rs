@@ -90,7 +90,6 @@ pub(crate) async fn test(
         done: 0,
         queue: VecDeque::new(),
         failed_chains: Vec::new(),
-        deadline: None,
     };
 
     results.stopped_early = pool
@@ -207,18 +206,7 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
             .push_back((Job::new(list, options.seed), purpose));
     }
 
-    // If this fails, the run under all faults only comes later.
-    let rendezvous = options.rendezvous.as_ref();
-    if let Some(rendezvous) = rendezvous.filter(|_| cx.jobs > 1) {
-        let _ = rendezvous.announce_start(&cx.dir);
-    }
-
-    let mut search = Search::new(servers, options.seed);
-    let has_time = || (options.budget).is_some_and(|budget| started.elapsed() < budget);
-    let drawn = std::iter::from_fn(|| has_time().then(|| search.draw()))
-        .map(|(list, seed)| (Job::new(list, seed), Purpose::Search));
-    let is_decisive = |result: &CaseResult| options.fail_fast && result.is_new_failure();
-    pool.run(drawn, is_decisive, rendezvous).await;
+    run_queue_and_search(pool, started).await;
 
     // If a finding has ended the test, only the suspects of failed chains still run.
     let suspects = Vec::from_iter(pool.failed_chains.iter().map(|chain| chain.suspect.clone()));
@@ -229,7 +217,8 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
                 .push_back((Job::new(suspect, options.seed), Purpose::Fixed));
         }
     }
-    pool.run(std::iter::empty(), |_| false, None).await;
+    pool.run(std::iter::empty(), |_| false, cx.site.stop.clone())
+        .await;
     settle::settle(pool).await;
 
     let shrunk = if is_own_plan {
@@ -252,6 +241,39 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
             results.cases.push(result);
         }
     }
+}
+
+/// Runs the queued cases, and then random ones until the budget is spent. With `--fail-fast`, a new
+/// finding ends both these cases and the run under all faults, whichever of them has it.
+async fn run_queue_and_search(pool: &mut Pool, started: Instant) {
+    let cx = pool.cx.clone();
+    let options = &cx.site.options;
+    let stop = cx.site.stop.child_token();
+
+    // If this fails, the run under all faults only comes later.
+    let rendezvous = options.rendezvous.as_ref();
+    if let Some(rendezvous) = rendezvous.filter(|_| cx.jobs > 1) {
+        let _ = rendezvous.announce_start(&cx.dir);
+    }
+    let _watcher = rendezvous.map(|rendezvous| {
+        AbortOnDropHandle::new(tokio::spawn(
+            rendezvous.clone().cancel_at_finding(stop.clone()),
+        ))
+    });
+
+    let mut search = Search::new(&cx.survey.servers, options.seed);
+    let has_time = || (options.budget).is_some_and(|budget| started.elapsed() < budget);
+    let drawn = std::iter::from_fn(|| has_time().then(|| search.draw()))
+        .map(|(list, seed)| (Job::new(list, seed), Purpose::Search));
+
+    let ends_test = |result: &CaseResult| {
+        let is_decisive = options.fail_fast && result.is_new_failure();
+        if is_decisive && let Some(rendezvous) = rendezvous {
+            rendezvous.announce_finding();
+        }
+        is_decisive
+    };
+    pool.run(drawn, ends_test, stop).await;
 }
 
 /// Returns the lists that are to run, and adds a result to `results` for each of the others.
