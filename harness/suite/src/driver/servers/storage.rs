@@ -56,6 +56,10 @@ pub(super) async fn pass(
     let disk = disks::disk_of(case, node)?;
     let batch = Arc::new(Batch::keeping_every_lock());
 
+    // The crash point is dated `time`, and the trace must show its cause first.
+    if aim.fault == ServerFault::FailWrite {
+        case.announce(&[node], &format!("set to fail at `{}`", point.operation));
+    }
     let time = now();
     let recording = if aim.fault == ServerFault::Damage {
         damage_file(case, aim, &disk, point, &batch).await?
@@ -125,7 +129,6 @@ async fn fail_operation(
     let targets = vec![ProcId::Node(node as u32)];
     let fault =
         (case.clients.recorder()).begin_fault("disk-error".into(), FaultKind::Disk, targets);
-    case.announce(&[node], &format!("set to fail at `{}`", point.operation));
     faults::remember(case, &[node], now());
 
     disk.ask(&Request::Fail {
