@@ -40,6 +40,19 @@ impl History {
         )
     }
 
+    fn leader(mut self, time: f64, node: &str) -> History {
+        let leader = json!({"node": node});
+        self.add(
+            time,
+            "controller".into(),
+            "info",
+            "leader",
+            Value::Null,
+            leader,
+        );
+        self
+    }
+
     fn two_holders(self, time: f64, lock: &str) -> History {
         self.grant(time, 0, lock, 1).grant(time + 1.0, 1, lock, 2)
     }
@@ -166,16 +179,7 @@ fn the_occurrence_with_one_fault_names_the_cause() {
 
 #[test]
 fn a_paused_leader_is_blamed_while_it_may_still_catch_up() {
-    let mut history = History::default();
-    let leader = json!({"node": "node:0"});
-    history.add(
-        0.5,
-        "controller".into(),
-        "info",
-        "leader",
-        Value::Null,
-        leader,
-    );
+    let history = History::default().leader(0.5, "node:0");
     let mut held = history.grant(1.0, 0, "a", 1).fault(1.2, "pause");
     for time in [3.0, 5.0] {
         let renewal = [
@@ -192,16 +196,7 @@ fn a_paused_leader_is_blamed_while_it_may_still_catch_up() {
 
 #[test]
 fn a_paused_leader_stays_a_suspect_of_a_later_grant() {
-    let mut history = History::default();
-    let leader = json!({"node": "node:0"});
-    history.add(
-        0.5,
-        "controller".into(),
-        "info",
-        "leader",
-        Value::Null,
-        leader,
-    );
+    let history = History::default().leader(0.5, "node:0");
     let later = |time| history.clone().fault(1.0, "pause").two_holders(time, "a");
 
     assert_eq!(later(6.0).exit_code_after(&after("pause")), exit::OK);

@@ -208,6 +208,7 @@ pub(super) async fn restart(case: &mut ClientCase) -> Result<Proved, Stop> {
     // A new client would be no proof of readiness: it could repair the service for the old
     // ones, for example by loading their scripts.
     if let Some(system) = &cluster.service {
+        // If the servers never become ready, the fault has not ended, so no heal is recorded.
         let ready = system.join(host, RECOVERY).await;
         ready.map_err(|error| Stop::Missing(error.to_string()))?;
     }

@@ -50,7 +50,7 @@ impl Through {
 
 /// Checks every lock under the current leader.
 pub(super) async fn audit(case: &Arc<SharedCase>, through: Through) -> Result<Proved, Stop> {
-    case.locks.lock().is_audited = true;
+    case.locks.lock().has_audit_begun = true;
     monitor::find_leader(case).await;
 
     let freed = audit_free(case, through).await;

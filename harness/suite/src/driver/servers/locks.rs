@@ -135,7 +135,7 @@ fn begin_link(case: &SharedCase, remaining: &[ServerAction]) {
     // In other cases, the writes of the races would bring a snapshot at the wrong time.
     locks.has_races = link.contains(&ServerAction::Step(ServerStep::Outlast));
     locks.has_heirs = false;
-    locks.is_audited = false;
+    locks.has_audit_begun = false;
     locks.is_quiet = false;
 }
 
@@ -182,7 +182,7 @@ async fn keep_renewing(
     let mut turn = holder;
     while case
         .settled
-        .run_until_cancelled(shared::until_noisy(&case))
+        .run_until_cancelled(shared::until_load_allowed(&case))
         .await
         .is_some()
     {
@@ -228,7 +228,7 @@ async fn keep_in_first_lease(case: Arc<SharedCase>, holder: usize, offset: Durat
 
     sleep(offset).await;
     loop {
-        shared::until_noisy(&case).await;
+        shared::until_load_allowed(&case).await;
         let is_wanted = !case.locks.lock().has_few_tries;
         if is_wanted && let Some(held) = case.take(holder, "brief", Lease::Ordinary).await.held() {
             for turn in 0..TRIES {
@@ -249,7 +249,7 @@ async fn renew_late(case: Arc<SharedCase>, offset: Duration) {
     let mut spread = FIRST_SPREAD;
     sleep(offset).await;
     loop {
-        let is_due = |locks: &Locks| locks.has_races && !locks.is_audited;
+        let is_due = |locks: &Locks| locks.has_races && !locks.has_audit_begun;
         if !is_due(&case.locks.lock()) {
             shared::until(&case, is_due).await;
             sleep(offset).await;
@@ -441,7 +441,7 @@ pub(super) async fn take_doomed_locks(case: &Arc<SharedCase>, worker: usize) {
     let mut others = case.served_workers();
     let is_wanted = {
         let locks = case.locks.lock();
-        !locks.is_quiet && !locks.is_audited && locks.leaving.is_empty()
+        !locks.is_quiet && !locks.has_audit_begun && locks.leaving.is_empty()
     };
     others.retain(|_| is_wanted && case.roles.clients > 4 * LATE);
     let take_others = join_all(others.into_iter().map(async |worker| {

@@ -294,8 +294,8 @@ impl ServerCase {
 
     /// How many tries have been made or skipped, if the case ended before its audit.
     pub(crate) fn ended_after_tries(&self) -> Option<usize> {
-        let is_audited = self.shared.locks.lock().is_audited;
-        (!is_audited).then(|| self.shared.passes.lock().begun)
+        let has_audit_begun = self.shared.locks.lock().has_audit_begun;
+        (!has_audit_begun).then(|| self.shared.passes.lock().begun)
     }
 
     /// The error if the case names a crash point that its phase does not have.

@@ -109,7 +109,7 @@ pub(super) struct Locks {
     /// Whether clients already wait for the locks of a dead holder in this link.
     pub has_heirs: bool,
     /// The first audit of this link has begun.
-    pub is_audited: bool,
+    pub has_audit_begun: bool,
 }
 
 #[derive(Clone)]
@@ -314,7 +314,7 @@ impl SharedCase {
 }
 
 /// Waits until background tasks may take new locks.
-pub(super) async fn until_noisy(case: &SharedCase) {
+pub(super) async fn until_load_allowed(case: &SharedCase) {
     until(case, |locks| !locks.is_quiet).await;
 }
 

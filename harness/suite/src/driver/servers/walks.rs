@@ -1,6 +1,9 @@
-//! Has clients follow seeded walks through the client test's model, throughout a server case. In
-//! each walk, three workers share a new lock. The seed also chooses the workers, the pauses between
-//! the moves, which requests are late, and which locks stay held for the audit.
+//! Keeps three workers contending for a lock throughout a server case.
+//!
+//! A [walk](crate::cases::walk) is a random list of moves on a new lock, such as
+//! `A.acquire+B.wait+A.release`. One walk follows another, while the faults come and go. The seed
+//! also chooses the workers, the pauses between the moves, which requests are late, and which locks
+//! stay held for the audit.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -41,8 +44,10 @@ impl Walk {
     }
 }
 
+/// Starts two series of walks. In one, client A is the visitor, whose requests can be late. In the
+/// other, it is an ordinary worker, so that the walks go on while the visitor is silent.
 pub(super) fn start_walks(case: &Arc<SharedCase>) {
-    // A worker with few clients needs them for its other parts.
+    // A worker with few clients needs them all for the locks that it holds, renews and tries.
     if case.roles.clients < Actor::CLIENTS {
         return;
     }
@@ -56,7 +61,9 @@ pub(super) fn start_walks(case: &Arc<SharedCase>) {
 async fn keep_walking(case: Arc<SharedCase>, first: usize, mut rng: ChaCha8Rng) {
     let mut kept = Vec::<Held>::new();
     loop {
-        shared::until(&case, |locks| !locks.is_audited).await;
+        shared::until(&case, |locks| !locks.has_audit_begun).await;
+
+        // Make room for the lock that this walk may leave held.
         if kept.len() >= KEPT {
             let held = kept.swap_remove(rng.random_range(0..kept.len()));
             case.locks.lock().held.retain(|other| other.key != held.key);
@@ -82,10 +89,12 @@ async fn keep_walking(case: Arc<SharedCase>, first: usize, mut rng: ChaCha8Rng) 
         // A fault that begins or ends starts the next walk at once.
         let pause = case.lock.lease.mul_f64(rng.random_range(0.0..0.2));
         let _ = timeout(pause, case.transition.notified()).await;
-        shared::until_noisy(&case).await;
+        shared::until_load_allowed(&case).await;
     }
 }
 
+/// Makes one move. An acquire runs in a task of its own, so that a waiter can still be waiting at
+/// the next move.
 async fn play(
     case: &Arc<SharedCase>,
     walk: &mut Walk,
@@ -98,6 +107,9 @@ async fn play(
 
     let is_visitor = worker == case.roles.visitor();
     let delay = WAIT.mul_f64(rng.random_range(0.1..0.5));
+
+    // The move `pause` makes a client miss the end of its lease. Only the visitor can afford that,
+    // because the other workers hold locks that must survive. Its requests are held back for this.
     if verb == Verb::Pause {
         if is_visitor && rng.random() {
             bursts::aim_at_end_of_lease(case, rng).await;
@@ -107,6 +119,9 @@ async fn play(
         return;
     }
 
+    // Every other move begins with a release, if the worker has the lock. That is all that
+    // `release` does. The others need it because a fault can give a worker a lock that the
+    // model does not.
     if let Some(held) = walk.grant_of(worker).await {
         walk.is_certain &= case.clients.release(&held).await;
     }
@@ -121,6 +136,7 @@ async fn play(
     let ttl = case.roles.ttl(worker, Lease::Ordinary);
     let (answered, answer) = tokio::sync::oneshot::channel();
     let acquire = tokio::spawn(async move {
+        // This leaves time to hold the visitor's request back, and varies the order of the others.
         sleep(delay / 4).await;
         let caller = Caller::Free { worker, ttl };
         let attempt = shared.clients.acquire(caller, &key, wait).await;
@@ -133,6 +149,8 @@ async fn play(
     if is_visitor && rng.random() {
         visitor::delay_visitor(case, delay).await;
     }
+
+    // A `wait` must still be open at the next move, while any other acquire should have ended.
     let patience = if verb == Verb::Wait { delay } else { 2 * WAIT };
     let _ = timeout(patience, answer).await;
 }
@@ -155,6 +173,7 @@ async fn finish(case: &SharedCase, mut walk: Walk, workers: &[usize], keeps: boo
 
     if let Some(held) = last {
         if keeps {
+            // The visitor is killed at the end of the case, so its lock must then expire.
             let is_doomed = held.actor.worker() == case.roles.visitor() && case.lock.can_expire();
             if is_doomed {
                 case.locks.lock().of_visitor.push(held.key.clone());
@@ -169,6 +188,7 @@ async fn finish(case: &SharedCase, mut walk: Walk, workers: &[usize], keeps: boo
     if walk.is_certain {
         match case.try_lock(HOLDER, &walk.key, Lease::Ordinary).await {
             Attempt::Granted(held) => drop(case.clients.release(&held).await),
+            // Nobody holds the lock, but one refusal proves little. The audit tries it again.
             Attempt::Refused => case.locks.lock().released.insert(0, walk.key),
             Attempt::Failed | Attempt::Skipped => {}
         }
