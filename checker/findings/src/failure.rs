@@ -8,6 +8,7 @@ use super::crash_points::CrashPoint;
 use super::evidence::Trigger;
 use super::incident::Incident;
 use super::source::Hang;
+use crate::SERVICE;
 
 /// The [`Failure::check`] of a case in which the process under test ended by itself.
 pub const CLIENT_CRASH: &str = "client-crash";
@@ -114,7 +115,8 @@ pub struct Failure {
     /// The other checks that its lock violated, and that this violation can explain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consequences: Vec<String>,
-    /// In a run, its evidence and the faults that could have caused it.
+    /// In a run, and in the case [`ALL_FAULTS`] of a server test, its evidence and the faults that
+    /// could have caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Box<Incident>>,
 }
@@ -128,6 +130,12 @@ impl Failure {
             time,
             ..Failure::default()
         }
+    }
+
+    /// Its incident, if the rules of a run decide how it is grouped and accepted. The run inside a
+    /// server test follows the rules of that test's cases instead.
+    pub(crate) fn incident_of_run(&self) -> Option<&Incident> {
+        self.incident.as_deref().filter(|_| self.method != SERVICE)
     }
 
     /// Whether a server or the client under test has exited by itself. No delay can cause that.

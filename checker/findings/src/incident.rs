@@ -2,6 +2,7 @@
 //! have caused it.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use fencepost_checker::checks;
 use fencepost_checker::fold::{Fault, Fold, Scope};
@@ -35,6 +36,9 @@ pub struct Incident {
     pub example: CheckResult,
     /// The faults that could have caused the example, with the likeliest first.
     pub suspects: Vec<Suspect>,
+    /// The kinds of all faults on the servers that began before the example, however long before.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub earlier_kinds: BTreeSet<String>,
 }
 
 /// A fault that could have caused a violation.
@@ -77,6 +81,14 @@ pub fn kind_of(fault: &Fault) -> String {
     };
     let prefix = if fault.is_on_servers() { "" } else { ON_CLIENT };
     format!("{prefix}{kind}")
+}
+
+/// The kinds of the faults on the servers that began before `time`.
+pub(crate) fn kinds_before(time: i64, fold: &Fold) -> BTreeSet<String> {
+    (fold.faults.all.iter())
+        .filter(|fault| fault.is_on_servers() && fault.start.time <= time)
+        .map(kind_of)
+        .collect()
 }
 
 /// How long a fault can have an effect after its heal, in nanoseconds.

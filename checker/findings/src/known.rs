@@ -144,7 +144,7 @@ impl Entry {
         };
         // After a fault on the servers, any request can look stale, so that tells no bugs apart.
         let is_after_servers = |kind: &str| kind != NO_FAULT && !is_on_client(kind);
-        if failure.is_some_and(|failure| failure.incident.is_some() && !failure.is_crash())
+        if failure.is_some_and(|failure| failure.incident_of_run().is_some() && !failure.is_crash())
             && entry.fault.as_deref().is_some_and(is_after_servers)
         {
             entry.fingerprint = None;
@@ -219,7 +219,7 @@ impl Entry {
             let cause = self.cause.unwrap_or(GapCause::NotReached);
             return self.symptom == NOT_REACHED && case.gap() == Some(cause);
         };
-        if let Some(incident) = &failure.incident {
+        if let Some(incident) = failure.incident_of_run() {
             return self.has_key_in_run(failure, incident);
         }
         // A failure has no fingerprint if it is from an earlier release, or a worker gave no stack.

@@ -87,9 +87,11 @@ async fn run_test(
         None => RunFolder::fresh(Path::new("runs"), "test", &run_id)?,
     };
 
-    let request = gaps::Request {
+    let rendezvous = options.rendezvous.clone();
+    let mut request = gaps::Request {
         cases: options.cases.0.clone(),
         has_search: options.budget.is_some(),
+        is_ended_by_run: false,
     };
     let results = if options.servers {
         schedule::test_servers(options, &folder.dir, bar).await
@@ -100,6 +102,7 @@ async fn run_test(
     // Passwords are masked in the logs even if the test has ended in an error.
     fencepost_secrets::passwords::mask_logs(&folder.file("cases"));
     let mut results = results?;
+    request.is_ended_by_run = rendezvous.is_some_and(|rendezvous| rendezvous.has_finding());
     gaps::add(&mut results, &request);
     Ok((folder.dir, results))
 }

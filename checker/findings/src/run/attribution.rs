@@ -11,7 +11,7 @@ use fencepost_checker::judge::Judged;
 
 use super::violations::{Occurrence, add_consequence};
 use crate::failure::{Failure, NO_FAULT};
-use crate::incident::{Incident, is_on_client, suspects};
+use crate::incident::{Incident, is_on_client, kinds_before, suspects};
 
 /// Violations with one check, one blame, one fingerprint and the same kinds of suspect.
 struct Class {
@@ -37,7 +37,9 @@ impl Class {
     /// Lower values mean an example that is easier to read. Of those without a suspect, the first
     /// is the best, because an earlier fault can have had a lasting effect on a later one.
     fn complexity(&self) -> (usize, Option<i64>, usize) {
-        let Incident { example, suspects } = &self.incident;
+        let Incident {
+            example, suspects, ..
+        } = &self.incident;
         let time = suspects.is_empty().then_some(self.failure.time);
         (suspects.len(), time, example.evidence.len())
     }
@@ -92,11 +94,16 @@ fn classify(occurrences: Vec<Occurrence>, judged: &Judged) -> Vec<Class> {
             &judged.observed.fold,
             &judged.run,
         );
+        let earlier_kinds = kinds_before(occurrence.failure.time, &judged.observed.fold);
         let new = Class {
             rank: occurrence.rank,
             kinds: suspects.iter().map(|fault| fault.kind.clone()).collect(),
             failure: occurrence.failure,
-            incident: Incident { example, suspects },
+            incident: Incident {
+                example,
+                suspects,
+                earlier_kinds,
+            },
         };
 
         let is_same = |class: &&mut Class| {

@@ -143,6 +143,18 @@ fn after(fault: &str) -> History {
 }
 
 #[test]
+fn an_incident_names_the_faults_long_before_it() {
+    let history = History::default()
+        .fault(1.0, "pause")
+        .two_holders(60.0, "a");
+    let results = history.fault(90.0, "kill").results();
+
+    let failure = results.cases[0].failure.as_ref().unwrap();
+    let incident = failure.incident.as_ref().unwrap();
+    assert_eq!(Vec::from_iter(&incident.earlier_kinds), ["pause"]);
+}
+
+#[test]
 fn a_repeated_token_leads_its_lost_update() {
     let first = History::default()
         .grant(1.0, 0, "a", 7)

@@ -29,8 +29,8 @@ pub(crate) struct Args {
     /// isolates a minority of the servers.
     ///
     /// The other names are those of `fencepost run --faults`. To combine its faults in one column,
-    /// join them with `+`, as in partition+pause. In such a combination, every name has the meaning
-    /// that it has in `run --faults`.
+    /// join them with `+`, as in partition+pause. In such a combination, every name has the
+    /// meaning that it has in `run --faults`.
     #[arg(long, value_delimiter = ',', conflicts_with = "scenarios")]
     pub faults: Vec<String>,
     /// Run these scenarios instead of --faults: a comma-separated list, `all`, or `hold` for those

@@ -19,8 +19,7 @@ use fencepost_checker::verdict::{Expected, Outcome, VerdictFile};
 use fencepost_history::FaultKind;
 use fencepost_reports::row::{Came, Not};
 use fencepost_reports::suite::{
-    ALL_FAULTS, CaseResult, CaseStatus, Failure, GapCause, LineKind, Results, SERVICE, TRACE_FILE,
-    TraceLine,
+    ALL_FAULTS, CaseResult, CaseStatus, Failure, GapCause, Results, SERVICE, TRACE_FILE, TraceLine,
 };
 use fencepost_secrets::out::raw;
 use fencepost_suite::{Options, Rendezvous};
@@ -471,7 +470,7 @@ fn failures_of_run(dir: &Path) -> Result<Vec<Failure>, String> {
         .iter()
         .filter_map(|case| case.failure.clone())
     {
-        (failure.fault, failure.incident) = (None, None);
+        failure.fault = None;
         failure.method = SERVICE.into();
         if !failure.is_crash() {
             failure.fingerprint = None;
@@ -513,14 +512,15 @@ fn status(outcome: Came) -> CaseStatus {
 fn explain(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
     let checks = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
     let (name, check) = told(checks).into_iter().find(|(_, c)| !c.as_expected())?;
-    let mut steps = check.story.clone();
-    steps.sort_by_key(|step| step.time);
-    let end = steps.last().map_or(i64::MAX, |step| step.time);
-    let lines = steps.into_iter().map(|step| {
-        // A step names its own client, and a scenario has more clients than a trace has letters.
-        let text = format!("{:.3} s  {}", step.time as f64 / 1e9, step.text);
-        let line = TraceLine::new(step.time, String::new(), LineKind::Event, text);
-        format!("{}\n", serde_json::json!(line))
+    let trace = TraceLine::of_story(&check.story);
+    let end = trace.last().map_or(i64::MAX, |line| line.time);
+
+    let lines = (trace.iter()).map(|line| {
+        format!(
+            "{}
+",
+            serde_json::json!(line)
+        )
     });
     let path = dir.join(TRACE_FILE);
     // A read-only copy of a folder can still be checked.

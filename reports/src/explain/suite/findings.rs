@@ -113,6 +113,10 @@ impl<'a> Finding<'a> {
         if let Some(fault) = &self.failure.fault {
             return Some(servers::trigger(fault, self.failure));
         }
+        if let Some(incident) = &self.failure.incident {
+            return Some(servers::trigger_in_run(incident));
+        }
+
         let cases = self.others.iter().chain([&self.case]);
         if let Some(leak) = self.leak() {
             return Some(format!("{}.", phrase(leak.failure.as_ref()?.trigger?)));
@@ -197,6 +201,11 @@ impl<'a> Finding<'a> {
     }
 
     pub(crate) fn whole_trace(&self, test: &Path) -> Result<Vec<TraceLine>, String> {
+        // A run can have several findings, and each has its own trace.
+        if let Some(incident) = &self.failure.incident {
+            return Ok(TraceLine::of_story(&incident.example.story));
+        }
+
         let dir = self.case.dir(test).ok_or("the case has no folder")?;
         read_trace(&dir).map_err(|e| e.to_string())
     }
@@ -465,6 +474,34 @@ pub(crate) fn counts(results: &Results) -> String {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn the_run_of_a_server_test_has_its_own_trace_and_trigger() {
+        let described = |suspects: serde_json::Value| {
+            let step =
+                serde_json::json!({"index": 1, "time": 2_000_000_000, "text": "worker 0 acquires"});
+            let example = serde_json::json!({"verdict": "violated", "expected": "holds", "reason": "", "evidence": [], "story": [step]});
+            let incident = serde_json::json!({
+                "example": example, "suspects": suspects, "earlier_kinds": ["crash", "pause"],
+            });
+
+            let mut case = CaseResult::new("server/all-faults", String::new(), "server");
+            case.status = CaseStatus::Failed;
+            let failure = Failure::new("fence-monotonic", "service", String::new(), i64::MAX);
+            case.failure.insert(failure).incident = serde_json::from_value(incident).unwrap();
+
+            let finding = Finding::of(&case).unwrap();
+            let trace = finding.trace(Path::new(""), 80).concat();
+            assert!(trace.contains("2.000 s  worker 0 acquires"), "{trace}");
+            finding.triggers().unwrap()
+        };
+
+        let trigger = described(serde_json::json!([]));
+        assert!(trigger.contains("a crash and a pause"), "{trigger}");
+        let start = serde_json::json!({"index": 1, "time": 1});
+        let near = serde_json::json!([{"kind": "power-cut", "start": start, "is_near": true}]);
+        assert_eq!(described(near), "probably a power cut.");
+    }
 
     #[test]
     fn an_explanation_names_the_lock_as_its_trace_does() {

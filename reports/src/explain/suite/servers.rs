@@ -1,8 +1,10 @@
 //! Writes the sentences in which the reports of `fencepost test` speak of the servers.
 
+use fencepost_findings::incident::{Incident, ON_CLIENT};
+
 use crate::read::metadata::shell_line;
 use crate::read::suite::{CaseStatus, CrashPoint, Failure, Results, name_servers};
-use crate::words::of;
+use crate::words::{list, of};
 
 /// What a test of the servers has measured. It is empty for a test of a client.
 pub(super) fn service(results: &Results) -> String {
@@ -19,16 +21,41 @@ pub(super) fn service(results: &Results) -> String {
     )
 }
 
-/// What came before the failure of a server case. `fault` has its kinds of fault.
-pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
-    let phrase = |kind: &str| match kind {
+/// A kind of fault, as in "a power cut".
+fn phrase(kind: &str) -> String {
+    if let Some(kind) = kind.strip_prefix(ON_CLIENT) {
+        return format!("{} on a client", phrase(kind));
+    }
+    match kind {
         "none" => "no fault".into(),
         "clock" => "a clock jump".into(),
         "lag" => "a slow network".into(),
         "stall" => "a stalled disk".into(),
+        "disk" => "a disk fault".into(),
         "membership" => "a membership change".into(),
         _ => format!("a {}", kind.replace('-', " ")),
-    };
+    }
+}
+
+/// What came before a failure of the run under all faults. Its faults overlap, so this names the
+/// likeliest one. If none was near, any earlier fault may have damaged a server.
+pub(super) fn trigger_in_run(incident: &Incident) -> String {
+    if let Some(prime) = incident.suspects.first().filter(|prime| prime.is_near) {
+        return format!("probably {}.", phrase(&prime.kind));
+    }
+    if incident.earlier_kinds.is_empty() {
+        return "no fault on the servers.".into();
+    }
+
+    let earlier = Vec::from_iter(incident.earlier_kinds.iter().map(|kind| phrase(kind)));
+    format!(
+        "not known. Earlier faults: {}. None was active or recent, but one may have damaged a server.",
+        list(&Vec::from_iter(earlier.iter().map(String::as_str)))
+    )
+}
+
+/// What came before the failure of a server case. `fault` has its kinds of fault.
+pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
     let faults: Vec<String> = fault.split('+').map(phrase).collect();
     let unpromised = failure.unpromised.as_ref().map(|promise| {
         format!(" The service does not promise {promise}. If you can live with that, record it with `fencepost accept`.")

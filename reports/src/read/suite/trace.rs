@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use fencepost_checker::verdict::Step;
 use fencepost_findings::Hang;
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
@@ -85,6 +86,18 @@ pub struct TraceLine {
 }
 
 impl TraceLine {
+    /// The checker's counterexample as a trace, for a case that is a whole run.
+    #[doc(hidden)]
+    pub fn of_story(story: &[Step]) -> Vec<TraceLine> {
+        // A step names its own client, and a run has more clients than a trace has letters.
+        let mut lines = Vec::from_iter(story.iter().map(|step| {
+            let text = format!("{:.3} s  {}", step.time as f64 / 1e9, step.text);
+            TraceLine::new(step.time, String::new(), LineKind::Event, text)
+        }));
+        lines.sort_by_key(|line| line.time);
+        lines
+    }
+
     pub fn new(time: i64, actor: String, kind: LineKind, text: String) -> TraceLine {
         TraceLine {
             time,
