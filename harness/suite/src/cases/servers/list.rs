@@ -95,6 +95,18 @@ impl ServerAction {
         links.next().unwrap_or_default()
     }
 
+    /// Whether clients race their renewals with the expiry during a link with these actions. The
+    /// races make many writes, so only a link that waits for leases anyway has them. A link that
+    /// replays a log has none, because a server that misses many writes is sent a snapshot instead.
+    pub(crate) fn has_races(link: &[ServerAction]) -> bool {
+        let steps = link.iter().filter_map(|action| match action {
+            ServerAction::Step(step) => Some(*step),
+            _ => None,
+        });
+        let list = ServerList(steps.collect());
+        list.0.contains(&ServerStep::Outlast) && !list.replays_log()
+    }
+
     /// Whether this is a step in the phase `snapshot`.
     pub(crate) fn needs_snapshot(self) -> bool {
         matches!(self, ServerAction::Step(step) if step.phase() == Some(Phase::Snapshot))

@@ -23,6 +23,17 @@ fn names(servers: &Servers) -> Vec<String> {
 }
 
 #[test]
+fn races_stay_out_of_a_link_that_replays_a_log() {
+    let has_races = |name: &str| {
+        let list: ServerList = name.parse().unwrap();
+        super::list::ServerAction::has_races(&list.actions(true))
+    };
+    assert!(has_races("pause.leader+outlast+heal"));
+    assert!(!has_races("pause.leader+outlast+heal+restart.same"));
+    assert!(!has_races("pause.leader+heal"));
+}
+
+#[test]
 fn every_generated_name_spells_its_list() {
     let quorum = Servers {
         is_quorum: true,

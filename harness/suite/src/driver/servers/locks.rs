@@ -132,8 +132,7 @@ fn begin_link(case: &SharedCase, remaining: &[ServerAction]) {
     let link = ServerAction::rest_of_link(remaining);
     let mut locks = case.locks.lock();
 
-    // In other cases, the writes of the races would bring a snapshot at the wrong time.
-    locks.has_races = link.contains(&ServerAction::Step(ServerStep::Outlast));
+    locks.has_races = ServerAction::has_races(link);
     locks.has_heirs = false;
     locks.has_audit_begun = false;
     locks.is_quiet = false;
