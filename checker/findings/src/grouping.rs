@@ -14,6 +14,7 @@ impl Results {
         let is_related = |earlier: &[&CaseResult], new: &CaseResult| {
             earlier.iter().any(|case| {
                 case.shares_damage_with(new)
+                    || case.repeats_power_cut_of(new)
                     || case.shares_process_state_with(new)
                     || (case.id == RUN && case.explains(new))
                     || is_leak_of(case, new)
@@ -53,7 +54,7 @@ mod tests {
     use fencepost_checker::checks;
 
     use super::*;
-    use crate::Failure;
+    use crate::{Failure, SERVICE};
 
     /// The number of findings of stuck locks, each with its case, its operation and its
     /// fingerprint.
@@ -67,6 +68,30 @@ mod tests {
             results.cases.push(case);
         }
         results.findings().len()
+    }
+
+    #[test]
+    fn a_repeated_power_cut_may_crash_with_another_message() {
+        let count = |single_try: &str, lost: &[&str]| {
+            let mut results = Results::default();
+            for (id, message) in [
+                (single_try, "log not found"),
+                ("tries@load", "bad checksum"),
+            ] {
+                let mut case = CaseResult::new(id, String::new(), SERVICE);
+                let failure = Failure::new(checks::SERVERS_RUN_ON, SERVICE, String::new(), 0);
+                let failure = case.failure.insert(failure);
+                failure.fingerprint = Some(message.into());
+                failure.lost = Some(lost.iter().map(ToString::to_string).collect());
+                failure.crash_point.get_or_insert_default().case = Some("power-cut.all".into());
+                case.status = CaseStatus::Failed;
+                results.cases.push(case);
+            }
+            results.findings().len()
+        };
+        assert_eq!(count("power-cut.all", &["9 bytes of log"]), 1);
+        assert_eq!(count("power-cut.all", &[]), 2);
+        assert_eq!(count("power-cut.leader", &["9 bytes of log"]), 2);
     }
 
     #[test]

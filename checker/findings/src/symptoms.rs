@@ -119,6 +119,17 @@ impl Failure {
         self.case_faults().into_iter().map(by_effect).collect()
     }
 
+    /// Whether each fault that the case of `simpler` injected also came before this failure. A
+    /// pause and a partition count as one kind, because each only makes a server fall silent
+    /// for a while.
+    fn has_faults_of(&self, simpler: &Failure) -> bool {
+        let is_silence = |kind: &str| ["pause", "partition"].contains(&kind);
+        let own = self.faults();
+        simpler.case_faults().into_iter().all(|kind| {
+            own.contains(&kind) || (is_silence(kind) && own.iter().copied().any(is_silence))
+        })
+    }
+
     /// Whether both have the same symptom, after the same operation or faults.
     pub fn is_like(&self, other: &Failure) -> bool {
         let has_same_cause = match self.fault {
@@ -186,7 +197,10 @@ impl CaseResult {
 
     /// Its headline, after the name of the case or, in a run, of the fault.
     pub fn title(&self) -> String {
-        let of_run = self.failure.as_ref().filter(|own| own.incident.is_some());
+        let of_run = self
+            .failure
+            .as_ref()
+            .filter(|own| own.incident_of_run().is_some());
         match of_run.and_then(|failure| failure.fault.as_ref()) {
             Some(fault) => format!("{} (fault: {fault}): {}", self.id, self.headline()),
             None => format!("{}: {}", self.id, self.headline()),
@@ -204,7 +218,7 @@ impl CaseResult {
             return false;
         }
         if let (Some(own), Some(later)) = (&self.failure, &other.failure)
-            && own.incident.is_some()
+            && own.incident_of_run().is_some()
         {
             return own.explains_in_run(later) && self.known == other.known;
         }
@@ -212,10 +226,7 @@ impl CaseResult {
         if let (Some(own), Some(larger)) = (&self.failure, &other.failure)
             && own.fault.is_some()
         {
-            let has_faults = own
-                .case_faults()
-                .iter()
-                .all(|kind| larger.faults().contains(kind) || other.id == ALL_FAULTS);
+            let has_faults = other.id == ALL_FAULTS || larger.has_faults_of(own);
             return has_faults && own_key.symptom == other_key.symptom && self.known == other.known;
         }
         let is_basic = |case: &CaseResult| BASIC_CASES.contains(&&*case.id);
@@ -323,6 +334,23 @@ impl CaseResult {
             && self.known == other.known
             && is_damage(self)
             && is_damage(other)
+    }
+
+    /// Whether this case repeats the try of `other`, and a server crashed in both after a power cut
+    /// had lost data. Each cut loses other bytes, so the server's last words may differ.
+    pub(super) fn repeats_power_cut_of(&self, other: &CaseResult) -> bool {
+        let Some((own, original)) = self.failure.as_ref().zip(other.failure.as_ref()) else {
+            return false;
+        };
+        let is_crash_after_loss = |failure: &Failure| {
+            failure.is_crash() && failure.lost.as_ref().is_some_and(|lost| !lost.is_empty())
+        };
+
+        let single_try = (original.crash_point.as_ref()).and_then(|point| point.case.as_ref());
+        single_try == Some(&self.id)
+            && is_crash_after_loss(own)
+            && is_crash_after_loss(original)
+            && self.known == other.known
     }
 
     /// The code that its failure points to: where a call hangs, or else what sent the disturbed
@@ -527,6 +555,19 @@ mod tests {
             cut.failure.as_mut().expect("it has failed").lost = Some(unsynced);
             assert_eq!(lost.shares_damage_with(&cut), is_one);
         }
+    }
+
+    #[test]
+    fn a_pause_and_a_partition_are_one_kind_of_fault() {
+        let after = |fault: &str| {
+            let mut case = failed("case", checks::DOUBLE_HOLDER_SERVICE);
+            case.failure.as_mut().expect("it has failed").fault = Some(fault.into());
+            case
+        };
+        assert!(after("pause").explains(&after("partition")));
+        assert!(after("partition").explains(&after("crash+pause")));
+        assert!(!after("pause").explains(&after("crash")));
+        assert!(!after("clock").explains(&after("partition")));
     }
 
     #[test]

@@ -29,11 +29,15 @@ pub(super) fn lines(recorder: &Recorder, shared: &SharedCase) -> Vec<TraceLine> 
     lines.extend(of_requests(recorder, shared));
 
     for point in &recorder.evidence.crash_points {
-        let text = format!(
-            "{} reaches the crash point before `{}`",
-            shared.named(&[point.server]),
-            point.operation
-        );
+        let server = shared.named(&[point.server]);
+        let text = if point.was_missed {
+            format!("{server} ends the phase without reaching its crash point")
+        } else {
+            format!(
+                "{server} reaches the crash point before `{}`",
+                point.operation
+            )
+        };
         let mut line = TraceLine::new(point.time, String::new(), LineKind::Server, text);
         line.server = Some(point.server);
         lines.push(line);
