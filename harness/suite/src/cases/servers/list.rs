@@ -13,7 +13,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use rand::{Rng, RngExt};
+use fencepost_systems::images::fnv;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
 
 use super::choices::{Choices, Peers, Victims};
 use super::fault::{Capability, ServerFault};
@@ -99,11 +101,7 @@ impl ServerAction {
     /// races make many writes, so only a link that waits for leases anyway has them. A link that
     /// replays a log has none, because a server that misses many writes is sent a snapshot instead.
     pub(crate) fn has_races(link: &[ServerAction]) -> bool {
-        let steps = link.iter().filter_map(|action| match action {
-            ServerAction::Step(step) => Some(*step),
-            _ => None,
-        });
-        let list = ServerList(steps.collect());
+        let list = ServerList::of_actions(link);
         list.0.contains(&ServerStep::Outlast) && !list.replays_log()
     }
 
@@ -117,15 +115,34 @@ impl Timing {
     /// Draws the timing of the fault `step`. `remaining` has its action, and all later ones. The
     /// timing is `Brief` if the next step interrupts this one, as in `isolate.leader+kill.same`.
     /// Otherwise the other two are equally likely.
-    pub(crate) fn draw(step: ServerStep, remaining: &[ServerAction], rng: &mut impl Rng) -> Timing {
-        let next_step = remaining.iter().skip(1).find_map(|action| match action {
-            ServerAction::Step(step) => Some(*step),
-            _ => None,
-        });
+    ///
+    /// The result depends only on the seed and on the steps that are left of the link, so a link
+    /// that has failed in a chain gets the same timing when it is repeated alone.
+    pub(crate) fn draw(step: ServerStep, remaining: &[ServerAction], seed: u64) -> Timing {
+        let rest = ServerList::of_actions(ServerAction::rest_of_link(remaining));
+        if rest
+            .0
+            .get(1)
+            .is_some_and(|next| step.is_interrupted_by(*next))
+        {
+            return Timing::Brief;
+        }
 
-        if next_step.is_some_and(|next| step.is_interrupted_by(next)) {
-            Timing::Brief
-        } else if rng.random() {
+        // Writes in flight make a rejoining server truncate its log, which also removes what it has
+        // written alone. A long fault before a restart is there to test those writes, so it strikes
+        // at rest with every second seed, including the default.
+        let is_quiet = if rest.replays_log() && rest.0.contains(&ServerStep::Outlast) {
+            seed.is_multiple_of(2)
+        } else {
+            let actions = rest
+                .0
+                .iter()
+                .map(|step| ServerAction::Step(*step).to_string());
+            let text: String = actions.collect();
+            ChaCha8Rng::seed_from_u64(seed ^ fnv(text.as_bytes())).random()
+        };
+
+        if is_quiet {
             Timing::Quiet
         } else {
             Timing::Busy
@@ -134,6 +151,15 @@ impl Timing {
 }
 
 impl ServerList {
+    /// The steps among these actions.
+    fn of_actions(actions: &[ServerAction]) -> ServerList {
+        let steps = actions.iter().filter_map(|action| match action {
+            ServerAction::Step(step) => Some(*step),
+            _ => None,
+        });
+        ServerList(steps.collect())
+    }
+
     /// The list that runs these lists one after another.
     pub(crate) fn chain<'a>(links: impl IntoIterator<Item = &'a ServerList>) -> ServerList {
         let links: Vec<&[ServerStep]> = links.into_iter().map(|link| &link.0[..]).collect();

@@ -333,17 +333,21 @@ fn every_crash_point_is_within_reach_of_a_shorter_pass() {
 
 #[test]
 fn the_seed_chooses_the_timing_unless_the_next_fault_follows_at_once() {
-    use rand::SeedableRng;
     let timings = |name: &str| {
         let steps = name.parse::<ServerList>().unwrap().0;
         let remaining = Vec::from_iter(steps.iter().copied().map(ServerAction::Step));
-        let rng = &mut rand_chacha::ChaCha8Rng::seed_from_u64(1);
-        Vec::from_iter((0..20).map(|_| Timing::draw(steps[0], &remaining, rng)))
+        Vec::from_iter((0..20).map(|seed| Timing::draw(steps[0], &remaining, seed)))
     };
     assert_eq!(timings("isolate.leader+kill.same"), [Timing::Brief; 20]);
     for name in ["pause.leader+outlast+heal+restart.same", "restart.all"] {
         assert!(timings(name).contains(&Timing::Quiet) && timings(name).contains(&Timing::Busy));
     }
+
+    // The default seed tests what a deposed leader has written alone.
+    assert_eq!(
+        timings("pause.leader+outlast+heal+restart.same")[0],
+        Timing::Quiet
+    );
 }
 
 #[test]

@@ -353,7 +353,7 @@ async fn perform(
 
     let proved: Proved = match action {
         ServerAction::Step(step @ ServerStep::Fault(fault, role)) => {
-            let timing = Timing::draw(step, remaining, &mut timing_rng(case.seed, remaining));
+            let timing = Timing::draw(step, remaining, case.seed);
             return faults::apply(case, fault, role, timing).await;
         }
         ServerAction::Step(ServerStep::Failover) => return faults::fail_over(case).await,
@@ -396,16 +396,6 @@ async fn perform(
         ServerAction::AuditExpiry => audit::audit_expiry(case).await?,
     };
     Ok(Effect(proved, None))
-}
-
-/// The source of a fault's timing. It depends only on the seed and on the steps that are left of
-/// its link, so a link that has failed in a chain gets the same timing when it is repeated alone.
-fn timing_rng(seed: u64, remaining: &[ServerAction]) -> ChaCha8Rng {
-    let steps: String = (ServerAction::rest_of_link(remaining).iter())
-        .filter(|action| matches!(action, ServerAction::Step(_)))
-        .map(ToString::to_string)
-        .collect();
-    ChaCha8Rng::seed_from_u64(seed ^ fnv(steps.as_bytes()))
 }
 
 /// Makes the disks track unsynced writes if a power cut is still to come, and stops that
