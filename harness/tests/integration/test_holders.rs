@@ -42,6 +42,16 @@ fn a_lock_without_a_lease_need_not_notice_a_deletion() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn only_the_users_own_deletion_must_free_the_lock() {
+    let case = "operator-deletes-lock";
+    assert_prints(&test("", case, "has-second-key"), 4, &["has further keys"]);
+
+    let hook = "[hooks]\ndelete = ['redis-cli', '-h', '{ip}', 'del', '{lock}']";
+    assert_prints(&test(hook, case, "has-second-key"), 1, &["stayed taken"]);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn a_hook_ends_the_hold_of_its_lock() {
     let hook = "[hooks]\nrevoke = ['redis-cli', '-h', '{ip}', 'del', '{lock}']";
     let out = test(hook, "A.acquire+A.revoke", "ignores-deletion");

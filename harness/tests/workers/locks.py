@@ -536,6 +536,19 @@ class HasWatchdog(Redis):
         return super().release(held)
 
 
+class HasSecondKey(Redis):
+    """Needs two keys. The second outlives the first, and only the release of a held lock removes it."""
+
+    def take(self, key, value, ms):
+        return not self.call("EXISTS", f"{key}:gate") and super().take(key, value, ms) and self.close_gate(key)
+
+    def close_gate(self, key):
+        return self.call("SET", f"{key}:gate", "closed", "PX", 60000)
+
+    def release(self, held):
+        return super().release(held) and bool(self.call("DEL", f"{held.key}:gate"))
+
+
 class KeepsObjects(Redis):
     """Its lock objects refuse a second acquire. With a bug they block, or count it only on the server."""
 
@@ -674,6 +687,7 @@ OTHERS = {
     "expires-when-watched": ExpiresWhenWatched,
     **dict.fromkeys(["has-watchdog", "ignores-deletion", "fixed-timer"], HasWatchdog),
     **dict.fromkeys(["keeps-objects", "object-blocks", "object-miscounts"], KeepsObjects),
+    "has-second-key": HasSecondKey,
     "waits-on-history": WaitsOnHistory,
     "wrong-login": WrongLogin,
     "flock": Flock,

@@ -16,6 +16,7 @@ use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Frame, TRACE_FILE, TraceLine};
 use fencepost_systems::scenario::Scenario;
+use fencepost_systems::system::Intervention;
 use fencepost_testbed::record;
 
 use crate::cases::{
@@ -25,6 +26,14 @@ use crate::driver::{ClientCase, Cluster, Record, Recorder};
 use crate::findings::ledger::{Attempt, is_proof};
 use crate::findings::{salvage, verdict};
 use crate::options::Options;
+
+/// The checks that a lock violates if it stays taken although nobody holds it.
+const OF_STUCK_LOCKS: [&str; 4] = [
+    checks::FREED_IN_TIME,
+    checks::FREED_IN_TIME_ORPHAN,
+    checks::FREED_IN_TIME_LEAK,
+    checks::USABLE,
+];
 
 /// Checks whose violations are notes. They are inherent to leases, or cost only time. A lost update
 /// or an accepted stale token still fails a case unless a pause or an expiry explains it.
@@ -143,6 +152,13 @@ impl<'a> Folder<'a> {
         let waived = self.waiver.iter().flat_map(|w| w.checks);
         s.expect
             .extend(waived.map(|check| ((*check).into(), Expected::Any)));
+
+        // If the remains of such a lock block it, the case does not apply.
+        let deletion = Action::Intervene(Intervention::Delete);
+        if case.actions(lock).contains(&deletion) && lock.operator.guesses_keys() {
+            s.expect
+                .extend(OF_STUCK_LOCKS.map(|check| (check.into(), Expected::Any)));
+        }
 
         if case.mode == Mode::Semaphore {
             s.permits = PERMITS;

@@ -84,6 +84,16 @@ impl Operator {
         is_built_in || self.has_hook(intervention)
     }
 
+    /// Whether the operator can only guess which keys make up a lock, because its service has no
+    /// standard recipe. It may then remove only a part of the lock, and leave the rest blocked.
+    pub fn guesses_keys(self) -> bool {
+        if self.has_delete_hook {
+            self.has_built_in_hooks
+        } else {
+            self.protocol == Some(Protocol::Redis)
+        }
+    }
+
     /// Whether a holder must notice that its key was deleted. The usual recipes for services with
     /// sessions renew only the session. Consul's recipe also watches the key, which only a library
     /// that runs in the background can do.
