@@ -44,7 +44,11 @@ fn a_lock_without_a_lease_need_not_notice_a_deletion() {
 #[ignore = "needs python3 and redis-server"]
 fn only_the_users_own_deletion_must_free_the_lock() {
     let case = "operator-deletes-lock";
-    assert_prints(&test("", case, "has-second-key"), 4, &["has further keys"]);
+    assert_prints(
+        &test("", case, "has-second-key"),
+        4,
+        &["does not free the lock"],
+    );
 
     let hook = "[hooks]\ndelete = ['redis-cli', '-h', '{ip}', 'del', '{lock}']";
     assert_prints(&test(hook, case, "has-second-key"), 1, &["stayed taken"]);

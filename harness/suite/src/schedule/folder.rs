@@ -153,7 +153,8 @@ impl<'a> Folder<'a> {
         s.expect
             .extend(waived.map(|check| ((*check).into(), Expected::Any)));
 
-        // If the remains of such a lock block it, the case does not apply.
+        // An operator that guesses may delete only a part of the lock. If the remaining keys block
+        // the lock, the case does not apply, and the client is not to blame.
         let deletion = Action::Intervene(Intervention::Delete);
         if case.actions(lock).contains(&deletion) && lock.operator.guesses_keys() {
             s.expect

@@ -127,8 +127,6 @@ pub(crate) struct Seen {
     /// Whether a rival had to wait for the lock during the last fault, which shows that the
     /// previous lease has ended.
     pub(super) has_outlasted: bool,
-    /// Whether an operator has deleted a key that may be only a part of the lock.
-    pub(super) has_guessed_deletion: bool,
 }
 
 /// One running client case. One task owns it.

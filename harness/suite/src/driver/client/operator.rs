@@ -31,8 +31,6 @@ pub(super) async fn intervene(
     if let Ok(removed) = &removed {
         let text = format!("has its hold ended by an operator, who removes {removed}");
         add_trace_event(case, text);
-        case.seen.has_guessed_deletion |=
-            intervention == Intervention::Delete && case.lock.operator.guesses_keys();
     }
 
     let evidence = removed.map(|removed| format!("the operator removed {removed}"));

@@ -124,14 +124,6 @@ pub(super) fn conclude(
         Err(stop) => stop,
     };
 
-    // The client cannot be blamed for the remains of a lock that the test itself has taken apart.
-    if matches!(stop, Stop::Stuck(_)) && case.seen.has_guessed_deletion {
-        let why = "the lock stayed taken after the built-in operator had deleted one key, so it \
-                   probably has further keys; a `delete` hook can remove them all";
-        (case.recorder).add_gap(GapKind::Impossible, &Stop::NotApplicable(why.into()));
-        return Err(stop);
-    }
-
     // If the client behaves differently than the case requires, that first counts as missing
     // evidence, so that the case is retried. If it happens in a retry, it is final, except in a
     // plain acquire, renew or release.
