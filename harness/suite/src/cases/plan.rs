@@ -53,7 +53,11 @@ fn may_reveal(case: &Case, id: &str, pattern: &str) -> bool {
     };
 
     // Only the part of the pattern before its first wildcard is compared.
-    let fixed = pattern.split(['*', '?', '[']).next().unwrap_or_default();
+    let mut fixed = pattern.split(['*', '?', '[']).next().unwrap_or_default();
+    // Some cases of `release` also have a version with a kept lock object.
+    if case.records() == Some((Mode::Exclusive, Operation::Release)) {
+        fixed = fixed.strip_prefix(&format!("{KEPT}/")).unwrap_or(fixed);
+    }
     // This is `shared/` for the recording `shared/release`, and empty for `release`.
     let mode_prefix = &id[..id.rfind('/').map_or(0, |at| at + 1)];
 
@@ -98,6 +102,20 @@ pub(crate) fn with_kept_objects() -> impl Iterator<Item = Case> {
     repeated.map(|sequence| Case {
         keeps_object: true,
         ..Case::of_sequences(vec![sequence])
+    })
+}
+
+/// The version of `case` with one lock object, if it makes an ordinary release fail. The object
+/// must then still be usable for the next acquire.
+pub(crate) fn failed_release_with_kept_object(case: &Case) -> Option<Case> {
+    let loses_message = |injection: &Injection| {
+        ["drop-request", "drop-response"].contains(&injection.disturbance.about().name)
+    };
+    let is_release = case.operation() == Some((Mode::Exclusive, Operation::Release));
+
+    (is_release && case.injections.iter().any(loses_message)).then(|| Case {
+        keeps_object: true,
+        ..case.clone()
     })
 }
 
@@ -235,9 +253,11 @@ pub(crate) fn later_polls(
 }
 
 /// Variants of `case` that first run a step sequence or a short list. There are none unless `case`
-/// disturbs a renewal or a release.
+/// disturbs a renewal or a release, with a new lock object for each acquire.
 pub(crate) fn after_steps(case: &Case, lock: &Lock) -> Vec<Case> {
-    if !matches!(case.operation(), Some((Mode::Exclusive, op)) if !op.acquires()) {
+    if case.keeps_object
+        || !matches!(case.operation(), Some((Mode::Exclusive, op)) if !op.acquires())
+    {
         return Vec::new();
     }
     let after_step = |step| Case {
@@ -263,7 +283,8 @@ pub(crate) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
         (Some((mode, operation)), [first])
             if first.disturbance.about().allows_second_fault
                 && case.sequences.is_empty()
-                && case.list.is_none() =>
+                && case.list.is_none()
+                && !case.keeps_object =>
         {
             injections(&without_polls(operation, requests))
                 .filter(|second| {

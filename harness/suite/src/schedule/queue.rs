@@ -546,7 +546,9 @@ impl Schedule {
 
     /// Adds the cases that disturb the requests in `recording`.
     fn record(&mut self, recording: Recording) {
-        let cases = self.recorded.add(recording, &self.cx.options);
+        let cases = self
+            .recorded
+            .add(recording, &self.cx.lock, &self.cx.options);
         if self.is_thorough() {
             let combined = (cases.iter().filter(|case| case.omission.is_none()))
                 .flat_map(|case| plan::after_steps(case, &self.cx.lock));

@@ -10,7 +10,7 @@ use fencepost_history::Mode;
 use fencepost_proxy::RequestId;
 use fencepost_reports::suite::Recorded;
 
-use crate::cases::{Case, Operation, plan};
+use crate::cases::{Case, Lock, Operation, plan};
 use crate::options::Options;
 
 /// The reason that is listed for a case that does not run because it repeats another.
@@ -31,7 +31,12 @@ impl Recordings {
     }
 
     /// Stores the first recording of an operation, and returns the cases that disturb its requests.
-    pub(super) fn add(&mut self, recording: Recording, options: &Options) -> Vec<Case> {
+    pub(super) fn add(
+        &mut self,
+        recording: Recording,
+        lock: &Lock,
+        options: &Options,
+    ) -> Vec<Case> {
         let selection = &options.cases;
         let (mode, new) = recording.0;
         let mut cases = Vec::new();
@@ -48,7 +53,10 @@ impl Recordings {
                 .map_or(Some(&[][..]), |op| self.requests((mode, op)));
             if let Some((requests, baseline)) = self.requests((mode, *operation)).zip(baseline) {
                 let disturbed = plan::disturbed((mode, *operation), requests, baseline);
+                let kept = (disturbed.distinct.iter()).filter(|_| lock.is_reusable);
+                let kept = Vec::from_iter(kept.filter_map(plan::failed_release_with_kept_object));
                 cases.extend(disturbed.distinct);
+                cases.extend(kept);
                 cases.extend(disturbed.omitted);
 
                 // A duplicate runs only with `--thorough` or `--case`. Otherwise it is only listed.
