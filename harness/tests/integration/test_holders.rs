@@ -142,6 +142,23 @@ fn a_nested_try_that_blocks_is_a_hang() {
 }
 
 #[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_kept_object_must_survive_a_failed_release() {
+    let cases = "kept/release/*";
+    assert_prints(&test("", cases, "keeps-objects"), 0, &["passed"]);
+
+    let finding = ["kept/release/1/drop-request", "could not get a free lock"];
+    assert_prints(&test("", cases, "object-stays-locked"), 1, &finding);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_client_that_can_only_block_passes() {
+    let out = test("", "two-callers --case several-names", "only-blocks");
+    assert_prints(&out, 0, &["2 passed"]);
+}
+
+#[test]
 #[ignore = "needs node"]
 fn a_node_elector_reports_a_failed_campaign() {
     require(&["node"]);

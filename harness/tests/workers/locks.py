@@ -536,6 +536,18 @@ class HasWatchdog(Redis):
         return super().release(held)
 
 
+class OnlyBlocks(Redis):
+    """Has neither a try nor a timeout, and is correct."""
+
+    def acquire(self, ask: Acquire) -> Held:
+        owner = secrets.token_hex(8)
+        while True:
+            ask.stamp()
+            if self.take(ask.key, owner, self.lease_ms(ask.ttl)):
+                return Held(owner, ttl=ask.ttl)
+            threading.Event().wait(0.02)
+
+
 class HasSecondKey(Redis):
     """Needs two keys. The second outlives the first, and only the release of a held lock removes it."""
 
@@ -550,7 +562,7 @@ class HasSecondKey(Redis):
 
 
 class KeepsObjects(Redis):
-    """Its lock objects refuse a second acquire. With a bug they block, or count it only on the server."""
+    """Its lock objects refuse a second acquire. With a bug they block, miscount, or stay locked after an error."""
 
     promises: ClassVar = {"reusable": True}
 
@@ -558,6 +570,8 @@ class KeepsObjects(Redis):
         state = self.setup.lock_object(ask.key, dict)
         if state and BUG == "object-blocks":
             threading.Event().wait()
+        if state and BUG == "object-stays-locked":
+            return None
         if state and BUG == "object-miscounts":
             self.call("INCR", f"{ask.key}:depth")
             self.call("PERSIST", ask.key)
@@ -572,6 +586,10 @@ class KeepsObjects(Redis):
         return bool(self.call("GET", f"{held.key}:depth")) or super().renew(held)
 
     def release(self, held: Held) -> bool | None:
+        if BUG == "object-stays-locked":
+            was_held = super().release(held)
+            held.handle.clear()
+            return was_held
         if not held.handle.pop("owner", None) or self.call("GET", f"{held.key}:depth"):
             return None
         return super().release(held)
@@ -686,7 +704,8 @@ OTHERS = {
     "renewal-overwrites": RenewalOverwrites,
     "expires-when-watched": ExpiresWhenWatched,
     **dict.fromkeys(["has-watchdog", "ignores-deletion", "fixed-timer"], HasWatchdog),
-    **dict.fromkeys(["keeps-objects", "object-blocks", "object-miscounts"], KeepsObjects),
+    **dict.fromkeys(["keeps-objects", "object-blocks", "object-miscounts", "object-stays-locked"], KeepsObjects),
+    "only-blocks": OnlyBlocks,
     "has-second-key": HasSecondKey,
     "waits-on-history": WaitsOnHistory,
     "wrong-login": WrongLogin,

@@ -20,6 +20,8 @@ use super::lock::{Lock, Need, PERMITS};
 pub(super) const NO_TAKEOVER_IN_PROCESS: &str =
     "a second caller cannot take over before the first releases";
 
+const STILL_TAKEN: &str = "the operator's action does not free the lock; if the lock has several \
+    keys, a `delete` hook can remove them all";
 const ONLY_A: &str = "faults can only hit A; swap the roles of the clients";
 
 /// The simulated holders and waiters of a case's locks after some moves.
@@ -158,7 +160,7 @@ impl Model {
             Intervene(intervention),
             AwaitRenewal,
             TakeOver(C),
-            SkipUnlessHolds(C, "the operator's action does not free the lock"),
+            SkipUnlessHolds(C, STILL_TAKEN),
             Notice,
             Release(C, Name::Lock),
         ])

@@ -243,6 +243,24 @@ pub(super) async fn try_lock(
     Ok(proved(actor, &outcome))
 }
 
+/// Waits for the lock for up to `wait`. If the client can only block, an earlier try may have got
+/// the lock in the meantime. A second acquire would then wait for the client's own hold.
+pub(super) async fn try_for(
+    case: &mut ClientCase,
+    actor: Actor,
+    target: Target,
+    wait: Duration,
+) -> Result<Proved, Stop> {
+    case.recorder.absorb();
+    let grant = case.recorder.grants.get(actor, &case.key(target.name));
+    if case.lock.refusal.is_none() && grant.is_some_and(Grant::is_held) {
+        return Ok(already(format!(
+            "an earlier try of {actor} had got the lock"
+        )));
+    }
+    try_lock(case, actor, target, wait).await
+}
+
 /// Has client A acquire and release the lock in many rounds. If the client can be refused, A also
 /// tries for the lock in each round while B holds it.
 pub(super) async fn repeat_calls(case: &mut ClientCase) -> Result<Proved, Stop> {

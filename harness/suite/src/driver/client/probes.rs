@@ -36,10 +36,16 @@ pub(super) async fn probe(case: &mut ClientCase) -> Result<Proved, Stop> {
             .holders(key)
             .any(|grant| grant.actor.is_under_test())
     });
+
+    // A rival that blocks stays with its lock, and the main lock can need two rivals.
+    let count = match case.lock.refusal {
+        Some(_) => PROBED_OTHERS,
+        None => PROBED_OTHERS.min(case.rivals().len().saturating_sub(2)),
+    };
     // Half of the probes go to the newest locks, because the oldest may be about to expire.
-    let newest = others.len().min(PROBED_OTHERS / 2);
+    let newest = others.len().min(count / 2);
     others.rotate_right(newest);
-    others.truncate(PROBED_OTHERS);
+    others.truncate(count);
 
     let mut evidence = probe_one(case, &case.name.clone()).await?;
     for key in &others {

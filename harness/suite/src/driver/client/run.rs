@@ -161,7 +161,7 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
             acquires::try_lock(case, *actor, *target, Duration::ZERO).await
         }
         Action::TryFor(actor, target, wait) => {
-            acquires::try_lock(case, *actor, *target, *wait).await
+            acquires::try_for(case, *actor, *target, *wait).await
         }
         Action::Inspect(actor) => probes::inspect(case, *actor).await,
         Action::Wait(actors, target, wait) => acquires::queue(case, actors, *target, *wait).await,
