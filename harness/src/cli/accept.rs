@@ -63,6 +63,13 @@ fn accept(args: &Args) -> Result<(), String> {
             })?;
     }
     for results in &tests {
+        if results.stopped_early {
+            eprintln!(
+                "warning: the test stopped early, so other cases may still fail with the same bug; \
+                 run it without --fail-fast, and accept its results too"
+            );
+        }
+
         // If the test never reached a method, it has tested nothing about that method.
         let gaps = results.gaps().filter(|case| {
             case.id != case.method && case.gap().is_some_and(GapCause::needs_acceptance)

@@ -60,7 +60,8 @@ pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
     let unpromised = failure.unpromised.as_ref().map(|promise| {
         format!(" The service does not promise {promise}. If you can live with that, record it with `fencepost accept`.")
     });
-    let unseen_syncs = if fault.contains("power-cut") {
+    let has_lost_nothing = failure.lost.as_ref().is_some_and(Vec::is_empty);
+    let unseen_syncs = if fault.contains("power-cut") && !has_lost_nothing {
         " The simulated disk sees each `fsync`, but not the system calls `sync` and `syncfs`, so this does not apply to a server that relies on those two."
     } else {
         ""
@@ -108,7 +109,7 @@ fn crash_point(point: &CrashPoint, services: &[String]) -> String {
         );
     }
     if let Some((case, description)) = point.case.as_ref().zip(point.description.as_ref()) {
-        text += &format!(" `--case {case}` repeats that try: {description}.");
+        text += &format!(" `--case {case}` repeats that kind of try: {description}.");
     }
     text
 }
