@@ -8,13 +8,15 @@ use super::crash_points::CrashPoint;
 use super::evidence::Trigger;
 use super::incident::Incident;
 use super::source::Hang;
-use crate::SERVICE;
 
 /// The [`Failure::check`] of a case in which the process under test ended by itself.
 pub const CLIENT_CRASH: &str = "client-crash";
 /// The [`Failure::check`] of a case in which a client took a late response for that of a later
 /// request.
 pub const STALE_RESPONSE: &str = "stale-response";
+
+/// The `method` of the cases of `fencepost test --servers`, and of their failures.
+pub const SERVICE: &str = "service";
 
 /// The [`Failure::fault`] of a violation that needs no fault.
 pub const NO_FAULT: &str = "none";

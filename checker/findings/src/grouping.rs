@@ -15,6 +15,7 @@ impl Results {
             earlier.iter().any(|case| {
                 case.shares_damage_with(new)
                     || case.repeats_power_cut_of(new)
+                    || new.repeats_power_cut_of(case)
                     || case.shares_process_state_with(new)
                     || (case.id == RUN && case.explains(new))
                     || is_leak_of(case, new)

@@ -12,9 +12,9 @@ use glob::Pattern;
 use serde::{Deserialize, Serialize};
 
 use crate::evidence::{GapCause, Trigger};
-use crate::failure::{ALL_FAULTS, Failure, NO_FAULT};
+use crate::failure::{ALL_FAULTS, Failure, NO_FAULT, SERVICE};
 use crate::incident::{Incident, is_on_client};
-use crate::results::{CaseResult, CaseStatus, Known, RUN, Results, SERVICE};
+use crate::results::{CaseResult, CaseStatus, Known, RUN, Results};
 use crate::symptoms::Key;
 
 /// The symptom with which an entry accepts cases that the lock never reaches.

@@ -32,12 +32,12 @@ pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Link, Proof, ProofKind, Step, Tally, Trigger,
 };
 pub use self::failure::{
-    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, STALE_RESPONSE, name_servers,
+    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, STALE_RESPONSE, name_servers,
 };
 pub use self::noise::{ClockStep, Delay, Noise};
 pub use self::results::{
     CaseResult, CaseStatus, FINDINGS_FILE, Known, RESULTS_FILE, RUN, Recorded, Repeats, Results,
-    RunSummary, SERVICE, ServerSummary,
+    RunSummary, ServerSummary,
 };
 pub use self::source::{Frame, Hang, Source};
 pub use self::symptoms::Key;

@@ -19,8 +19,6 @@ pub const RESULTS_FILE: &str = "test.json";
 pub const FINDINGS_FILE: &str = "findings.json";
 /// The id and the [`CaseResult::method`] of the case that a run is. Its gaps have ids below `run/`.
 pub const RUN: &str = "run";
-/// The [`CaseResult::method`] of the cases of `fencepost test --servers`.
-pub const SERVICE: &str = "service";
 words! {
     /// How a case ended.
     #[non_exhaustive]
