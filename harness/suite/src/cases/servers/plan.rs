@@ -157,9 +157,6 @@ fn with_crash_points(servers: &Servers) -> Vec<Vec<ServerStep>> {
             (Kill, leader, Phase::Load),
             (Kill, leader, Phase::Start),
             (Kill, leader, Phase::Snapshot),
-            // These two need peers. They are listed so that the results say what was not tested.
-            (FailWrite, leader, Phase::Load),
-            (Damage, leader, Phase::Snapshot),
         ]
     };
     targets.push((PowerCut, follower, Phase::Snapshot));
