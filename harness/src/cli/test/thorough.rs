@@ -515,13 +515,7 @@ fn explain(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
     let trace = TraceLine::of_story(&check.story);
     let end = trace.last().map_or(i64::MAX, |line| line.time);
 
-    let lines = (trace.iter()).map(|line| {
-        format!(
-            "{}
-",
-            serde_json::json!(line)
-        )
-    });
+    let lines = (trace.iter()).map(|line| format!("{}\n", serde_json::json!(line)));
     let path = dir.join(TRACE_FILE);
     // A read-only copy of a folder can still be checked.
     if let Err(e) = std::fs::write(&path, lines.collect::<String>()) {
