@@ -152,6 +152,20 @@ impl Usage {
         let has_memory = free_bytes().is_some_and(|free| free > 2 * (RESERVE + self.bytes));
         has_memory && self.time / (cores() as u32) < lease / 2
     }
+
+    /// How many sets of these processes may run while the processors are partly idle, if `jobs`
+    /// sets run otherwise. Only memory limits that number: a server that is slow to start, such as
+    /// a JVM, may still wait for most of a case.
+    pub(super) fn most_jobs(self, jobs: usize) -> usize {
+        self.most_jobs_within(jobs, free_bytes().unwrap_or_default())
+    }
+
+    fn most_jobs_within(self, jobs: usize, free_bytes: u64) -> usize {
+        // A cluster grows after its start, and has workers and simulated disks too.
+        let cluster_bytes = 2 * (RESERVE + self.bytes);
+        let fitting = (free_bytes / cluster_bytes) as usize;
+        fitting.clamp(jobs, 2 * jobs)
+    }
 }
 
 /// The memory that both the machine and this process's container have left.
@@ -187,6 +201,16 @@ mod tests {
         assert!(usage(lease / 10, 0).is_affordable(lease));
         assert!(!usage(lease * cores() as u32, 0).is_affordable(lease));
         assert!(!usage(lease / 10, 1 << 50).is_affordable(lease));
+    }
+
+    #[test]
+    fn only_memory_limits_further_clusters() {
+        let slow_to_start = Usage {
+            time: Duration::from_secs(60),
+            bytes: 256 << 20,
+        };
+        let most_jobs = |gigabytes: u64| slow_to_start.most_jobs_within(3, gigabytes << 30);
+        assert_eq!([most_jobs(1), most_jobs(4), most_jobs(64)], [3, 4, 6]);
     }
 
     fn capacity(jobs: usize, worker_bytes: u64) -> Capacity {

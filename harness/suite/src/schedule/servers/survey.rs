@@ -110,8 +110,12 @@ async fn examine(
         .max(deployment.system.recovery().unwrap_or_default());
 
     let jobs = jobs(site, deployment, env, &specs, usage);
-    let can_grow = options.jobs.is_none() && jobs > 1 && usage.is_affordable(SHORTEST_LEASE);
-    let most_jobs = if can_grow { 2 * jobs } else { jobs };
+    let can_grow = options.jobs.is_none() && jobs > 1;
+    let most_jobs = if can_grow {
+        usage.most_jobs(jobs)
+    } else {
+        jobs
+    };
 
     let lock = with_lease(lock, options, servers.failover);
     Ok(Survey {
