@@ -17,6 +17,26 @@ fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
     fenced.map(|block| block.split_once('\n').unwrap())
 }
 
+/// The path and the text of the block in this language whose first line is a comment with a path.
+fn file_in_kits_guide(language: &str) -> (String, String) {
+    let page = fs::read_to_string(repo("docs/guides/kits.md")).unwrap();
+    let file = blocks(&page)
+        .filter(|(of, _)| *of == language)
+        .find_map(|(_, text)| match text.lines().next()?.split_once(' ')? {
+            ("#" | "//", path) => Some((path.to_owned(), text.to_owned())),
+            _ => None,
+        });
+    file.unwrap_or_else(|| panic!("kits.md shows no file in {language}"))
+}
+
+#[test]
+fn kits_guide_shows_a_test_for_each_language() {
+    for language in ["python", "rust", "java", "go", "js"] {
+        let (path, _) = file_in_kits_guide(language);
+        assert!(path.to_lowercase().contains("test"), "{path}");
+    }
+}
+
 /// Runs a script with `fencepost` and the Python kit available, as the page's setup arranges.
 fn shell(dir: &Path, script: &str) -> Output {
     let bin = Path::new(PROGRAM).parent().unwrap();
@@ -87,13 +107,12 @@ fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
 /// Saves the guide's block in this language beside the worker of `init`. The runner must pass that
 /// worker, and must fail it with a finding once its release no longer checks the owner.
 fn runs_from_a_test_suite(language: &str, worker: &str, runner: &str) {
-    let page = fs::read_to_string(repo("docs/guides/kits.md")).unwrap();
-    let (_, text) = blocks(&page).find(|(of, _)| *of == language).unwrap();
+    let (path, text) = file_in_kits_guide(language);
     let dir = tempfile::tempdir().unwrap();
     let init = format!("fencepost init --lang {language} --system redis");
     assert_eq!(code(&shell(dir.path(), &init)), 0);
     let project = dir.path().join("lock-test");
-    let file = project.join(text.split_whitespace().nth(1).unwrap());
+    let file = project.join(path);
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     fs::write(file, text).unwrap();
     let out = shell(&project, runner);
@@ -128,8 +147,7 @@ fn the_test_runs_from_cargo_test() {
 /// worker import the project's own code. The guide's block in this language must pass, and must
 /// fail once that code has a bug.
 fn runs_in_a_project(project: &str, language: &str, runner: &str) {
-    let page = fs::read_to_string(repo("docs/guides/kits.md")).unwrap();
-    let (_, text) = blocks(&page).find(|(of, _)| *of == language).unwrap();
+    let (path, text) = file_in_kits_guide(language);
     let dir = tempfile::tempdir().unwrap();
     let source = repo("harness/tests/projects").join(project);
     let setup = format!(
@@ -139,7 +157,7 @@ fn runs_in_a_project(project: &str, language: &str, runner: &str) {
     );
     let out = shell(dir.path(), &setup);
     assert_eq!(code(&out), 0, "{}", told(&out));
-    let file = dir.path().join(text.split_whitespace().nth(1).unwrap());
+    let file = dir.path().join(path);
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     fs::write(file, text).unwrap();
     let out = shell(dir.path(), runner);
