@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 const TOLERATED: f64 = 1.1;
 /// The highest acceptable false-positive rate, over all metrics of a comparison together.
 const WRONG: f64 = 0.01 + 1e-9;
-/// The most old runs, and the most new runs, that are compared in one group (docs/guides/ci.md).
+/// The most old runs, and the most new runs, that are compared in one group.
 const MOST: usize = 40;
 /// The lower bound to which measurements are raised, to avoid a division by zero.
 const NOTHING: f64 = 1e-6;

@@ -53,6 +53,7 @@ impl Fault for Pause {
             if !p.alive() {
                 return Err(Reason::new(format!("{} does not run", p.id)));
             }
+            // Healing one of two pauses would end both.
             if !stopped_pids(p)?.is_empty() {
                 return Err(Reason::new(format!("{} is stopped already", p.id)));
             }

@@ -37,7 +37,7 @@ type Renewer interface {
 	Renew(held *Held) (bool, error)
 }
 
-// A Promiser is a Lock that promises something else than its service: {"shared": true} (`fencepost explain adding-a-system` has the words).
+// A Promiser is a Lock that promises something else than its service: {"shared": true} (`fencepost explain promises` has the words).
 //
 // With "self_renewing", the library does the renewing and the waiting. The kit calls Acquire once, never calls Renew, and keeps no
 // deadline. It learns of a loss from Ask.Lose, Setup.Lose or IsHeld. With "cancellable", the kit may cancel Ask.Context.

@@ -54,7 +54,7 @@ public final class Fencepost {
         default void close() throws Exception {}
 
         /**
-         * What this lock promises otherwise than its service: {"shared": true} (`fencepost explain adding-a-system` has the words).
+         * What this lock promises otherwise than its service: {"shared": true} (`fencepost explain promises` has the words).
          *
          * <p>With "self_renewing", the library does the renewing and the waiting. The kit calls acquire once, never calls renew, and
          * keeps no deadline. It learns of a loss from Ask.lose, Setup.lose or isHeld.

@@ -208,6 +208,8 @@ impl Fold {
     /// Detects that the response to `a` arrived after its earliest expiry, while a later grant was
     /// held. Returns the first response to a later grant. A worker under a fault is exempt, because
     /// it cannot know how old a response is.
+    ///
+    /// This catches a client that starts its lease timer only when the response arrives.
     fn overtaken_at(&self, a: &Grant) -> Option<Stamp> {
         let later = || self.grants_of(a.key).filter(|b| a.is_superseded_by(b));
         let overtaken = !a.outlasts(a.ok) && later().any(|b| b.certain_at(a.ok));

@@ -236,7 +236,7 @@ impl Setting<'_> {
     }
 
     /// Whether the lock is a command that does not renew its lease, which shows when it sends
-    /// nothing for most of that lease.
+    /// nothing for that whole lease.
     async fn is_unrenewed_command(&self, driver: &mut ClientCase) -> bool {
         let (lock, is_command) = (&driver.lock, launch::is_command_lock(&self.options.worker));
         if !is_command || !lock.facts.self_renewing || !lock.facts.lease || lock.endpoints == 0 {

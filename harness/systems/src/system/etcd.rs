@@ -101,6 +101,7 @@ impl System for Etcd {
                     format!("--initial-cluster={}", cluster.join(",")),
                     format!("--heartbeat-interval={}", self.heartbeat_ms),
                     format!("--election-timeout={}", self.election_ms),
+                    // Releases before 3.5 would otherwise log in another format.
                     "--logger=zap".into(),
                 ])
                 .args(

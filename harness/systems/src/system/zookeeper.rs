@@ -159,6 +159,9 @@ impl ZooKeeper {
             .snapshot_writes
             .map(|writes| format!("snapCount={writes}\n"));
         let snapshots = snapshots.unwrap_or_default();
+
+        // A worker's clients share one address, so connections are not limited. The four-letter
+        // commands tell us whether a server is ready, and which one leads.
         format!(
             "tickTime={tick}\ninitLimit={}\nsyncLimit={}\ndataDir={dir}\n\
              clientPort={PORT}\nclientPortAddress={}\nmaxClientCnxns=0\nmaxSessionTimeout={}\n\

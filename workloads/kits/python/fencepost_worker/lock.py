@@ -114,7 +114,7 @@ class Lock:
     """
 
     promises: ClassVar[Mapping[str, Any]] = {}
-    """What this lock promises otherwise than its service: `{"shared": True}` (`fencepost explain adding-a-system` has the words)."""
+    """What this lock promises otherwise than its service: `{"shared": True}` (`fencepost explain promises` has the words)."""
 
     thread_bound: ClassVar[bool] = False
     """If it is true, renew and is_held are called on the thread that called acquire."""

@@ -1,6 +1,7 @@
 //! Measures how the machine disturbs a case: steps of its wall clock, and the time that processes
 //! wait for a processor or a disk. These disturbances are the case's *noise*, which can excuse a
-//! failure that depends on timing.
+//! failure that depends on timing. A slow response to a client is not noise, because the client may
+//! have asked the server to wait.
 //!
 //! A [`Meter`] collects the noise of one case, and [`Waits`] is one reading of the kernel's
 //! counters. [`probe_overload`] tests whether other programs keep the machine busy. A time of the
