@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use fencepost_checker::checks;
 use fencepost_checker::fold::{Fault, Fold, Scope};
@@ -127,9 +128,10 @@ pub fn has_paused_acquire(details: &Details) -> bool {
 /// the end of the history.
 ///
 /// A fault on the servers counts if it was active after the violation's first grant was requested,
-/// or had just been healed then. A pause of the leader also counts for `allow.recovery` after its
-/// heal. If the violation has no grant, as a crash has none, every earlier fault on the servers
-/// counts. A fault on a worker counts only if that worker is involved.
+/// or had just been healed then. A pause of the leader also counts until the servers have run
+/// undisturbed for `allow.recovery` in total. If the violation has no grant, as a crash has none,
+/// every earlier fault on the servers counts. A fault on a worker counts only if that worker is
+/// involved.
 pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile) -> Vec<Suspect> {
     let (details, settling) = (&violation.details, settling(run));
     let at = time_of(violation).unwrap_or(i64::MAX);
@@ -150,7 +152,7 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
             fault.is_on_servers() || details.faults.iter().any(|own| own.start == fault.start);
         is_involved && (fault.end.is_none_or(|end| end.time >= earliest) || is_leader_pause(fault))
     };
-    let from = earliest.min(at.saturating_sub(catching_up));
+    let from = earliest.min(rewind_undisturbed(fold, at, catching_up));
     let mut faults = Vec::from_iter(
         fold.faults
             .affecting(Scope::Any, from, at)
@@ -196,6 +198,33 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
         is_near: is_near(fault),
     };
     faults.into_iter().map(suspect).collect()
+}
+
+/// The latest time from which the servers have run undisturbed for `length` in total, up to
+/// `until`.
+///
+/// A server cannot catch up while it or its peers are stopped or partitioned. For example, a
+/// resumed etcd leader sends its stale revocations in batches, and a batch that a later fault has
+/// swallowed holds up the next one for 7 s.
+fn rewind_undisturbed(fold: &Fold, until: i64, length: i64) -> i64 {
+    use FaultKind::{Cut, Kill, Pause};
+
+    let mut outages: Vec<Range<i64>> = (fold.faults.affecting(Scope::Any, i64::MIN, until))
+        .filter(|fault| fault.is_on_servers() && matches!(fault.kind, Some(Cut | Kill | Pause)))
+        .map(|fault| fault.start.time..fault.end.map_or(until, |end| end.time.min(until)))
+        .collect();
+    outages.sort_by_key(|outage| Reverse(outage.end));
+
+    let (mut time, mut left) = (until, length);
+    for outage in outages {
+        let undisturbed = time.saturating_sub(outage.end).max(0);
+        if undisturbed >= left {
+            break;
+        }
+        left -= undisturbed;
+        time = time.min(outage.start);
+    }
+    time.saturating_sub(left)
 }
 
 /// When the holder lost its lock or died, if the violation lies in what followed from that. Such a

@@ -216,6 +216,24 @@ fn a_paused_leader_stays_a_suspect_of_a_later_grant() {
 }
 
 #[test]
+fn later_outages_delay_a_paused_leaders_catching_up() {
+    // Eight faults of half a second each fall in the 12.5 s between the pause and the violation.
+    let code_after = |target: &str, name: &str| {
+        let mut history = History::default().leader(0.5, "node:0").fault(1.0, "pause");
+        for second in 2..10 {
+            history = history.fault_on(target, second.into(), name);
+        }
+        let history = history.two_holders(13.0, "a");
+        history.exit_code_after(&after("pause"))
+    };
+
+    assert_eq!(code_after("node:1", "partition"), exit::OK);
+    assert_eq!(code_after("node:1", "kill"), exit::OK);
+    assert_eq!(code_after("node:1", "clock"), exit::VIOLATED);
+    assert_eq!(code_after("worker:2", "kill"), exit::VIOLATED);
+}
+
+#[test]
 fn an_entry_covers_only_what_its_fault_could_cause() {
     let accepted = after("pause");
     let code = |history: History| history.exit_code_after(&accepted);
