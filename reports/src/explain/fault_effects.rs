@@ -98,9 +98,7 @@ fn clock_steps(told: &Told, exhibit: &Exhibit) -> String {
 
 /// What a fault did to a process, and for how long: `was paused for 2.5 s`.
 pub(crate) fn suffered(fault: &Fault, last: i64) -> String {
-    let span = fault.span();
-    let length = span.map(|(from, to)| about(to.map_or(last, |t| t.time) - from.time));
-    let length = length.map_or(String::new(), |l| format!(" for {l}"));
+    let length = length(fault, last).map_or(String::new(), |l| format!(" for {}", about(l)));
     if let Some(name) = fault.fault.strip_prefix(names::PROXY) {
         return format!("was disturbed{length} ({})", clip(name, 30));
     }
@@ -112,5 +110,50 @@ pub(crate) fn suffered(fault: &Fault, last: i64) -> String {
         Some(FaultKind::Kill) => "was killed".into(),
         Some(FaultKind::Disk) => "had a faulty disk".into(),
         Some(FaultKind::Failover) | None => format!("was affected by a fault{length}"),
+    }
+}
+
+/// How long a fault lasted, or `None` if it was skipped. A fault that was never healed lasts until
+/// `last`.
+fn length(fault: &Fault, last: i64) -> Option<i64> {
+    let (verified, heal) = fault.span()?;
+
+    // A network fault is already active while its probes wait in vain, which takes half a second.
+    let is_network = matches!(fault.kind, Some(FaultKind::Cut | FaultKind::Packets));
+    let from = if is_network { fault.start } else { verified };
+
+    Some(heal.map_or(last, |heal| heal.time) - from.time)
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_history::Stamp;
+
+    use super::*;
+
+    #[test]
+    fn a_partition_includes_its_verification() {
+        let at = |millis: i64| Stamp {
+            index: 0,
+            time: millis * 1_000_000,
+        };
+        let partition = Fault {
+            id: "f1".into(),
+            fault: "partition".into(),
+            kind: Some(FaultKind::Cut),
+            targets: vec!["node:0".into()],
+            workers: Vec::new(),
+            nodes: true,
+            start: at(1000),
+            sure: Some(at(1500)),
+            heal: Some(at(1501)),
+            end: Some(at(1600)),
+            skipped: false,
+            indeterminate: false,
+            reason: None,
+            serves: None,
+        };
+
+        assert_eq!(suffered(&partition, 0), "was partitioned for 501 ms");
     }
 }
