@@ -220,6 +220,7 @@ impl Restart for FaultEnv {
             Data::Wiped => DataFate::Wiped,
             Data::Snapshot => DataFate::Snapshot(SNAPSHOT.into()),
         };
+        self.logs.note_restart(n as usize);
         self.host
             .restart_node(n as usize, fate)
             .await

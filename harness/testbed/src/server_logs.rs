@@ -19,6 +19,8 @@ pub struct ServerLogs {
     dir: PathBuf,
     nodes: usize,
     growth: Mutex<BTreeMap<PathBuf, Growth>>,
+    /// When each node was last restarted. All processes of a node write to the same logs.
+    restarts: Mutex<BTreeMap<usize, Instant>>,
 }
 
 impl ServerLogs {
@@ -27,6 +29,7 @@ impl ServerLogs {
             dir,
             nodes,
             growth: Mutex::default(),
+            restarts: Mutex::default(),
         }
     }
 
@@ -45,6 +48,12 @@ impl ServerLogs {
                 growth.push((now, size));
             }
         }
+    }
+
+    /// Records that the further output of a node comes from a new process.
+    pub(crate) fn note_restart(&self, node: usize) {
+        self.measure();
+        self.restarts.lock().insert(node, Instant::now());
     }
 
     /// The logs of a node, beginning with its output.
@@ -74,7 +83,12 @@ impl ServerLogs {
 
     /// The start of the stack dump of a node whose exit was seen at `noticed`, if it wrote one.
     pub(crate) fn crash_dump(&self, node: usize, noticed: Instant) -> Option<Vec<String>> {
-        let bursts = self.since(node, noticed - BURST);
+        // A server can crash so soon after a restart that its predecessor's errors are recent too.
+        let restart = self.restarts.lock().get(&node).copied();
+        let burst_start = noticed - BURST;
+        let since = restart.filter(|restart| (burst_start..noticed).contains(restart));
+
+        let bursts = self.since(node, since.unwrap_or(burst_start));
         bursts.iter().find_map(|burst| start_of_dump(burst))
     }
 }
@@ -84,4 +98,28 @@ fn added(path: &Path, growth: &Growth, since: Instant) -> String {
     let log = std::fs::read(path).unwrap_or_default();
     let new = log.get(before.map_or(0, |(_, size)| *size as usize)..);
     String::from_utf8_lossy(new.unwrap_or_default()).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_crash_dump_comes_from_the_last_process() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("node-0.log");
+        let logs = ServerLogs::new(dir.path().into(), 1);
+        let routine = "java.io.IOException: not running\n\tat Connection.read\n";
+        let fatal = "java.io.EOFException\n\tat Log.open\n";
+
+        std::fs::write(&path, "").unwrap();
+        logs.measure();
+        std::fs::write(&path, routine).unwrap();
+        logs.note_restart(0);
+        std::fs::write(&path, [routine, fatal].concat()).unwrap();
+
+        let dump = logs.crash_dump(0, Instant::now()).unwrap();
+        assert_eq!(dump, ["java.io.EOFException", "at Log.open"]);
+    }
 }
