@@ -34,7 +34,8 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    /// Runs the queue and then the jobs, and returns how many cases ran to their end.
+    /// Runs the queue and then the jobs, and returns the lists that ran to their end, except
+    /// chains.
     ///
     /// Once `stop` is cancelled, no job starts, and the running ones are cut short. A result that
     /// `is_decisive` cancels it.
@@ -43,10 +44,10 @@ impl Pool {
         mut jobs: impl Iterator<Item = (Job, Purpose)>,
         is_decisive: impl Fn(&CaseResult) -> bool,
         stop: CancellationToken,
-    ) -> usize {
+    ) -> Vec<ServerList> {
         let mut tasks = JoinSet::new();
         let mut running = Vec::<ServerList>::new();
-        let done_before = self.done;
+        let mut finished = Vec::new();
         let mut idle = IdleMeter::start();
 
         loop {
@@ -66,7 +67,7 @@ impl Pool {
             let (attempts, job, purpose) = match timeout(TICK, tasks.join_next()).await {
                 Ok(Some(Ok(ended))) => ended,
                 Ok(Some(Err(e))) => std::panic::resume_unwind(e.into_panic()),
-                Ok(None) => return self.done - done_before,
+                Ok(None) => return finished,
                 Err(_) => continue,
             };
             if let Some(at) = running.iter().position(|list| *list == job.list) {
@@ -84,6 +85,9 @@ impl Pool {
             if purpose == Purpose::Chain {
                 self.collect_chain(job, attempts.of(&id)[0].clone(), &result);
             } else {
+                if attempts.of(&id).iter().all(|attempt| attempt.is_finished) {
+                    finished.push(job.list.clone());
+                }
                 self.collect(attempts, (job, result), purpose);
             }
         }

@@ -19,6 +19,12 @@ use crate::cases::ServerList;
 const LIMIT: Duration = Duration::from_secs(90);
 /// How many more times the shortest failing list runs, to count how often it fails.
 const REPEATS: usize = 2;
+/// How many findings are shrunk at once. One finding has too few candidates to keep the machine
+/// busy, but with many findings, none would get past its first step within `LIMIT`.
+const BATCH: usize = 3;
+
+/// A job that has failed, with its result.
+type Failed = (Job, CaseResult);
 
 /// Returns the shortest failed case of each finding, with how often it ran and failed.
 pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
@@ -35,48 +41,83 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
     let mut tried = Vec::from_iter(pool.listed.iter().map(|(job, _)| job.list.clone()));
 
     let mut shrunk = Vec::<CaseResult>::new();
-    for (mut job, mut result) in failed {
-        if shrunk.iter().any(|shorter| shorter.explains(&result)) {
-            continue;
+    loop {
+        let mut batch = next_batch(&mut failed, &shrunk);
+        if batch.is_empty() {
+            return shrunk;
         }
 
-        while let Some(shorter) = find_shorter(pool, &job, &result, &mut tried, &stop).await {
-            (job, result) = shorter;
-        }
+        while shorten(pool, &mut batch, &mut tried, &stop).await {}
+
+        // Two failures can turn out to be one finding once they are shorter.
+        let mut batch = next_batch(&mut batch, &shrunk);
 
         // A user who wants to fail fast does not want to wait for a rate.
         if !pool.cx.site.options.fail_fast {
-            result.repeats = Some(count_repeats(pool, job, &result, &stop).await);
+            count_repeats(pool, &mut batch, &stop).await;
         }
-        shrunk.push(result);
+        shrunk.extend(batch.into_iter().map(|(_, result)| result));
     }
-    shrunk
 }
 
-/// Runs the candidates of a failed job that are not in `tried`, and adds them to it. Returns the
-/// shortest candidate that fails like `result`, now or in an earlier run.
-async fn find_shorter(
+/// Takes the next failures to shrink from `failed`, and drops those that `shrunk` explains. A
+/// failure that an earlier one of the batch explains stays in `failed`.
+fn next_batch(failed: &mut Vec<Failed>, shrunk: &[CaseResult]) -> Vec<Failed> {
+    failed.retain(|(_, result)| !shrunk.iter().any(|shorter| shorter.explains(result)));
+
+    let mut batch = Vec::<Failed>::new();
+    for (job, result) in std::mem::take(failed) {
+        let is_explained = batch.iter().any(|(_, earlier)| earlier.explains(&result));
+        if is_explained || batch.len() == BATCH {
+            failed.push((job, result));
+        } else {
+            batch.push((job, result));
+        }
+    }
+    batch
+}
+
+/// Runs the candidates of the batch that are not in `tried`, and adds them to it. Replaces each
+/// failure with its shortest candidate that fails alike, now or in an earlier run. Returns whether
+/// any failure was replaced.
+async fn shorten(
     pool: &mut Pool,
-    job: &Job,
-    result: &CaseResult,
+    batch: &mut [Failed],
     tried: &mut Vec<ServerList>,
     stop: &CancellationToken,
-) -> Option<(Job, CaseResult)> {
-    let candidates = candidates(job, result);
-    let mut untried = candidates.clone();
-    untried.retain(|list| !tried.contains(list));
-    tried.extend(untried.clone());
+) -> bool {
+    let mut jobs = Vec::new();
+    for (job, result) in batch.iter() {
+        for list in candidates(job, result) {
+            if !tried.contains(&list) {
+                tried.push(list.clone());
+                jobs.push((Job::new(list, job.seed), Purpose::Shrink));
+            }
+        }
+    }
 
     // Nothing is shorter than the list without a fault, so its failure ends the search.
     let no_fault = ServerList::default().to_string();
-    let needs_no_fault = |other: &CaseResult| other.id == no_fault && fails_alike(result, other);
-    let jobs = (untried.into_iter()).map(|list| (Job::new(list, job.seed), Purpose::Shrink));
-    pool.run(jobs, needs_no_fault, stop.child_token()).await;
+    let needs_no_fault = |other: &CaseResult| {
+        other.id == no_fault && batch.iter().all(|(_, result)| fails_alike(result, other))
+    };
+    pool.run(jobs.into_iter(), needs_no_fault, stop.child_token())
+        .await;
 
-    (pool.listed.iter())
-        .filter(|(job, other)| candidates.contains(&job.list) && fails_alike(result, other))
-        .min_by_key(|(job, _)| job.list.0.len())
-        .cloned()
+    let mut has_changed = false;
+    for failed in batch {
+        let (job, result) = &*failed;
+        let candidates = candidates(job, result);
+        let shortest = (pool.listed.iter())
+            .filter(|(job, other)| candidates.contains(&job.list) && fails_alike(result, other))
+            .min_by_key(|(job, _)| job.list.0.len());
+
+        if let Some(shortest) = shortest {
+            *failed = shortest.clone();
+            has_changed = true;
+        }
+    }
+    has_changed
 }
 
 /// The lists that may show a failure more simply: those with one step or one link less. If the
@@ -91,26 +132,28 @@ fn candidates(job: &Job, result: &CaseResult) -> Vec<ServerList> {
     lists
 }
 
-/// Runs a failed job again, and counts its runs and its failures, including the first.
-async fn count_repeats(
-    pool: &mut Pool,
-    job: Job,
-    result: &CaseResult,
-    stop: &CancellationToken,
-) -> Repeats {
+/// Runs the jobs of the batch again, and records in each result how often its list ran and failed,
+/// including the first time.
+async fn count_repeats(pool: &mut Pool, batch: &mut [Failed], stop: &CancellationToken) {
     let listed_before = pool.listed.len();
-    let jobs = std::iter::repeat_n((job, Purpose::Shrink), REPEATS);
-    let finished = pool.run(jobs, |_| false, stop.clone()).await;
+    let mut jobs = Vec::new();
+    for (job, _) in batch.iter() {
+        jobs.extend(std::iter::repeat_n((job.clone(), Purpose::Shrink), REPEATS));
+    }
+    let finished = pool.run(jobs.into_iter(), |_| false, stop.clone()).await;
 
-    let failures = (pool.listed[listed_before..].iter())
-        .filter(|(_, other)| fails_alike(result, other))
-        .count();
+    for (job, result) in batch {
+        let runs = finished.iter().filter(|list| **list == job.list).count();
+        let failures = (pool.listed[listed_before..].iter())
+            .filter(|(repeat, other)| repeat.list == job.list && fails_alike(result, other))
+            .count();
 
-    // A run that was cut short has not finished, but it may still have shown the violation.
-    let mut repeats = Repeats::default();
-    repeats.runs = 1 + finished.max(failures) as u32;
-    repeats.failed = 1 + failures as u32;
-    repeats
+        // A run that was cut short has not finished, but it may still have shown the violation.
+        let mut repeats = Repeats::default();
+        repeats.runs = 1 + runs.max(failures) as u32;
+        repeats.failed = 1 + failures as u32;
+        result.repeats = Some(repeats);
+    }
 }
 
 /// Whether `other` has a new failure with the symptom of `finding`.
@@ -122,4 +165,43 @@ fn fails_alike(finding: &CaseResult, other: &CaseResult) -> bool {
     let new = other.with_further().filter(|other| other.known.is_none());
     new.flat_map(|other| &other.failure)
         .any(|failure| Some(failure.key().symptom) == symptom)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use fencepost_checker::checks;
+    use fencepost_reports::suite::{CaseStatus, Failure, SERVICE};
+
+    use super::*;
+
+    fn two_holders(list: &str, fault: &str) -> Failed {
+        let mut result = CaseResult::new(list, String::new(), SERVICE);
+        let failure = Failure::new(checks::DOUBLE_HOLDER_SERVICE, SERVICE, String::new(), 0);
+        result.failure.insert(failure).fault = Some(fault.into());
+        result.status = CaseStatus::Failed;
+        (Job::new(list.parse().unwrap(), 0), result)
+    }
+
+    fn ids(failed: &[Failed]) -> Vec<&str> {
+        failed.iter().map(|(_, result)| &*result.id).collect()
+    }
+
+    #[test]
+    fn a_batch_has_one_failure_of_each_finding() {
+        let mut failed = vec![
+            two_holders("restart.all", "crash"),
+            two_holders("restart.leader", "crash"),
+            two_holders("failover", "failover"),
+            two_holders("power-cut.all", "power-cut"),
+            two_holders("replace.leader", "membership"),
+        ];
+
+        let first = next_batch(&mut failed, &[]);
+        assert_eq!(ids(&first), ["restart.all", "failover", "power-cut.all"]);
+
+        let shrunk = Vec::from_iter(first.into_iter().map(|(_, result)| result));
+        assert_eq!(ids(&next_batch(&mut failed, &shrunk)), ["replace.leader"]);
+        assert!(failed.is_empty());
+    }
 }
