@@ -63,7 +63,9 @@ fn can_be_link(list: &ServerList, servers: &Servers) -> bool {
 /// have found the most bugs, each begin a chain.
 fn deal(positions: &[usize], lists: &[ServerList]) -> Vec<Vec<usize>> {
     let total = |chain: &[usize]| -> usize { chain.iter().map(|at| weight(&lists[*at])).sum() };
-    let mut chains = vec![Vec::new(); total(positions).div_ceil(HEAVIEST)];
+    let endings = positions.iter().filter(|at| must_come_last(&lists[**at]));
+    let count = total(positions).div_ceil(HEAVIEST).max(endings.count());
+    let mut chains = vec![Vec::new(); count];
 
     for position in positions {
         let is_last = must_come_last(&lists[*position]);
@@ -94,9 +96,11 @@ fn weight(list: &ServerList) -> usize {
     2 + list.0.iter().map(of_step).sum::<usize>()
 }
 
-/// Whether the list leaves a server running on a snapshot that it has received. Such a server can
-/// be wrong only in memory, and only about a later expiry. A restart in another link would repair
-/// it.
+/// Whether the list can leave a server wrong only in memory, and only about a later expiry. A
+/// restart or a failover in another link would repair that before it shows.
 fn must_come_last(list: &ServerList) -> bool {
-    list.0.ends_with(&[ServerStep::Fill, ServerStep::Heal])
+    let runs_on_received_snapshot = list.0.ends_with(&[ServerStep::Fill, ServerStep::Heal]);
+    // The heal sets the clock back, which can postpone the expiry of the latest leases.
+    let sets_clock_back = list.has(|fault| fault == ServerFault::ClockAhead);
+    runs_on_received_snapshot || sets_clock_back
 }

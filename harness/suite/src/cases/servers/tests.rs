@@ -471,6 +471,23 @@ fn no_link_follows_a_snapshot_that_a_restart_could_repair() {
 }
 
 #[test]
+fn no_link_follows_a_clock_that_was_set_back() {
+    let sets_clock_back = |link: &ServerList| link.has(|fault| fault == ServerFault::ClockAhead);
+
+    for servers in [servers(1, false), servers(3, true), servers(5, false)] {
+        for is_thorough in [false, true] {
+            let lists = plan::lists(&servers, is_thorough);
+            assert!(lists.iter().any(sets_clock_back));
+
+            for chain in chain::chained(&lists, &servers) {
+                let mut followed = chain.links().into_iter().rev().skip(1);
+                assert!(!followed.any(|link| sets_clock_back(&link)), "{chain}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_chain_has_one_warm_up_and_one_last_expiry() {
     use ServerAction::{Audit, AuditExpiry, EndLink, Populate, Step};
     let actions = list("pause.leader+audit+restart.all").actions(true);
