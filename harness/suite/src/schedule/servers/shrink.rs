@@ -68,7 +68,11 @@ fn next_batch(failed: &mut Vec<Failed>, shrunk: &[CaseResult]) -> Vec<Failed> {
     let mut batch = Vec::<Failed>::new();
     for (job, result) in std::mem::take(failed) {
         let is_explained = batch.iter().any(|(_, earlier)| earlier.explains(&result));
-        if is_explained || batch.len() == BATCH {
+        // A list with crash points can run for a minute, and would hold up the quicker ones.
+        let is_other_kind = (batch.first())
+            .is_some_and(|(first, _)| first.list.has_crash_points() != job.list.has_crash_points());
+
+        if is_explained || is_other_kind || batch.len() == BATCH {
             failed.push((job, result));
         } else {
             batch.push((job, result));
@@ -203,5 +207,16 @@ mod tests {
         let shrunk = Vec::from_iter(first.into_iter().map(|(_, result)| result));
         assert_eq!(ids(&next_batch(&mut failed, &shrunk)), ["replace.leader"]);
         assert!(failed.is_empty());
+    }
+
+    #[test]
+    fn crash_points_get_a_batch_of_their_own() {
+        let mut failed = vec![
+            two_holders("failover", "failover"),
+            two_holders("tries@snapshot", "crash"),
+        ];
+
+        assert_eq!(ids(&next_batch(&mut failed, &[])), ["failover"]);
+        assert_eq!(ids(&next_batch(&mut failed, &[])), ["tries@snapshot"]);
     }
 }
