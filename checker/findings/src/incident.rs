@@ -52,7 +52,7 @@ pub struct Suspect {
     pub start: Stamp,
     /// Whether it was active within the last lease before the violation, or before the failure of
     /// the holder that led to it, and could still have an effect at the first grant. A pause of
-    /// the leader stays near for `allow.recovery`.
+    /// the leader stays near until the servers have run undisturbed for `allow.recovery`.
     pub is_near: bool,
 }
 
@@ -161,12 +161,13 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
 
     let of_holder = holder_failed(check, violation);
     let moment = of_holder.unwrap_or(at);
+    let catching_up_from = rewind_undisturbed(fold, moment, catching_up);
     let near_from = |fault: &Fault| {
-        moment.saturating_sub(if is_leader_pause(fault) {
-            catching_up
+        if is_leader_pause(fault) {
+            catching_up_from
         } else {
-            settling
-        })
+            moment.saturating_sub(settling)
+        }
     };
     let end = |fault: &Fault| fault.end.map_or(moment, |end| end.time.min(moment));
     // A fault that was healed before the first grant cannot have made a server forget that grant.

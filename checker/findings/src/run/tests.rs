@@ -218,14 +218,19 @@ fn a_paused_leader_stays_a_suspect_of_a_later_grant() {
 #[test]
 fn later_outages_delay_a_paused_leaders_catching_up() {
     // Eight faults of half a second each fall in the 12.5 s between the pause and the violation.
-    let code_after = |target: &str, name: &str| {
+    let delayed_by = |target: &str, name: &str| {
         let mut history = History::default().leader(0.5, "node:0").fault(1.0, "pause");
         for second in 2..10 {
             history = history.fault_on(target, second.into(), name);
         }
-        let history = history.two_holders(13.0, "a");
-        history.exit_code_after(&after("pause"))
+        history.two_holders(13.0, "a")
     };
+    let code_after = |target, name| delayed_by(target, name).exit_code_after(&after("pause"));
+
+    // A report names a fault as the cause only if it is near.
+    let results = delayed_by("node:1", "partition").results();
+    let suspects = &leads(&results)[0].incident.as_ref().unwrap().suspects;
+    assert!(suspects.iter().any(|s| s.kind == "pause" && s.is_near));
 
     assert_eq!(code_after("node:1", "partition"), exit::OK);
     assert_eq!(code_after("node:1", "kill"), exit::OK);
