@@ -127,9 +127,7 @@ fn own_summary(dir: &Path, run: &str) -> String {
 fn first(dir: &Path, rows: &[Row], code: u8, command: Command<'_>) -> String {
     let Some(row) = bad(rows).find(|r| r.code() == Some(code)) else {
         // A gate that passes still shows its known findings.
-        let known = rows
-            .iter()
-            .filter(|r| r.planned.test.is_some() && !r.reason.is_empty());
+        let known = rows.iter().filter(|row| !row.reason.is_empty());
         return known
             .map(|row| own_summary(dir, &row.planned.run))
             .collect();
@@ -301,6 +299,30 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}");
         }
+    }
+
+    #[test]
+    fn a_passing_gate_shows_the_runs_that_had_a_known_finding() {
+        let dir = tempfile::tempdir().unwrap();
+        let row = |run: &str, reason: &str, own_summary: &str| {
+            std::fs::create_dir(dir.path().join(run)).unwrap();
+            std::fs::write(dir.path().join(run).join("summary.md"), own_summary).unwrap();
+            let planned = Planned {
+                run: run.into(),
+                ..Planned::default()
+            };
+            Row::new(&planned, Came::WELL, reason)
+        };
+        let rows = [
+            row("clean", "", "## Nothing was found"),
+            row("known", "1 known finding", "## Two clients held one lock"),
+        ];
+
+        let text = summary("gate", dir.path(), &rows, &[]);
+
+        assert!(text.starts_with("# ✅ gate: 2 of 2 runs passed"), "{text}");
+        assert!(text.contains("#### Two clients held one lock"), "{text}");
+        assert!(!text.contains("Nothing was found"), "{text}");
     }
 
     #[test]
