@@ -85,10 +85,9 @@ impl Pool {
             if purpose == Purpose::Chain {
                 self.collect_chain(job, attempts.of(&id)[0].clone(), &result);
             } else {
-                if attempts.of(&id).iter().all(|attempt| attempt.is_finished) {
-                    finished.push(job.list.clone());
-                }
-                self.collect(attempts, (job, result), purpose);
+                let list = job.list.clone();
+                let is_finished = self.collect(attempts, (job, result), purpose);
+                finished.extend(is_finished.then_some(list));
             }
         }
     }
@@ -175,7 +174,13 @@ impl Pool {
         }
     }
 
-    fn collect(&mut self, attempts: Ledger, (job, result): (Job, CaseResult), purpose: Purpose) {
+    /// Lists the result or removes its folders. Returns whether all its attempts ran to their end.
+    fn collect(
+        &mut self,
+        attempts: Ledger,
+        (job, result): (Job, CaseResult),
+        purpose: Purpose,
+    ) -> bool {
         let own = attempts.of(&result.id);
         for attempt in &own {
             self.count_crash_points(attempt);
@@ -209,6 +214,7 @@ impl Pool {
                 let _ = std::fs::remove_dir_all(dir);
             }
         }
+        is_finished
     }
 
     /// Whether `result` has a failure or an outcome that no result in `listed` has.

@@ -49,8 +49,7 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
 
         while shorten(pool, &mut batch, &mut tried, &stop).await {}
 
-        // Two failures can turn out to be one finding once they are shorter.
-        let mut batch = next_batch(&mut batch, &shrunk);
+        let mut batch = without_duplicates(batch, &shrunk);
 
         // A user who wants to fail fast does not want to wait for a rate.
         if !pool.cx.site.options.fail_fast {
@@ -79,6 +78,19 @@ fn next_batch(failed: &mut Vec<Failed>, shrunk: &[CaseResult]) -> Vec<Failed> {
         }
     }
     batch
+}
+
+/// Drops the failures that `shrunk` or an earlier failure of the batch explains. Two failures can
+/// turn out to be one finding once they are shorter.
+fn without_duplicates(batch: Vec<Failed>, shrunk: &[CaseResult]) -> Vec<Failed> {
+    let mut distinct = Vec::<Failed>::new();
+    for (job, result) in batch {
+        let mut earlier = (shrunk.iter()).chain(distinct.iter().map(|(_, result)| result));
+        if !earlier.any(|earlier| earlier.explains(&result)) {
+            distinct.push((job, result));
+        }
+    }
+    distinct
 }
 
 /// Runs the candidates of the batch that are not in `tried`, and adds them to it. Replaces each
@@ -207,6 +219,19 @@ mod tests {
         let shrunk = Vec::from_iter(first.into_iter().map(|(_, result)| result));
         assert_eq!(ids(&next_batch(&mut failed, &shrunk)), ["replace.leader"]);
         assert!(failed.is_empty());
+    }
+
+    #[test]
+    fn a_failure_that_has_lost_its_crash_points_stays_in_its_batch() {
+        let batch = vec![
+            two_holders("tries@snapshot", "crash"),
+            two_holders("failover", "failover"),
+            two_holders("restart.leader", "crash"),
+        ];
+
+        let distinct = without_duplicates(batch, &[]);
+
+        assert_eq!(ids(&distinct), ["tries@snapshot", "failover"]);
     }
 
     #[test]
