@@ -211,6 +211,7 @@ fn the_children_of_a_worker_end_with_a_killed_controller() {
     let mut controller = test
         .arg(script)
         .env("XDG_RUNTIME_DIR", dir.path())
+        .env("TMPDIR", dir.path())
         .spawn()
         .unwrap();
     wait_until("the worker has a child", || dir.path().join("pid").exists());
