@@ -109,8 +109,10 @@ fn survives_faults(language: &str, system: &str, faults: &str) {
 fn the_workers_of_replicated_services_survive_faults() {
     require(&["python3", "go", "javac", "etcd"]);
     for language in ["python", "go", "java"] {
-        // No server is paused, because a paused etcd leader can revoke leases when it resumes.
-        survives_faults(language, "etcd", "['partition', 'clock', 'failover']");
+        // Pauses and clock jumps would find bugs in etcd itself, which no worker can avoid. A
+        // paused leader revokes valid leases (etcd#15247), and a leader that is elected
+        // while its clock is ahead lets leases expire late (etcd#12291).
+        survives_faults(language, "etcd", "['partition', 'failover']");
         survives_faults(
             language,
             "raftlock",
