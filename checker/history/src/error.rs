@@ -59,6 +59,8 @@ pub(crate) const UNINDEXED: &str =
     "the bytes after the last block are not indexed: the last events may not have been saved";
 pub(crate) const UNENDED: &str =
     "the last line does not end with a newline: its value may have been cut";
+pub(crate) const NO_VALUE: &str =
+    "an event has no value, so it is read as nil: check whether the line is truncated";
 pub(crate) const OVERLAPPING: &str = "clients whose calls overlap are taken for several processes";
 pub(crate) const NO_EVENTS: &str = "no event, as logs have other lines too";
 pub const NAMED: &str =

@@ -1,6 +1,6 @@
 //! Tests that a verdict does not depend on how a history is written. It writes random histories in
 //! every format and notation, including Jepsen's store file, and damages the files in many ways.
-//! Either the verdict stays the same, or the file is rejected with a line number.
+//! Either the verdict stays the same, or the reader reports the damage with a line number.
 
 #[path = "store/packed.rs"]
 mod packed;
@@ -88,6 +88,11 @@ fn read(c: &Case, text: Vec<u8>) -> Result<&'static str, String> {
         Err(e @ ReadError::Malformed { .. }) => return Err(e.to_string()),
         Err(e) => panic!("{e}"),
     };
+    // A log line that is cut before its value is still an event, so the reader only warns.
+    let mut warnings = history.warnings.iter();
+    if let Some(warning) = warnings.find(|warning| warning.what.contains("no value")) {
+        return Err(warning.to_string());
+    }
     match check_history(&history, c.model, c.initial.as_ref(), &Options::default()) {
         Ok(report) => Ok(word(&report.outcome)),
         Err(e @ CheckError::Malformed { .. }) => Err(e.to_string()),

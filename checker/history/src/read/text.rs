@@ -14,7 +14,7 @@ use super::format::{Events, Format, Next};
 use super::lines::Lines;
 use super::source::{Stop, Syntax, syntax_of};
 use crate::edn::{forms, parse_form};
-use crate::error::{NO_EVENTS, ReadError, TORN, UNENDED, Warnings};
+use crate::error::{NO_EVENTS, NO_VALUE, ReadError, TORN, UNENDED, Warnings};
 use crate::intern::Interner;
 use crate::raw::{RawEvent, RawProcess, bare, text_of, type_of};
 use crate::{EventType, Process, Value};
@@ -58,10 +58,13 @@ impl Events for TextLog {
             };
             let line = self.lines.number;
             match seen {
-                Seen::Event(raw) => {
+                Seen::Event { raw, has_value } => {
                     if !terminated {
                         // The value may be truncated, for example from 42 to 4.
                         warnings.add(line, UNENDED);
+                    } else if !has_value {
+                        // Jepsen prints a value even if it is nil, but other writers may omit it.
+                        warnings.add(line, NO_VALUE);
                     }
                     return Ok(Some((raw, line)));
                 }
@@ -97,7 +100,10 @@ enum Bare {
 
 /// The classification of a log line.
 enum Seen {
-    Event(RawEvent),
+    Event {
+        raw: RawEvent,
+        has_value: bool,
+    },
     /// The line begins like an event, but is malformed.
     Bad(&'static str),
     /// The line is not an event, like many lines of a log.
@@ -132,14 +138,16 @@ impl TextParser {
                 Bare::Form(v) => v,
                 Bare::Text(t) => Value::Str(t),
             };
-            return Seen::Event(RawEvent {
+            let raw = RawEvent {
                 process: RawProcess::Is(process),
                 kind: Some(kind),
                 f: Some(self.interner.get(bare(f))),
                 value,
                 error,
                 ..RawEvent::default()
-            });
+            };
+            let has_value = !rest.trim().is_empty();
+            return Seen::Event { raw, has_value };
         }
         match begun(line) {
             true => Seen::Bad(
@@ -257,7 +265,7 @@ mod tests {
 
     fn event(line: &str) -> RawEvent {
         match TextParser::default().parse(line.as_bytes()) {
-            Seen::Event(e) => e,
+            Seen::Event { raw, .. } => raw,
             Seen::Bad(what) => panic!("{line}: {what}"),
             Seen::Other => panic!("{line}: no event"),
         }
@@ -303,6 +311,6 @@ mod tests {
         let broken = "3\t:invoke\t:release\t{:owner 0, :fence -\"1\"}";
         assert!(matches!(p.parse(broken.as_bytes()), Seen::Bad(_)));
         let printed = ":nemesis\t:info\t:start\t{:n1 #<Object>";
-        assert!(matches!(p.parse(printed.as_bytes()), Seen::Event(_)));
+        assert!(matches!(p.parse(printed.as_bytes()), Seen::Event { .. }));
     }
 }

@@ -86,6 +86,23 @@ fn text_logs() {
     assert!(read_bytes("").unwrap().events.is_empty());
 }
 
+#[test]
+fn a_log_line_without_a_value_causes_a_warning() {
+    let warnings = |value: &str| {
+        let log = format!("0\t:invoke\t:read\tnil\n0\t:ok\t:read{value}\n");
+        let history = read_bytes(log).unwrap();
+        assert_eq!(history.events.len(), 2);
+        history.warnings
+    };
+
+    assert!(warnings("\tnil").is_empty());
+    for missing in ["", "\t"] {
+        let warnings = warnings(missing);
+        assert_eq!((warnings.len(), warnings[0].line), (1, 2));
+        assert!(warnings[0].what.contains("no value"), "{warnings:?}");
+    }
+}
+
 fn event(p: u32, kind: &str, f: &str) -> String {
     format!("{{\"process\":{p},\"type\":\"{kind}\",\"f\":\"{f}\"}}\n")
 }
