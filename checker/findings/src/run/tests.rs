@@ -302,6 +302,22 @@ fn the_grants_that_follow_a_stale_release_are_its_effects() {
 }
 
 #[test]
+fn a_known_stale_release_hides_no_stale_renewal() {
+    let request = || json!({"owner": "0", "fence": 1});
+    let held = || json!({"held": true, "ttl_ms": 3000});
+    let accepted = History::default()
+        .grant(1.0, 0, "a", 1)
+        .grant(5.0, 1, "a", 2)
+        .call(5.5, 0, "release", "a", [request(), held()])
+        .grant(5.8, 2, "a", 3);
+
+    let renewed = (accepted.clone()).call(5.3, 0, "renew", "a", [request(), held()]);
+
+    assert_eq!(accepted.exit_code_after(&accepted), exit::OK);
+    assert_eq!(renewed.exit_code_after(&accepted), exit::VIOLATED);
+}
+
+#[test]
 fn the_release_of_a_revived_lock_is_an_effect_of_its_renewal() {
     let request = |client: u32, fence: u64| json!({"owner": client.to_string(), "fence": fence});
     let held = || json!({"held": true, "ttl_ms": 3000});

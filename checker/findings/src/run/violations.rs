@@ -48,8 +48,7 @@ impl Occurrence {
             return None;
         }
 
-        let role = self.example.details.operation.map(|op| op.role);
-        let name = match role {
+        let name = match self.role() {
             Some(role @ (Role::StaleRelease | Role::StaleRenewal)) => role.name(),
             _ if is_damage(&self.failure.check) => Role::LateWrite.name(),
             _ if has_paused_acquire(&self.example.details) => PAUSED_ACQUIRE,
@@ -78,12 +77,22 @@ impl Occurrence {
         }
     }
 
+    /// The role of the request to which the violation is attributed.
+    fn role(&self) -> Option<Role> {
+        self.example.details.operation.map(|op| op.role)
+    }
+
     /// Whether this violation can have caused `effect`. The locks of a run are used again and
     /// again, so a disagreement about one explains only what follows within `reach` nanoseconds.
     fn explains(&self, effect: &Occurrence, reach: i64) -> bool {
         let (own, other) = (&self.failure, &effect.failure);
         let is_alike = own.check == other.check && !self.starts_chain_with(effect);
         if is_alike || other.is_crash() || !can_cause(own, other) {
+            return false;
+        }
+
+        // A release only frees a lock. It cannot make the service renew a grant that has ended.
+        if self.role() == Some(Role::StaleRelease) && effect.role() == Some(Role::StaleRenewal) {
             return false;
         }
 
