@@ -15,6 +15,8 @@ use crate::verdict::{Culprit, Role};
 
 /// How many of the latest stale operations are remembered.
 const REMEMBERED: usize = 64;
+/// How many of a lock's ended grants are searched for those that followed a request.
+const LOOK_BACK: usize = 8;
 
 struct Stale {
     key: KeyId,
@@ -91,4 +93,26 @@ fn was_over(fold: &Fold, grant: &Grant, sent: Stamp, now: Stamp) -> bool {
     let by = if expirable { now } else { sent };
     grant.freed.is_some_and(|freed| freed.index < sent.index)
         || grant.successor(by, fold.live_of(grant.key)).is_some()
+        || expired_during_acquire(fold, grant, now)
+}
+
+/// Whether `grant` seems to have expired before its acquire returned, and another client holds the
+/// lock `now`. This happens if a client is paused just after it has sent its request.
+///
+/// Without fencing tokens, the history cannot prove the order of such a grant and a concurrent one.
+/// But if nobody else got the lock for a whole lease, the grant was probably made at once.
+fn expired_during_acquire(fold: &Fold, grant: &Grant, now: Stamp) -> bool {
+    let Some(expiry) = grant.earliest_expiry().filter(|time| *time < grant.ok.time) else {
+        return false;
+    };
+
+    let since_request: Vec<&Grant> = fold
+        .recent_of(grant.key, LOOK_BACK)
+        .filter(|rival| rival.id != grant.id && rival.ok.index > grant.acquire.index)
+        .collect();
+
+    // If the search has reached its limit, it may have missed an earlier grant.
+    since_request.len() < LOOK_BACK
+        && since_request.iter().all(|rival| rival.ok.time >= expiry)
+        && since_request.iter().any(|rival| rival.certain_at(now))
 }

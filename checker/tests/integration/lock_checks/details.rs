@@ -119,6 +119,25 @@ fn a_stale_release_that_may_have_freed_the_lock_is_the_operation_at_fault() {
 }
 
 #[test]
+fn a_release_is_blamed_if_its_grant_expired_during_the_acquire() {
+    // The tokens say that "a" is the later grant, so only the times show that it has expired.
+    let culprit_after = |s: Script| {
+        let s = s.t(1500).grant(1, "b", 2).t(1600).got(0, "a", 3);
+        let s = s.lost(0, "a", 3, 1600).rel(0, "a", 3).held(0, true);
+        culprit(&s.t(1700).grant(2, "c", 4).violates(SERVICE), SERVICE)
+    };
+
+    assert_eq!(
+        culprit_after(script().acq(0)),
+        Some((Role::StaleRelease, 0))
+    );
+
+    // Another client got the lock within the first lease, so "a" cannot have been granted at once.
+    let contended = script().acq(0).t(100).grant(3, "d", 1);
+    assert_eq!(culprit_after(contended.rel(3, "d", 1).held(3, true)), None);
+}
+
+#[test]
 fn an_ordinary_release_is_not_blamed() {
     let s = script().grant(0, "a", 1).t(100).rel(0, "a", 1);
     let s = s.grant(1, "b", 2).held(0, true).t(200).grant(2, "c", 3);
