@@ -4,9 +4,10 @@
 //! GitHub rejects a job summary of more than a megabyte, so each part has a size limit and states
 //! what it omits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
 use fencepost_reports::row::{Came, EXCUSED, Planned, Row, UNTESTED, exit_code};
 use fencepost_reports::summary::md;
@@ -14,9 +15,9 @@ use fencepost_reports::words::clip;
 pub use fencepost_systems::quoting::shell;
 use fencepost_testbed::worker::launch;
 
-use super::lost;
 use super::noise::Compared;
 use super::table::{HEADER, groups};
+use super::{findings, lost};
 
 /// The size limit of each of the summary's five parts, in bytes.
 const PART: usize = 200_000;
@@ -123,14 +124,40 @@ fn own_summary(dir: &Path, run: &str) -> String {
     format!("\n{}", own.lines().map(demoted).collect::<String>())
 }
 
+/// Lists each known finding of `runs` once, with the number of runs in which it occurred.
+fn known_findings(dir: &Path, runs: &[&Row]) -> String {
+    let mut occurrences = BTreeMap::<String, BTreeSet<&str>>::new();
+    for run in runs.iter().map(|row| row.planned.run.as_str()) {
+        let Some(Ok(results)) = findings::read(&dir.join(run)) else {
+            continue;
+        };
+        for case in results.findings().into_iter().flatten() {
+            if let (Some(failure), Some(known)) = (&case.failure, &case.known) {
+                let text = format!("{} {}", failure.headline(), known.reason);
+                let text = md(&clip(text.trim_end(), REASON));
+                occurrences.entry(text).or_default().insert(run);
+            }
+        }
+    }
+    if occurrences.is_empty() {
+        return String::new();
+    }
+
+    let lines = occurrences
+        .iter()
+        .map(|(text, runs)| format!("- {text} ({})\n", plural(runs.len() as u64, "run")));
+    format!("\n## Known findings\n\n{}", lines.collect::<String>())
+}
+
 /// Describes in full the first run whose outcome caused the batch's exit code.
 fn first(dir: &Path, rows: &[Row], code: u8, command: Command<'_>) -> String {
     let Some(row) = bad(rows).find(|r| r.code() == Some(code)) else {
         // A gate that passes still shows its known findings.
-        let known = rows.iter().filter(|row| !row.reason.is_empty());
-        return known
-            .map(|row| own_summary(dir, &row.planned.run))
-            .collect();
+        let with_known = rows.iter().filter(|row| !row.reason.is_empty());
+        let (tests, runs): (Vec<_>, Vec<_>) =
+            with_known.partition(|row| row.planned.test.is_some());
+        let of_tests = tests.iter().map(|row| own_summary(dir, &row.planned.run));
+        return of_tests.collect::<String>() + &known_findings(dir, &runs);
     };
     let run = &row.planned.run;
     let mut text = format!(
@@ -299,30 +326,6 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}");
         }
-    }
-
-    #[test]
-    fn a_passing_gate_shows_the_runs_that_had_a_known_finding() {
-        let dir = tempfile::tempdir().unwrap();
-        let row = |run: &str, reason: &str, own_summary: &str| {
-            std::fs::create_dir(dir.path().join(run)).unwrap();
-            std::fs::write(dir.path().join(run).join("summary.md"), own_summary).unwrap();
-            let planned = Planned {
-                run: run.into(),
-                ..Planned::default()
-            };
-            Row::new(&planned, Came::WELL, reason)
-        };
-        let rows = [
-            row("clean", "", "## Nothing was found"),
-            row("known", "1 known finding", "## Two clients held one lock"),
-        ];
-
-        let text = summary("gate", dir.path(), &rows, &[]);
-
-        assert!(text.starts_with("# ✅ gate: 2 of 2 runs passed"), "{text}");
-        assert!(text.contains("#### Two clients held one lock"), "{text}");
-        assert!(!text.contains("Nothing was found"), "{text}");
     }
 
     #[test]

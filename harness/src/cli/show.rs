@@ -116,13 +116,18 @@ fn accept_line(report: &Report) -> Option<String> {
         return None;
     }
 
-    let mut command = vec!["fencepost".to_owned(), "accept".into(), near(&report.dir)];
-    let known = findings
-        .command
-        .iter()
-        .skip_while(|word| *word != "--known");
-    command.extend(known.take(2).cloned());
-    Some(format!("Accept: {}", summary::shell(&command)))
+    let words = findings.command.iter().map(String::as_str);
+    let known_file = words.skip_while(|word| *word != "--known").nth(1);
+    Some(accept_command(&report.dir, known_file))
+}
+
+/// The line that shows how to add the findings in `dir` to a file of known findings.
+pub(crate) fn accept_command(dir: &Path, known_file: Option<&str>) -> String {
+    let mut command = vec!["fencepost".to_owned(), "accept".into(), near(dir)];
+    if let Some(path) = known_file {
+        command.extend(["--known".into(), path.into()]);
+    }
+    format!("Accept: {}", summary::shell(&command))
 }
 
 /// The path of the report in `dir`, if there is one.

@@ -51,6 +51,20 @@ fn an_accepted_run_passes_until_its_bug_is_fixed_in_strict_mode() {
     let xml = std::fs::read_to_string(dir.join("known/junit.xml")).unwrap();
     assert!(!xml.contains("<failure"), "{xml}");
 
+    let runs = "[[runs]]\nscenarios = ['lock.toml']\nparams = { bug = 'early-release' }\n";
+    write("buggy.toml", runs);
+    write("none.toml", "");
+    let red = output(dir, "ci buggy.toml --known none.toml --out red", 1);
+    assert!(
+        red.contains("Accept: fencepost accept red --known none.toml"),
+        "{red}"
+    );
+
+    output(dir, "ci buggy.toml --known wide.toml --out green", 0);
+    let summary = std::fs::read_to_string(dir.join("green/summary.md")).unwrap();
+    let (_, known) = summary.split_once("## Known findings").unwrap();
+    assert!(known.contains("(1 run)"), "{summary}");
+
     let gate = "known = 'known.toml'\nstrict_known = true\n[[runs]]\nscenarios = ['lock.toml']\n";
     write("gate.toml", gate);
     let strict = output(dir, "ci --out gate", 7);

@@ -153,11 +153,12 @@ pub(crate) fn main(args: &Args) -> Exit {
     results.require_known();
     results.compare(&before);
     results.write().or_fail(exit::HARNESS)?;
+    let known_file = args.known.as_deref().or(gate.known.as_deref());
     match args.format {
         Format::Json => raw(results.json()),
-        Format::Text => print(&results),
+        Format::Text => print(&results, known_file),
         Format::Github => {
-            print(&results);
+            print(&results, known_file);
             github::annotate(&results);
         }
     }
@@ -222,7 +223,7 @@ fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {
 
 /// Prints what each test covered and found and the findings of the runs, then the table of all
 /// runs.
-fn print(results: &Results) {
+fn print(results: &Results, known_file: Option<&Path>) {
     let mut explained = Vec::new();
     for row in results.rows() {
         if let Some(text) = batch::test::text(&row.planned, results.dir()) {
@@ -242,7 +243,8 @@ fn print(results: &Results) {
 
     show::results(results, "summary.md", &explained);
     if results.exit_code() == exit::VIOLATED {
-        eprintln!("note: if you cannot fix a finding yet, see `fencepost accept --help`");
+        let known_file = known_file.and_then(Path::to_str);
+        println!("{}", show::accept_command(results.dir(), known_file));
     }
 }
 
