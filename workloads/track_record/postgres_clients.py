@@ -1,7 +1,9 @@
 """Model-written locks on PostgreSQL: a correct lease table, a correct advisory lock, and variants with one bug each."""
 
 import secrets
+import select
 import sys
+from threading import Event, Thread
 from time import time
 from typing import Any
 
@@ -10,18 +12,22 @@ from fencepost_worker import Acquire, Held, Lock, Setup, run
 from psycopg.errors import SerializationFailure, UndefinedTable
 
 Row = tuple[Any, ...]
+# The server can end a session during a partition. A probe every second discovers that soon after the heal.
+KEEPALIVES = "keepalives_idle=1 keepalives_interval=1 keepalives_count=120"
+WATCH_INTERVAL_MS = 50
 
 
 class Session:
     """A connection in autocommit mode, which is opened on first use and again after an error."""
 
-    def __init__(self, setup: Setup) -> None:
+    def __init__(self, setup: Setup, options: str = "") -> None:
         self.host, self.port = setup.address()
+        self.options = options
         self.connection: psycopg.Connection[Row] | None = None
 
     def query(self, statement: str, *values: object) -> Row | None:
         if self.connection is None or self.connection.closed:
-            self.connection = psycopg.connect(host=self.host, port=self.port, user="postgres", autocommit=True)
+            self.connection = psycopg.connect(self.options, host=self.host, port=self.port, user="postgres", autocommit=True)
         cursor = self.connection.execute(statement.encode(), values or None)
         return cursor.fetchone() if cursor.description else None
 
@@ -90,26 +96,48 @@ class ClientClock(Correct):
         return bool(self.query(self.UPSERT + if_expired, ask.key, owner, ask.ttl, time()))
 
 
+def watch_connection(connection: psycopg.Connection[Row], ask: Acquire, released: Event) -> None:
+    """Reports the loss of a grant if its connection ends before the grant is released."""
+    hang_up = select.poll()
+    try:
+        hang_up.register(connection.fileno(), select.POLLRDHUP)
+    except psycopg.OperationalError:
+        return  # The caller has closed the connection, and has reported the loss.
+
+    while not released.is_set():
+        if hang_up.poll(WATCH_INTERVAL_MS) and not released.is_set():
+            ask.lose("connection")
+            return
+
+
 class CorrectAdvisory(Lock):
     """A session-level advisory lock, on a connection that belongs to one caller."""
 
     promises = {"fifo": False}  # noqa: RUF012
 
     def __init__(self, setup: Setup) -> None:
-        self.session = Session(setup)
+        super().__init__(setup)
+        self.session = Session(setup, KEEPALIVES)
 
     def call(self, function: str, key: str) -> bool:
         try:
             return self.session.query(f"SELECT {function}(hashtextextended(%s, 0))", key) == (True,)
         except psycopg.Error:
             if self.session.connection:
+                self.setup.lose("connection")
                 self.session.connection.close()  # The session may hold a lock that nobody would release.
             raise
 
     def acquire(self, ask: Acquire) -> Held | None:
-        return Held(secrets.token_hex(8)) if self.call("pg_try_advisory_lock", ask.key) else None
+        if not self.call("pg_try_advisory_lock", ask.key):
+            return None
+
+        released = Event()
+        Thread(target=watch_connection, args=(self.session.connection, ask, released), daemon=True).start()
+        return Held(secrets.token_hex(8), handle=released)
 
     def release(self, held: Held) -> bool | None:
+        held.handle.set()
         return self.call("pg_advisory_unlock", held.key)
 
 
@@ -118,7 +146,7 @@ class PooledUnlock(CorrectAdvisory):
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        self.idle = Session(setup)
+        self.idle = Session(setup, KEEPALIVES)
 
     def call(self, function: str, key: str) -> bool:
         self.session, self.idle = self.idle, self.session
