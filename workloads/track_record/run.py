@@ -15,7 +15,7 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, replace, replace
 from pathlib import Path
 
 from markdown_text import report_link, table
@@ -36,6 +36,7 @@ class Client:
     argument: str = ""
     packages: Sequence[str] = ()
     latency: float = 0.0
+    other_flaws: str = ""
 
     @property
     def id(self) -> str:
@@ -66,7 +67,7 @@ def read_clients() -> list[Client]:
         fixed_packages = entry.pop("fixed_packages", ())
         buggy = Client(**entry, argument="buggy")
         fixed = Client(buggy.system, f"{buggy.name}-fixed", file=buggy.file, argument="fixed", packages=fixed_packages)
-        clients += [buggy, fixed]
+        clients += [buggy, replace(fixed, other_flaws=buggy.other_flaws)]
     return clients
 
 

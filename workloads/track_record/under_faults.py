@@ -52,6 +52,11 @@ def print_summary(runs: Sequence[Run]) -> None:
         print(f"{label}: {', '.join(names) or 'none'}.")
 
 
+def why_left_out(client: Client) -> str:
+    """Why a run's result would say nothing about the client's bug. It is empty if the client can be measured."""
+    return "It uses no service." if client.system == NO_SYSTEM else client.other_flaws
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("only", nargs="*", metavar="NAME", help="a system, a client name or SYSTEM/NAME (default: all)")
@@ -73,17 +78,18 @@ def main() -> int:
         selected = select(read_clients(), args.only)
     except LookupError as error:
         parser.error(str(error))
-    clients = [client for client in selected if client.system != NO_SYSTEM]
+    for client in selected:
+        if reason := why_left_out(client):
+            print(f"{client.id} is left out. {reason}")
+    clients = [client for client in selected if not why_left_out(client)]
     if not clients:
-        parser.error("a run needs a service, and these clients have none; use run.py for them")
+        parser.error("a run cannot measure any of these clients; use run.py for them")
 
     args.out.mkdir(parents=True, exist_ok=True)
     out = Path(tempfile.mkdtemp(prefix="under-faults-", dir=args.out))
     command = [args.fencepost, "run", "--faults", args.faults, "--seed", str(args.seed)]
     command += ["--duration", args.duration, "--rate", args.rate]
     print(f"{shlex.join(command)}\nThe results are in {out}.")
-    if len(clients) < len(selected):
-        print(f"{len(selected) - len(clients)} clients are left out, because they use no service.")
 
     # Clients may share packages, so all are installed before the first run.
     workers = {client.id: client.command(args.out / "track-record-packages") for client in clients}
