@@ -54,8 +54,9 @@ impl StaleOperations {
         }
     }
 
-    /// The last stale operation of another client that may have taken effect while `victim` held
-    /// the lock.
+    /// The stale operation of another client that most likely freed the lock while `victim` held
+    /// it. Freeing a lock is what a release does, so even one that has not returned yet is likelier
+    /// than a renewal.
     pub(super) fn against(&self, fold: &Fold, victim: &Grant, now: Stamp) -> Option<Culprit> {
         let open: Vec<Stale> = fold
             .open_ops()
@@ -66,7 +67,10 @@ impl StaleOperations {
             s.key == victim.key && s.grant != Some(victim.id) && end.index > victim.asked.index
         };
         let operations = self.0.iter().chain(&open).filter(hits).map(|s| s.operation);
-        operations.max_by_key(|op| (op.completion.is_some(), op.invoke.index))
+        operations.max_by_key(|op| {
+            let is_release = op.role == Role::StaleRelease;
+            (is_release, op.completion.is_some(), op.invoke.index)
+        })
     }
 }
 

@@ -138,6 +138,16 @@ fn a_release_is_blamed_if_its_grant_expired_during_the_acquire() {
 }
 
 #[test]
+fn an_open_release_is_blamed_before_a_renewal_that_returned_late() {
+    let taken_over = script().grant(0, "a", 1).t(2000).grant(1, "b", 2);
+    let resumed = taken_over.t(2100).renewed(0, "a", 1, "true", 500);
+
+    let third = resumed.rel(0, "a", 1).t(2200).grant(2, "c", 3);
+
+    assert_eq!(culprit(&third, SERVICE), Some((Role::StaleRelease, 0)));
+}
+
+#[test]
 fn an_ordinary_release_is_not_blamed() {
     let s = script().grant(0, "a", 1).t(100).rel(0, "a", 1);
     let s = s.grant(1, "b", 2).held(0, true).t(200).grant(2, "c", 3);
