@@ -131,10 +131,13 @@ fn known_findings(dir: &Path, runs: &[&Row]) -> String {
         let Some(Ok(results)) = findings::read(&dir.join(run)) else {
             continue;
         };
-        for case in results.findings().into_iter().flatten() {
-            if let (Some(failure), Some(known)) = (&case.failure, &case.known) {
-                let text = format!("{} {}", failure.headline(), known.reason);
-                let text = md(&clip(text.trim_end(), REASON));
+        for cases in results.findings() {
+            // Several entries, each with its own reason, can cover the violations of one finding.
+            for known in cases.iter().flat_map(|case| &case.known) {
+                let mut text = cases[0].headline().to_owned();
+                if !known.reason.is_empty() {
+                    text += &format!(" Reason: {}", md(&clip(&known.reason, REASON)));
+                }
                 occurrences.entry(text).or_default().insert(run);
             }
         }
