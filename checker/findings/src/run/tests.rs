@@ -311,7 +311,10 @@ fn a_known_stale_release_hides_no_stale_renewal() {
         .call(5.5, 0, "release", "a", [request(), held()])
         .grant(5.8, 2, "a", 3);
 
-    let renewed = (accepted.clone()).call(5.3, 0, "renew", "a", [request(), held()]);
+    let mut lapsed = accepted.clone();
+    let loss = json!({"owner": "0", "fence": 1, "reason": "deadline"});
+    lapsed.add(5.2, "w0".into(), "info", "lost", "a".into(), loss);
+    let renewed = lapsed.call(5.3, 0, "renew", "a", [request(), held()]);
 
     assert_eq!(accepted.exit_code_after(&accepted), exit::OK);
     assert_eq!(renewed.exit_code_after(&accepted), exit::VIOLATED);
