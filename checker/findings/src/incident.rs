@@ -124,6 +124,23 @@ pub fn has_paused_acquire(details: &Details) -> bool {
         })
 }
 
+/// Whether the earlier of two holders was paused during an acquire that took longer than its lease.
+/// Its grant may have expired before it returned, so no other request is needed to free the lock.
+pub fn has_overdue_holder(details: &Details) -> bool {
+    let [holder, _] = &details.grants[..] else {
+        return false;
+    };
+    let acquire_duration = holder.granted.time - holder.acquire.time;
+    let is_overdue = (holder.lease).is_some_and(|lease| lease.length <= acquire_duration);
+
+    let mut pauses = (details.faults.iter()).filter(|fault| fault.kind == Some(FaultKind::Pause));
+    is_overdue
+        && pauses.any(|pause| {
+            (holder.who.worker).is_some_and(|worker| pause.workers.contains(&worker))
+                && pause.start.index < holder.granted.index
+        })
+}
+
 /// The faults that could have caused `violation`, with the likeliest first. `fold` is the state at
 /// the end of the history.
 ///

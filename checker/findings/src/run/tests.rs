@@ -285,6 +285,24 @@ fn a_paused_acquire_is_not_hidden_by_a_bug_that_needs_no_fault() {
 }
 
 #[test]
+fn a_paused_acquire_is_one_finding_whichever_grant_returns_first() {
+    // Worker 1 counts its lease from the response, so its expired grant still seems to be valid.
+    let with_rival_at = |time: f64| {
+        let mut history = History::default().fault_on("worker:1", 3.7, "pause");
+        let request = json!({"worker": 1, "ttl_ms": 3000});
+        history.add(1.0, 1.into(), "invoke", "acquire", "a".into(), request);
+        let after = json!({"index": 2, "time": 3_800_000_000_i64});
+        let grant = json!({"owner": "1", "ttl_ms": 3000, "after": after});
+        history.add(4.3, 1.into(), "ok", "acquire", "a".into(), grant);
+        history.grant(time, 0, "a", 1)
+    };
+    let (rival_first, rival_last) = (with_rival_at(4.0), with_rival_at(4.4));
+
+    assert_eq!(rival_last.results().exit_code(), exit::VIOLATED);
+    assert_eq!(rival_last.exit_code_after(&rival_first), exit::OK);
+}
+
+#[test]
 fn the_grants_that_follow_a_stale_release_are_its_effects() {
     let release = |history: History, time, client: u32, fence: u64| {
         let request = json!({"owner": client.to_string(), "fence": fence});

@@ -9,12 +9,12 @@ use fencepost_checker::verdict::{CheckResult, Role, Symptom};
 
 use crate::causes::{can_cause, is_safety, is_summary};
 use crate::failure::Failure;
-use crate::incident::{has_paused_acquire, settling, time_of};
+use crate::incident::{has_overdue_holder, has_paused_acquire, settling, time_of};
 use crate::results::RUN;
 
 /// The fingerprint of two holders, if no stale request is to blame for them.
 const NO_STALE_REQUEST: &str = "no stale request";
-/// The fingerprint of two holders, of which the later was paused during its acquire.
+/// The fingerprint of two holders, of which one was paused during its acquire.
 const PAUSED_ACQUIRE: &str = "paused acquire";
 
 /// Violations of one check that occurred on one lock, at about the same time.
@@ -48,7 +48,9 @@ impl Occurrence {
             return None;
         }
 
+        let is_double_grant = self.failure.check == checks::DOUBLE_HOLDER_SERVICE;
         let name = match self.role() {
+            _ if is_double_grant && has_overdue_holder(&self.example.details) => PAUSED_ACQUIRE,
             Some(role @ (Role::StaleRelease | Role::StaleRenewal)) => role.name(),
             _ if is_damage(&self.failure.check) => Role::LateWrite.name(),
             _ if has_paused_acquire(&self.example.details) => PAUSED_ACQUIRE,

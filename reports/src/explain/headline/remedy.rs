@@ -4,7 +4,7 @@
 use fencepost_checker::checks::{self};
 use fencepost_checker::fold::F;
 use fencepost_checker::verdict::{Details, Role, Symptom};
-use fencepost_findings::incident::{has_paused_acquire, is_on_client};
+use fencepost_findings::incident::{has_overdue_holder, has_paused_acquire, is_on_client};
 use fencepost_history::{FaultKind, HostKind};
 
 use super::late_write::Late;
@@ -144,7 +144,7 @@ const CLIENT_MISREAD: Remedy = advised(
      arrives late cannot change another client's lock.",
 );
 const PAUSED_ACQUIRE: Remedy = advised(
-    "The second holder was paused during its acquire. Count a lease from the request instead of the response, and test \
+    "One of the holders was paused during its acquire. Count a lease from the request instead of the response, and test \
      and take the lock in one atomic step on the server.",
 );
 const ATOMIC: Remedy = advised(
@@ -231,6 +231,7 @@ fn next_step(run: &Run, exhibit: &Exhibit) -> Remedy {
         "two-holders" if is_of_service && has_bad_tokens => SERVICE_LOST_TOKENS,
         "two-holders" if is_of_service => SERVICE_LOST_GRANT,
         "two-holders" if is_after_servers => LOCK_LOST_GRANT,
+        "two-holders" if has_overdue_holder(exhibit.details()) => PAUSED_ACQUIRE,
         "two-holders" if has_paused_acquire(exhibit.details()) => PAUSED_ACQUIRE,
         "two-holders" if fault.is_some() => CLIENT_MISREAD,
         "two-holders" if exhibit.details().symptom == Some(Symptom::Lost) => RENEW_IN_FULL,
