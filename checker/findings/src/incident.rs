@@ -115,13 +115,9 @@ pub fn has_paused_acquire(details: &Details) -> bool {
     let since_request = at.time - holder.acquire.time;
     let needs_renewal = (holder.lease).is_some_and(|lease| lease.length <= since_request);
 
-    let mut pauses = (details.faults.iter()).filter(|fault| fault.kind == Some(FaultKind::Pause));
     !needs_renewal
-        && pauses.any(|pause| {
-            (rival.who.worker).is_some_and(|worker| pause.workers.contains(&worker))
-                && rival.acquire.index < holder.granted.index
-                && pause.start.index < holder.granted.index
-        })
+        && rival.acquire.index < holder.granted.index
+        && was_paused_before(details, rival.who.worker, holder.granted)
 }
 
 /// Whether the earlier of two holders was paused during an acquire that took longer than its lease.
@@ -133,12 +129,16 @@ pub fn has_overdue_holder(details: &Details) -> bool {
     let acquire_duration = holder.granted.time - holder.acquire.time;
     let is_overdue = (holder.lease).is_some_and(|lease| lease.length <= acquire_duration);
 
-    let mut pauses = (details.faults.iter()).filter(|fault| fault.kind == Some(FaultKind::Pause));
-    is_overdue
-        && pauses.any(|pause| {
-            (holder.who.worker).is_some_and(|worker| pause.workers.contains(&worker))
-                && pause.start.index < holder.granted.index
-        })
+    is_overdue && was_paused_before(details, holder.who.worker, holder.granted)
+}
+
+/// Whether one of the violation's faults is a pause of `worker` that began before `event`.
+fn was_paused_before(details: &Details, worker: Option<u32>, event: Stamp) -> bool {
+    details.faults.iter().any(|fault| {
+        fault.kind == Some(FaultKind::Pause)
+            && worker.is_some_and(|worker| fault.workers.contains(&worker))
+            && fault.start.index < event.index
+    })
 }
 
 /// The faults that could have caused `violation`, with the likeliest first. `fold` is the state at
