@@ -1,10 +1,11 @@
 //! Writes the sentences about a run's findings that the terminal, the page, `summary.md` and
 //! `junit.xml` share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{Outcome, Step};
+use fencepost_findings::incident::Suspect;
 use fencepost_findings::{CaseResult, Failure, NO_FAULT, Results};
 
 use super::fault_effects;
@@ -82,19 +83,11 @@ fn occurrences(failure: &Failure) -> u64 {
 fn fault(run: &Run, exhibit: &Exhibit) -> String {
     let prime = exhibit.prime_suspect();
     let Some((prime, effect)) = prime.zip(fault_effects::of_cause(run, exhibit)) else {
-        let mut kinds = Vec::from_iter(exhibit.suspects.iter().map(|suspect| &*suspect.kind));
         let mut failures = exhibit.finding.iter().flat_map(|case| &case.failure);
         if failures.next().is_some_and(|own| own.faults().is_empty()) {
             return without_suspect(run, exhibit);
         }
-
-        kinds.sort_unstable();
-        kinds.dedup();
-        let phrases = Vec::from_iter(kinds.into_iter().map(fault_effects::of_kind));
-        return format!(
-            "The history does not show which, because all had ended earlier: {}. Run each kind alone to find it.",
-            list(&Vec::from_iter(phrases.iter().map(String::as_str)))
-        );
+        return among_several(&exhibit.suspects);
     };
 
     let mut text = format!("At {}, {effect}.", seconds(prime.start.time));
@@ -108,6 +101,23 @@ fn fault(run: &Run, exhibit: &Exhibit) -> String {
         text += &format!(" Also active or recent: {}.", others.join("; "));
     }
     text
+}
+
+/// Lists the kinds of the suspects, if none of them stands out.
+fn among_several(suspects: &[Suspect]) -> String {
+    let kinds = BTreeSet::from_iter(suspects.iter().map(|suspect| &*suspect.kind));
+    let phrases = Vec::from_iter(kinds.into_iter().map(fault_effects::of_kind));
+
+    // A similar violation can put a distant fault first, although another suspect is near.
+    let reason = if suspects.iter().any(|suspect| suspect.is_near) {
+        ""
+    } else {
+        ", because all had ended earlier"
+    };
+    format!(
+        "The history does not show which{reason}: {}. Run each kind alone to find it.",
+        list(&Vec::from_iter(phrases.iter().map(String::as_str)))
+    )
 }
 
 /// What a violation without any suspect shows about the cause. A fault can damage a server for
@@ -229,4 +239,28 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
     gaps.map(gap)
         .chain(super::suite::remarks::of_known_file(results))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn suspect(kind: &str, is_near: bool) -> Suspect {
+        let start = json!({"index": 0, "time": 0});
+        serde_json::from_value(json!({"kind": kind, "start": start, "is_near": is_near})).unwrap()
+    }
+
+    #[test]
+    fn a_recent_fault_is_not_said_to_have_ended_earlier() {
+        let distant = among_several(&[suspect("pause", false), suspect("partition", false)]);
+        let recent = among_several(&[suspect("pause", false), suspect("partition", true)]);
+
+        assert!(distant.contains("all had ended earlier"), "{distant}");
+        assert!(
+            recent.contains("show which: a partition of servers"),
+            "{recent}"
+        );
+    }
 }
