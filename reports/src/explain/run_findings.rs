@@ -249,7 +249,8 @@ mod tests {
 
     fn suspect(kind: &str, is_near: bool) -> Suspect {
         let start = json!({"index": 0, "time": 0});
-        serde_json::from_value(json!({"kind": kind, "start": start, "is_near": is_near})).unwrap()
+        let suspect = json!({"kind": kind, "start": start, "is_near": is_near});
+        serde_json::from_value(suspect).expect("a valid suspect")
     }
 
     #[test]
