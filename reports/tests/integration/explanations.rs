@@ -110,6 +110,25 @@ fn only_a_violation_before_all_faults_is_said_to_need_none() {
 }
 
 #[test]
+fn the_advice_clears_the_servers_only_if_none_of_their_faults_was_recent() {
+    let remedy_after = |calm_ms, is_foreign: bool| {
+        let leader = json!({"process": "controller", "type": "info", "f": "leader", "value": {"node": "node:0"}});
+        let resumed = start()
+            .push(leader)
+            .inject("pause", &["node:0"], json!({}))
+            .fault_event("pause", &["node:0"], ("heal", "started"), json!({}))
+            .fault_event("pause", &["node:0"], ("heal", "healed"), json!({}));
+        let history = resumed.wait(calm_ms).acquire(0).partition("worker:0");
+        let fields = json!({"foreign_worker": is_foreign});
+        history.acquire(1).report_with(fields).lines.remedy
+    };
+
+    assert_has(&remedy_after(0, false), "The service ended or forgot");
+    assert_has(&remedy_after(0, true), "the service or the library");
+    assert_has(&remedy_after(60_000, true), "Only a client had a fault");
+}
+
+#[test]
 fn a_restart_between_the_grants_is_named_and_has_a_remedy() {
     let lines = start()
         .acquire(0)

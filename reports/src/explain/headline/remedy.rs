@@ -219,20 +219,28 @@ fn next_step(run: &Run, exhibit: &Exhibit) -> Remedy {
     let symptom = failure.map_or("", |failure| failure.key().symptom);
     let fault = failure.and_then(|failure| failure.faults().pop());
     let is_after_servers = fault.is_some_and(|kind| !is_on_client(kind));
+    let has_server_suspect =
+        (exhibit.suspects.iter()).any(|suspect| suspect.is_near && !is_on_client(&suspect.kind));
+
     let has_bad_tokens = failure.is_some_and(|failure| {
         let mut consequences = failure.consequences.iter();
         consequences.any(|check| check == checks::FENCE_MONOTONIC)
     });
-    let is_of_service = is_after_servers && !run.facts.foreign_worker;
+    let lost_grant = if run.facts.foreign_worker {
+        LOCK_LOST_GRANT
+    } else if has_bad_tokens {
+        SERVICE_LOST_TOKENS
+    } else {
+        SERVICE_LOST_GRANT
+    };
 
     match symptom {
         _ if exhibit.check.name == checks::LOST_UPDATE => UNDER_LOCK,
         _ if exhibit.check.name == checks::STALE_FENCE_ACCEPTED => STORE,
-        "two-holders" if is_of_service && has_bad_tokens => SERVICE_LOST_TOKENS,
-        "two-holders" if is_of_service => SERVICE_LOST_GRANT,
-        "two-holders" if is_after_servers => LOCK_LOST_GRANT,
+        "two-holders" if is_after_servers => lost_grant,
         "two-holders" if has_overdue_holder(exhibit.details()) => PAUSED_ACQUIRE,
         "two-holders" if has_paused_acquire(exhibit.details()) => PAUSED_ACQUIRE,
+        "two-holders" if fault.is_some() && has_server_suspect => lost_grant,
         "two-holders" if fault.is_some() => CLIENT_MISREAD,
         "two-holders" if exhibit.details().symptom == Some(Symptom::Lost) => RENEW_IN_FULL,
         "two-holders" => ATOMIC,
