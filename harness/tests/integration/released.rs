@@ -1,5 +1,6 @@
 //! Tests that data from released builds keeps working. Each archive in `released/` is named after a
-//! release. It holds three run folders that the release recorded, and the release's example worker.
+//! release. The two oldest hold three run folders and the release's example worker. The newest holds
+//! a result of each kind, and the file of known findings that accepts their failures.
 
 use std::path::Path;
 use std::process::Command;
@@ -46,6 +47,46 @@ fn released_run_folders_are_reported_and_get_the_same_verdict() {
             assert_eq!(findings(&run), recorded, "{release} {name}");
         }
     }
+}
+
+/// Runs a command in `dir`, and returns what it printed.
+fn expect_code(dir: &Path, line: &str, expected: i32) -> String {
+    let output = fencepost(dir, line);
+    assert_eq!(code(&output), expected, "{line}: {}", told(&output));
+    told(&output)
+}
+
+#[test]
+fn released_results_of_every_kind_keep_their_outcome() {
+    let dir = unpack("9512d076");
+    for (folder, outcome) in [
+        ("test", 1),
+        ("server-test", 1),
+        ("faults", 1),
+        ("gate/raftlock-kleppmann-pause-fenced-1", 0),
+        ("gate/redis-faults-kill-1", 0),
+        ("review/1-redis-healthy", 0),
+        ("review/1-redis-test-servers", 1),
+    ] {
+        expect_code(dir.path(), &format!("report {folder}"), 0);
+        expect_code(dir.path(), &format!("check {folder}"), outcome);
+    }
+
+    let review = expect_code(dir.path(), "report review", 0);
+    assert!(review.contains("Unsafe"), "{review}");
+    expect_code(dir.path(), "compare gate gate", 0);
+}
+
+#[test]
+fn released_known_findings_still_cover_their_failures() {
+    let dir = unpack("9512d076");
+    for folder in ["test", "server-test", "faults"] {
+        expect_code(dir.path(), &format!("check {folder}"), 1);
+    }
+
+    let accepted = expect_code(dir.path(), "accept test server-test faults gate", 0);
+
+    assert!(accepted.contains("was not changed"), "{accepted}");
 }
 
 #[test]
