@@ -11,7 +11,6 @@ use crate::leadership::Leadership;
 /// The grants, the operation and the faults of one violation.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Details {
     /// The event at which the history first shows the violation.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,7 +69,6 @@ pub struct Step {
 
 /// A part of a run that did not take place.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Untested {
     /// `fault/NAME`, `faults`, `situation/NAME`, `audit` or `grants`.
     pub name: String,
@@ -88,7 +86,6 @@ impl Untested {
 
 /// The violations of one check that one fault excuses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Excused {
     pub excuse: Excuse,
     pub fault: FaultRecord,
@@ -103,7 +100,6 @@ impl Details {
 
 /// A [`Grant`] as it stood when the violation was found.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GrantRecord {
     pub id: GrantId,
     pub lock: String,
@@ -133,7 +129,6 @@ impl From<&Grant> for GrantRecord {
 
 words! {
     /// What is wrong with a [`Culprit`].
-    #[non_exhaustive]
     Role {
         /// A release by a client that did not hold the lock.
         StaleRelease = "stale-release",
@@ -154,7 +149,6 @@ words! {
 
 words! {
     /// How a lock stopped working although no fault was active or recent.
-    #[non_exhaustive]
     Symptom {
         /// A holder lost its lock, or its release reported that the lock was not held.
         Lost = "lost",
@@ -175,7 +169,6 @@ words! {
 
 /// The operation that caused a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Culprit {
     pub role: Role,
     pub who: Who,
@@ -211,7 +204,6 @@ impl Culprit {
 
 /// A [`Fault`] that began before the violation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FaultRecord {
     pub id: String,
     pub name: String,

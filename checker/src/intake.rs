@@ -65,7 +65,6 @@ pub struct Unjudged {
 
 /// The parts of the events' values that a model did not read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Unread {
     /// The names of the fields that the model ignored.
     pub fields: Vec<String>,

@@ -35,23 +35,18 @@
 
 #![warn(unreachable_pub)]
 
-// The hidden modules serve the harness and the reports. `.ci/compat` checks them all the same.
 pub mod brute;
-#[doc(hidden)]
 pub mod checks;
 mod details;
 mod display;
 mod engine;
 mod error;
-#[doc(hidden)]
 pub mod exit;
 pub mod explain;
 mod fast;
-#[doc(hidden)]
 pub mod fold;
 pub mod generate;
 mod intake;
-#[doc(hidden)]
 pub mod json_log;
 pub mod judge;
 pub mod kind;
@@ -67,10 +62,8 @@ mod pair;
 pub mod record;
 mod report;
 mod search;
-#[doc(hidden)]
 pub mod store;
 mod streamed;
-#[doc(hidden)]
 pub mod tried;
 pub mod verdict;
 mod vocabulary;
@@ -87,7 +80,6 @@ pub use self::ops::{NEVER, Timed};
 pub use self::options::{Engine, Options};
 pub use self::record::{LockRecorder, Recorder};
 pub use self::report::{KeyViolation, Outcome, Report, Spent};
-#[doc(hidden)]
 pub use self::streamed::{Streamed, check_stream};
 pub use self::vocabulary::{MODELS, ModelEntry};
 

@@ -16,7 +16,6 @@ use crate::options::Options;
 use crate::report::Report;
 
 /// The result of [`check_stream`].
-#[non_exhaustive]
 pub struct Streamed {
     /// The verdict on the records before `read_error`.
     pub report: Result<Report, CheckError>,

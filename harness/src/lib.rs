@@ -12,5 +12,3 @@ mod doctor;
 mod hunt;
 mod selftest;
 mod serve;
-
-pub use fencepost_systems::{heal, host, images, system};

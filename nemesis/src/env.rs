@@ -175,7 +175,6 @@ pub trait LeaderHint: Send + Sync {
 
 /// What the servers report about their leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LeaderClaims {
     /// The only claimant, or the one that the service names as its leader.
     pub leader: Option<ProcId>,

@@ -33,14 +33,9 @@ pub mod vdso;
 
 pub use self::env::Env;
 pub use self::fault::{Fault, Handle, Installed};
-#[doc(hidden)]
 pub use self::faults::misplaced_data::check_place_of_data;
-/// The path under which earlier releases offered [`fuse_disk`].
-pub use self::fuse_disk as layer;
 pub use self::order::Order;
-#[doc(hidden)]
-pub use self::process::IDLE_PROGRAM;
-pub use self::process::{Members, Proc, ProcId, Stat};
+pub use self::process::{IDLE_PROGRAM, Members, Proc, ProcId, Stat};
 pub use self::receipt::{Reason, Receipt};
 pub use self::runner::{Nemesis, Report};
 pub use self::target::{Target, Targets};

@@ -15,7 +15,6 @@ use crate::far::Agent;
 
 /// The name of the first process in a container that Fencepost starts. It only waits, and adopts
 /// the server's processes whose parents have exited.
-#[doc(hidden)]
 pub const IDLE_PROGRAM: &str = ".fencepost-idle";
 
 /// `worker:N` or `node:N`.

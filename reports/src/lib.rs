@@ -19,15 +19,12 @@ use std::path::Path;
 pub use fencepost_findings::ReportError;
 
 pub use self::explain::headline::Lines;
-#[doc(hidden)]
 pub use self::explain::suite::server_logs::is_frame;
 pub use self::explain::{headline, risk};
 use self::pages::files::write;
-#[doc(hidden)]
-pub use self::pages::junit_builder;
 use self::pages::matrix;
 pub use self::pages::{
-    junit, picture, review, riskmap, shelf, suite, summary, terminal, track_record,
+    junit, junit_builder, picture, review, riskmap, shelf, suite, summary, terminal, track_record,
 };
 pub use self::read::Pass;
 pub use self::read::batch::{limits, row};

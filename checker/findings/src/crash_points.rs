@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 /// A disk operation before which a fault struck a server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CrashPoint {
     /// Nanoseconds since the case began.
     pub time: i64,
@@ -44,7 +43,6 @@ impl CrashPoint {
 /// What a test has reached, including in the cases whose folders it has not kept.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Reached {
     pub seed: u64,
     /// How often a fault struck at a crash point.

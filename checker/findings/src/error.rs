@@ -1,5 +1,4 @@
-//! The errors that prevent a result from being read, or a report from being written. They are one
-//! type, because the released functions that read a result return it.
+//! The errors that prevent a result from being read, or a report from being written.
 
 use std::path::PathBuf;
 

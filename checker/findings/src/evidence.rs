@@ -15,7 +15,6 @@ pub const EVIDENCE_FILE: &str = "evidence.json";
 
 words! {
     /// What kind of record completes an action.
-    #[non_exhaustive]
     ProofKind {
         /// A client's response, or its report about a grant.
         Response = "response",
@@ -39,7 +38,6 @@ words! {
 words! {
     /// The condition that triggers a bug, from the most serious to the least.
     #[derive(PartialOrd, Ord)]
-    #[non_exhaustive]
     Trigger {
         OrdinaryUse = "ordinary-use",
         /// A lost, delayed or refused request, or a crash, within the lease.
@@ -54,7 +52,6 @@ words! {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Proof {
     pub kind: ProofKind,
     /// When it was complete, in nanoseconds since the case began.
@@ -63,7 +60,6 @@ pub struct Proof {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Step {
     /// The action, as a sentence without its full stop.
     pub action: String,
@@ -85,7 +81,6 @@ pub struct Step {
 
 words! {
     /// Why an action has no proof.
-    #[non_exhaustive]
     GapKind {
         /// The expected evidence never appeared.
         Missing = "missing",
@@ -104,7 +99,6 @@ words! {
 
 words! {
     /// Why a case left something untested.
-    #[non_exhaustive]
     GapCause {
         /// The set-up forbids it, as a running cluster forbids a power cut. The test can still pass.
         Setup = "setup",
@@ -127,14 +121,12 @@ impl GapCause {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Gap {
     pub kind: GapKind,
     pub reason: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Evidence {
     /// The lease of this attempt, if the lock has one.
     pub lease_ms: Option<u64>,
@@ -185,7 +177,6 @@ pub struct Evidence {
 
 /// One server case in a chain of cases that share a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Link {
     /// The name of the case.
     pub case: String,
@@ -198,7 +189,6 @@ pub struct Link {
 
 /// How much evidence a case has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Tally {
     pub actions: usize,
     pub faults: usize,

@@ -25,11 +25,9 @@ pub const NO_FAULT: &str = "none";
 pub const ALL_FAULTS: &str = "server/all-faults";
 
 /// The name of the case that repeats ordinary calls, to expose a leak.
-#[doc(hidden)]
 pub const MANY_CALLS: &str = "many-calls";
 
 /// Formats nodes as `server 1` or `servers 1, 2`, or as `server 1 (lock2)` if they have services.
-#[doc(hidden)]
 pub fn name_servers(nodes: &[usize], services: &[String]) -> String {
     let name = |node: &usize| {
         services
@@ -49,7 +47,6 @@ pub fn name_servers(nodes: &[usize], services: &[String]) -> String {
 
 /// The violation that failed a case.
 #[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Failure {
     pub check: String,
     /// The method of the lock that the evidence points to: `acquire`, `renew` or `release`.

@@ -31,7 +31,6 @@ const SETTLING: i64 = 3_000_000_000;
 
 /// The violations of a run that have one symptom, one fingerprint and the same kinds of suspect.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Incident {
     /// The clearest of them. Its `count` is the number of them all.
     pub example: CheckResult,
@@ -44,7 +43,6 @@ pub struct Incident {
 
 /// A fault that could have caused a violation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Suspect {
     /// Its kind, as a file of known findings names it.
     pub kind: String,

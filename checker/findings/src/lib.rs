@@ -4,8 +4,8 @@
 //! *violations* ([`Failure`]) and *gaps*. [`Results::findings`] groups the violations that show one
 //! bug, which matters only for display. [`known`] accepts each violation and each gap by itself.
 //!
-//! Nothing here draws a report, or needs a clock, a process or a network. Use these types through
-//! `fencepost_reports::suite`. The rest of this crate is internal, and may change in any release.
+//! Nothing here draws a report, or needs a clock, a process or a network. This crate is internal
+//! to `fencepost`, and its API may change in any release.
 
 #![warn(unreachable_pub)]
 

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Noise {
     pub delays: Vec<Delay>,
     pub clock_steps: Vec<ClockStep>,
@@ -19,7 +18,6 @@ pub struct Noise {
 
 /// A period for part of which a worker or a server made no progress.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Delay {
     pub start: i64,
     pub end: i64,
@@ -29,7 +27,6 @@ pub struct Delay {
 
 /// A step of the machine's wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ClockStep {
     /// When it was noticed.
     pub time: i64,

@@ -21,7 +21,6 @@ pub const FINDINGS_FILE: &str = "findings.json";
 pub const RUN: &str = "run";
 words! {
     /// How a case ended.
-    #[non_exhaustive]
     #[derive(Default)]
     CaseStatus {
         Passed = "passed",
@@ -38,7 +37,6 @@ words! {
 }
 
 #[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CaseResult {
     pub id: String,
     pub description: String,
@@ -105,7 +103,6 @@ pub struct CaseResult {
 /// What a file of known findings says about one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Known {
     pub reason: String,
     pub link: String,
@@ -116,7 +113,6 @@ pub struct Known {
 
 /// How often a case ran alone, and how often it failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Repeats {
     pub runs: u32,
     pub failed: u32,
@@ -124,14 +120,12 @@ pub struct Repeats {
 
 /// The commands that an undisturbed operation sent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Recorded {
     pub operation: String,
     pub requests: Vec<String>,
 }
 
 #[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Results {
     /// The version of this format, which is 1.
     pub format: u32,
@@ -188,7 +182,6 @@ pub struct Results {
 
 /// What decides the result of a run, apart from its violations.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RunSummary {
     /// The outcome that the run would have without its violations, and the reason for it.
     pub otherwise: Outcome,
@@ -199,7 +192,6 @@ pub struct RunSummary {
 
 /// What `fencepost test --servers` has learnt about a service before its cases.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ServerSummary {
     pub nodes: usize,
     /// How long the service granted no lock after a server was isolated, if it failed over.
@@ -260,7 +252,6 @@ impl CaseResult {
     }
 
     /// The first failure decides the exit code, so a known one must not stand before a new one.
-    #[doc(hidden)]
     pub fn put_new_failure_first(&mut self) {
         let new = self.further.iter().position(CaseResult::is_new_failure);
         if let Some(at) = new.filter(|_| self.known.is_some()) {

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 /// One call on a worker's stack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Frame {
     pub file: String,
     pub line: u32,
@@ -20,7 +19,6 @@ pub struct Frame {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Source {
     /// The call that sent the request, and then its callers.
     pub frames: Vec<Frame>,
@@ -31,7 +29,6 @@ pub struct Source {
 /// What is known about a call that never returned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Hang {
     /// Where the call is stuck. It has no frames if the worker did not report them.
     pub source: Source,

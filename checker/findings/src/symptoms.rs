@@ -19,7 +19,6 @@ const TWO_HOLDERS: &str = "two-holders";
 
 /// What the failures of one finding have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Key<'a> {
     pub symptom: &'a str,
     /// The method that did the damage, unless the symptom has only one cause. In a server case, it

@@ -8,7 +8,6 @@ const F: &str = "baseline";
 
 /// A client's behaviour without faults, measured before the operations of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Baseline {
     /// The usual time from a release to the grant of a waiter.
     pub handoff_ms: u64,

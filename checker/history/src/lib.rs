@@ -41,7 +41,6 @@ pub mod read;
 pub mod run;
 pub mod stamp;
 mod strange;
-#[doc(hidden)]
 pub mod units;
 pub mod value;
 mod words;

@@ -11,7 +11,6 @@ const AUDIT: &str = "audit";
 
 /// A step in the progress of a run.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Milestone {
     /// The load starts to rise. Until [`Milestone::WarmedUp`], a failed request is no violation.
     WarmUpBegan,
@@ -32,7 +31,6 @@ pub enum Milestone {
 
 /// How a situation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SituationEnd {
     /// Every step has its evidence in the history.
     Reached,

@@ -8,7 +8,6 @@ use serde::{Deserialize, Deserializer, de};
 
 /// A text that is not a quantity of the wanted kind.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum UnitError {
     #[error(
         "{0:?} is not a duration: write a positive number and a unit, such as 250ms, 1.5s, 1m30s or 1h"

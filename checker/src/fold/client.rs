@@ -35,7 +35,6 @@ impl Who {
 
 /// How a sentence refers to a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Naming {
     /// `worker 1, client 0`.
     #[default]

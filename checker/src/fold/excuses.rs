@@ -16,7 +16,6 @@ use super::leaders::Leaders;
 
 words! {
     /// A reason for which a fault can excuse a violation.
-    #[non_exhaustive]
     Excuse {
         /// A server crashed, and the system does not promise `durable`.
         Crash = "crash",

@@ -74,7 +74,6 @@ impl Fault {
 
 /// The processes that a question about faults concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Scope {
     Worker(u32),
     WorkerOrServers(u32),

@@ -59,10 +59,6 @@ pub struct Grant {
     pub(crate) self_renewing: bool,
     /// Without a TTL, the bounds come from the server's limit on idle sessions, if it has one.
     pub(super) lease: Option<LeaseBounds>,
-    #[deprecated(note = "use `earliest_expiry()`")]
-    pub promised: Option<i64>,
-    #[deprecated(note = "use `latest_expiry()`")]
-    pub passed: Option<i64>,
     /// The sending and the response of the renewal that the earliest expiry rests on.
     pub renewed: Option<(Stamp, Stamp)>,
     /// The number of times that its owner has acquired it, minus the releases that were invoked.
@@ -107,13 +103,6 @@ impl Grant {
     /// When the last request that granted or renewed it was sent, at the earliest.
     pub(crate) fn last_confirmed(&self) -> Stamp {
         self.renewed.map_or(self.asked, |(sent, _)| sent)
-    }
-
-    /// Changes the lease, and keeps the deprecated fields equal to it.
-    #[allow(deprecated)]
-    pub(super) fn set_lease(&mut self, lease: Option<LeaseBounds>) {
-        self.lease = lease;
-        (self.promised, self.passed) = (self.earliest_expiry(), self.latest_expiry());
     }
 
     /// Whether it has no lease, but may end if its session is idle for too long. That limit is a

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 /// The reason that a [`Bound`] rests on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Basis {
     AcquireSent,
     AcquireAnswered,
@@ -69,7 +68,6 @@ impl Bound {
 /// For example, an acquire that is sent at 1.0 s and returns at 1.2 s, with a `length` of 2 s, has
 /// its earliest expiry at 3.0 s and its latest expiry at 3.2 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LeaseBounds {
     /// The service must not grant the lock to another client before this time.
     pub earliest_expiry: Bound,

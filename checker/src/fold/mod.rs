@@ -414,7 +414,7 @@ impl Fold {
             let renews = g.self_renewing && g.end.is_none() && g.mode != Mode::Semaphore;
             if let Some(mut lease) = g.lease.filter(|_| renews) {
                 lease.still_held(at);
-                g.set_lease(Some(lease));
+                g.lease = Some(lease);
             }
         }
         seen.beliefs.push(Belief { grant, at, how });

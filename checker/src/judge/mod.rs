@@ -57,7 +57,6 @@ pub struct Observed {
 }
 
 /// Everything that checking a run folder has found.
-#[non_exhaustive]
 pub struct Judged {
     pub run: RunFile,
     pub verdict: VerdictFile,

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 /// The time from `from` up to but excluding `to`, in nanoseconds since the run began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Interval {
     pub from: i64,
     pub to: i64,

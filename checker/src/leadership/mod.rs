@@ -17,7 +17,6 @@ use crate::fold::{Fault, Fold, Grant, Scope, Seen, What, Who};
 
 /// The leaders of one lock over time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Leadership {
     pub lock: String,
     /// The period that was measured, from the first grant to the end of the load.
@@ -34,7 +33,6 @@ pub struct Leadership {
 
 /// When the holder of one grant led. A pause of its worker interrupts a term.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Term {
     pub who: Who,
     pub fence: Option<u64>,
@@ -46,7 +44,6 @@ pub struct Term {
 
 /// When a condition provably held, and when it may have held.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TimeBounds {
     pub at_least: Periods,
     pub at_most: Periods,
@@ -54,7 +51,6 @@ pub struct TimeBounds {
 
 /// Disjoint intervals in order, with their total and their greatest length in nanoseconds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Periods {
     pub total: i64,
     pub longest: i64,

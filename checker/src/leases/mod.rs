@@ -41,7 +41,6 @@ const JITTER: i64 = 5_000_000;
 
 /// What the caller knows about the leases and times of a history.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Leases {
     /// The lease duration to assume for a grant whose events state none.
     pub ttl: Option<Duration>,

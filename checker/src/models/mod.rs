@@ -9,9 +9,3 @@ pub mod multi;
 pub mod register;
 pub(crate) mod renewals;
 pub(crate) mod values;
-
-/// The former name of [`lock_ops`].
-#[deprecated(note = "use `lock_ops`")]
-pub mod lock {
-    pub use super::lock_ops::{Answer, LockCall, LockOp};
-}

@@ -48,7 +48,7 @@ pub fn ran(dir: &Path) -> Result<Ran, String> {
     let mut json: Value = read(&path)?;
     // The values of a system file are not saved, so only the name of such a system is known.
     if let Some(system) = json.pointer_mut("/scenario/system")
-        && system.get("file").is_some()
+        && system.is_object()
     {
         *system = system["name"].take();
     }

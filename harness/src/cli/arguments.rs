@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -62,6 +63,18 @@ impl ServiceArgs {
             None if system.prefers_docker() => self.on().unwrap_or(HostKind::Docker),
             None => self.on().unwrap_or(HostKind::Local),
         }
+    }
+
+    /// The name of the host for the runs of a batch on `system`.
+    pub(super) fn host_of(&self, system: &str) -> String {
+        let found = Which::find(system, Path::new("")).ok();
+        let opened = found.and_then(|which| which.open(Params::new()).ok());
+        let usual = if opened.is_some_and(|system| system.prefers_docker()) {
+            "docker"
+        } else {
+            "local"
+        };
+        self.on().map_or(usual, |host| host.name()).into()
     }
 
     pub(super) fn refuse_swarm(&self) -> Result<(), String> {

@@ -23,6 +23,7 @@ mod parts;
 mod process;
 mod progress;
 mod report;
+mod review;
 mod risk;
 mod run;
 mod selftest;
@@ -64,7 +65,7 @@ enum Cmd {
     List(list::Args),
     Explain(explain::Args),
     Matrix(matrix::Args),
-    Review(matrix::Args),
+    Review(review::Args),
     Ci(ci::Args),
     Accept(accept::Args),
     Selftest(selftest::Args),
@@ -88,7 +89,7 @@ const START_WORKERS: &str = "test run review ci matrix hunt shrink risk bench wo
 
 /// The commands and their options, without the layout of `--help`.
 fn definition() -> clap::Command {
-    let mut program = Cli::command().mut_subcommand("review", matrix::as_review);
+    let mut program = Cli::command();
     for name in START_WORKERS
         .split(' ')
         .chain(["doctor", "heal", "images", "selftest"])
@@ -104,10 +105,7 @@ fn command() -> clap::Command {
 
 /// Parses a command line. A value such as `-5m` reaches the parser of times, whose error says what
 /// to write. Other lines are parsed strictly, so that an option is not taken for a forgotten time.
-fn parse(mut words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
-    if words.get(1).is_some_and(|word| word == "review") {
-        words.insert(2, "--review".into());
-    }
+fn parse(words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
     let is_negative = |word: &OsString| matches!(word.as_encoded_bytes(), [b'-', b'0'..=b'9', ..]);
     let mut program = command();
     if words.iter().any(is_negative) {
@@ -187,7 +185,8 @@ fn execute() -> Exit {
         Cmd::Serve(args) => serve::main(&args),
         Cmd::List(args) => Ok(list::main(&args)),
         Cmd::Explain(args) => Ok(explain::main(&args)),
-        Cmd::Matrix(args) | Cmd::Review(args) => matrix::main(&args),
+        Cmd::Matrix(args) => matrix::main(&args),
+        Cmd::Review(args) => review::main(&args),
         Cmd::Ci(args) => ci::main(&args),
         Cmd::Accept(args) => Ok(accept::main(&args)),
         Cmd::Selftest(args) => selftest::main(&args),
@@ -222,29 +221,23 @@ mod tests {
     }
 
     #[test]
-    fn each_idea_has_one_spelling_and_released_spellings_still_parse() {
+    fn each_idea_has_one_spelling() {
         for line in [
             "review --candidates c.toml --sudo",
-            "matrix --review --candidates c.toml",
             "matrix --budget 1m",
-            "matrix --for 1m",
             "shrink run --repeat 2",
-            "shrink run --repeats 2",
             "risk --repeat 2",
-            "risk --times 2",
             "bench etcd --repeat 2",
-            "bench etcd --rounds 2",
             "run healthy --env A=1 -- worker",
             "test --system redis --worker worker",
             "ci --system etcd --servers --plan",
-            "bench etcd --seconds 2",
             "bench --system etcd --duration 2s --on docker --image i --seed 2 --plan",
         ] {
             let words = ["fencepost"].into_iter().chain(line.split(' '));
             assert!(parse(words.map(OsString::from).collect()).is_ok(), "{line}");
         }
         assert!(error_of("run healthy --worker one -- other").contains("cannot be used"));
-        assert!(error_of("review --seeds 2").contains("cannot be used"));
+        assert!(error_of("review --seeds 2").contains("unexpected argument"));
     }
 
     #[test]

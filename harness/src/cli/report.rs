@@ -12,7 +12,7 @@ use fencepost_reports::{Pass, ReportError};
 use fencepost_systems::outputs;
 
 use super::process::fail;
-use super::{matrix, show};
+use super::show;
 
 /// Regenerate the reports of a run, a test or a review
 ///
@@ -36,7 +36,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         return fail(exit::USAGE, e);
     }
     let written = if is_review {
-        review::write(&args.folder).map(|grid| matrix::review::print(&args.folder, &grid))
+        review::write(&args.folder).map(|grid| super::review::print(&args.folder, &grid))
     } else {
         write(&args.folder).map(|()| println!("{}", show::near(&args.folder.join("report.html"))))
     };

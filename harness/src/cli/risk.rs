@@ -60,7 +60,7 @@ pub(crate) struct Args {
     )]
     rate: Vec<f64>,
     /// How many times the holder is paused in each run
-    #[arg(long = "repeat", alias = "times", value_name = "N", default_value_t = 5, value_parser = arguments::count::<u32, 1000>)]
+    #[arg(long = "repeat", value_name = "N", default_value_t = 5, value_parser = arguments::count::<u32, 1000>)]
     times: u32,
     /// How many runs execute at once
     #[arg(long, value_name = "N", default_value = "1", value_parser = arguments::jobs)]

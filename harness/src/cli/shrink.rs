@@ -29,7 +29,7 @@ pub(crate) struct Args {
     /// The folder of the failing run
     run: PathBuf,
     /// How many times to run each step
-    #[arg(long = "repeat", alias = "repeats", value_name = "N", default_value_t = 3, value_parser = arguments::count::<u64, 100>)]
+    #[arg(long = "repeat", value_name = "N", default_value_t = 3, value_parser = arguments::count::<u64, 100>)]
     repeats: u64,
     /// Start no step after this time
     #[arg(long, value_name = "TIME", default_value = "20m", value_parser = arguments::time)]

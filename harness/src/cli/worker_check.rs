@@ -239,6 +239,7 @@ fn terms(
         timeout_ms: 2_000,
     };
     Ok(Terms {
+        can_wait: true,
         init,
         facts,
         ttl_ms: TTL.as_millis() as u64,

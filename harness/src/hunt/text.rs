@@ -1,7 +1,6 @@
 //! Writes a scenario as a readable TOML file.
 
 use fencepost_systems::scenario::Scenario;
-use fencepost_systems::system::saved::Origin;
 use fencepost_systems::system::{Definition, Which};
 use toml::{Table, Value};
 
@@ -35,8 +34,11 @@ pub(crate) fn to_toml(s: &Scenario) -> Result<String, String> {
 /// The path of the system's file, whose contents must not be copied into a results folder. A system
 /// without a file is written as a table.
 fn system_key(system: &Definition) -> serde_json::Value {
-    let origin = Origin::of(system).filter(|origin| origin.sha256.is_some());
-    if let Some(Ok(path)) = origin.map(|origin| std::path::absolute(origin.path)) {
+    let origin = system
+        .origin
+        .as_ref()
+        .filter(|origin| origin.sha256.is_some());
+    if let Some(Ok(path)) = origin.map(|origin| std::path::absolute(&origin.path)) {
         return path.display().to_string().into();
     }
     let mut table = system.said();

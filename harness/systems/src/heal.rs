@@ -68,7 +68,6 @@ pub async fn heal() -> Result<Healed, HostError> {
 ///
 /// # Errors
 /// The same as for [`heal`].
-#[doc(hidden)]
 pub async fn heal_all() -> Result<Healed, HostError> {
     let mut healed = heal().await?;
     if let Ok(engine) = docker::engine().await {
@@ -160,7 +159,6 @@ async fn heal_run(entry: &Entry, healed: &mut Healed) -> Result<(), HostError> {
 
 /// Whether a killed run left a fault on an external server that a hook must still undo.
 #[must_use]
-#[doc(hidden)]
 pub fn owes() -> bool {
     let entries = register::directory().map(|dir| register::entries(&dir));
     let mut entries = entries.into_iter().flatten();

@@ -6,6 +6,6 @@
 
 pub(crate) use crate::host::docker::build::remove_leftovers;
 pub use crate::host::docker::build::{agent, ensure, named};
-#[doc(hidden)]
-pub use crate::host::images::{AGENT, RECIPES, fnv, package_of, recipe_in};
-pub use crate::host::images::{Image, Recipe, Say, recipe_of};
+pub use crate::host::images::{
+    AGENT, Image, RECIPES, Recipe, Say, fnv, package_of, recipe_in, recipe_of,
+};

@@ -1,7 +1,6 @@
 //! The hosts that run processes, the lock services, and the scenario files that name both.
 //!
-//! This crate is internal, but `fencepost` re-exports `heal`, `host`, `images` and `system`. In
-//! those modules, `#[doc(hidden)]` marks what only the other crates of the harness may use.
+//! This crate is internal to `fencepost`, and its API may change in any release.
 
 #![warn(unreachable_pub)]
 

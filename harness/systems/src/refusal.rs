@@ -81,20 +81,7 @@ pub fn load_settings(path: impl AsRef<Path>) -> io::Result<String> {
 /// # Errors
 /// The first error in the file.
 pub fn read<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, Refusal> {
-    read_edited(path, text, |_| {})
-}
-
-/// Like [`read`], but `edit` can rearrange the keys first.
-pub(crate) fn read_edited<T: DeserializeOwned>(
-    path: &str,
-    text: &str,
-    edit: fn(&mut toml::de::DeTable<'_>),
-) -> Result<T, Refusal> {
-    let read = toml::de::DeTable::parse(text).and_then(|mut table| {
-        edit(table.get_mut());
-        T::deserialize(toml::Deserializer::from(table))
-    });
-    read.map_err(|e: toml::de::Error| {
+    toml::from_str(text).map_err(|e: toml::de::Error| {
         let message = e.message().lines().next().unwrap_or("not TOML");
         let offset = e.span().map_or(0, |s| s.start);
         let mut refusal = Refusal::at(path, text, offset, with_suggestion(message));

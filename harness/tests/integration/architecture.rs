@@ -296,7 +296,7 @@ fn naming_elsewhere(name: &str) -> Vec<String> {
 /// Other code must query a service's capabilities. Only its servers, client and store may name it.
 #[test]
 fn the_name_of_a_system_is_written_in_its_own_files() {
-    let systems = fencepost::system::SYSTEMS.iter().map(|s| s.name);
+    let systems = fencepost_systems::system::SYSTEMS.iter().map(|s| s.name);
     let clients = fencepost_workloads::locks::LOCKS.iter().map(|l| l.name);
     for name in systems.chain(clients).collect::<BTreeSet<_>>() {
         let files = naming_elsewhere(name);

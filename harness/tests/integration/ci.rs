@@ -384,7 +384,7 @@ fn a_matrix_explores_and_tells_what_was_tried_and_what_never() {
                   [[faults]]\nfault = \"pause\"\ntarget = \"holder\"\nat = \"200ms\"\nfor = \"100ms\"\n";
     let short = SHORT.replace("workers = 1", "workers = 2");
     write(dir.path(), "short.toml", &(short + faults));
-    let line = "matrix --scenarios short.toml --explore --for 12s --out m";
+    let line = "matrix --scenarios short.toml --explore --budget 12s --out m";
     let out = fencepost(dir.path(), line);
     let text = stdout(&out);
     for said in ["how often each fault", "a releasing client", "never"] {

@@ -8,12 +8,12 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost::host::{
+use fencepost_systems::host::{
     self, Containers, DataFate, Host, HostError, HostKind, HostOptions, NodeSpec, OwnImage,
     ProcessSpec, Running, UnitId, docker, proc,
 };
-use fencepost::images::{self, Say};
-use fencepost::system;
+use fencepost_systems::images::{self, Say};
+use fencepost_systems::system;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 

@@ -8,9 +8,11 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use fencepost::host::spawn::{RUN_VAR, find_program};
-use fencepost::host::{self, HostKind, HostOptions, ProcessSpec, UnitId, docker, proc, register};
-use fencepost::{heal, images, system};
+use fencepost_systems::host::spawn::{RUN_VAR, find_program};
+use fencepost_systems::host::{
+    self, HostKind, HostOptions, ProcessSpec, UnitId, docker, proc, register,
+};
+use fencepost_systems::{heal, images, system};
 use fencepost_testkit::servers::eventually;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost::host::spawn::RUN_VAR;
-use fencepost::host::{
+use fencepost_systems::host::spawn::RUN_VAR;
+use fencepost_systems::host::{
     self, DataFate, Host, HostKind, HostOptions, NodeSpec, ProcessSpec, UnitId, namespace, proc,
     register,
 };
@@ -169,7 +169,7 @@ async fn worker_is_seen_as(host: &Arc<dyn Host>, node: Ipv4Addr) -> Ipv4Addr {
 }
 
 /// The unit's namespace is not this process's, and can be entered by its path.
-fn isolated(node: &fencepost::host::Unit) {
+fn isolated(node: &fencepost_systems::host::Unit) {
     let path = node.netns().expect("a namespace");
     let own = std::fs::read_link("/proc/self/ns/net").expect("a link");
     let theirs = std::fs::read_link(path).expect("a link");

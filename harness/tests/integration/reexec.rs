@@ -7,7 +7,7 @@
 
 use std::process::{Command, ExitCode};
 
-use fencepost::host::{HostKind, namespace};
+use fencepost_systems::host::{HostKind, namespace};
 
 use crate::common::{stdout, told};
 

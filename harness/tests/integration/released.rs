@@ -1,6 +1,6 @@
 //! Tests that data from released builds keeps working. Each archive in `released/` is named after a
-//! release. The two oldest hold three run folders and the release's example worker. The newest holds
-//! a result of each kind, and the file of known findings that accepts their failures.
+//! release. The two oldest hold three run folders and the release's example worker. The newest
+//! holds a result of each kind, and the file of known findings that accepts their failures.
 
 use std::path::Path;
 use std::process::Command;

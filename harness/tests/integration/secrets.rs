@@ -185,7 +185,7 @@ fn a_run_records_the_names_in_a_system_file_and_can_be_shrunk() {
     assert_eq!(saved["sha256"].as_str().unwrap().len(), 64);
 
     fs::write(&path, format!("# edited\n{scenario}")).unwrap();
-    let line = "shrink runs/first --repeats 1 --budget 1ms";
+    let line = "shrink runs/first --repeat 1 --budget 1ms";
     let out = fencepost(dir.path(), line);
     assert_eq!(code(&out), 0, "{}", told(&out));
     assert!(stderr(&out).contains("own.toml has changed"));

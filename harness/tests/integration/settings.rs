@@ -303,12 +303,9 @@ fn an_error_repeats_neither_a_password_nor_a_long_input() {
             "longer than 100",
         ),
         (&format!("run healthy --seed {list}"), "invalid value"),
-        (
-            &format!("matrix --review --systems {systems}"),
-            "at most 50",
-        ),
-        ("matrix --review --systems redis --rate 0", "--rate must"),
-        ("matrix --review --systems redis://:sesame@db", ":***@db"),
+        (&format!("review --systems {systems}"), "at most 50"),
+        ("review --systems redis --rate 0", "--rate must"),
+        ("review --systems redis://:sesame@db", ":***@db"),
         ("init --system redis://:sesame@db", ":***@db"),
     ] {
         let out = with_file("unused", "", line);

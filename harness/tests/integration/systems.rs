@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use fencepost::host::{
+use fencepost_nemesis::ProcId;
+use fencepost_systems::host::{
     self, DataFate, Host, HostError, HostKind, HostOptions, NodeSpec, OwnImage, docker,
 };
-use fencepost::images;
-use fencepost::system::{self, Params, Service, System};
-use fencepost_nemesis::ProcId;
+use fencepost_systems::images;
+use fencepost_systems::system::{self, Params, Service, System};
 
 use crate::reexec::in_own_process;
 

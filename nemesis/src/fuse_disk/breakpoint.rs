@@ -21,12 +21,10 @@ const LONGEST_FREEZE: Duration = Duration::from_secs(8);
 
 words! {
     /// A kind of operation that changes a disk.
-    #[non_exhaustive]
     Mutation { Write = "write", Sync = "sync", Create = "create", Rename = "rename", Remove = "remove", Truncate = "truncate" }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Operation {
     pub kind: Mutation,
     /// The file's path on the disk, with `*` for each word that contains a digit. All segments of
@@ -58,7 +56,6 @@ impl fmt::Display for Operation {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Breakpoint {
     pub operation: Operation,
     /// How often that operation takes effect before the disk freezes.
@@ -91,7 +88,6 @@ impl Breakpoint {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Request {
     /// Starts a new recording, which ends at the breakpoint if there is one.
     Arm(Option<Breakpoint>),
@@ -116,7 +112,6 @@ pub enum Request {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Recording {
     /// The operations that took effect, in order.
     pub operations: Vec<Operation>,

@@ -30,7 +30,6 @@ pub const PAGES: [&str; 2] = ["review.html", "review.md"];
 
 /// A short form of the review's grid, for a terminal.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Overview {
     pub headline: String,
     pub candidates: Vec<String>,

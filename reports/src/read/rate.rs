@@ -7,7 +7,6 @@ use serde_json::Value;
 /// The lock cycles of the period in which the rate is measured, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Rate {
     pub(crate) target: f64,
     /// The rate at which the load went on, if the service could not carry the target.

@@ -14,7 +14,7 @@ pub(crate) use self::error::put;
 pub use self::error::{MAX_LINE, ProtocolError};
 pub use self::event::WorkerEvent;
 pub use self::lines::{FromWorker, ToWorker};
-pub use self::promises::Promises;
+pub use self::promises::{Misplaced, Promiser, Promises};
 pub use self::reply::{Answer, Claim, Granted, Hello, Reply};
 pub use self::request::{
     Acquire, Add, Endpoint, Hold, Init, Mode, Op, OpName, Params, Renew, Request, StoreConf,

@@ -64,9 +64,74 @@ pub struct Promises {
     /// The worker understands the line `{"cancel": ID}`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cancellable: Option<bool>,
+    /// A session ends by design if its server fails a health check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_checks: Option<bool>,
+    /// The multiple of its TTL for which a session may last without a renewal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expiry_factor: Option<u32>,
+    /// The tokens of all locks come from one counter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub one_counter: Option<bool>,
+    /// The lock is safe only while its clients' wall clocks agree.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub synchronised_clocks: Option<bool>,
+    /// An acquire can wait for a busy lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits: Option<bool>,
+    /// The worker keeps its lock objects if the parameter `keep_objects` is true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reusable: Option<bool>,
+    /// The name and version of the library under test.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub library: Option<String>,
+}
+
+/// A place in which promises are declared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promiser {
+    SystemFile,
+    Worker,
+    Scenario,
+}
+
+/// A promise that is declared where it would have no effect.
+#[derive(Debug, thiserror::Error)]
+#[error("only {place} can promise `{promise}`; declare it there")]
+pub struct Misplaced {
+    pub promise: &'static str,
+    place: &'static str,
 }
 
 impl Promises {
+    /// Checks that `promiser` may declare each of these promises.
+    ///
+    /// # Errors
+    /// The first promise that belongs elsewhere.
+    pub fn check(&self, promiser: Promiser) -> Result<(), Misplaced> {
+        const FILE: (Promiser, &str) = (Promiser::SystemFile, "a system file");
+        const WORKER: (Promiser, &str) = (Promiser::Worker, "a worker");
+
+        for (promise, is_declared, (owner, place)) in [
+            ("health_checks", self.health_checks.is_some(), FILE),
+            ("expiry_factor", self.expiry_factor.is_some(), FILE),
+            ("one_counter", self.one_counter.is_some(), FILE),
+            (
+                "synchronised_clocks",
+                self.synchronised_clocks.is_some(),
+                WORKER,
+            ),
+            ("waits", self.waits.is_some(), WORKER),
+            ("reusable", self.reusable.is_some(), WORKER),
+            ("library", self.library.is_some(), WORKER),
+        ] {
+            if is_declared && owner != promiser {
+                return Err(Misplaced { promise, place });
+            }
+        }
+        Ok(())
+    }
+
     /// Returns true if no guarantee is declared.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -124,6 +189,18 @@ mod tests {
         assert_eq!(facts.granularity_ms, 5);
         let typo = serde_json::from_str::<Promises>(r#"{"sharde":true}"#);
         assert!(typo.unwrap_err().to_string().contains("sharde"));
+    }
+
+    #[test]
+    fn a_promise_in_the_wrong_place_is_refused() {
+        let promises: Promises = serde_json::from_str(r#"{"waits":false}"#).unwrap();
+
+        assert!(promises.check(Promiser::Worker).is_ok());
+        let error = promises.check(Promiser::SystemFile).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "only a worker can promise `waits`; declare it there"
+        );
     }
 
     #[test]

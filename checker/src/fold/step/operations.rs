@@ -120,7 +120,6 @@ impl Fold {
         self.disordered |= fence.is_some_and(|f| self.goes_back(op.key, asked, f));
         let id = self.next_grant;
         self.next_grant += 1;
-        #[allow(deprecated)]
         let mut grant = Grant {
             id,
             key: op.key,
@@ -141,8 +140,6 @@ impl Fold {
             ttl,
             self_renewing: self.self_renewing && ttl.is_some(),
             lease,
-            promised: None,
-            passed: None,
             renewed: None,
             depth: 1,
             until: self.uncertain_from(op, seen.now),
@@ -152,7 +149,7 @@ impl Fold {
             believed: seen.now,
             end: None,
         };
-        grant.set_lease(self.lease_after_transit(&grant));
+        grant.lease = self.lease_after_transit(&grant);
         self.allow_for_session(&mut grant, seen.now.time);
         self.end_self_renewed_leases(&mut grant);
         self.taken_over_by(&grant);
@@ -169,7 +166,7 @@ impl Fold {
             g.depth += u32::from(self.reentrant);
             g.raised_fence = fence.filter(|_| fence > g.fence);
             self.raises_fences |= g.raised_fence.is_some();
-            g.set_lease(g.lease.zip(lease).map(|(old, new)| old.reentered(new)));
+            g.lease = g.lease.zip(lease).map(|(old, new)| old.reentered(new));
         }
     }
 
@@ -200,7 +197,7 @@ impl Fold {
                 && self.faults.across(a.worker, earliest).is_some()
             {
                 lease.taken_over(b.ok);
-                a.set_lease(Some(lease));
+                a.lease = Some(lease);
             }
         }
     }
@@ -311,7 +308,7 @@ impl Fold {
         if let (Some(mut lease), Some(ttl)) = (g.lease, ttl)
             && lease.renew(sent, ttl - (self.margin)(ttl))
         {
-            g.set_lease(Some(lease));
+            g.lease = Some(lease);
             g.renewed = Some((sent, now));
         }
         seen.renewed = Some((id, sent, lapsed));

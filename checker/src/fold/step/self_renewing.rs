@@ -52,6 +52,6 @@ fn may_have_expired(g: &Grant, at: Stamp) -> bool {
 fn take_over(g: &mut Grant, at: Stamp) {
     if let Some(mut lease) = g.lease {
         lease.taken_over(at);
-        g.set_lease(Some(lease));
+        g.lease = Some(lease);
     }
 }

@@ -39,7 +39,7 @@ impl Fold {
             && let Some(expiry) = self.earliest_session_expiry(grant, now)
         {
             lease.may_expire_at(expiry);
-            grant.set_lease(Some(lease));
+            grant.lease = Some(lease);
         }
     }
 

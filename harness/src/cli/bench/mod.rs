@@ -50,11 +50,8 @@ pub(crate) struct Args {
     /// How long to measure in each round, after a one-second warm-up
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = arguments::time)]
     duration: Duration,
-    /// The released spelling of --duration
-    #[arg(long, hide = true, conflicts_with = "duration", value_parser = arguments::count::<u64, 3600>)]
-    seconds: Option<u64>,
     /// How many times to measure each service
-    #[arg(long = "repeat", alias = "rounds", value_name = "N", default_value_t = 3, value_parser = arguments::count::<u32, 1000>)]
+    #[arg(long = "repeat", value_name = "N", default_value_t = 3, value_parser = arguments::count::<u32, 1000>)]
     rounds: u32,
     #[command(flatten)]
     service: ServiceArgs,
@@ -181,7 +178,7 @@ async fn all_cases(args: &Args, services: &[Service]) -> Result<Vec<Value>, RunE
                         work: *work,
                         ttl: service.ttl,
                         warm: Duration::from_secs(1),
-                        length: args.seconds.map_or(args.duration, Duration::from_secs),
+                        length: args.duration,
                     };
                     let clients = service.clients(*clients as usize, args.seed)?;
                     outcomes.push(drive(clients, plan).await);

@@ -1,10 +1,8 @@
 //! The arguments of `fencepost matrix`.
 
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
-
-use fencepost_systems::system::{Params, Which};
 
 use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 
@@ -37,18 +35,11 @@ pub(crate) struct Args {
     /// that expect no violation
     #[arg(long, value_delimiter = ',')]
     pub scenarios: Vec<String>,
-    /// Compare the services for a design review: put each through nine events from production, and
-    /// write review.html and review.md (see `fencepost explain design-review`)
-    #[arg(long, hide = true, conflicts_with_all = ["faults", "scenarios", "seeds", "go_on", "explore"])]
-    pub review: bool,
-    /// A TOML file of the review's candidates, each with its own name, parameters and worker
-    #[arg(long, hide = true, value_name = "FILE", requires = "review", conflicts_with_all = ["systems", "worker", "command", "env", "params", "image"])]
-    pub candidates: Option<PathBuf>,
     /// Lock cycles per second, instead of each scenario's rate
     #[arg(long, value_name = "N")]
     pub rate: Option<f64>,
     /// How long the load of each run lasts, such as 30s, instead of the scenario's duration
-    #[arg(long, conflicts_with = "review", value_parser = arguments::span)]
+    #[arg(long, value_parser = arguments::span)]
     pub duration: Option<fencepost_nemesis::schedule::Span>,
     #[command(flatten)]
     pub service: ServiceArgs,
@@ -61,7 +52,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1, value_parser = arguments::count::<u64, 1000>)]
     pub seeds: u64,
     /// Repeat the matrix with new seeds until this time has passed, such as 10m
-    #[arg(long = "budget", alias = "for", value_name = "TIME", value_parser = arguments::time)]
+    #[arg(long = "budget", value_name = "TIME", value_parser = arguments::time)]
     pub go_on: Option<Duration>,
     /// After the first round, aim faults at the lock states that have been hit least often, and
     /// report which states were hit
@@ -77,47 +68,4 @@ pub(crate) struct Args {
     /// Print matrix.json instead of text
     #[arg(long)]
     pub json: bool,
-}
-
-impl Args {
-    /// The host for the runs of a system.
-    pub(super) fn host_of(&self, system: &str) -> String {
-        let found = Which::find(system, Path::new("")).ok();
-        let opened = found.and_then(|which| which.open(Params::new()).ok());
-        let usual = if opened.is_some_and(|system| system.prefers_docker()) {
-            "docker"
-        } else {
-            "local"
-        };
-        self.service.on().map_or(usual, |host| host.name()).into()
-    }
-}
-
-/// Turns the command line of `matrix` into that of `review`, whose released spelling is
-/// `matrix --review`.
-pub(crate) fn as_review(matrix: clap::Command) -> clap::Command {
-    const ABOUT: &str = "Compare lock services for a design review";
-    let details = "Each candidate goes through nine events from production. The results are review.html and review.md (see `fencepost explain design-review`).";
-    let describe = |arg: clap::Arg| {
-        let help = match arg.get_id().as_str() {
-            "faults" | "scenarios" | "seeds" | "go_on" | "explore" | "duration" => {
-                return arg.hide(true);
-            }
-            "candidates" => return arg.hide(false),
-            "systems" => "The lock services, separated by commas",
-            "rate" => "The lock cycles per second at which latency is measured [default: 100]",
-            "out" => {
-                "The results folder [default: runs/review, after moving earlier results aside]"
-            }
-            "json" => "Print review.json instead of text",
-            _ => return arg,
-        };
-        arg.help(help).long_help(help)
-    };
-    matrix
-        .about(ABOUT)
-        // The generated usage would show the hidden --review.
-        .override_usage("fencepost review [OPTIONS] [-- <COMMAND>...]")
-        .long_about(format!("{ABOUT}\n\n{details}"))
-        .mut_args(describe)
 }

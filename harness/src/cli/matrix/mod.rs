@@ -1,10 +1,7 @@
 //! `fencepost matrix`: runs each combination of services and faults, or of scenarios and seeds.
-//! With `--review`, it compares candidates for a design review.
 
 mod args;
-mod candidates;
 mod plan;
-pub(super) mod review;
 
 use std::cell::Cell;
 use std::process::ExitCode;
@@ -13,7 +10,8 @@ use std::time::Instant;
 use fencepost_checker::exit;
 use fencepost_secrets::out::raw;
 
-pub(crate) use self::args::{Args, as_review};
+pub(crate) use self::args::Args;
+pub(super) use self::plan::Shape;
 use super::explored::{Explored, instead};
 use super::process::{Exit, OrFail, block_on};
 use super::{arguments, show};
@@ -24,9 +22,6 @@ pub(crate) fn main(args: &Args) -> Exit {
     if args.systems.is_empty() && (args.worker.is_given() || args.service.image.is_some()) {
         return Err("a worker or an image is made for certain services; name them in --systems")
             .or_fail(exit::USAGE);
-    }
-    if args.review {
-        return review::main(args);
     }
     let planned = plan::round(args, 0).or_fail(exit::USAGE)?;
     if args.service.plan {

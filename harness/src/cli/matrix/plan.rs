@@ -49,7 +49,7 @@ pub(crate) fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
         let planned = batch::lasting(planned, args.duration.as_ref(), &s);
         s.load.rate = args.rate.unwrap_or(s.load.rate);
         scenario::validate(&s).map_err(|what| format!("--rate: {what}"))?;
-        let host = args.host_of(&cell.system);
+        let host = args.service.host_of(&cell.system);
         all.extend((0..args.seeds).map(|n| Planned {
             system: cell.system.clone(),
             fault: cell.fault.clone(),
@@ -206,13 +206,13 @@ fn known(what: &str, names: &[&str], words: &[String]) -> Result<(), String> {
 
 /// How many servers a service's clients can use, and whether the service has a leader.
 #[derive(Clone, Copy)]
-pub(super) struct Shape {
+pub(crate) struct Shape {
     pub nodes: usize,
     pub led: bool,
 }
 
 impl Shape {
-    pub(super) fn of(system: &dyn System) -> Shape {
+    pub(crate) fn of(system: &dyn System) -> Shape {
         let nodes = 0..system.nodes(&Site::planned(HostKind::Local)).len();
         Shape {
             nodes: nodes.filter(|&n| !system.server_info(n).internal).count(),

@@ -1,4 +1,4 @@
-//! Reads the candidates of `fencepost matrix --review`, and plans the three runs of each: a load
+//! Reads the candidates of `fencepost review`, and plans the three runs of each: a load
 //! without faults, a test of its holders, and a test of its servers.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,9 +13,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::args::Args;
-use super::plan::Shape;
 use crate::batch::{self, Planned, named, test};
 use crate::cli::ci::param;
+use crate::cli::matrix::Shape;
 use crate::cli::run::parameters;
 use crate::cli::test::check_planned;
 
@@ -149,10 +149,10 @@ impl Candidate {
             },
         ];
         for run in &mut runs {
-            run.host = Some(
-                self.on
-                    .map_or_else(|| args.host_of(&run.system), |host| host.name().into()),
-            );
+            run.host = Some(self.on.map_or_else(
+                || args.service.host_of(&run.system),
+                |host| host.name().into(),
+            ));
             run.image = self.image.clone();
             run.params = params.clone();
             check_planned(run)?;
@@ -183,7 +183,7 @@ mod tests {
     use crate::cli::process::parse;
 
     fn planned(line: &str) -> Result<Vec<Planned>, String> {
-        let words = format!("matrix --review {line}");
+        let words = format!("review {line}");
         let words: Vec<String> = words.split(' ').map(String::from).collect();
         plan(&parse(&words)?)
     }

@@ -1,6 +1,9 @@
 //! `fencepost review`: runs the loads and tests of some candidates, and writes the page
 //! from which a design review can choose among them.
 
+mod args;
+mod candidates;
+
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
@@ -15,8 +18,7 @@ use fencepost_testbed::signals;
 use serde_json::json;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::args::Args;
-use super::candidates;
+pub(crate) use self::args::Args;
 use crate::batch::{Planned, Pool, Results, Row, carry_out, output_folder, table};
 use crate::cli::process::{Exit, OrFail, block_on};
 use crate::cli::{arguments, show};

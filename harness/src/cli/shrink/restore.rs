@@ -4,8 +4,7 @@ use std::path::Path;
 
 use fencepost_secrets::passwords::{self, HIDDEN};
 use fencepost_systems::scenario::{self, Scenario};
-use fencepost_systems::system::saved::Origin;
-use fencepost_systems::system::{Params, Which};
+use fencepost_systems::system::{Origin, Params, Which};
 use serde_json::Value;
 
 use crate::batch::folder::{self, Ran};

@@ -276,13 +276,13 @@ impl Setting<'_> {
             lock.promised = probe.hello.promises.over(Facts::default());
         }
 
-        let promised = probe.worker.test_promises();
-        lock.synchronised_clocks = promised.synchronised_clocks;
-        lock.cannot_wait = promised.cannot_wait;
+        let promised = &probe.hello.promises;
+        lock.synchronised_clocks = promised.synchronised_clocks == Some(true);
+        lock.cannot_wait = promised.waits == Some(false);
         lock.is_command = launch::is_command_lock(&self.options.worker);
         lock.has_fixed_lease = self.has_fixed_lease();
         lock.service_ends_leases = self.cluster.facts.lease && lock.endpoints > 0;
-        lock.is_reusable = promised.reusable;
+        lock.is_reusable = promised.reusable == Some(true);
         if let Some(service) = &self.cluster.service {
             lock.operator = service.operator();
             lock.has_maintenance = !service.maintenance().is_empty();
@@ -296,8 +296,7 @@ impl Setting<'_> {
             // Without a server or a lease, only the end of its process can free a crashed holder's
             // lock.
             None if lock.endpoints == 0 => {
-                let promised = probe.hello.promises.ends_with_connection;
-                lock.facts.ends_with_connection = promised.unwrap_or(true);
+                lock.facts.ends_with_connection = promised.ends_with_connection.unwrap_or(true);
             }
             None => {}
         }

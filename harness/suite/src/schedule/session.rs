@@ -69,7 +69,7 @@ pub(crate) async fn test(
 
     let lock = probe.driver.lock.clone();
     let mut results = empty_results(&options, &lock, bar);
-    let stated = probe.worker.test_promises().library;
+    let stated = probe.hello.promises.library.clone();
     results.library = stated.or_else(|| source::library(&probe.driver.seen.sent_from));
     results.worker = Some(probe.hello.name.to_string());
 

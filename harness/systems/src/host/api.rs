@@ -61,7 +61,6 @@ pub trait Host: Send + Sync {
     async fn start_node(&self, index: usize, spec: NodeSpec) -> Result<Arc<Unit>, HostError>;
 
     /// Makes the nodes that start from now on run as the containers of this project.
-    #[doc(hidden)]
     async fn use_project(&self, _project: Arc<super::project::Project>) -> Result<(), HostError> {
         Err(HostError::Unavailable {
             what: format!("host {}", self.site().kind),
@@ -72,25 +71,21 @@ pub trait Host: Send + Sync {
     }
 
     /// A node's data directory as its program sees it.
-    #[doc(hidden)]
     fn node_data_dir(&self, index: usize) -> String {
         self.site().node_data_dir(index)
     }
 
     /// The files that a node of a project has written to its container's own layer.
-    #[doc(hidden)]
     async fn files_in_container(&self, _index: usize) -> Vec<PathBuf> {
         Vec::new()
     }
 
     /// The node to which a host name resolves, if the nodes have names.
-    #[doc(hidden)]
     fn node_named(&self, _name: &str) -> Option<usize> {
         None
     }
 
     /// Runs the health check of a node's container, if it has one.
-    #[doc(hidden)]
     async fn check_health(&self, _index: usize) -> Result<(), String> {
         Ok(())
     }

@@ -34,7 +34,6 @@ pub enum HostError {
 }
 
 impl HostError {
-    #[doc(hidden)]
     pub fn io(what: impl fmt::Display) -> impl FnOnce(std::io::Error) -> Self {
         let what = what.to_string();
         move |source| Self::Io { what, source }

@@ -7,7 +7,6 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bytesize::ByteSize;
-#[doc(hidden)]
 pub use fencepost_findings::fingerprint::is_error;
 use fencepost_history::without_colours;
 use fencepost_reports::is_frame;

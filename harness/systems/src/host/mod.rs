@@ -12,21 +12,18 @@ use futures_util::future::BoxFuture;
 
 mod api;
 mod attached;
-#[doc(hidden)]
 pub mod caller;
 mod command;
 mod data;
 mod disk;
 pub mod docker;
 mod error;
-#[doc(hidden)]
 pub mod external;
 mod id;
 pub(crate) mod images;
 mod isolate;
 mod lifeline;
 mod local;
-#[doc(hidden)]
 pub mod log;
 mod log_files;
 mod machine;
@@ -34,11 +31,9 @@ pub mod namespace;
 mod net;
 mod placement;
 pub mod proc;
-#[doc(hidden)]
 pub mod project;
 mod ran;
 pub mod register;
-#[doc(hidden)]
 pub mod relay;
 mod remote;
 mod running;

@@ -18,7 +18,6 @@ use super::HostError;
 use super::isolate::{self, IdMaps};
 
 /// If this environment variable is set, a run uses the machine's loopback interface.
-#[doc(hidden)]
 pub const DISABLED_BY: &str = "FENCEPOST_NO_NAMESPACES";
 
 /// The kind of isolation that [`enter_run_namespace`] achieved.
@@ -78,7 +77,6 @@ pub fn enter_run_namespace() -> &'static Isolation {
 
 /// Predicts the result of [`enter_run_namespace`]. A process cannot leave a namespace, so the
 /// attempts are made in child processes.
-#[doc(hidden)]
 pub fn available() -> Isolation {
     if std::env::var_os(DISABLED_BY).is_some() {
         let reason = format!("{DISABLED_BY} is set");

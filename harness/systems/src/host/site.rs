@@ -33,13 +33,11 @@ pub struct Site {
     pub kind: HostKind,
     pub net: NetMode,
     /// First address of the run's subnet.
-    #[doc(hidden)]
     pub base: Ipv4Addr,
     /// The path of a node's data directory as its program sees it, with `{}` for the node's index.
     pub(crate) data_dir: String,
     /// The addresses of servers that were already running. If there are any, the reference store
     /// gets `base`, and the workers get the addresses after it.
-    #[doc(hidden)]
     pub nodes: Vec<Ipv4Addr>,
 }
 

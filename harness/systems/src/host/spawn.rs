@@ -95,7 +95,6 @@ pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError
 
 /// Starts a command in the controller's own network, with pipes for its input and output. It leads
 /// its own process group. `proxies` pairs the address of a server with that of its proxy.
-#[doc(hidden)]
 pub async fn beside_controller(
     id: UnitId,
     run_id: &str,

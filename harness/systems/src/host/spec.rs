@@ -151,7 +151,6 @@ pub struct ProcessSpec {
 
 impl ProcessSpec {
     /// Builds the spec of a process. `command` is the program, followed by its arguments.
-    #[doc(hidden)]
     pub fn of(id: UnitId, command: &[String]) -> ProcessSpec {
         ProcessSpec {
             id,

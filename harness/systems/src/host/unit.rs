@@ -62,7 +62,6 @@ impl Unit {
 
     /// The number of the stop signal, if the unit runs the entrypoint of an image.
     #[must_use]
-    #[doc(hidden)]
     pub fn stop_signal(&self) -> Option<i32> {
         self.stop_signal.map(|signal| signal as i32)
     }
@@ -151,7 +150,6 @@ impl Unit {
 
     /// A node's data directory as this process can reach it.
     #[must_use]
-    #[doc(hidden)]
     pub fn data_dir(&self) -> Option<&Path> {
         self.data_dir.as_deref()
     }

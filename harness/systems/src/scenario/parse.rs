@@ -7,13 +7,14 @@ use fencepost_checker::checks::result_names;
 use fencepost_nemesis::Targets;
 use fencepost_nemesis::registry::build_fault;
 use fencepost_nemesis::schedule::Plan;
+use fencepost_workloads::protocol::Promiser;
 
 use super::situation::Step;
 use super::types::{Scenario, longest, shortest};
 use super::{Mode, builtin, builtins, mix, scripts, times};
 use crate::quantities;
 use crate::refusal::{self, Refusal, nearest};
-use crate::system::{FileError, move_added_keys};
+use crate::system::FileError;
 
 /// An error in a scenario. Each message is one line, with the location and a hint.
 #[derive(Debug, thiserror::Error)]
@@ -77,7 +78,7 @@ fn suggestion(word: &str) -> String {
 /// # Errors
 /// The first problem found, with its location.
 pub fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
-    let mut s: Scenario = refusal::read_edited(path, text, move_added_keys)?;
+    let mut s: Scenario = refusal::read(path, text)?;
     s.system.settle(path, text)?;
     if s.name.is_empty() {
         s.name = Path::new(path)
@@ -126,6 +127,8 @@ pub fn validate(s: &Scenario) -> Result<(), String> {
             s.name
         ));
     }
+    let promises = s.promises.check(Promiser::Scenario);
+    promises.map_err(|misplaced| misplaced.to_string())?;
     times::validate(s)?;
     let ttl = s.ttl();
     let at_most = |what: &str, n: u64, most: u64| {

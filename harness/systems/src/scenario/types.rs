@@ -54,7 +54,6 @@ pub struct Scenario {
     /// Notes on what the scenario does not test, which the result repeats.
     #[serde(skip_serializing_if = "is_default")]
     pub untested: Vec<String>,
-    #[serde(alias = "fail-fast")]
     pub fail_fast: bool,
     #[serde(deserialize_with = "expect")]
     pub expect: BTreeMap<String, Expected>,

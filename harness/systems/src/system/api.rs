@@ -161,7 +161,6 @@ pub trait System: Send + Sync {
     async fn join(&self, host: &Arc<dyn Host>, within: Duration) -> Result<Service, SystemError>;
 
     /// Starts the servers that [`System::nodes`] described.
-    #[doc(hidden)]
     async fn start_servers(
         &self,
         host: &Arc<dyn Host>,
@@ -171,7 +170,6 @@ pub trait System: Send + Sync {
     }
 
     /// Whether the servers run on Docker unless the user chooses a host.
-    #[doc(hidden)]
     fn prefers_docker(&self) -> bool {
         false
     }
@@ -183,7 +181,6 @@ pub(super) fn unknown_maintenance(name: &str) -> String {
 
 /// What a run can find out about a service's leader, and do to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LeaderAccess {
     /// The service reports which server leads.
     pub is_reported: bool,
@@ -200,7 +197,6 @@ impl LeaderAccess {
 
 /// How a server is reached and installed.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ServerInfo {
     /// Whether the server's port uses TLS, with a certificate from the run's authority.
     pub tls: bool,

@@ -25,7 +25,6 @@ const OPERATOR_NAME: &str = "fencepost";
 
 /// A way in which an operator ends a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Intervention {
     /// The lock's key is deleted. The holder's session, if it has one, stays alive.
     Delete,
@@ -36,7 +35,6 @@ pub enum Intervention {
 /// The protocol of a service for which an operator is built in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Protocol {
     Redis,
     Etcd,
@@ -47,7 +45,6 @@ pub enum Protocol {
 
 /// What an operator can do to the locks of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Operator {
     pub protocol: Option<Protocol>,
     /// The system file has a `delete` hook, which replaces the built-in deletion.

@@ -39,14 +39,12 @@ pub fn all() -> Vec<(String, String)> {
 const ALIASES: &[(&str, &str)] = &[("sentinel", super::redis_failover::ENTRY.name)];
 
 /// Resolves an alias, such as `sentinel`.
-#[doc(hidden)]
 pub fn canonical(name: &str) -> &str {
     let entry = ALIASES.iter().find(|(alias, _)| *alias == name);
     entry.map_or(name, |(_, stored)| stored)
 }
 
 /// The name to suggest to a user: the system's alias, if it has one.
-#[doc(hidden)]
 #[must_use]
 pub fn usual_name(name: &str) -> &str {
     let entry = ALIASES.iter().find(|(_, stored)| *stored == name);

@@ -1,10 +1,7 @@
 //! Decides what a results folder records of a user's system file. Any value in that file may be a
 //! credential, so the folder gets the names of its settings, and the file's path and hash.
 
-use std::path::Path;
-
 use fencepost_secrets::passwords::{self, HIDDEN};
-use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::Definition;
@@ -14,40 +11,8 @@ use super::Definition;
 const PUBLIC: &str = "name about like client nodes containers compose services network endpoints \
     port image packages debian program user promises role endpoint tls";
 
-/// The file that a definition was read from.
-#[derive(Clone)]
-pub struct Origin {
-    /// The path as it was given.
-    pub path: String,
-    /// The file's hash, or `None` if it cannot be reread, like a pipe or a built-in scenario.
-    pub sha256: Option<String>,
-}
-
-/// The origin of each definition. `Definition` is a released type, so it cannot get a new field.
-static ORIGINS: Mutex<Vec<(Definition, Origin)>> = Mutex::new(Vec::new());
-
-impl Origin {
-    pub fn of(definition: &Definition) -> Option<Origin> {
-        let origins = ORIGINS.lock();
-        let found = origins.iter().find(|(known, _)| known == definition);
-        found.map(|(_, origin)| origin.clone())
-    }
-
-    /// Returns the origin for the file at `path`, with the hash of its current contents.
-    pub fn at(path: &str) -> Origin {
-        let bytes = Path::new(path).is_file().then(|| std::fs::read(path));
-        let sha256 = bytes.and_then(Result::ok).map(|bytes| {
-            let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
-            digest.as_ref().iter().map(|b| format!("{b:02x}")).collect()
-        });
-        let path = path.into();
-        Origin { path, sha256 }
-    }
-}
-
-/// Records the file that a definition came from. The values that `run.json` omits are masked in
-/// logs, because servers and hooks may print them.
-pub(super) fn register(definition: &Definition, path: &str) {
+/// Masks the values that `run.json` omits in logs too, because servers and hooks may print them.
+pub(super) fn mask_in_logs(definition: &Definition) {
     passwords::publish(&definition.name);
     // The worker's command line names the source files that a finding must be able to cite.
     let mut table = definition.said();
@@ -56,18 +21,15 @@ pub(super) fn register(definition: &Definition, path: &str) {
     let params = definition.params.values().filter_map(Value::as_str);
     let variables = definition.env.values().map(String::as_str);
     params.chain(variables).for_each(passwords::suspect);
-    let mut origins = ORIGINS.lock();
-    origins.retain(|(known, _)| known != definition);
-    origins.push((definition.clone(), Origin::at(path)));
 }
 
 /// The `system` table of `run.json`.
 pub fn summary(definition: &Definition) -> Value {
     let mut table = definition.said();
     withhold(&mut table, &mut |_| {});
-    let origin = Origin::of(definition);
-    table["file"] = origin.as_ref().map(|origin| origin.path.clone()).into();
-    table["sha256"] = origin.and_then(|origin| origin.sha256).into();
+    let origin = definition.origin.as_ref();
+    table["file"] = origin.map(|origin| origin.path.clone()).into();
+    table["sha256"] = origin.and_then(|origin| origin.sha256.clone()).into();
     table
 }
 

@@ -8,9 +8,9 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::described::{check, move_added_keys, split_params};
+use super::described::{check, split_params};
 use super::registry::{open, open_file};
-use super::{Definition, Params, System, SystemError, files, saved};
+use super::{Definition, Origin, Params, System, SystemError, files, saved};
 use crate::refusal::{self, Refusal};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -64,10 +64,9 @@ impl Which {
             path: path.clone(),
             cause,
         })?;
-        let inline = || refusal::read_edited::<Inline<Definition>>(&path, &text, move_added_keys);
         let table = match toml::from_str::<Inline<toml::Table>>(&text) {
-            Ok(_) => inline()?.system,
-            Err(_) => refusal::read_edited(&path, &text, move_added_keys)?,
+            Ok(_) => refusal::read::<Inline<Definition>>(&path, &text)?.system,
+            Err(_) => refusal::read(&path, &text)?,
         };
         let mut found = Self::Described(Arc::new(table));
         found.settle(&path, &text)?;
@@ -79,7 +78,6 @@ impl Which {
     ///
     /// # Errors
     /// The same as for [`Which::find`]. Errors in an inline table give its position in `text`.
-    #[doc(hidden)]
     pub fn settle(&mut self, path: &str, text: &str) -> Result<(), FileError> {
         match self {
             Self::Named(word) => {
@@ -94,7 +92,8 @@ impl Which {
                     .read_compose_file()
                     .map_err(|why| Refusal::near(path, text, "compose_file", why))?;
                 check::check(table, path, text)?;
-                saved::register(table, path);
+                table.origin = Some(Origin::at(path));
+                saved::mask_in_logs(table);
             }
         }
         Ok(())
@@ -119,7 +118,6 @@ impl Which {
     }
 
     /// Returns `given` plus a system file's defaults, except the parameters for the file's own use.
-    #[doc(hidden)]
     pub fn settings(&self, given: &Params) -> Params {
         match self {
             Self::Described(file) => split_params(file, given.clone()).1,
@@ -128,22 +126,19 @@ impl Which {
     }
 
     /// Whether a session ends by design if its server fails a health check.
-    #[doc(hidden)]
     pub fn has_health_checks(&self) -> bool {
-        self.files().find_map(|d| d.hooks.health_checks) == Some(true)
+        self.files().find_map(|d| d.promises.health_checks) == Some(true)
     }
 
     /// Whether a system file promises that the tokens of all locks come from one counter.
-    #[doc(hidden)]
     pub fn has_one_counter(&self) -> Option<bool> {
-        self.files().find_map(|d| d.hooks.one_counter)
+        self.files().find_map(|d| d.promises.one_counter)
     }
 
     /// The multiple of its TTL for which a session may last without a renewal.
     #[must_use]
-    #[doc(hidden)]
     pub fn expiry_factor(&self) -> u32 {
-        let stated = self.files().find_map(|d| d.hooks.expiry_factor);
+        let stated = self.files().find_map(|d| d.promises.expiry_factor);
         stated.unwrap_or(1)
     }
 
@@ -151,7 +146,6 @@ impl Which {
     ///
     /// # Errors
     /// If its file names no client.
-    #[doc(hidden)]
     pub fn require_client(&self) -> Result<(), String> {
         match self {
             Self::Described(table) if table.lacks_client() => Err(format!(
@@ -162,7 +156,6 @@ impl Which {
     }
 
     /// Whether its file names a worker.
-    #[doc(hidden)]
     pub fn has_worker(&self) -> bool {
         matches!(self, Self::Described(file) if !file.worker.is_empty())
     }
@@ -181,9 +174,8 @@ impl Which {
 
 /// Refuses to run commands from a system file inside a run folder, which may not be trustworthy.
 fn not_of_a_run(path: &str, table: &Definition) -> Result<(), FileError> {
-    let commands = !table.commands().is_empty()
-        || !table.worker.is_empty()
-        || table.hooks.compose_file.is_some();
+    let commands =
+        !table.commands().is_empty() || !table.worker.is_empty() || table.compose_file.is_some();
     let beside = |name: &str| Path::new(path).with_file_name(name).exists();
     if commands && beside("run.json") && beside("history.jsonl") {
         return Err(FileError::OfARun { path: path.into() });

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_workloads::protocol::{Answer, Hello, VERSION};
+use fencepost_workloads::protocol::{Answer, Hello, Promiser, VERSION};
 use thiserror::Error;
 
 /// The maximum length of a worker's line that an error message quotes.
@@ -87,7 +87,10 @@ pub(super) fn greeting(answer: Answer) -> Result<Hello, BadGreeting> {
             Err(BadGreeting::Version(hello.protocol))
         }
         Answer::Hello(hello) if hello.clients == 0 => Err(BadGreeting::NoClients),
-        Answer::Hello(hello) => Ok(hello),
+        Answer::Hello(hello) => match hello.promises.check(Promiser::Worker) {
+            Ok(()) => Ok(hello),
+            Err(misplaced) => Err(BadGreeting::Refused(misplaced.to_string().into())),
+        },
         Answer::Fail(why) | Answer::Info(why) => Err(BadGreeting::Refused(why)),
         _ => Err(BadGreeting::Refused(
             "its response is not a valid response to `init`".into(),

@@ -6,7 +6,6 @@ mod error;
 pub mod launch;
 mod link;
 mod negative_token;
-pub mod promises;
 mod session;
 #[cfg(test)]
 mod session_tests;

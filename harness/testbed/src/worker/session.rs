@@ -19,7 +19,6 @@ use foldhash::HashMap;
 use super::error::{WorkerError, greeting, shown};
 use super::link::{Link, Reading};
 use super::negative_token;
-use super::promises::TestPromises;
 use super::stack::{self, STACK, Stack};
 
 /// How many of the latest requests' stamps are kept to resolve a worker's `after` field. An older
@@ -105,7 +104,6 @@ pub struct Session {
     is_ping_open: bool,
     /// When the last ping that the worker answered was sent.
     pub responsive_at: i64,
-    pub test_promises: TestPromises,
     /// The id of the open `stack` request.
     stack_request: Option<u64>,
     /// The response to the last `stack` request, once it has come.
@@ -135,7 +133,6 @@ impl Session {
             output_empty: None,
             is_ping_open: false,
             responsive_at: 0,
-            test_promises: TestPromises::default(),
             stack_request: None,
             stacks: None,
         }
@@ -313,12 +310,6 @@ impl Session {
                 continue;
             }
             let op_of = |id| self.pending.get(&id).map(|asked| asked.op);
-            let is_greeting = op_of(self.first_id) == Some(OpName::Init);
-            let stripped = is_greeting.then(|| TestPromises::take(line)).flatten();
-            if let Some((_, promised)) = &stripped {
-                self.test_promises = promised.clone();
-            }
-            let line = stripped.as_ref().map_or(line, |(rest, _)| rest);
             let parsed =
                 FromWorker::parse(line, op_of).or_else(|e| {
                     match negative_token::replace(line, self.worker) {

@@ -191,7 +191,7 @@ services:
 fn redis_project(service: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     expect(dir.path(), "images build redis", 0, "redis");
-    let image = fencepost::images::recipe_of("redis").unwrap().tag();
+    let image = fencepost_systems::images::recipe_of("redis").unwrap().tag();
     let compose = format!("services:\n  redis: {{image: '{image}', {service}}}");
     fs::write(dir.path().join("compose.yml"), compose).unwrap();
     expect(dir.path(), "init", 0, "redis: Redis, primary");

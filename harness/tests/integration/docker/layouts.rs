@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use fencepost::images::{self, Recipe, Say};
+use fencepost_systems::images::{self, Recipe, Say};
 use tempfile::TempDir;
 
 use super::mock::docker;
@@ -36,7 +36,7 @@ impl Layout {
         };
         let recipe = images::recipe_of(system).copied().unwrap_or(from_file);
         let base = tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let engine = fencepost::host::docker::engine().await.unwrap();
+            let engine = fencepost_systems::host::docker::engine().await.unwrap();
             images::ensure(&engine, &recipe, &Say::default())
                 .await
                 .unwrap()

@@ -77,7 +77,7 @@ fn systems_that_a_file_describes_give_no_lock_twice() {
 fn a_server_that_exits_at_startup_is_reported_with_its_log() {
     let dir = tempfile::tempdir().unwrap();
     let at_once = "like = 'redis'\nargs = ['--protected-mod', 'no']".to_string();
-    let image = fencepost::images::recipe_of("redis").unwrap().tag();
+    let image = fencepost_systems::images::recipe_of("redis").unwrap().tag();
     let later = format!(
         "client = 'redis'\nimage = '{image}'\nport = 6379\nprogram = 'sh'\n\
          args = ['-c', 'sleep 1; echo no licence; exit 7']\n[promises]\nlease = true"

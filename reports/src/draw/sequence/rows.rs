@@ -341,7 +341,6 @@ impl Excerpt<'_> {
                 "release",
                 "not held, before the lease's end",
             ),
-            _ => return,
         };
         let Some(client) = self.client(culprit.who.process, None) else {
             return;

@@ -228,7 +228,6 @@ fn phrase(trigger: Trigger) -> &'static str {
         Trigger::ClockOrRestart => "a skewed clock or a restart",
         Trigger::Misuse => "misuse",
         Trigger::Operator => "an operator's action",
-        other => other.name(),
     }
 }
 

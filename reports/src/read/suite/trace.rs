@@ -13,7 +13,6 @@ pub const TRACE_FILE: &str = "trace.jsonl";
 
 words! {
     /// What an event does to the process of its actor, or what the proxy did to a request.
-    #[non_exhaustive]
     Effect { Stops = "stops", Resumes = "resumes", Delays = "delays" }
 }
 
@@ -25,7 +24,6 @@ const RELEASED_TEXTS: [(&str, Effect); 3] = [
 ];
 
 words! {
-    #[non_exhaustive]
     LineKind {
         /// A request to a server, with its response.
         Request = "request",
@@ -49,7 +47,6 @@ words! {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TraceLine {
     /// Nanoseconds since the case began, as in its history.
     pub time: i64,
@@ -87,7 +84,6 @@ pub struct TraceLine {
 
 impl TraceLine {
     /// The checker's counterexample as a trace, for a case that is a whole run.
-    #[doc(hidden)]
     pub fn of_story(story: &[Step]) -> Vec<TraceLine> {
         // A step names its own client, and a run has more clients than a trace has letters.
         let mut lines = Vec::from_iter(story.iter().map(|step| {

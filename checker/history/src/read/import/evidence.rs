@@ -7,7 +7,6 @@ use super::settings::Place;
 
 /// Where an imported event came from: a log line, or an inference by the importer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Source {
     /// A line reports it.
     Line,
@@ -23,7 +22,6 @@ pub enum Source {
 
 /// A line and its time. It is displayed as `09:00:41.300 UTC (app.log:6)`.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Moment<'a> {
     pub place: &'a Place,
     /// The line's time. It is in nanoseconds if the log's times have a known unit.
@@ -43,7 +41,6 @@ impl fmt::Display for Moment<'_> {
 }
 
 /// The log line that an event is based on. See [`Imported::evidence`](super::Imported::evidence).
-#[non_exhaustive]
 pub struct Evidence<'a> {
     pub index: u64,
     pub source: Source,

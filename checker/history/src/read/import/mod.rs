@@ -67,7 +67,6 @@ pub const CLOCKS: &str = "the verdict assumes that the hosts' clocks are synchro
                           differ, give the largest difference, such as --clock-skew 100ms";
 
 /// The result of [`import`]: the logs merged into one history, and how they were interpreted.
-#[non_exhaustive]
 pub struct Imported {
     events: Events,
     /// Which log field was read as the time, the owner and so on, as pairs for `--fields`.

@@ -13,7 +13,6 @@ use crate::read::format::Reading;
 
 /// How application logs are interpreted. Whatever is not set is recognised from the logs.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Settings {
     pub reading: Reading,
     /// The logs are about a lock, so a line such as "lock acquired" is an operation.
@@ -88,7 +87,6 @@ pub(super) fn quoted(text: &str) -> String {
 
 /// A file that can be read more than once.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Input {
     pub name: String,
     file: File,
@@ -118,7 +116,6 @@ impl Input {
 
 /// A line of one of the inputs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Place {
     pub input: Arc<str>,
     pub line: u64,
@@ -143,7 +140,6 @@ impl std::fmt::Display for Place {
 /// Why logs could not be read, and which input caused the error.
 #[derive(Debug, thiserror::Error)]
 #[error("{input}: {error}")]
-#[non_exhaustive]
 pub struct ImportError {
     pub input: String,
     pub error: ReadError,

@@ -19,7 +19,6 @@ use crate::{EventType, Value};
 
 /// The result of [`survey`], for choosing between the streaming reader and the log importer.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Survey {
     /// The file has a format, a field or a notation that only [`import`](super::import) reads.
     pub needs_import: bool,

@@ -11,7 +11,6 @@ const EPOCH_SECONDS: std::ops::Range<i128> = 1_262_304_000..4_102_444_800;
 
 /// The unit of a time or duration that is written as a plain number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Unit {
     Seconds,
     Milliseconds,

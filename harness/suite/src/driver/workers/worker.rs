@@ -20,7 +20,6 @@ use fencepost_nemesis::{Members, Proc, ProcId};
 use fencepost_proxy::Proxy;
 use fencepost_systems::host::log::{last_words, last_worker_lines, trim_log};
 use fencepost_testbed::record::events;
-use fencepost_testbed::worker::promises::TestPromises;
 use fencepost_testbed::worker::stack::{CLIENT_STACKS, STACK, Stack};
 use fencepost_testbed::worker::{Asked, Heard, Link, Reading, Session, WorkerError};
 use fencepost_workloads::protocol::{Hello, Init, Op, OpName, WorkerEvent};
@@ -181,10 +180,6 @@ impl Worker {
         self.epoch
             .elapsed()
             .saturating_sub(Duration::from_nanos(answered) + self.ping_interval)
-    }
-
-    pub(crate) fn test_promises(&self) -> TestPromises {
-        self.state.lock().session.test_promises.clone()
     }
 
     /// Whether the worker has listed this feature among the `points` of its response to `init`.

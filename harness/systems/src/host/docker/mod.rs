@@ -43,9 +43,7 @@ mod shipped;
 mod volumes;
 
 pub(super) use self::engine::DATA;
-#[doc(hidden)]
-pub use self::engine::supported_engine;
-pub use self::engine::{LABEL, engine, volume};
+pub use self::engine::{LABEL, engine, supported_engine, volume};
 pub(crate) use self::engine::{NO_SELINUX_LABEL, docker_error};
 pub(super) use self::exec::{Exec, in_words};
 pub(super) use self::network::{bridge_name, create_overlay, gone};

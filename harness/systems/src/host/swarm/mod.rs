@@ -37,7 +37,6 @@ mod peer;
 mod pipes;
 mod service;
 mod start;
-#[doc(hidden)]
 pub mod task;
 mod tls;
 

@@ -11,7 +11,6 @@ use crate::refusal::nearest;
 
 words! {
     /// A name in a list of faults. It stands for all the forms that `forms.toml` gives it.
-    #[non_exhaustive]
     FaultName {
         Partition = "partition",
         Pause = "pause",
@@ -28,7 +27,6 @@ const NONE: &str = "none";
 
 /// The faults that a user asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FaultList {
     /// Every fault that is possible.
     All,
@@ -46,7 +44,6 @@ pub struct Possible {
 /// A fault that a run cannot inject in any form.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("`{name}` cannot be injected, because {reason}")]
-#[non_exhaustive]
 pub struct Impossible {
     pub name: FaultName,
     pub reason: String,

@@ -97,10 +97,8 @@ fn no_seed_or_duration_changes_the_situations() {
 #[test]
 fn only_the_users_own_file_waives_a_crash_or_a_failover() {
     let excuses = |promises: &str| {
-        let file = crate::system::Definition {
-            promises: toml::from_str(promises).unwrap(),
-            ..Default::default()
-        };
+        let file: crate::system::Definition =
+            toml::from_str(&format!("promises.{promises}")).unwrap();
         let own = made("all", 1, |s| s.system = Which::Described(file.into()));
         own.allow.excuses
     };

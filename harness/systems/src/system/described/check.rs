@@ -2,9 +2,10 @@
 //! misses, such as an unknown placeholder or two keys that exclude each other.
 
 use fencepost_workloads::locks;
+use fencepost_workloads::protocol::Promiser;
 
 use super::command::{Place, is_url};
-use super::definition::{Definition, move_added_keys};
+use super::definition::Definition;
 use super::fill::{self, CERTIFICATES, PLACEHOLDERS, TARGET};
 use crate::refusal::{self, Refusal, nearest};
 
@@ -18,7 +19,7 @@ const OF_STARTING: &str = "program args env files first user image packages";
 /// # Errors
 /// The first problem found, with its location.
 pub(crate) fn read(path: &str, text: &str) -> Result<Definition, Refusal> {
-    let mut made: Definition = refusal::read_edited(path, text, move_added_keys)?;
+    let mut made: Definition = refusal::read(path, text)?;
     made.placed(path);
     check(&made, path, text)?;
     Ok(made)
@@ -79,7 +80,10 @@ fn wrong(d: &Definition) -> Wrong {
         let what = "`promises.lease` is missing; set it to true if a grant expires unless it is renewed, and otherwise to false";
         return said("promises", what);
     }
-    if !matches!(d.hooks.expiry_factor, None | Some(1 | 2)) {
+    if let Err(misplaced) = d.promises.check(Promiser::SystemFile) {
+        return said(misplaced.promise, misplaced.to_string());
+    }
+    if !matches!(d.promises.expiry_factor, None | Some(1 | 2)) {
         return said("expiry_factor", "`expiry_factor` must be 1 or 2");
     }
     unknown_placeholder(d)
@@ -95,7 +99,7 @@ fn without_effect(d: &Definition) -> Wrong {
     let (set, is_running) = (d.said(), d.running().is_some());
     let has_packages =
         !d.packages.is_empty() || d.node_tables().iter().any(|n| !n.packages.is_empty());
-    let hooks = d.hooks.all().map(|(key, _)| key);
+    let hooks = d.hooks_and_tasks().map(|(key, _)| key);
     for key in set.as_object()?.keys().map(String::as_str).chain(hooks) {
         let is_of_start = OF_STARTING.split(' ').any(|known| known == key);
         let when = match key {
@@ -140,7 +144,7 @@ pub(super) fn uses_placeholder(d: &Definition, name: &str) -> bool {
 fn wrong_maintenance(d: &Definition) -> Wrong {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let is_wrong = |name: &&String| !(1..=40).contains(&name.len()) || !name.chars().all(is_plain);
-    let name = d.hooks.maintenance.keys().find(is_wrong)?;
+    let name = d.maintenance.keys().find(is_wrong)?;
     let rule = "use 1 to 40 lower-case letters, digits and dashes";
     said(name, format!("invalid hook name {name:?}; {rule}"))
 }
@@ -241,16 +245,14 @@ fn wrong_containers(d: &Definition) -> Wrong {
     }
     let set = d.said();
     let mut of_starting = ["user", "start_in_order"].into_iter();
-    if let Some(key) =
-        of_starting.find(|key| d.has_own_servers() && set["hooks"].get(key).is_some())
-    {
+    if let Some(key) = of_starting.find(|key| d.has_own_servers() && set.get(key).is_some()) {
         return said(
             key,
             format!("`{key}` has no effect on a Compose project or on running servers; remove it"),
         );
     }
-    if d.hooks.compose_file.is_none() {
-        d.hooks.companions.as_ref()?;
+    if d.compose_file.is_none() {
+        d.companions.as_ref()?;
         return said(
             "companions",
             "`companions` has no effect without `compose_file`; remove it",
@@ -268,7 +270,7 @@ fn wrong_containers(d: &Definition) -> Wrong {
 fn wrong_servers(d: &Definition) -> Wrong {
     let given = [&d.containers, &d.services, &d.endpoints];
     let given = given.into_iter().filter(|names| !names.is_empty()).count();
-    if d.hooks.compose_file.is_none() && d.compose.is_empty() != d.services.is_empty() {
+    if d.compose_file.is_none() && d.compose.is_empty() != d.services.is_empty() {
         let what = "a Compose project needs both `compose` (its name) and `services` (the lock servers in it)";
         return said("compose", what);
     }
@@ -364,6 +366,6 @@ fn texts(d: &Definition) -> (Vec<&String>, Vec<&String>) {
         all.push(&node.program);
         all.extend(node.args.iter().chain(node.worker_params.values()));
     }
-    let hooks = d.hooks.all().flat_map(|(_, command)| &command.run);
+    let hooks = d.hooks_and_tasks().flat_map(|(_, command)| &command.run);
     (all, hooks.collect())
 }

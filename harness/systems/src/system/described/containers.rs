@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::compose::{Selection, Settings};
-use super::definition::{Definition, Node, Nodes};
+use super::definition::{Definition, Node, Nodes, User};
 use super::fill::Known;
 use super::{compose, ready};
 use crate::host::project::{Container, Project, Role};
@@ -20,7 +20,7 @@ const READY: Duration = Duration::from_secs(60);
 impl Definition {
     /// Reads the files that `compose_file` names, and lists their lock servers in `services`.
     pub(crate) fn read_compose_file(&mut self) -> Result<(), String> {
-        let Some(named) = self.hooks.compose_file.clone() else {
+        let Some(named) = self.compose_file.clone() else {
             return Ok(());
         };
         let first = named.paths().first();
@@ -28,7 +28,7 @@ impl Definition {
         let files = Vec::from_iter(named.paths().iter().map(|file| self.here.join(file)));
         let selection = Selection {
             servers: &self.services,
-            companions: self.hooks.companions.as_deref(),
+            companions: self.companions.as_deref(),
             like: &self.like,
             sentinels: self.params.get("sentinels").and_then(Value::as_u64),
         };
@@ -37,7 +37,7 @@ impl Definition {
 
         let servers = project.containers.iter().filter(|c| c.role == Role::Server);
         self.services = servers.map(|server| server.name.clone()).collect();
-        self.hooks.project = Some(Arc::new(project));
+        self.project = Some(Arc::new(project));
         if self.client.is_empty() {
             self.default_to(settings);
         }
@@ -60,16 +60,16 @@ impl Definition {
     }
 
     /// The project of `compose_file`.
-    #[doc(hidden)]
     pub fn project(&self) -> Option<&Project> {
-        self.hooks.project.as_deref()
+        self.project.as_deref()
     }
 
     /// The `user`, if it is `UID` or `UID:GID`.
     pub(super) fn numeric_user(&self) -> Option<String> {
-        match self.hooks.user.as_ref()? {
-            Value::String(text) => Some(text.clone()),
-            number => Some(number.to_string()),
+        match &self.user {
+            User::Root | User::Nobody => None,
+            User::Id(id) => Some(id.to_string()),
+            User::Ids(ids) => Some(ids.clone()),
         }
     }
 
@@ -94,8 +94,8 @@ impl Definition {
 
     /// Whether only the Docker host can run the servers.
     pub(crate) fn requires_docker(&self) -> bool {
-        self.hooks.compose_file.is_some()
-            || self.hooks.user.is_some()
+        self.compose_file.is_some()
+            || self.numeric_user().is_some()
             || (0..self.size()).any(|node| self.keeps_entrypoint(node))
     }
 
@@ -146,14 +146,14 @@ pub(super) async fn start(
     mut specs: Vec<NodeSpec>,
 ) -> Result<Vec<Arc<Unit>>, HostError> {
     let (d, servers) = (&system.definition, specs.len());
-    if let Some(project) = &d.hooks.project {
+    if let Some(project) = &d.project {
         compose::build(project).await?;
         host.use_project(Arc::clone(project)).await?;
         specs.extend(project.containers.iter().skip(servers).map(spec));
     } else if d.requires_docker() {
         host.use_project(Arc::new(plain_project(d, &specs))).await?;
     }
-    if d.hooks.start_in_order != Some(true) {
+    if !d.start_in_order {
         let mut nodes = start_nodes(&**host, specs).await?;
         nodes.truncate(servers);
         return Ok(nodes);

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use fencepost_nemesis::env::Deed;
 use fencepost_workloads::protocol::Promises;
@@ -11,10 +12,9 @@ use serde::de::value::SeqAccessDeserializer;
 use serde::de::{self, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
-use toml::Spanned;
-use toml::de::{DeTable, DeValue};
 
 use super::command::{Command, Place, Ready};
+use crate::host::project::Project;
 use crate::host::{Containers, Running};
 use crate::system::Params;
 
@@ -42,6 +42,12 @@ pub struct Definition {
     /// A Compose project, instead of `containers`. `services` names its servers.
     pub compose: String,
     pub services: Vec<String>,
+    /// The Compose files from which the run starts a copy of the servers.
+    pub(crate) compose_file: Option<ComposeFiles>,
+    /// The services that run beside the lock servers. By default, all of them do.
+    pub(super) companions: Option<Vec<String>>,
+    /// Whether each node's first start waits until the node before it is ready.
+    pub(super) start_in_order: bool,
     /// The Docker network that workers join. The default is the first that all containers share.
     pub network: String,
     /// The `host:port` of each remote server, instead of containers.
@@ -69,46 +75,38 @@ pub struct Definition {
     pub version: Option<Command>,
     pub promises: Promises,
     pub hooks: Hooks,
+    /// The maintenance tasks by name.
+    pub(super) maintenance: BTreeMap<String, Command>,
     /// The folder that `{here}` stands for. The default is the folder of this file.
     #[serde(skip_serializing)]
     pub here: PathBuf,
+    /// The contents of `compose_file`, once it has been read.
+    #[serde(skip)]
+    pub(super) project: Option<Arc<Project>>,
+    /// The user's file from which the definition was read.
+    #[serde(skip)]
+    pub origin: Option<Origin>,
 }
 
-/// Moves newer keys into `hooks` before a system file or a scenario's `[system]` is deserialized.
-/// They belong in `Definition` and `Promises`, but those released types cannot get new fields.
-pub(crate) fn move_added_keys(file: &mut DeTable<'_>) {
-    match file.get_mut("system").map(Spanned::get_mut) {
-        Some(DeValue::Table(inline)) => return move_added_keys(inline),
-        Some(_) => return,
-        None => {}
-    }
-    let mut moved = Vec::from(
-        [
-            "maintenance",
-            "compose_file",
-            "companions",
-            "start_in_order",
-        ]
-        .map(|key| file.remove_entry(key)),
-    );
-    let is_numeric = match file.get("user").map(Spanned::get_ref) {
-        Some(DeValue::String(user)) => user.starts_with(|c: char| c.is_ascii_digit()),
-        other => matches!(other, Some(DeValue::Integer(_))),
-    };
-    if is_numeric {
-        moved.push(file.remove_entry("user"));
-    }
-    if let Some(DeValue::Table(promises)) = file.get_mut("promises").map(Spanned::get_mut) {
-        moved.extend(
-            ["health_checks", "expiry_factor", "one_counter"].map(|key| promises.remove_entry(key)),
-        );
-    }
-    for (key, value) in moved.into_iter().flatten() {
-        let empty = Spanned::new(key.span(), DeValue::Table(DeTable::new()));
-        let hooks = file.entry(Spanned::new(key.span(), "hooks".into()));
-        if let DeValue::Table(hooks) = hooks.or_insert(empty).get_mut() {
-            hooks.insert(key, value);
-        }
+/// The file that a definition was read from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The path as it was given.
+    pub path: String,
+    /// The file's hash, or `None` if it cannot be reread, like a pipe or a built-in scenario.
+    pub sha256: Option<String>,
+}
+
+impl Origin {
+    /// Returns the origin for the file at `path`, with the hash of its current contents.
+    pub fn at(path: &str) -> Origin {
+        let bytes = Path::new(path).is_file().then(|| std::fs::read(path));
+        let sha256 = bytes.and_then(Result::ok).map(|bytes| {
+            let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
+            digest.as_ref().iter().map(|b| format!("{b:02x}")).collect()
+        });
+        let path = path.into();
+        Origin { path, sha256 }
     }
 }
 
@@ -189,12 +187,21 @@ pub struct Node {
     pub worker_params: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+/// The user that runs a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(
+    rename_all = "lowercase",
+    expecting = "`user` must be \"root\", \"nobody\", a numeric user ID or \"UID:GID\""
+)]
 pub enum User {
     #[default]
     Root,
     Nobody,
+    #[serde(untagged)]
+    Id(i64),
+    /// `UID` or `UID:GID`.
+    #[serde(untagged)]
+    Ids(String),
 }
 
 /// A command that runs before a node's first start.
@@ -237,27 +244,6 @@ pub struct Hooks {
     /// The built-in operator to use if `delete` or `revoke` is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) operator: Option<crate::system::operator::Protocol>,
-    /// The maintenance tasks by name. [`move_added_keys`] moves them here from the top level.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) maintenance: BTreeMap<String, Command>,
-    pub(crate) health_checks: Option<bool>,
-    pub expiry_factor: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) one_counter: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) compose_file: Option<ComposeFiles>,
-    /// The services that run beside the lock servers. By default, all of them do.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) companions: Option<Vec<String>>,
-    /// The contents of `compose_file`, once it has been read.
-    #[serde(skip)]
-    pub(super) project: Option<std::sync::Arc<crate::host::project::Project>>,
-    /// Whether each node's first start waits until the node before it is ready.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) start_in_order: Option<bool>,
-    /// The top-level `user`, if it is a number.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) user: Option<Value>,
 }
 
 /// The value of `compose_file`. Compose merges several files in their order.
@@ -299,7 +285,6 @@ impl Hooks {
         ];
         all.into_iter()
             .filter_map(|(what, c)| Some((what, c.as_ref()?)))
-            .chain(self.maintenance.values().map(|c| ("maintenance", c)))
     }
 
     pub fn of(&self, deed: Deed) -> Option<&Command> {
@@ -343,7 +328,6 @@ impl Definition {
     }
 
     #[must_use]
-    #[doc(hidden)]
     pub fn size(&self) -> usize {
         let run = self.containers.len() + self.services.len() + self.endpoints.len();
         match &self.nodes {
@@ -445,9 +429,14 @@ impl Definition {
 
     /// Whether there is a hook for this action.
     #[must_use]
-    #[doc(hidden)]
     pub fn can(&self, deed: Deed) -> bool {
         self.hooks.of(deed).is_some()
+    }
+
+    /// The hooks and the maintenance tasks, each with its key.
+    pub(super) fn hooks_and_tasks(&self) -> impl Iterator<Item = (&'static str, &Command)> {
+        let tasks = self.maintenance.values().map(|task| ("maintenance", task));
+        self.hooks.all().chain(tasks)
     }
 
     /// Every command that may run: its key, where it runs, and its words before placeholders
@@ -456,7 +445,7 @@ impl Definition {
     pub fn commands(&self) -> Vec<(&'static str, Place, &[String])> {
         let version = self.version.iter().map(|c| ("version", c));
         let named = version
-            .chain(self.hooks.all())
+            .chain(self.hooks_and_tasks())
             .map(|(what, c)| (what, c.on, &c.run[..]));
         let ready = self.ready_checks().filter(|ready| !ready.run.is_empty());
         let ready = ready.map(|ready| ("ready", ready.on, &ready.run[..]));
@@ -465,7 +454,7 @@ impl Definition {
 
     /// Whether the servers' command lines are the user's, so that `like` adds nothing to them.
     pub(super) fn has_own_servers(&self) -> bool {
-        self.hooks.compose_file.is_some() || self.running().is_some()
+        self.compose_file.is_some() || self.running().is_some()
     }
 
     /// The external servers, if the run does not start its own.
@@ -476,7 +465,7 @@ impl Definition {
         }
         let said = |text: &String| Some(text.clone()).filter(|t| !t.is_empty());
         let names = [&self.containers[..], &self.services[..]].concat();
-        (!names.is_empty() && self.hooks.compose_file.is_none()).then(|| {
+        (!names.is_empty() && self.compose_file.is_none()).then(|| {
             Running::Containers(Containers {
                 names,
                 compose: said(&self.compose),

@@ -15,10 +15,8 @@ mod system;
 
 pub use fencepost_workloads::protocol::Promises;
 
-#[doc(hidden)]
 pub use self::compose::{Proposal, compose_files, find_compose, propose};
-pub use self::definition::Definition;
-pub(crate) use self::definition::move_added_keys;
+pub use self::definition::{Definition, Origin};
 pub(super) use self::params::split as split_params;
 pub use self::params::worker_line;
 pub(super) use self::system::open;

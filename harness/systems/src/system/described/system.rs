@@ -429,12 +429,12 @@ impl System for Described {
 
     fn maintenance(&self) -> Vec<String> {
         let inherited = self.known.like.iter().flat_map(|like| like.maintenance());
-        let own = self.known.definition.hooks.maintenance.keys().cloned();
+        let own = self.known.definition.maintenance.keys().cloned();
         Vec::from_iter(BTreeSet::from_iter(inherited.chain(own)))
     }
 
     async fn maintain(&self, host: &Arc<dyn Host>, name: &str, node: usize) -> Result<(), String> {
-        let own = self.known.definition.hooks.maintenance.get(name);
+        let own = self.known.definition.maintenance.get(name);
         match (own, &self.known.like) {
             (Some(hook), _) => {
                 let filler = self.known.filler(host.site(), node);

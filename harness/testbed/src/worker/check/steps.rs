@@ -263,7 +263,7 @@ fn wait(b: &mut Bench<'_>) -> Result<Found, Wrong> {
     if let Some(skipped) = b.second_client() {
         return Ok(skipped);
     }
-    if b.talk.cannot_wait() {
+    if !b.terms.can_wait {
         return skipped("its acquire only tries (`promises`)");
     }
     let (_, _, hold) = b.take("wait")?;

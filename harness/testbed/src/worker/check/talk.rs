@@ -109,11 +109,6 @@ impl Talk {
         number
     }
 
-    /// Whether the worker declared `waits` as false, so that its acquire tries only once.
-    pub(crate) fn cannot_wait(&self) -> bool {
-        self.session.test_promises.cannot_wait
-    }
-
     /// Resumes the operation `id`, which the worker has suspended at a named pause point.
     pub(crate) fn go(&mut self, id: u64) {
         self.session.go(id);

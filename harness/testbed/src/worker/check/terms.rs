@@ -27,6 +27,8 @@ pub struct Terms {
     pub init: Init,
     /// The service's promises. After `init`, these include the worker's overrides.
     pub facts: Facts,
+    /// Whether an acquire can wait, instead of trying only once.
+    pub can_wait: bool,
     /// The lease to request, if the lock has leases.
     pub ttl_ms: u64,
     /// The reference store's log.
@@ -57,6 +59,7 @@ impl Terms {
         let own = said.over(Facts::default());
         (all.facts.shared, all.facts.semaphore) = (own.shared, own.semaphore);
         all.facts.reentrant = own.reentrant;
+        all.can_wait = said.waits != Some(false);
         all.init.ttl_ms = all.facts.lease.then_some(all.ttl_ms);
         all
     }

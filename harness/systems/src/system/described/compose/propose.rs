@@ -12,7 +12,6 @@ use super::survey::{self, LockService, Settings, usual_name};
 use super::translate;
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Proposal {
     /// The built-in system that fits the servers.
     pub like: &'static str,
