@@ -2,10 +2,11 @@
 //! operation that caused it, and the faults that were active. Reports display these facts instead
 //! of deriving them from the history again.
 
+use fencepost_history::run::Excuse;
 use fencepost_history::{FaultKind, Stamp, words};
 use serde::{Deserialize, Serialize};
 
-use crate::fold::{Excuse, Fault, Grant, GrantId, LeaseBounds, Op, Who};
+use crate::fold::{Fault, Grant, GrantId, LeaseBounds, Op, Who};
 use crate::leadership::Leadership;
 
 /// The grants, the operation and the faults of one violation.
@@ -70,7 +71,7 @@ pub struct Step {
 /// A part of a run that did not take place.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Untested {
-    /// `fault/NAME`, `faults`, `situation/NAME`, `audit` or `grants`.
+    /// `fault/NAME`, `faults`, `situation/NAME`, `audit`, `grants` or `rate`.
     pub name: String,
     pub reason: String,
 }
@@ -88,6 +89,9 @@ impl Untested {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Excused {
     pub excuse: Excuse,
+    /// Whether a declared weakness allows the excuse, and not the scenario.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub declared: bool,
     pub fault: FaultRecord,
     pub count: u64,
 }
@@ -95,6 +99,23 @@ pub struct Excused {
 impl Details {
     pub fn is_empty(&self) -> bool {
         *self == Details::default()
+    }
+
+    /// If a coarse timer of the service would explain the violation, the nanoseconds by which the
+    /// first grant's lease ended early. Timers are seldom coarser than a second or half a lease.
+    pub fn timer_shortfall(&self) -> Option<i64> {
+        const COARSEST: i64 = 1_000_000_000;
+
+        let lease = self.grants.first()?.lease?;
+        let shortfall = lease.earliest_expiry.time.saturating_sub(self.at?.time);
+        let is_stale = |op: Culprit| matches!(op.role, Role::StaleRelease | Role::StaleRenewal);
+        let has_other_cause = self.operation.is_some_and(is_stale)
+            || self.faults.iter().any(|fault| {
+                fault.servers && fault.start.index > lease.earliest_expiry.event.index
+            });
+
+        let fits = (1..=COARSEST.min(lease.length / 2)).contains(&shortfall);
+        (fits && !has_other_cause).then_some(shortfall)
     }
 }
 
@@ -109,6 +130,9 @@ pub struct GrantRecord {
     pub acquire: Stamp,
     /// The response to the acquire.
     pub granted: Stamp,
+    /// The last request whose response shows that the service still knew the grant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upheld: Option<Stamp>,
     /// The bounds on when the lease expires, or `None` if the lock is held until it is released.
     pub lease: Option<LeaseBounds>,
 }
@@ -122,6 +146,7 @@ impl From<&Grant> for GrantRecord {
             fence: grant.fence,
             acquire: grant.acquire,
             granted: grant.ok,
+            upheld: grant.last_upheld(),
             lease: grant.lease().copied(),
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 pub use fencepost_history::Expected;
+pub use fencepost_history::run::Excuse;
 use fencepost_history::{salvage, words};
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,6 @@ pub use crate::details::{
     Culprit, Details, Excused, FaultRecord, GrantRecord, Role, Step, Symptom, Untested,
 };
 use crate::exit;
-pub use crate::fold::Excuse;
 pub use crate::leadership::{Interval, Leadership, Periods, Term, TimeBounds};
 use crate::tried::Tried;
 
@@ -144,6 +144,11 @@ impl VerdictFile {
         let (file, more) = salvage(least, &json);
         odd.extend(more);
         (VerdictFile { checks, ..file }, odd)
+    }
+
+    /// Each result with its name.
+    pub fn named(&self) -> impl Iterator<Item = (&str, &CheckResult)> {
+        self.checks.iter().map(|(name, c)| (name.as_str(), c))
     }
 
     /// For how long each lock of an election had two leaders, or none. It is empty for other runs.

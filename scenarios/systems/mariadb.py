@@ -41,6 +41,7 @@ def answer(wire):
 
 
 class MariaDb(Lock):
+    promises = {"fence": True}
     wire = None
 
     def connect(self):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import secrets
 import socket
 import struct
-from typing import Any
+from typing import Any, ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, Setup, run
 
@@ -17,6 +17,8 @@ UNEXPIRED = {"$gt": ["$until", "$$NOW"]}
 
 
 class DocumentLock(Lock):
+    promises: ClassVar[dict[str, bool]] = {"fence": False}
+
     def acquire(self, ask: Acquire) -> Held | None:
         """An upsert cannot have an `$expr` in its filter, so the update itself leaves an unexpired lock as it is."""
         owner = secrets.token_hex(8)

@@ -25,6 +25,7 @@ def message(wire):
 
 
 class Nats(Lock):
+    promises = {"fence": True}
     wire = None
     bucket = "locks"
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import secrets
 import socket
+from typing import ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, run
 
@@ -16,6 +17,7 @@ IF_OWNER = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call({}) 
 
 
 class ClusterLock(Lock):
+    promises: ClassVar[dict[str, bool]] = {"fence": True}
     seed_node = 0
 
     def acquire(self, ask: Acquire) -> Held | None:

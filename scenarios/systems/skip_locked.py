@@ -38,6 +38,8 @@ def query(wire, sql):
 class Job(Lock):
     """Each job that it works on is a transaction, and so a connection, of its own."""
 
+    promises = {"fence": True}
+
     def __init__(self, setup):
         super().__init__(setup)
         self.spare = []

@@ -50,7 +50,7 @@ class Gates:
         options = ["--system", "redis", "--out", str(self.out / folder), *options]
         worker = [sys.executable, str(HERE / "redis_bug_pair.py"), *bugs]
         if self.faults:
-            load = ["--faults", self.faults, "--rate", "20", "--duration", "20s", "--seed", str(seed)]
+            load = ["--faults", self.faults, "--rate", "20", "--best-effort", "--duration", "20s", "--seed", str(seed)]
             command = ["run", *options, *load, "--worker", shlex.join(worker)]
         else:
             command = ["test", *options, "--", *worker]

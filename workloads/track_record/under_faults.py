@@ -88,7 +88,7 @@ def main() -> int:
     args.out.mkdir(parents=True, exist_ok=True)
     out = Path(tempfile.mkdtemp(prefix="under-faults-", dir=args.out))
     command = [args.fencepost, "run", "--faults", args.faults, "--seed", str(args.seed)]
-    command += ["--duration", args.duration, "--rate", args.rate]
+    command += ["--duration", args.duration, "--rate", args.rate, "--best-effort"]
     print(f"{shlex.join(command)}\nThe results are in {out}.")
 
     # Clients may share packages, so all are installed before the first run.

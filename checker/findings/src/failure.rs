@@ -80,7 +80,7 @@ pub struct Failure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chance: Option<Trigger>,
     /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`. In a
-    /// run, the one kind that explains it best.
+    /// run, the kind that explains it best, or all kinds that explain it equally well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
     /// In a server case, the last crash point before it.

@@ -25,10 +25,6 @@ pub const RUN_KINDS: [&str; 6] = [
     "disk",
 ];
 
-/// The shortest time for which a fault can have an effect after its heal, in nanoseconds. With a
-/// longer lease, it is that lease.
-const SETTLING: i64 = 3_000_000_000;
-
 /// The violations of a run that have one symptom, one fingerprint and the same kinds of suspect.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Incident {
@@ -48,9 +44,8 @@ pub struct Suspect {
     pub kind: String,
     /// The start of its injection, which identifies it in the history.
     pub start: Stamp,
-    /// Whether it was active within the last lease before the violation, or before the failure of
-    /// the holder that led to it, and could still have an effect at the first grant. A pause of
-    /// the leader stays near until the servers have run undisturbed for `allow.recovery`.
+    /// Whether it was active while the violation's grants were at risk, or the service had not
+    /// recovered from it by then. Only a violation without grants has other suspects.
     pub is_near: bool,
 }
 
@@ -58,6 +53,16 @@ impl Incident {
     pub fn suspects_kind(&self, kind: &str) -> bool {
         self.suspects.iter().any(|suspect| suspect.kind == kind)
     }
+}
+
+/// If a coarse timer of the service would explain a violation, a sentence that says how to declare
+/// one.
+pub fn timer_hint(details: &Details) -> Option<String> {
+    let shortfall = details.timer_shortfall()?;
+    Some(format!(
+        "The lease ended at least {} too early. If the service's timers are that coarse by design, declare their resolution, as in `granularity = \"1s\"` under `[promises]` in its system file.",
+        checks::seconds(shortfall)
+    ))
 }
 
 pub fn is_on_client(kind: &str) -> bool {
@@ -88,11 +93,6 @@ pub(crate) fn kinds_before(time: i64, fold: &Fold) -> BTreeSet<String> {
         .filter(|fault| fault.is_on_servers() && fault.start.time <= time)
         .map(kind_of)
         .collect()
-}
-
-/// How long a fault can have an effect after its heal, in nanoseconds.
-pub(crate) fn settling(run: &RunFile) -> i64 {
-    SETTLING.max(millis(run.lease.ttl_ms.unwrap_or(0)))
 }
 
 /// When a violation was complete. The last step of a trace can be a later expiry, so it is only the
@@ -142,70 +142,52 @@ fn was_paused_before(details: &Details, worker: Option<u32>, event: Stamp) -> bo
 /// The faults that could have caused `violation`, with the likeliest first. `fold` is the state at
 /// the end of the history.
 ///
-/// A fault on the servers counts if it was active after the violation's first grant was requested,
-/// or had just been healed then. A pause of the leader also counts until the servers have run
-/// undisturbed for `allow.recovery` in total. If the violation has no grant, as a crash has none,
-/// every earlier fault on the servers counts. A fault on a worker counts only if that worker is
-/// involved.
+/// A fault is a suspect if it touched the servers or a holder while the violation's grants were at
+/// risk, or if the service was still recovering from it then. If the violation has no grant, as a
+/// crash has none, every earlier fault on the servers is a distant suspect.
 pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile) -> Vec<Suspect> {
-    let (details, settling) = (&violation.details, settling(run));
+    let details = &violation.details;
     let at = time_of(violation).unwrap_or(i64::MAX);
-    let since = details.grants.iter().map(|grant| grant.acquire.time).min();
+    let since = at_risk_since(check, violation).unwrap_or(at);
     let hits_leader = |fault: &Fault| {
         let leaders = fold.leaders_before(fault.start);
         leaders.iter().any(|leader| fault.targets.contains(leader))
     };
-    let is_leader_pause =
-        |fault: &Fault| fault.kind == Some(FaultKind::Pause) && hits_leader(fault);
 
-    // A leader that was paused acts on its old state while it catches up, which can take as long as
-    // any recovery. It may then end a session from which a later grant has its lease.
-    let catching_up = settling.max(millis(run.allow.recovery_ms));
-    let earliest = since.map_or(i64::MIN, |since| since.saturating_sub(settling));
-    let is_suspect = |fault: &&Fault| {
-        let is_involved =
-            fault.is_on_servers() || details.faults.iter().any(|own| own.start == fault.start);
-        is_involved && (fault.end.is_none_or(|end| end.time >= earliest) || is_leader_pause(fault))
-    };
-    let from = earliest.min(rewind_undisturbed(fold, at, catching_up));
-    let mut faults = Vec::from_iter(
-        fold.faults
-            .affecting(Scope::Any, from, at)
-            .filter(is_suspect),
-    );
-
-    let of_holder = holder_failed(check, violation);
-    let moment = of_holder.unwrap_or(at);
-    let catching_up_from = rewind_undisturbed(fold, moment, catching_up);
-    let near_from = |fault: &Fault| {
-        if is_leader_pause(fault) {
-            catching_up_from
-        } else {
-            moment.saturating_sub(settling)
-        }
-    };
-    let end = |fault: &Fault| fault.end.map_or(moment, |end| end.time.min(moment));
-    // A fault that was healed before the first grant cannot have made a server forget that grant.
-    // A failover is different, because the old leader can go on granting after the request returns.
-    let granted = details.grants.iter().map(|grant| grant.granted.index).min();
-    let is_before_grant = |fault: &Fault| {
-        fault.kind != Some(FaultKind::Failover)
-            && (fault.heal.zip(granted)).is_some_and(|(heal, grant)| heal.index < grant)
+    // A leader that was replaced during a pause acts on its old state while it catches up. The
+    // other servers work normally meanwhile, so the history cannot show when that ends.
+    let catching_up_since = rewind_undisturbed(fold, at, millis(run.allow.recovery_ms));
+    let may_be_catching_up = |fault: &Fault| {
+        fault.kind == Some(FaultKind::Pause)
+            && fault.end.is_some_and(|end| end.time >= catching_up_since)
+            && hits_leader(fault)
+            && fold.has_changed_leader(fault)
     };
     let is_near = |fault: &Fault| {
-        fault.start.time <= moment
-            && end(fault) >= near_from(fault)
-            && (!is_before_grant(fault) || is_leader_pause(fault))
+        fault
+            .recovered
+            .is_none_or(|recovered| recovered.time >= since)
+            || may_be_catching_up(fault)
     };
+
+    // Only its own faults can mislead a holder that claims a lost lock, and not those of its rival.
+    let stale_holder = (details.grants.first()).filter(|_| check == checks::DOUBLE_HOLDER_CLIENT);
+    let is_on_holder = |fault: &Fault| match stale_holder.and_then(|grant| grant.who.worker) {
+        Some(worker) => fault.workers.contains(&worker),
+        None => details.faults.iter().any(|own| own.start == fault.start),
+    };
+
+    let mut faults = Vec::from_iter(fold.faults.affecting(Scope::Any, i64::MIN, at));
+    faults.retain(|fault| {
+        if fault.is_on_servers() {
+            is_near(fault) || details.grants.is_empty()
+        } else {
+            is_near(fault) && is_on_holder(fault)
+        }
+    });
     faults.sort_by_key(|fault| {
-        let time_near = end(fault).saturating_sub(fault.start.time.max(near_from(fault)));
-        (
-            !is_near(fault),
-            is_before_grant(fault),
-            fault.is_on_servers() == of_holder.is_some(),
-            !hits_leader(fault),
-            Reverse(time_near),
-        )
+        let last_active = fault.end.map_or(at, |end| end.time.min(at));
+        (!is_near(fault), !hits_leader(fault), Reverse(last_active))
     });
 
     let suspect = |fault: &Fault| Suspect {
@@ -214,6 +196,24 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
         is_near: is_near(fault),
     };
     faults.into_iter().map(suspect).collect()
+}
+
+/// The time from which something can have gone wrong with the violation's grants. A grant is safe
+/// until the last request whose response shows that the service still knew it.
+fn at_risk_since(check: &str, violation: &CheckResult) -> Option<i64> {
+    let details = &violation.details;
+    if details.grants.is_empty() {
+        return violation.story.first().map(|step| step.time);
+    }
+
+    // A service can keep a grant, and still forget its token.
+    let is_of_tokens = check == checks::FENCE_MONOTONIC;
+    let of_grants = details.grants.iter().map(|grant| {
+        let upheld = grant.upheld.filter(|_| !is_of_tokens);
+        upheld.unwrap_or(grant.acquire)
+    });
+    let of_culprit = details.operation.map(|culprit| culprit.invoke);
+    of_grants.chain(of_culprit).map(|event| event.time).min()
 }
 
 /// The latest time from which the servers have run undisturbed for `length` in total, up to
@@ -241,18 +241,4 @@ fn rewind_undisturbed(fold: &Fold, until: i64, length: i64) -> i64 {
         time = time.min(outage.start);
     }
     time.saturating_sub(left)
-}
-
-/// When the holder lost its lock or died, if the violation lies in what followed from that. Such a
-/// violation can be proved long after its cause, which is likelier on the holder than on a server.
-fn holder_failed(check: &str, violation: &CheckResult) -> Option<i64> {
-    let details = &violation.details;
-    if check == checks::DOUBLE_HOLDER_CLIENT {
-        return details.grants.last().map(|rival| rival.granted.time);
-    }
-
-    let mut of_holder = details.faults.iter().filter(|fault| !fault.servers);
-    let kill = of_holder.find(|fault| fault.kind == Some(FaultKind::Kill));
-    kill.filter(|_| check.starts_with(checks::FREED_IN_TIME))
-        .map(|kill| kill.start.time)
 }

@@ -322,6 +322,45 @@ impl Entry {
         }
     }
 
+    /// A sentence that says which later failures or gaps the entry accepts.
+    pub fn coverage(&self) -> String {
+        let system = self.system.as_deref().unwrap_or("any system");
+        if self.symptom == NOT_REACHED {
+            let cases = self.cases.join(", ");
+            return format!("the gap in {cases} on {system}, but no violation.");
+        }
+
+        let mut text = format!("`{}` on {system}", self.symptom);
+        if let Some(operation) = &self.operation {
+            text += &format!(", caused by {operation}()");
+        }
+        match self.fault.as_deref() {
+            None => {}
+            Some(NO_FAULT) => text += ", with or without a fault",
+            Some(kinds) if !self.seen_in.contains(RUN) => {
+                text += &format!(", after {}", kinds.replace('+', " and "));
+            }
+            Some(kinds) if kinds.contains('+') => {
+                text += &format!(
+                    ", only if {} are all among its suspects, because the history does not show which of them caused it",
+                    kinds.replace('+', " and ")
+                );
+            }
+            Some(kind) => text += &format!(", if a {kind} fault is among its suspects"),
+        }
+        if !self.triggers.is_empty() {
+            let triggers = Vec::from_iter(self.triggers.iter().map(Trigger::to_string));
+            text += &format!(", with the trigger {}", triggers.join(" or "));
+        }
+        if !self.cases.is_empty() {
+            text += &format!(", in {}", self.cases.join(", "));
+        }
+        if let Some(fingerprint) = &self.fingerprint {
+            text += &format!(", with the fingerprint {fingerprint:?}");
+        }
+        text + "."
+    }
+
     fn describe(&self) -> String {
         let triggers = self.triggers.iter().map(Trigger::to_string);
         let scope = triggers.chain(self.fault.clone()).chain(self.cases.clone());

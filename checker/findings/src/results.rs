@@ -306,11 +306,19 @@ impl Results {
 
     /// Whether every case was selected, and the test or the run reached its end.
     pub fn is_whole(&self) -> bool {
-        let is_cut_short = self.run.as_ref().is_some_and(|run| {
-            use Outcome::{HarnessFailure, Interrupted, Malformed};
-            [HarnessFailure, Interrupted, Malformed].contains(&run.otherwise)
-        });
-        self.selection.is_empty() && !self.interrupted && !self.stopped_early && !is_cut_short
+        self.selection.is_empty() && !self.stopped_early && self.why_unfinished().is_none()
+    }
+
+    /// Why the test or the run did not finish, if it was interrupted or broke off.
+    pub fn why_unfinished(&self) -> Option<&str> {
+        use Outcome::{HarnessFailure, Interrupted, Malformed};
+
+        match &self.run {
+            Some(run) if [HarnessFailure, Interrupted, Malformed].contains(&run.otherwise) => {
+                Some(&run.reason)
+            }
+            _ => self.interrupted.then_some("it was interrupted"),
+        }
     }
 
     /// The outcome of a run, once its known findings and gaps are set aside. It is `None` for a

@@ -36,3 +36,6 @@ pub const WALL_CLOCK: &str = "wall-clock";
 
 pub const NEMESIS: &str = "nemesis";
 pub const CONTROLLER: &str = "controller";
+
+/// The field of a grant that holds its token if that is below zero. `fence` is then null.
+pub const NEGATIVE_FENCE: &str = "negative_fence";

@@ -265,7 +265,7 @@ impl Check for Available {
         self.calm_failed();
         let idle = self.serving.finish(run, fold, &mut self.findings);
         let recovery = self.slow();
-        if self.findings.is_empty() && fold.is_audited {
+        if self.findings.is_empty() && fold.has_warm_up {
             self.below_baseline();
         }
         if self.findings.is_empty() {

@@ -2,7 +2,7 @@
 //! planned faults must have taken effect, and there must be enough grants. Otherwise its verdict is
 //! unknown. Takeovers, in which a lease expires and another client gets the lock, are counted but
 //! not required. Every situation must have its evidence, and an audit must see every lock granted
-//! again.
+//! again. The load must have held the rate that the user asked for.
 
 use std::collections::BTreeSet;
 
@@ -65,6 +65,39 @@ impl Coverage {
         }
         gaps
     }
+}
+
+/// A machine that is at least this busy limits the rate.
+const SATURATED: f64 = 0.9;
+
+/// The gap of a run that missed its rate, with what limited it.
+fn missed_rate(run: &RunFile) -> Option<Untested> {
+    let (required, served) = run.rules.required_rate.zip(run.served)?;
+    if !run.has_missed_rate() {
+        return None;
+    }
+
+    let limit = match served.machine_busy {
+        _ if served.failed_rate * 2.0 > required - served.rate => {
+            format!("{:.0} cycles/s ended in an error", served.failed_rate)
+        }
+        Some(busy) if busy >= SATURATED => format!(
+            "the machine was the limit, because its processors were {:.0}% busy",
+            busy * 100.0
+        ),
+        Some(busy) => format!(
+            "the service was the limit, because the clients waited for it or for its locks while the processors were {:.0}% busy",
+            busy * 100.0
+        ),
+        None => {
+            "the run was too short to show whether the service or the machine was the limit".into()
+        }
+    };
+    let reason = format!(
+        "the load reached {:.0} of the {required} cycles/s that were asked for: {limit}",
+        served.rate
+    );
+    Some(Untested::new("rate", reason))
 }
 
 /// One entry for each name of a fault that did not take effect. `reason` describes the first.
@@ -146,7 +179,8 @@ impl Check for Coverage {
             counts += &format!(", {} reached", plural(self.reached, "situation"));
         }
 
-        let gaps = self.gaps(fold);
+        let mut gaps = self.gaps(fold);
+        gaps.extend(missed_rate(run));
         let too_few = if self.faulted && self.since == 0 {
             Some(format!("no grant since the first fault: {counts}"))
         } else {

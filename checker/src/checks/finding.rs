@@ -267,6 +267,7 @@ impl Findings {
                 Some(excused) => excused.count += count,
                 None => self.excused.push(Excused {
                     excuse,
+                    declared: fold.is_declared(excuse),
                     fault,
                     count,
                 }),

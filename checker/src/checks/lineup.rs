@@ -7,7 +7,7 @@ use fencepost_history::{Event, RunFile};
 
 use super::registry::CHECKS;
 use super::{Answers, Check, Cx, Entry, Finding, New};
-use crate::fold::{Excuse, Fold, Seen};
+use crate::fold::{Fold, Seen};
 use crate::store::StoreOp;
 use crate::verdict::CheckResult;
 
@@ -48,13 +48,6 @@ impl Lineup {
             asked: vec![0; checks.len()],
             checks,
         }
-    }
-
-    /// Lets faults excuse violations for these reasons.
-    #[must_use]
-    pub fn allowing(mut self, excuses: &[Excuse]) -> Lineup {
-        self.fold.allow(&self.run, excuses);
-        self
     }
 
     /// Processes the next event in history order, and returns its interpretation. The checks do not

@@ -23,6 +23,6 @@ pub(crate) use self::coverage::never_applied;
 pub use self::cycle::shortest_cycle;
 pub use self::finding::{Finding, Findings, plural, seconds, unknown};
 pub use self::lineup::{Lineup, Results};
-pub use self::priority::{rank, told};
+pub use self::priority::{rank, reproduced, told};
 pub use self::registry::*;
 pub use self::safety::linearizable::{is_modelled, pictured};

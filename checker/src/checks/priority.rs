@@ -69,6 +69,17 @@ pub fn told<'a>(
     told
 }
 
+/// The checks whose violation the scenario expects, and that the run has shown. A limit of leases
+/// is left out, because by itself it does no harm.
+pub fn reproduced<'a>(
+    checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
+) -> Vec<&'a str> {
+    let shown = told(checks)
+        .into_iter()
+        .filter(|(name, check)| check.expected == Expected::Violated && !is_limit_of_leases(name));
+    shown.map(|(name, _)| name).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -66,6 +66,12 @@ pub const FREED_IN_TIME_ORPHAN: &str = freed_in_time::ORPHAN;
 pub const FREED_IN_TIME_LEAK: &str = freed_in_time::LEAK;
 pub const FREED_IN_TIME_WAKEUP: &str = freed_in_time::WAKEUP;
 
+/// Whether the check finds only what no lease can prevent: a holder that acts too late because a
+/// fault hid the end of its lease.
+pub fn is_limit_of_leases(check: &str) -> bool {
+    [DOUBLE_HOLDER_LIMIT, LEASE_OVERRUN].contains(&check)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

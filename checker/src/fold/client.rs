@@ -116,10 +116,8 @@ mod tests {
 
     #[test]
     fn the_clients_of_a_test_case_have_the_names_of_its_trace() {
-        let run = RunFile {
-            command: vec!["fencepost".into(), "test".into()],
-            ..RunFile::default()
-        };
+        let mut run = RunFile::default();
+        run.rules.case = Some(fencepost_history::run::CaseKind::Client);
         let who = Clients::new(&[2, 2]).who(3, Some(1));
         assert_eq!(Naming::of(&run).name(who), "client B2");
         assert_eq!(Naming::of(&run).name(who.whole()), "client B");

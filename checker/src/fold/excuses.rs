@@ -4,45 +4,16 @@
 //! of a server that is not durable excuses the loss of a grant from before the crash. It does not
 //! excuse two overlapping grants that were both requested after it.
 //!
-//! An excused violation is still detected and counted. A history has no excuses unless its
-//! `run.json` lists them in `scenario.allow.excuses`.
+//! An excused violation is still detected and counted. The `rules` of `run.json` list the excuses
+//! that apply. Only the late write of a lock without tokens needs no such entry.
 
 use std::collections::BTreeSet;
 
-use fencepost_history::{Expected, FaultKind, RunFile, Stamp, words};
+use fencepost_history::run::Excuse;
+use fencepost_history::{FaultKind, RunFile, Stamp};
 
 use super::faults::{Fault, Faults};
 use super::leaders::Leaders;
-
-words! {
-    /// A reason for which a fault can excuse a violation.
-    Excuse {
-        /// A server crashed, and the system does not promise `durable`.
-        Crash = "crash",
-        /// Another server took over, and the system is `asynchronous`.
-        Failover = "failover",
-        /// A server's clock was skewed, which can end its leases early.
-        Clock = "clock",
-        /// A fault delayed a write past its lease, and the store cannot reject such a write.
-        LateWrite = "late-write",
-        /// A server failed its health check, which ends its sessions by design, and the lock-delay
-        /// outlasts their leases.
-        HealthCheck = "health-check",
-    }
-}
-
-impl Excuse {
-    /// The reason as a clause, for a person.
-    pub fn describe(self) -> &'static str {
-        match self {
-            Excuse::Crash => "the system does not promise `durable`",
-            Excuse::Failover => "the system is `asynchronous`, so a failover can lose writes",
-            Excuse::Clock => "a server's clock decides when its leases end",
-            Excuse::LateWrite => "the store cannot reject a late write",
-            Excuse::HealthCheck => "the system promises `health_checks`, which can end a session",
-        }
-    }
-}
 
 /// What a violation shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,22 +43,15 @@ const SETTLING: i64 = 3_000_000_000;
 #[derive(Default)]
 pub(super) struct Excuses {
     allowed: Vec<Excuse>,
-    /// The scenario relies on a fencing token, but the user's lock need not have one.
+    weaknesses: Vec<Excuse>,
+    /// The store relies on a fencing token, but nobody has promised that the lock has one.
     token_is_optional: bool,
     /// The number of servers, if it is known.
     nodes: Option<u64>,
 }
 
-/// Whether the scenario requires a fenced store to protect a user's lock that declares no token.
-pub(crate) fn token_is_optional(run: &RunFile) -> bool {
-    let relies_on_fencing = run.store.fenced && run.faults_planned > 0;
-    let is_required = run.expect.get("lost-update") == Some(&Expected::Holds);
-    let may_lack_token = run.foreign_worker && !run.fence_declared;
-    may_lack_token && relies_on_fencing && is_required && !run.is_test_case()
-}
-
 impl Excuses {
-    pub(super) fn new(run: &RunFile, allowed: &[Excuse]) -> Excuses {
+    pub(super) fn new(run: &RunFile) -> Excuses {
         let fits = |excuse: &Excuse| match excuse {
             Excuse::Crash => !run.system.durable,
             Excuse::Failover => run.system.asynchronous,
@@ -95,11 +59,18 @@ impl Excuses {
             Excuse::HealthCheck => Some(run.system.lock_delay_ms) > run.lease.ttl_ms,
             Excuse::LateWrite => !run.store.fenced || !run.system.fence,
         };
+        let listed = run.rules.excuses.iter().chain(&run.rules.weaknesses);
         Excuses {
-            allowed: allowed.iter().copied().filter(fits).collect(),
-            token_is_optional: token_is_optional(run),
+            allowed: listed.copied().filter(fits).collect(),
+            weaknesses: run.rules.weaknesses.clone(),
+            token_is_optional: run.store.fenced && !run.fence_declared,
             nodes: run.nodes,
         }
+    }
+
+    /// Whether a declared weakness allows this excuse.
+    pub(super) fn is_declared(&self, excuse: Excuse) -> bool {
+        self.weaknesses.contains(&excuse)
     }
 
     /// Whether the run accepts that the store cannot reject a former holder's write.
@@ -164,7 +135,7 @@ impl Excuses {
                 }
             }
         };
-        if self.allowed.is_empty() && !self.token_is_optional {
+        if self.allowed.is_empty() && harm != (Harm::LateWrite { has_token: false }) {
             return Vec::new();
         }
         if matches!(harm, Harm::Regranted { asked } if self.all_were_dead(faults, asked, at)) {

@@ -29,6 +29,8 @@ pub struct Fault {
     pub heal: Option<Stamp>,
     /// The event at which the fault was verified to be gone.
     pub end: Option<Stamp>,
+    /// The event at which the service had worked normally for a while after `end`.
+    pub recovered: Option<Stamp>,
     /// The fault provably had no effect.
     pub skipped: bool,
     /// The fault may or may not have taken effect.
@@ -47,7 +49,7 @@ impl Fault {
 
     /// Whether the worker kept running and kept a correct monotonic clock, so that it could still
     /// tell when its lease ended.
-    fn leaves_a_clock(&self) -> bool {
+    pub(crate) fn leaves_a_clock(&self) -> bool {
         self.is_proxy() || *self.fault == *fencepost_history::names::WALL_CLOCK
     }
 
@@ -93,6 +95,8 @@ pub struct Faults {
     pub all: Vec<Fault>,
     /// The positions of the faults that are not yet verified to be gone.
     open: Vec<usize>,
+    /// The positions of the faults that are healed, and from which the service has yet to recover.
+    pub(super) settling: Vec<usize>,
 }
 
 impl Faults {
@@ -207,22 +211,6 @@ impl Faults {
         faults().find(on_holder).or_else(on_servers)
     }
 
-    /// A fault on the holder of `grant` that may still hide the end of its hold at `time`, by the
-    /// narrow rule of an audited run.
-    ///
-    /// The holder of a lease has a deadline, so only a pause or a skewed clock can mislead it, and
-    /// only for one more lease. Without a lease, a network fault can mislead it too, until
-    /// `recovery` nanoseconds after the heal.
-    pub(crate) fn still_hides(&self, grant: &Grant, time: i64, recovery: i64) -> Option<&Fault> {
-        let can_hide = |fault: &&Fault| match grant.ttl {
-            Some(_) => matches!(fault.kind, Some(FaultKind::Pause | FaultKind::Clock)),
-            None => fault.is(FaultKind::hides_the_loss),
-        };
-        let from = time.saturating_sub(grant.ttl.unwrap_or(recovery));
-        self.affecting(Scope::Worker(grant.worker?), from, time)
-            .find(can_hide)
-    }
-
     /// The last moment between `from` and `to` at which a packet fault may have closed a connection
     /// of this worker. Unlike other faults, a packet fault lets new connections through and may
     /// close those too.
@@ -272,6 +260,7 @@ fn fault(said: &Told, now: Stamp) -> Fault {
         sure: None,
         heal: None,
         end: None,
+        recovered: None,
         skipped: false,
         indeterminate: false,
         reason: None,

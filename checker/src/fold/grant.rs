@@ -61,6 +61,8 @@ pub struct Grant {
     pub(super) lease: Option<LeaseBounds>,
     /// The sending and the response of the renewal that the earliest expiry rests on.
     pub renewed: Option<(Stamp, Stamp)>,
+    /// The invocation of the last acquire that the service refused because of this grant.
+    pub(super) defended: Option<Stamp>,
     /// The number of times that its owner has acquired it, minus the releases that were invoked.
     pub depth: u32,
     /// The first moment at which the hold may have ended other than by expiry. That is when its
@@ -103,6 +105,12 @@ impl Grant {
     /// When the last request that granted or renewed it was sent, at the earliest.
     pub(crate) fn last_confirmed(&self) -> Stamp {
         self.renewed.map_or(self.asked, |(sent, _)| sent)
+    }
+
+    /// When the last request was sent whose response shows that the service still knew the grant.
+    pub(crate) fn last_upheld(&self) -> Option<Stamp> {
+        let renewed = self.renewed.map(|(sent, _)| sent);
+        (renewed.into_iter().chain(self.defended)).max_by_key(|sent| sent.index)
     }
 
     /// Whether it has no lease, but may end if its session is idle for too long. That limit is a

@@ -56,6 +56,7 @@ use std::sync::Arc;
 
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::pairs::Pairs;
+use fencepost_history::run::Excuse;
 use fencepost_history::stamp::{millis, within};
 use fencepost_history::{Event, EventType, RunFile, Value};
 pub use fencepost_history::{F, Mode, Stamp};
@@ -63,9 +64,8 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 pub use self::client::{Clients, Naming, Who};
-pub use self::excuses::Excuse;
 use self::excuses::Excuses;
-pub(crate) use self::excuses::{Candidate, Harm, token_is_optional};
+pub(crate) use self::excuses::{Candidate, Harm};
 pub use self::faults::{Fault, Faults, Scope};
 pub use self::grant::{End, Grant, GrantId, KeyId};
 use self::leaders::Leaders;
@@ -83,6 +83,7 @@ const LIVE: usize = 64;
 struct Book {
     live: Vec<GrantId>,
     past: VecDeque<GrantId>,
+    newest: Option<GrantId>,
 }
 
 /// The kind of an event, as the fold interpreted it.
@@ -189,8 +190,10 @@ pub struct Fold {
     pub faults: Faults,
     pub(crate) leaders: Leaders,
     excuses: Excuses,
-    /// Whether the run began with a warm-up. It then ends with an audit, and has narrow excuses.
-    pub(crate) is_audited: bool,
+    /// When the service first served a request after its last failure.
+    normal_since: Option<i64>,
+    /// Whether the run began with a warm-up.
+    pub(crate) has_warm_up: bool,
     /// The end of the warm-up.
     warmed_up: Option<Stamp>,
 }
@@ -232,19 +235,16 @@ impl Fold {
             known: Known::default(),
             faults: Faults::default(),
             leaders: Leaders::default(),
-            excuses: Excuses::new(run, &[]),
-            is_audited: false,
+            excuses: Excuses::new(run),
+            normal_since: None,
+            has_warm_up: false,
             warmed_up: None,
         }
     }
 
-    pub(crate) fn allow(&mut self, run: &RunFile, excuses: &[Excuse]) {
-        self.excuses = Excuses::new(run, excuses);
-    }
-
     /// Whether this event belongs to the warm-up, in which a failed request is no violation.
     pub(crate) fn is_cold(&self, event: Stamp) -> bool {
-        self.is_audited && self.warmed_up.is_none_or(|end| event.index < end.index)
+        self.has_warm_up && self.warmed_up.is_none_or(|end| event.index < end.index)
     }
 
     /// The faults that may excuse a violation at `at`, in which the effect of a request from
@@ -252,6 +252,11 @@ impl Fold {
     pub(crate) fn excuses(&self, harm: Harm, since: Stamp, at: Stamp) -> Vec<Candidate> {
         let history = (&self.faults, &self.leaders);
         self.excuses.candidates(history, harm, since, at)
+    }
+
+    /// Whether a declared weakness allows this excuse.
+    pub(crate) fn is_declared(&self, excuse: Excuse) -> bool {
+        self.excuses.is_declared(excuse)
     }
 
     /// Whether the run accepts that the store cannot reject a former holder's write.
@@ -336,6 +341,13 @@ impl Fold {
     /// The servers that were last seen to lead before `at`, such as `node:1`.
     pub fn leaders_before(&self, at: Stamp) -> &[Arc<str>] {
         self.leaders.last_before(at)
+    }
+
+    /// Whether another server was seen to lead between the start of this fault and the recovery
+    /// from it.
+    pub fn has_changed_leader(&self, fault: &Fault) -> bool {
+        let until = fault.recovered.map_or(u64::MAX, |at| at.index);
+        self.leaders.changed(fault.start, until) == Some(true)
     }
 
     /// The lock's name. It is empty if the history has a single unnamed lock.

@@ -8,7 +8,7 @@ use fencepost_history::{Event, RunFile};
 use super::outcome;
 use crate::checks::{Finding, Lineup};
 use crate::store::StoreOp;
-use crate::verdict::{Excuse, Expected};
+use crate::verdict::Expected;
 
 /// A violation that no later event can refute.
 #[derive(Clone, Debug)]
@@ -82,13 +82,6 @@ impl Live {
             told: HashSet::new(),
             waiting: VecDeque::new(),
         }
-    }
-
-    /// Reports no violation that a fault may excuse for one of these reasons.
-    #[must_use]
-    pub fn allowing(mut self, excuses: &[Excuse]) -> Live {
-        self.lineup = self.lineup.allowing(excuses);
-        self
     }
 
     /// Processes the next event, in recorded order.

@@ -26,7 +26,7 @@ use crate::fold::{Fold, Seen};
 use crate::leadership::Elections;
 use crate::store::{LogEnd, StoreOp, read_store};
 use crate::tried;
-use crate::verdict::{CheckResult, Excuse, LEADERSHIP_CHECK, Outcome, Step, Verdict, VerdictFile};
+use crate::verdict::{CheckResult, LEADERSHIP_CHECK, Outcome, Step, Verdict, VerdictFile};
 
 /// An error that prevents a run folder from being checked. An invalid history is not such an error:
 /// it gives the outcome `malformed`, with the results of what could be checked.
@@ -97,8 +97,8 @@ pub fn judge_observed(
 /// # Errors
 /// As [`judge`].
 pub fn judge_in_full(folder: &Path, observer: &mut dyn Observer) -> Result<Judged, JudgeError> {
-    let (run, scenario) = run_file(folder)?;
-    let mut judging = Judging::new(&run, &scenario).with_store(folder, observer)?;
+    let run = run_file(folder)?;
+    let mut judging = Judging::new(&run).with_store(folder, observer)?;
     let history = history_of(folder);
     let streamed = judging.stream(&history, observer);
     let plain = streamed.is_ok() && judging.warnings.is_empty();
@@ -117,7 +117,7 @@ pub fn judge_in_full(folder: &Path, observer: &mut dyn Observer) -> Result<Judge
         }
         // The events are out of order, which can also make them look malformed.
         Err(Stop::Read(ReadError::OutOfOrder { .. }) | Stop::Sequence) => {
-            judging = Judging::new(&run, &scenario).sorted(folder, &history)?;
+            judging = Judging::new(&run).sorted(folder, &history)?;
         }
         Err(Stop::Read(e)) => judging.stop(&e),
         Ok(()) => {}
@@ -145,7 +145,7 @@ where
     I: IntoIterator,
     I::Item: Borrow<Event>,
 {
-    let mut judging = Judging::new(run, &Scenario::default());
+    let mut judging = Judging::new(run);
     let mut times = Vec::new();
     for (position, event) in (1..).zip(events) {
         let event: &Event = event.borrow();
@@ -166,43 +166,17 @@ where
     verdict
 }
 
-/// What the checker needs of the `scenario` in `run.json`.
-#[derive(Default)]
-struct Scenario {
-    /// The lock for which it holds an election.
-    election: Option<String>,
-    excuses: Vec<Excuse>,
-    /// The names of the faults that must each take effect at least once.
-    required_faults: Vec<String>,
-}
-
 /// Reads `run.json` of a folder.
 ///
 /// # Errors
 /// When it is missing, unreadable or malformed.
-fn run_file(folder: &Path) -> Result<(RunFile, Scenario), JudgeError> {
+fn run_file(folder: &Path) -> Result<RunFile, JudgeError> {
     let text = std::fs::read_to_string(folder.join("run.json"));
     let text = text.map_err(|source| JudgeError::Read {
         file: "run.json".to_owned(),
         source,
     })?;
-    let run = RunFile::parse(&text).map_err(JudgeError::RunFile)?;
-    let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-    let story = &json["scenario"]["story"];
-    let lock = story["lock"].as_str().filter(|_| story["election"] == true);
-    let election = lock.map(String::from);
-    let excuses = serde_json::from_value::<Option<_>>(json["scenario"]["allow"]["excuses"].clone())
-        .map_err(|e| JudgeError::RunFile(format!("scenario.allow.excuses: {e}")))?
-        .unwrap_or_default();
-    let required_faults = serde_json::from_value::<Option<_>>(json["required_faults"].clone())
-        .map_err(|e| JudgeError::RunFile(format!("required_faults: {e}")))?
-        .unwrap_or_default();
-    let scenario = Scenario {
-        election,
-        excuses,
-        required_faults,
-    };
-    Ok((run, scenario))
+    RunFile::parse(&text).map_err(JudgeError::RunFile)
 }
 
 /// Fills in the times of trace steps from the history, because the linearizability engines know
@@ -242,7 +216,6 @@ pub fn history_of(folder: &Path) -> PathBuf {
 struct Judging {
     lineup: Lineup,
     asked: Asked,
-    required_faults: Vec<String>,
     tokens: Tokens,
     tried: tried::Count,
     elections: Elections,
@@ -265,14 +238,13 @@ struct Judging {
 }
 
 impl Judging {
-    fn new(run: &RunFile, scenario: &Scenario) -> Judging {
+    fn new(run: &RunFile) -> Judging {
         Judging {
-            lineup: Lineup::new(run).allowing(&scenario.excuses),
+            lineup: Lineup::new(run),
             asked: Asked::default(),
-            required_faults: scenario.required_faults.clone(),
             tokens: Tokens::default(),
             tried: tried::Count::default(),
-            elections: Elections::new(run, scenario.election.as_deref()),
+            elections: Elections::new(run, run.rules.election.as_deref()),
             events: 0,
             warnings: Vec::new(),
             malformed: None,
@@ -430,7 +402,7 @@ impl Judging {
         let lacks = self.log_lacks();
         let faults = &self.lineup.fold().faults;
         let (_, too_few) = applied(faults, run.faults_planned);
-        let never_applied = checks::never_applied(faults, &self.required_faults);
+        let never_applied = checks::never_applied(faults, &run.rules.required_faults);
         let not_applied = (never_applied.first().map(|first| first.reason.clone())).or(too_few);
         let around = Circumstances {
             malformed: self.malformed.or(self.log.malformed.clone()),

@@ -21,25 +21,29 @@ pub(crate) struct Circumstances {
     pub useless: Option<String>,
 }
 
-/// The expectation for one check or class. A check and its classes describe the same violations, so
-/// only those that the scenario names are compared.
+/// The expectation for one check or class. A class has that of its whole check, unless the run
+/// names a class.
 pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
     let whole = whole_of(name);
-    match run.expect.get(name) {
-        Some(expected) => *expected,
-        None if name == checks::REVOKED_EARLY => unnamed_revocation(run),
-        None if !class_named(run, whole) => run.expect.get(whole).copied().unwrap_or_default(),
-        None if name == whole => Expected::Any,
-        None => Expected::default(),
+    let by_class = class_named(run, whole);
+    let of_whole = run.expect.get(whole).filter(|_| !by_class);
+    if let Some(expected) = run.expect.get(name).or(of_whole) {
+        return *expected;
     }
-}
 
-/// The expectation for `revoked-early` if the run does not name it. An early revocation is allowed
-/// wherever a double grant is, because only the rival is missing. A test case also allows it,
-/// because `usable` reports it there.
-fn unnamed_revocation(run: &RunFile) -> Expected {
-    let double_grant = expected(run, checks::DOUBLE_HOLDER_SERVICE);
-    if run.is_test_case() || matches!(double_grant, Expected::Any | Expected::Violated) {
+    let is_allowed = match name {
+        // If no fault hid the end of the lease, `double-holder.client` is violated too.
+        _ if checks::is_limit_of_leases(name) => true,
+        // Its classes report the same violations.
+        checks::DOUBLE_HOLDER => true,
+        // An early revocation is a double grant in which only the rival is missing.
+        checks::REVOKED_EARLY => {
+            let double_grant = expected(run, checks::DOUBLE_HOLDER_SERVICE);
+            matches!(double_grant, Expected::Any | Expected::Violated)
+        }
+        _ => by_class && name == whole,
+    };
+    if is_allowed {
         Expected::Any
     } else {
         Expected::NotViolated
@@ -59,28 +63,19 @@ fn class_named(run: &RunFile, whole: &str) -> bool {
 
 /// Stores the expectation in each result.
 pub(crate) fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) {
-    for (name, expected) in &run.expect {
-        let result = checks
-            .entry(name.clone())
-            .or_insert_with(|| checks::unknown("there is no such check"));
-        result.expected = *expected;
+    for name in run.expect.keys() {
+        let missing = || checks::unknown("there is no such check");
+        checks.entry(name.clone()).or_insert_with(missing);
     }
-    for (name, result) in checks.iter_mut() {
-        if run.expect.contains_key(name) {
-            continue;
-        }
-        // A check and its classes describe the same violations, so compare only those that are
-        // named.
+
+    for (name, result) in checks {
+        // If the run names only a whole check, it says nothing about which class is violated.
         let whole = whole_of(name);
-        let by_class = class_named(run, whole);
-        if (by_class && name == whole) || (!by_class && run.expect.contains_key(whole)) {
-            result.expected = Expected::Any;
-        } else if name == checks::REVOKED_EARLY {
-            result.expected = unnamed_revocation(run);
-        }
-    }
-    for result in checks.values_mut() {
-        if result.details.all_excused && result.expected != Expected::Violated {
+        let is_compared_as_whole =
+            name != whole && run.expect.contains_key(whole) && !class_named(run, whole);
+        result.expected = expected(run, name);
+        let is_excused = result.details.all_excused && result.expected != Expected::Violated;
+        if is_compared_as_whole || is_excused {
             result.expected = Expected::Any;
         }
     }

@@ -1,14 +1,13 @@
-//! Detects that a user's lock returns no fencing tokens, and warns of that. In a scenario that
-//! depends on them, a fault then excuses a lost update.
+//! Detects that a user's lock returns no fencing tokens, and warns of that. A store cannot reject
+//! the late write of such a lock, so a fault can excuse a lost update.
 //!
-//! Such a scenario expects the store to reject a late write by its stale token, which is impossible
-//! if the write carries none. For example, most Redis lock libraries have no token, although
-//! Fencepost's built-in Redis client has one.
+//! For example, most Redis lock libraries have no token, although Fencepost's built-in Redis client
+//! has one.
 
 use fencepost_history::RunFile;
 
 use crate::checks::LOST_UPDATE;
-use crate::fold::{Fold, Seen, token_is_optional};
+use crate::fold::{Fold, Seen};
 
 /// The prefix of the note in [`VerdictFile::warnings`](crate::verdict::VerdictFile::warnings) about
 /// a lock without a token.
@@ -37,7 +36,7 @@ impl Tokens {
 
     /// What the user must know about this run, if the lock has no token.
     pub(super) fn note(&self, run: &RunFile) -> Option<String> {
-        if self.absent(run) && token_is_optional(run) {
+        if self.absent(run) && run.store.fenced && run.faults_planned > 0 {
             return Some(format!(
                 "{NO_TOKEN}, so the store cannot reject a late write; the token checks do not apply and {LOST_UPDATE} is waived during a fault"
             ));

@@ -13,7 +13,6 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use fencepost_checker::judge::{Certain, Live};
 use fencepost_checker::store::StoreOp;
-use fencepost_checker::verdict::Excuse;
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::json::ValueParser;
 use fencepost_history::{Event, RunFile};
@@ -28,7 +27,6 @@ use super::promised::Promised;
 /// If the thread cannot be started.
 pub(crate) fn observe(
     run: RunFile,
-    excuses: Vec<Excuse>,
     promised: Arc<Promised>,
     log: Option<PathBuf>,
     core: CoreHandle,
@@ -37,7 +35,7 @@ pub(crate) fn observe(
     std::thread::Builder::new()
         .name("fail-fast".into())
         .spawn(move || {
-            if let Some(certain) = first(run, &excuses, &promised, log.map(Tail::of), &events) {
+            if let Some(certain) = first(run, &promised, log.map(Tail::of), &events) {
                 core.tell(Command::Violated(certain.check));
             }
         })?;
@@ -47,7 +45,6 @@ pub(crate) fn observe(
 /// The first violation that ends the run, or `None` if the run finishes without one.
 fn first(
     mut run: RunFile,
-    excuses: &[Excuse],
     promised: &Promised,
     mut log: Option<Tail>,
     events: &Receiver<Event>,
@@ -58,7 +55,7 @@ fn first(
         new.push(events.recv().ok()?);
     }
     promised.put_into(&mut run);
-    let mut live = Live::new(&run).allowing(excuses);
+    let mut live = Live::new(&run);
     loop {
         // Process all queued events, and then what the store has logged so far.
         let more = std::iter::from_fn(|| events.try_recv().ok());

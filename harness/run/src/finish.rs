@@ -47,6 +47,8 @@ pub(crate) async fn finish(
     }
     let figures = ending.figures;
     setup.file.achieved_rate = Some(figures.achieved());
+    let machine_busy = setup.processor_time.lock().busy_share();
+    setup.file.served = Some(figures.served(options.scenario.load.rate, machine_busy));
     setup.file.versions.extend(
         ending
             .names
@@ -105,7 +107,7 @@ pub(crate) async fn finish(
         figures,
         target_rate: options.scenario.load.rate,
         warnings,
-        undemanded: options.undemanded.clone(),
+        notes: options.notes.clone(),
         failure: setup.file.failure,
         machines: setup.file.machines,
     })

@@ -1,11 +1,10 @@
 //! Checks a scenario against what the lock service offers. It rejects a scenario that the service
-//! cannot run, such as one that needs shared locks if there are none. It also adapts the
-//! expectations to a service that replaces the scenario's own.
+//! cannot run, such as one that needs shared locks if there are none.
 
 use std::time::Duration;
 
 use fencepost_checker::checks::{self};
-use fencepost_checker::verdict::{Excuse, Expected};
+use fencepost_checker::verdict::Expected;
 use fencepost_systems::host::Running;
 use fencepost_systems::scenario::{Mode, Scenario};
 use fencepost_systems::system::Facts;
@@ -84,75 +83,6 @@ pub(super) fn fits(s: &Scenario, facts: &Facts) -> Result<(), RunError> {
     Ok(())
 }
 
-fn demanded(s: &Scenario, check: &str) -> bool {
-    s.expect.get(check) == Some(&Expected::Holds)
-}
-
-fn allow(s: &mut Scenario, excuse: Excuse) {
-    if !s.allow.excuses.contains(&excuse) {
-        s.allow.excuses.push(excuse);
-    }
-}
-
-/// Relaxes a scenario whose service `--system` has replaced, so that the checker may excuse
-/// violations that the new service does not promise to prevent. Returns notes on the waived checks.
-pub fn undemand(s: &mut Scenario, facts: &Facts) -> Vec<String> {
-    let mut why = Vec::new();
-    allow(s, Excuse::Crash);
-    allow(s, Excuse::Failover);
-    if s.store.fenced && !facts.fence {
-        allow(s, Excuse::LateWrite);
-    }
-    if !facts.lease {
-        let mut rests_on_leases = vec![checks::LEASE_OVERRUN];
-        rests_on_leases.extend((!facts.ends_with_connection).then_some(checks::FREED_IN_TIME));
-        // Without a lease, no client holds an expired lock that it could release late.
-        rests_on_leases.extend((!s.story.again).then_some(checks::OWNER_ONLY));
-        rests_on_leases.retain(|check| demanded(s, check));
-        let reason = "it has no lease: a hold ends with its connection";
-        why.extend(undemanded(s, &rests_on_leases, reason));
-        // Nothing exercises these checks here, but a violation must still fail the run.
-        for check in rests_on_leases {
-            s.expect.remove(check);
-        }
-    }
-    why
-}
-
-/// Allows a write after the lease if the service's lock-delay is shorter than `own_delay_ms`, that
-/// of the scenario's own service. Returns a note about the waived check.
-pub fn undelay(s: &mut Scenario, facts: &Facts, own_delay_ms: u64) -> Option<String> {
-    if !facts.lease || facts.lock_delay_ms >= own_delay_ms || !demanded(s, checks::LEASE_OVERRUN) {
-        return None;
-    }
-    allow(s, Excuse::LateWrite);
-    s.expect.insert(checks::LEASE_OVERRUN.into(), Expected::Any);
-    let reason = match facts.lock_delay_ms {
-        0 => "it has no lock-delay",
-        _ => "its lock-delay is shorter than the scenario's",
-    };
-    undemanded(s, &[checks::LEASE_OVERRUN], reason)
-}
-
-/// Waives `double-holder.client` if the scenario turns the worker's deadline check off, and returns
-/// why. A user's lock that does not renew then outlives its lease through no bug of its own.
-pub fn waive_unchecked_deadline(s: &mut Scenario) -> Option<String> {
-    let check = checks::DOUBLE_HOLDER_CLIENT;
-    let named = s.expect.contains_key(check) || s.expect.contains_key(checks::DOUBLE_HOLDER);
-    if named || *s.params.get("deadline_check")? != false {
-        return None;
-    }
-    s.expect.insert(check.into(), Expected::Any);
-    Some(format!(
-        "{check} is waived, because the scenario turns off the worker's deadline check"
-    ))
-}
-
-fn undemanded(s: &Scenario, checks: &[&str], reason: &str) -> Option<String> {
-    let which = checks.join(", ");
-    (!checks.is_empty()).then(|| format!("waived for {}: {which}, because {reason}", s.system))
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -198,52 +128,6 @@ mod tests {
         let mut s = find("sequencer").unwrap();
         s.store.fenced = false;
         assert!(fits(&s, &facts("raftlock")).is_err());
-    }
-
-    #[test]
-    fn another_system_gets_excuses_and_no_check_is_waived() {
-        for (system, late_write) in [("redis-failover", false), ("redlock", true)] {
-            let mut s = find("leader-kill").unwrap();
-            assert!(undemand(&mut s, &facts(system)).is_empty());
-            assert_eq!(s.expect, find("leader-kill").unwrap().expect);
-            assert_eq!(s.allow.excuses[..2], [Excuse::Crash, Excuse::Failover]);
-            assert_eq!(s.allow.excuses.contains(&Excuse::LateWrite), late_write);
-        }
-    }
-
-    #[test]
-    fn a_dead_holder_frees_nothing_where_neither_lease_nor_connection_ends() {
-        let mut s = find("dead-holder").unwrap();
-        assert!(undemand(&mut s, &facts("etcd")).is_empty());
-        assert_eq!(s.expect["freed-in-time"], Expected::Holds);
-        assert!(undemand(&mut s, &facts("postgres")).is_empty());
-        let for_good = Facts {
-            ends_with_connection: false,
-            ..facts("postgres")
-        };
-        let why = undemand(&mut s, &for_good);
-        assert!(
-            why[0].contains("freed-in-time, because it has no lease"),
-            "{why:?}"
-        );
-        assert!(
-            !s.expect.contains_key("freed-in-time"),
-            "none may be violated"
-        );
-        let mut s = find("concurrent-renewals").unwrap();
-        undemand(&mut s, &facts("postgres"));
-        assert!(!s.expect.contains_key("owner-only"));
-    }
-
-    #[test]
-    fn what_a_lock_delay_made_good_is_not_demanded_without() {
-        let mut s = find("lock-delay").unwrap();
-        assert_eq!(undelay(&mut s, &facts("postgres"), 4000), None);
-        assert_eq!(undelay(&mut s, &facts("consul"), 1000), None);
-        let why = undelay(&mut s, &facts("redis"), 4000).unwrap();
-        assert!(why.ends_with("because it has no lock-delay"), "{why}");
-        assert_eq!(s.expect["lost-update"], Expected::Holds);
-        assert_eq!(s.allow.excuses, [Excuse::LateWrite]);
     }
 
     #[test]

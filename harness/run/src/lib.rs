@@ -16,8 +16,9 @@ pub mod core;
 mod env;
 mod fail_fast;
 mod finish;
-pub mod fits;
+mod fits;
 mod launch;
+mod machine;
 mod nemesis;
 mod options;
 mod outline;
@@ -98,7 +99,7 @@ async fn drive(
     if options.scenario.take_turns {
         scheduler = scheduler.taking_turns();
     }
-    let mut wiring = setup.core(options, scheduler, progress)?;
+    let mut wiring = setup.core(options, scheduler, progress.clone())?;
     let handle = wiring.handle;
     if let Some(names) = options.scenario.required_faults() {
         wiring.core.require_faults(names);
@@ -124,6 +125,7 @@ async fn drive(
     let may_stop = !options.scenario.expect.contains_key(SERVERS_RUN_ON);
     let watch = tokio::spawn(watch::nodes(env.clone(), handle.clone(), may_stop));
     let leader = tokio::spawn(watch::leader(env, handle.clone()));
+    let machine = tokio::spawn(machine::watch(progress, setup.processor_time.clone()));
     let interrupts = tokio::spawn(async move {
         while signals.recv().await.is_some() {
             handle.tell(Command::Interrupt);
@@ -132,6 +134,7 @@ async fn drive(
     let ending = tokio::task::spawn_blocking(move || thread.join()).await;
     watch.abort();
     leader.abort();
+    machine.abort();
     interrupts.abort();
     // The nemesis ends once its channel closes, and heals any remaining faults first.
     let _ = nemesis.await;

@@ -27,8 +27,8 @@ pub struct Options {
     pub replay: Option<PathBuf>,
     /// The command that repeats this run.
     pub command: Vec<String>,
-    /// Notes on the checks that are waived for this service, and why.
-    pub undemanded: Vec<String>,
+    /// What the user must know about how the command line changed the scenario.
+    pub notes: Vec<String>,
     /// The findings and gaps that do not fail the run.
     pub known: KnownFindings,
 }
@@ -44,7 +44,7 @@ pub struct Report {
     pub target_rate: f64,
     /// Problems that do not affect the verdict, such as a report that could not be written.
     pub warnings: Vec<String>,
-    pub undemanded: Vec<String>,
+    pub notes: Vec<String>,
     pub failure: Option<String>,
     pub machines: Vec<fencepost_history::run::MachineFacts>,
 }

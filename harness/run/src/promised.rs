@@ -4,11 +4,10 @@
 //! lacks.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_checker::verdict::Excuse;
 use fencepost_history::RunFile;
-use fencepost_systems::scenario::{Mode, Scenario, waivers};
+use fencepost_systems::scenario::{Mode, Scenario};
 use fencepost_systems::system::Facts;
 use fencepost_systems::system::promises::merged;
 use fencepost_workloads::protocol::Promises;
@@ -23,9 +22,8 @@ pub(crate) struct Promised {
     /// The promises that apply before any worker has declared its own.
     known: Facts,
     told: OnceLock<Facts>,
-    fence_declared: AtomicBool,
-    /// The excuses that the workers ask for by denying a promise.
-    waivers: OnceLock<Vec<Excuse>>,
+    /// What the first worker has declared.
+    of_worker: OnceLock<Promises>,
     refused: Mutex<Option<String>>,
 }
 
@@ -36,8 +34,7 @@ impl Promised {
             scenario: scenario.clone(),
             service,
             told: OnceLock::new(),
-            fence_declared: AtomicBool::new(scenario.promises.fence == Some(true)),
-            waivers: OnceLock::new(),
+            of_worker: OnceLock::new(),
             refused: Mutex::default(),
         }
     }
@@ -65,9 +62,7 @@ impl Promised {
         if *self.told.get_or_init(|| facts.clone()) != facts {
             return Err("its `init` response declares different promises from another worker's; all workers must declare the same".into());
         }
-        self.waivers.get_or_init(|| waivers(said));
-        let declared = facts.fence && said.fence == Some(true);
-        self.fence_declared.fetch_or(declared, Ordering::Relaxed);
+        self.of_worker.get_or_init(|| said.clone());
         fits(&self.scenario, &facts).map_err(|e| {
             let why = e.to_string();
             let mut refused = self.refused.lock();
@@ -86,23 +81,39 @@ impl Promised {
         self.facts().lease.then_some(ttl_ms)
     }
 
-    /// Adds the excuses that the workers have asked for.
-    pub(crate) fn add_waivers(&self, excuses: &mut Vec<Excuse>) {
-        for waiver in self.waivers.get().into_iter().flatten() {
-            if !excuses.contains(waiver) {
-                excuses.push(*waiver);
-            }
-        }
-    }
-
     /// Stores the promises in `run.json`, where the checks read them.
     pub(crate) fn put_into(&self, file: &mut RunFile) {
         file.system = Facts {
             version: std::mem::take(&mut file.system.version),
             ..self.facts().clone()
         };
-        file.fence_declared = self.fence_declared.load(Ordering::Relaxed);
         file.lease.ttl_ms = self.lease(self.scenario.ttl().as_millis() as u64);
+
+        let declared = |is_so: fn(&Promises) -> bool| self.declarations().any(is_so);
+        file.fence_declared = file.system.fence && declared(|own| own.fence == Some(true));
+        for (excuse, is_declared) in [
+            (Excuse::Crash, declared(|own| own.durable == Some(false))),
+            (
+                Excuse::Failover,
+                declared(|own| own.asynchronous == Some(true)),
+            ),
+        ] {
+            if is_declared && !file.rules.weaknesses.contains(&excuse) {
+                file.rules.weaknesses.push(excuse);
+            }
+        }
+    }
+
+    /// The promises that were stated for this lock. The defaults of a system file and the promises
+    /// of a built-in system are not among them, so they neither require a token nor waive anything.
+    fn declarations(&self) -> impl Iterator<Item = &Promises> {
+        let of_system = self.scenario.system.own_promises();
+        let all = [
+            of_system,
+            self.of_worker.get(),
+            Some(&self.scenario.promises),
+        ];
+        all.into_iter().flatten()
     }
 }
 
@@ -181,8 +192,48 @@ mod tests {
         }
     }
 
+    /// The `run.json` of a lock on an asynchronous service with tokens and without durability.
+    fn run_file(scenario: &str, worker: &str) -> RunFile {
+        let service = Facts {
+            fence: true,
+            durable: false,
+            asynchronous: true,
+            ..Facts::leased("mine")
+        };
+        let lock = Promised::new(&toml::from_str(scenario).unwrap(), service);
+        lock.hear(&serde_json::from_str(worker).unwrap()).unwrap();
+
+        let mut file = RunFile::default();
+        lock.put_into(&mut file);
+        file
+    }
+
     #[test]
-    fn a_token_is_declared_by_the_worker_or_the_scenario_but_not_by_the_service() {
+    fn only_a_stated_weakness_waives_anything() {
+        let weaknesses = |scenario, worker| run_file(scenario, worker).rules.weaknesses;
+
+        assert_eq!(weaknesses("system = 'sentinel'", "{}"), []);
+        assert_eq!(weaknesses("system.promises.lease = true", "{}"), []);
+        assert_eq!(
+            weaknesses("system.promises.durable = false", "{}"),
+            [Excuse::Crash]
+        );
+        assert_eq!(
+            weaknesses("", r#"{"asynchronous":true}"#),
+            [Excuse::Failover]
+        );
+    }
+
+    #[test]
+    fn a_token_in_the_users_system_file_is_required() {
+        let promised = "system.promises.fence = true";
+
+        assert!(run_file(promised, "{}").fence_declared);
+        assert!(!run_file(promised, r#"{"fence":false}"#).fence_declared);
+    }
+
+    #[test]
+    fn a_token_is_declared_by_the_worker_or_the_scenario_but_not_by_a_built_in_service() {
         let declared = |scenario: &str, worker: &str| {
             let s = Scenario {
                 promises: toml::from_str(scenario).unwrap(),

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use fencepost_history::{RunFile, Status};
 use fencepost_nemesis::schedule::{Plan, Scheduler};
@@ -19,10 +19,12 @@ use fencepost_testbed::{RunError, Testbed, programs};
 use fencepost_workloads::protocol::{self, Init, StoreConf};
 use fencepost_workloads::stores;
 use fencepost_workloads::stores::store::{Home, StoreKind};
+use parking_lot::Mutex;
 
 use super::core::{Core, CoreHandle, Holders, Progress, Wiring, clients_of_each};
 use super::env::RunWorkers;
 use super::launch::Launcher;
+use super::machine::ProcessorTime;
 use super::options::Options;
 use super::promised::Promised;
 use super::settings::settings;
@@ -44,8 +46,8 @@ pub(crate) struct Setup {
     witness: Option<Process>,
     /// The instant from which the history's times count.
     origin: Instant,
-    /// The time of day at `origin`, once the history has begun.
-    wall_origin: Option<SystemTime>,
+    /// The time of the machine's processors while the load was behind its rate.
+    pub processor_time: Arc<Mutex<ProcessorTime>>,
 }
 
 impl Setup {
@@ -92,6 +94,7 @@ impl Setup {
             }
         };
         file.foreign_worker = worker.is_some();
+        promised.put_into(&mut file);
         record::write(&folder.dir, &file, s)
             .map_err(RunError::io(folder.file("run.json").display().to_string()))?;
         let mut params = s.store.params.clone();
@@ -115,7 +118,7 @@ impl Setup {
             testbed: None,
             witness: None,
             origin: Instant::now(),
-            wall_origin: None,
+            processor_time: Arc::default(),
         })
     }
 
@@ -263,7 +266,7 @@ impl Setup {
         progress: Arc<Progress>,
     ) -> Result<Wiring, RunError> {
         self.origin = Instant::now();
-        self.wall_origin = Some(SystemTime::now());
+        self.file.origin = Some(record::precisely_now());
         let recorder = Recorder::create(&self.folder.dir, self.origin)?;
         let settings = settings(options, self.promised.clone(), &self.folder.dir);
         let path = self.folder.file("schedule.jsonl");
@@ -290,8 +293,7 @@ impl Setup {
     ) -> Result<Sender<fencepost_history::Event>, RunError> {
         let own_log = self.store_kind.home == Home::Witness;
         let log = own_log.then(|| self.folder.file("store.jsonl"));
-        let excuses = self.scenario.excuses();
-        fail_fast::observe(self.file.clone(), excuses, self.promised.clone(), log, core).map_err(
+        fail_fast::observe(self.file.clone(), self.promised.clone(), log, core).map_err(
             RunError::io("starting the thread for the `fail_fast` checks"),
         )
     }
@@ -382,13 +384,9 @@ impl Setup {
             }
         }
         self.promised.put_into(&mut self.file);
-        if self.scenario.audited {
-            self.promised.add_waivers(&mut self.scenario.allow.excuses);
-        }
         self.file.status = status;
         self.file.ended = Some(record::now());
-        let (dir, origin) = (&self.folder.dir, self.wall_origin);
-        if let Err(e) = record::write_with_origin(dir, &self.file, &self.scenario, origin) {
+        if let Err(e) = record::write(&self.folder.dir, &self.file, &self.scenario) {
             tracing::warn!("run.json: {e}");
         }
     }

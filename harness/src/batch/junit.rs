@@ -29,11 +29,8 @@ pub(crate) fn summed(
     if !compared.is_empty() {
         let mut suite = TestSuite::new("baseline");
         for c in compared {
-            suite.add_test_case(case(
-                &c.metric,
-                "baseline",
-                status(c.complaint(), "over-limit"),
-            ));
+            let kind = if c.is_gap() { "unknown" } else { "over-limit" };
+            suite.add_test_case(case(&c.metric, "baseline", status(c.complaint(), kind)));
         }
         report.add_test_suite(suite);
     }

@@ -58,6 +58,8 @@ pub enum Found {
     Same,
     /// There are too few runs for any result to be significant.
     TooFew,
+    /// The baseline has no measured run of this scenario, or has one of an earlier version of it.
+    Missing,
 }
 
 /// One metric, compared with its earlier values.
@@ -76,9 +78,26 @@ impl Compared {
         self.found == Found::Worse
     }
 
+    /// The entry for a scenario that a baseline cannot be compared with.
+    pub(crate) fn missing(scenario: &str) -> Compared {
+        Compared {
+            metric: scenario.into(),
+            found: Found::Missing,
+            times_worse: 1.0,
+            chance: 1.0,
+        }
+    }
+
+    /// Whether the comparison that the user asked for could not be made.
+    pub(crate) fn is_gap(&self) -> bool {
+        matches!(self.found, Found::TooFew | Found::Missing)
+    }
+
     pub fn code(&self) -> u8 {
         if self.is_worse() {
             exit::OVER_LIMIT
+        } else if self.is_gap() {
+            exit::UNKNOWN
         } else {
             exit::OK
         }
@@ -90,6 +109,9 @@ impl Compared {
             Found::Better => (1.0 / self.times_worse, "better"),
             Found::Same => return "no significant difference of more than 10%".into(),
             Found::TooFew => return "too few runs to tell a difference from noise".into(),
+            Found::Missing => {
+                return "not possible, because the scenario is new or has changed; use these results as the new baseline".into();
+            }
         };
         let much = match times < 1000.0 {
             true => format!("{times:.2} times"),
@@ -103,8 +125,7 @@ impl Compared {
     }
 
     pub(crate) fn complaint(&self) -> Option<String> {
-        self.is_worse()
-            .then(|| format!("{}: {}", self.metric, self.said()))
+        (self.code() != exit::OK).then(|| format!("{}: {}", self.metric, self.said()))
     }
 }
 
@@ -189,6 +210,7 @@ pub fn compare(before: &[Row], now: &[Row], either: bool) -> Vec<Compared> {
 }
 
 /// Compares with several earlier batches. A metric counts as worse only if it is worse than in all.
+/// A scenario that none of them has measured is a gap.
 pub(crate) fn against(sessions: &[Vec<Row>], now: &[Row]) -> Vec<Compared> {
     let mut mildest: Vec<Compared> = Vec::new();
     for c in sessions
@@ -202,6 +224,19 @@ pub(crate) fn against(sessions: &[Vec<Row>], now: &[Row]) -> Vec<Compared> {
             Some(_) => {}
             None => mildest.push(c),
         }
+    }
+
+    let is_measured_run = |row: &&Row| row.is_measured() && row.planned.test.is_none();
+    let mut missing = BTreeSet::from_iter(
+        now.iter()
+            .filter(is_measured_run)
+            .map(|row| &row.planned.scenario),
+    );
+    for row in sessions.iter().flatten().filter(is_measured_run) {
+        missing.remove(&row.planned.scenario);
+    }
+    if !sessions.is_empty() {
+        mildest.extend(missing.into_iter().map(|name| Compared::missing(name)));
     }
     mildest
 }

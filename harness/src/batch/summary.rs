@@ -39,7 +39,7 @@ pub(super) fn with_commands(
     command: Command<'_>,
 ) -> String {
     let code = exit_code(rows);
-    let well = code == exit::OK && !compared.iter().any(Compared::is_worse);
+    let well = code == exit::OK && compared.iter().all(|c| c.code() == exit::OK);
     let mark = if well { "✅" } else { "❌" };
     let gaps = if has_gaps(rows) { " (with gaps)" } else { "" };
     let parts = [

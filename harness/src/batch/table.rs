@@ -24,6 +24,7 @@ pub(crate) const HEADER: [&str; 8] = [
 ];
 
 const PASSED: &str = "passed";
+const REPRODUCED: &str = "reproduced";
 
 /// The width of a table if the output is not a terminal.
 const REDIRECTED_WIDTH: u16 = 100;
@@ -169,7 +170,7 @@ impl Group<'_> {
         let one = |(word, seeds): (String, Vec<String>)| {
             let more = if seeds.len() > NAMED { ", …" } else { "" };
             let named = seeds[..seeds.len().min(NAMED)].join(", ");
-            match word.starts_with(PASSED) {
+            match word.starts_with(PASSED) || word == REPRODUCED {
                 true => format!("{} {word}", seeds.len()),
                 false => format!("{} {word} (seed {named}{more})", seeds.len()),
             }
@@ -182,6 +183,8 @@ impl Group<'_> {
 fn label(row: &Row) -> String {
     if row.code() != Some(exit::OK) {
         row.word()
+    } else if row.reproduced {
+        REPRODUCED.into()
     } else if row.checks.get(LOST_UPDATE) == Some(&Verdict::Violated) {
         format!("{PASSED} (lost data)")
     } else if row.undemanded.iter().any(|why| why.starts_with(EXCUSED)) {
@@ -199,9 +202,10 @@ pub fn line(row: &Row) -> String {
     if p.test.is_none() {
         run += &format!(", seed {}", p.seed);
     }
+    let passed = if row.reproduced { REPRODUCED } else { PASSED };
     match (row.code() == Some(exit::OK), said.is_empty()) {
-        (true, true) => format!("{run}: passed"),
-        (true, false) => format!("{run}: passed ({said})"),
+        (true, true) => format!("{run}: {passed}"),
+        (true, false) => format!("{run}: {passed} ({said})"),
         (false, true) => format!("{run}: {}", row.word()),
         (false, false) => format!("{run}: {}: {said}", row.word()),
     }

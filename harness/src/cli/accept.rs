@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use fencepost_checker::exit;
 use fencepost_findings::known::KnownFindings;
-use fencepost_reports::suite::{GapCause, Results};
+use fencepost_findings::{CaseResult, GapCause, RUN, Results};
 use fencepost_suite::known_file;
 use fencepost_systems::refusal;
 
@@ -62,33 +62,30 @@ fn accept(args: &Args) -> Result<(), String> {
                 format!("cannot narrow {name}; write its entries as [[finding]] tables")
             })?;
     }
-    for results in &tests {
-        if results.stopped_early {
-            eprintln!(
-                "warning: the test stopped early, so other cases may still fail with the same bug; \
-                 run it without --fail-fast, and accept its results too"
-            );
-        }
+    if tests.iter().any(|results| results.stopped_early) {
+        eprintln!(
+            "warning: the test stopped early, so other cases may still fail with the same bug; \
+             run it without --fail-fast, and accept its results too"
+        );
+    }
 
-        // If the test never reached a method, it has tested nothing about that method.
-        let gaps = results.gaps().filter(|case| {
-            case.id != case.method && case.gap().is_some_and(GapCause::needs_acceptance)
-        });
-        for mut cases in results.findings().into_iter().chain([gaps.collect()]) {
-            cases.retain(|case| known.of(&results.lock.name, case).is_none());
-            if cases.is_empty() {
-                continue;
-            }
-            let headline = cases[0].headline();
-            let added = KnownFindings {
-                entries: old.entries_for(&results.lock.name, &cases),
-                ..KnownFindings::default()
-            };
-            let table = toml::to_string_pretty(&added).map_err(|e| e.to_string())?;
-            text += &format!("\n# {headline}\n{table}");
-            show::wrapped("Added ", &cases[0].title());
-            known.entries.extend(added.entries);
+    for (system, mut cases) in to_accept(&tests) {
+        cases.retain(|case| known.of(system, case).is_none());
+        let Some(first) = cases.first() else {
+            continue;
+        };
+
+        let added = KnownFindings {
+            entries: old.entries_for(system, &cases),
+            ..KnownFindings::default()
+        };
+        let table = toml::to_string_pretty(&added).map_err(|e| e.to_string())?;
+        text += &format!("\n# {}\n{table}", first.headline());
+        show::wrapped("Added ", &first.title());
+        for entry in &added.entries {
+            show::wrapped("  It covers ", &entry.coverage());
         }
+        known.entries.extend(added.entries);
     }
     if text == old_text && args.known.exists() {
         let read: Vec<_> = args.results.iter().map(|d| d.to_string_lossy()).collect();
@@ -112,6 +109,31 @@ fn accept(args: &Args) -> Result<(), String> {
     Ok(())
 }
 
+/// The findings and the gaps of all results, each with the name of its system.
+///
+/// A run's violation whose fault is unclear comes last, because the entry for a clearer one may
+/// cover it.
+fn to_accept(tests: &[Results]) -> Vec<(&str, Vec<&CaseResult>)> {
+    let (mut clear, mut unclear) = (Vec::new(), Vec::new());
+    for results in tests {
+        let system = results.lock.name.as_str();
+        for mut cases in results.findings() {
+            let is_unclear = |case: &mut &CaseResult| {
+                case.id == RUN && case.failure.as_ref().is_some_and(|f| f.faults().len() > 1)
+            };
+            unclear.extend((cases.extract_if(.., is_unclear)).map(|case| (system, vec![case])));
+            clear.push((system, cases));
+        }
+
+        // If the test never reached a method, it has tested nothing about that method.
+        let gaps = results.gaps().filter(|case| {
+            case.id != case.method && case.gap().is_some_and(GapCause::needs_acceptance)
+        });
+        clear.push((system, gaps.collect()));
+    }
+    [clear, unclear].concat()
+}
+
 /// Turns the `[[finding]]` tables at these positions into comments.
 fn commented_out(text: &str, positions: &[usize]) -> String {
     let (mut result, mut tables, mut is_selected) = (String::new(), 0, false);
@@ -132,11 +154,21 @@ fn commented_out(text: &str, positions: &[usize]) -> String {
 fn results_in(dir: &Path) -> Result<Vec<Results>, String> {
     let rows = batch::Results::rows_of(&dir.join("ci.json")).unwrap_or_default();
     let folders = rows.iter().map(|row| dir.join(&row.planned.run));
-    let all = folders
-        .chain([dir.into()])
-        .filter_map(|folder| batch::findings::read(&folder));
+    let mut all = Vec::new();
+    for folder in folders.chain([dir.into()]) {
+        let Some(results) = batch::findings::read(&folder).transpose()? else {
+            continue;
+        };
+        // Such a result has gaps that are no property of the lock, and may lack some violations.
+        if let Some(why) = results.why_unfinished() {
+            return Err(format!(
+                "{} did not finish ({why}), so nothing was accepted; run it again",
+                folder.display()
+            ));
+        }
+        all.push(results);
+    }
 
-    let all: Vec<Results> = all.collect::<Result<_, _>>()?;
     if all.is_empty() {
         return Err(format!(
             "{} has no results; name the folder of a run, a test or a gate",

@@ -1,10 +1,8 @@
 //! The arguments that the commands which start a service have in common.
 
-use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use fencepost_nemesis::schedule::Span;
@@ -103,8 +101,7 @@ impl ServiceArgs {
                     has_worker,
                 };
                 usage.check(which, system).map_err(|e| e.to_string())?;
-                warn_of_misspellings(params, which, system);
-                Ok(())
+                refuse_misspellings(params, which, system)
             }
         }
     }
@@ -144,26 +141,21 @@ impl ServiceArgs {
     }
 }
 
-/// Warns of parameters that nearly match one of the system's. Each warning is printed once,
-/// although a batch checks every run.
-pub(super) fn warn_of_misspellings(params: &Params, which: &Which, system: &dyn System) {
-    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-
+/// Refuses a parameter that nearly matches one of the system's. A user's worker may take any
+/// parameter, so the servers would otherwise run without it.
+pub(super) fn refuse_misspellings(
+    params: &Params,
+    which: &Which,
+    system: &dyn System,
+) -> Result<(), String> {
     for name in params.keys() {
-        let Some(near) = system::misspelt_parameter(name, system) else {
-            continue;
-        };
-        let warning = format!(
-            "system {} has no parameter `{name}`, so only the worker gets it; did you mean `{near}`?",
-            which.name()
-        );
-        if PRINTED
-            .lock()
-            .is_ok_and(|mut printed| printed.insert(warning.clone()))
-        {
-            eprintln!("warning: {warning}");
+        if let Some(near) = system::misspelt_parameter(name, system) {
+            return Err(format!(
+                "system {which} has no parameter `{name}`; did you mean `{near}`? If it is your worker's, give it another name, or list it under `params` in a system file"
+            ));
         }
     }
+    Ok(())
 }
 
 #[derive(clap::Args)]

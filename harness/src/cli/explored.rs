@@ -8,10 +8,8 @@ use std::path::Path;
 
 use comfy_table::Table;
 use fencepost_checker::tried::{Hit, Lease};
-use fencepost_run::fits::undemand;
 use fencepost_systems::scenario::{self, Scenario};
 
-use super::run::parameters;
 use crate::batch::{self, Planned, Row, table};
 use crate::hunt::{Explorer, to_toml};
 
@@ -67,19 +65,8 @@ impl Explored {
 /// Writes the varied scenario into `dir`, and returns the planned run changed to use it.
 ///
 /// # Errors
-/// If the system rejects the parameters, or the file cannot be written.
-pub(crate) fn instead(
-    planned: &Planned,
-    mut varied: Scenario,
-    dir: &Path,
-) -> Result<Planned, String> {
-    // If another service replaces the scenario's own, the run waives these requirements itself.
-    if planned.system == varied.system.to_string() {
-        varied.params.extend(parameters(&planned.params)?);
-        let system = varied.system.open(varied.params.clone());
-        let system = system.map_err(|e| e.to_string())?;
-        undemand(&mut varied, &system.facts());
-    }
+/// If the file cannot be written.
+pub(crate) fn instead(planned: &Planned, varied: Scenario, dir: &Path) -> Result<Planned, String> {
     let path = dir.join(format!("{}.toml", planned.run));
     fencepost_systems::outputs::write_new(&path, &to_toml(&varied)?).map_err(|e| e.to_string())?;
     let found_by = path.display().to_string();

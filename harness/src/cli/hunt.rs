@@ -26,8 +26,8 @@ use crate::hunt::vary;
 /// Repeat a scenario with varied faults until a check is violated
 ///
 /// Each run has a new seed. Every third run uses the scenario's own fault schedule. The other runs
-/// scale its times by 0.25 to 4 and choose other targets of the same kind; in those runs, a
-/// violation that no lease can prevent does not count as a finding.
+/// scale its times by 0.25 to 4 and choose other targets of the same kind. A violation that the
+/// scenario expects is no finding, and need not occur in those runs.
 ///
 /// The exit code is 1 for a finding and 0 if most runs passed. Otherwise it is the exit code of the
 /// inconclusive runs.

@@ -14,7 +14,7 @@ use fencepost_suite::known_file;
 use fencepost_systems::host::Running;
 use fencepost_systems::scenario::generate::FaultList;
 use fencepost_systems::scenario::{self, HostKind, Scenario};
-use fencepost_systems::system::{self, Which, promises};
+use fencepost_systems::system::{self, Params, Which};
 use fencepost_testbed::{RunError, network};
 use fencepost_workloads::{locks, stores};
 use serde_json::{Number, Value};
@@ -62,6 +62,9 @@ pub(crate) struct Args {
     /// Lock cycles per second, instead of the scenario's rate [default with --faults: 100]
     #[arg(long, allow_negative_numbers = true)]
     rate: Option<f64>,
+    /// Treat the rate as an upper limit, so that a lower one is no gap
+    #[arg(long)]
+    best_effort: bool,
     /// How long the load runs, such as 30s, instead of the scenario's duration [default with
     /// --faults: 60s]
     #[arg(long, value_parser = arguments::span)]
@@ -173,22 +176,26 @@ impl Args {
             self.known.as_ref().map(|path| path.display().to_string()),
         );
         repeat("--seed", Some(seed.to_string()));
+        command.extend(self.best_effort.then(|| "--best-effort".into()));
         command.extend(self.unfenced.then(|| "--unfenced".into()));
         command.extend(self.fail_fast.then(|| "--fail-fast".into()));
         command.extend(self.strict_known.then(|| "--strict-known".into()));
         fencepost_secrets::passwords::refer_in_words(&command)
     }
 
-    /// Applies the command line's overrides to the scenario, and validates the result.
-    fn apply(&self, s: &mut Scenario) -> Result<(), String> {
+    /// Applies the command line's overrides to the scenario, and validates the result. Returns
+    /// notes on what the scenario has lost.
+    fn apply(&self, s: &mut Scenario) -> Result<Vec<String>, String> {
+        let mut notes = Vec::new();
         if let Some(other) = self.system.as_ref().filter(|name| *name != s.system.name()) {
-            // Drop the parameters that are specific to the scenario's own system.
-            s.params
-                .retain(|name, _| system::is_of_disk(name) || locks::is_system_independent(name));
-            s.system = Which::find(other, Path::new("")).map_err(|e| e.to_string())?;
+            let other = Which::find(other, Path::new("")).map_err(|e| e.to_string())?;
+            notes.extend(replace_system(s, other));
         }
         s.host = self.service.on().unwrap_or(s.host);
-        s.load.rate = self.rate.unwrap_or(s.load.rate);
+        if let Some(rate) = self.rate {
+            (s.load.rate, s.load.best_effort) = (rate, false);
+        }
+        s.load.best_effort |= self.best_effort;
         if let Some(duration) = &self.duration {
             s.load.duration = duration.clone();
         }
@@ -198,7 +205,7 @@ impl Args {
         if let Some(system) = &system
             && (self.worker.is_given() || s.system.has_worker())
         {
-            super::arguments::warn_of_misspellings(&s.params, &s.system, &**system);
+            super::arguments::refuse_misspellings(&s.params, &s.system, &**system)?;
         }
         let prefers_docker = system.is_some_and(|system| system.prefers_docker());
         if self.service.on().is_none() && s.host == HostKind::Local && prefers_docker {
@@ -206,7 +213,8 @@ impl Args {
         }
         s.store.fenced &= !self.unfenced;
         s.fail_fast |= self.fail_fast;
-        valid(s, self.worker.is_given())
+        valid(s, self.worker.is_given())?;
+        Ok(notes)
     }
 }
 
@@ -219,19 +227,8 @@ fn options(args: Args) -> Result<Options, RunError> {
     };
     let worker = args.worker.line().map_err(RunError::Wrong)?;
     let seed = args.seed.unwrap_or_else(|| rand::random::<u32>().into());
-    let mut own = s.system.clone();
-    let unchecked = (scenario::builtin(&name).is_some() && args.worker.is_given())
-        .then(|| fencepost_run::fits::waive_unchecked_deadline(&mut s))
-        .flatten();
-    let own_delay_ms = own
-        .open(s.params.clone())
-        .map_or(0, |system| system.facts().lock_delay_ms);
-    args.apply(&mut s).map_err(RunError::Wrong)?;
-    if args.faults.is_some() {
-        own = s.system.clone();
-    }
-    let mut undemanded = suit(&mut s, &own, own_delay_ms);
-    undemanded.extend(unchecked);
+    let notes = args.apply(&mut s).map_err(RunError::Wrong)?;
+    suit(&mut s);
     let known = known_file::of_options(args.known.as_deref(), args.strict_known)
         .map_err(RunError::Wrong)?;
     // A run that stopped at a known finding would pass without having tested the rest.
@@ -253,17 +250,41 @@ fn options(args: Args) -> Result<Options, RunError> {
         worker,
         image: args.service.image,
         replay: args.replay,
-        undemanded,
+        notes,
         known,
     })
 }
 
+/// Moves a scenario to another system, and returns a note on the parameters that cannot follow.
+fn replace_system(s: &mut Scenario, other: Which) -> Option<String> {
+    if other.is_same(&s.system) {
+        return None;
+    }
+
+    // A parameter of a built-in system means nothing to a system file, even if it has the name.
+    let is_in_both_files = |name: &str| match (&s.system, &other) {
+        (Which::Described(_), Which::Described(file)) => file.params.contains_key(name),
+        _ => false,
+    };
+    let (kept, dropped): (Params, Params) =
+        (s.params.clone().into_iter()).partition(|(name, _)| {
+            system::is_of_disk(name) || locks::is_system_independent(name) || is_in_both_files(name)
+        });
+
+    let names = Vec::from_iter(dropped.keys().map(String::as_str)).join(", ");
+    let note = format!(
+        "these parameters of the scenario are for {}, so they are not set on {other}: {names}",
+        s.system
+    );
+    (s.params, s.system) = (kept, other);
+    (!dropped.is_empty()).then_some(note)
+}
+
 /// Adapts a scenario to its system. If the servers already run, the scenario moves to their host.
-/// If the system differs from `own`, which the scenario names, checks that it does not promise are
-/// waived, and notes on them are returned. An invalid system is reported when the run starts.
-fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
+/// An invalid system is reported when the run starts.
+fn suit(s: &mut Scenario) {
     let Ok(system) = s.system.open(s.params.clone()) else {
-        return Vec::new();
+        return;
     };
     match system.running() {
         Some(Running::Containers(_)) => s.host = HostKind::Docker,
@@ -273,13 +294,6 @@ fn suit(s: &mut Scenario, own: &Which, own_delay_ms: u64) -> Vec<String> {
     if let Some(recovery) = system.recovery() {
         s.allow_recovery(recovery);
     }
-    if *own == s.system {
-        return Vec::new();
-    }
-    let facts = promises::merged(&system.facts(), &[&s.promises]);
-    let mut undemanded = fencepost_run::fits::undemand(s, &facts);
-    undemanded.extend(fencepost_run::fits::undelay(s, &facts, own_delay_ms));
-    undemanded
 }
 
 /// Validates a command line that begins with `run`, without running anything.
@@ -310,7 +324,7 @@ const TEXT_PARAMETERS: [&str; 2] = ["release", "password"];
 
 /// Parses `--param`. A value is JSON if it parses as JSON, and otherwise text. A number that would
 /// lose its spelling, such as `1.10` or `1e5`, is text too.
-pub(super) fn parameters(said: &[String]) -> Result<system::Params, String> {
+pub(super) fn parameters(said: &[String]) -> Result<Params, String> {
     let one = |param: &String| {
         let (name, value) = param
             .split_once('=')
@@ -381,19 +395,36 @@ mod tests {
     }
 
     #[test]
-    fn a_users_lock_is_not_blamed_for_a_deadline_check_that_the_scenario_turns_off() {
-        let waived = |line| {
-            read(line)
-                .unwrap()
-                .scenario
-                .expect
-                .contains_key("double-holder.client")
-        };
-        assert!(waived("single-writer-log --worker mine"));
-        assert!(!waived("single-writer-log"));
-        assert!(!waived(
-            "healthy --worker mine --param deadline_check=false"
-        ));
+    fn a_scenario_keeps_its_parameters_on_its_own_system_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let system = "like = 'redis'\nargs = ['--{flaw}']\nparams.flaw = 'none'";
+        std::fs::write(dir.path().join("mine.toml"), system).unwrap();
+        let scenario = "system = 'mine.toml'\nparams = { flaw = 'late', aof = 'always' }";
+        std::fs::write(dir.path().join("s.toml"), scenario).unwrap();
+        let dir = dir.path().display();
+
+        let own = read(&format!("{dir}/s.toml --system {dir}/./mine.toml")).unwrap();
+        let other = read(&format!("{dir}/s.toml --system etcd")).unwrap();
+
+        assert_eq!((own.scenario.params.len(), own.notes.len()), (2, 0));
+        assert!(other.notes[0].ends_with("aof, flaw"), "{:?}", other.notes);
+    }
+
+    #[test]
+    fn only_a_rate_that_the_user_gave_is_required() {
+        let is_required = |line| !read(line).unwrap().scenario.load.best_effort;
+
+        assert!(is_required("healthy --rate 5"));
+        assert!(!is_required("healthy"));
+        assert!(!is_required("healthy --rate 5 --best-effort"));
+    }
+
+    #[test]
+    fn a_parameter_that_nearly_matches_is_refused() {
+        let error = read("healthy --param ndoes=3 --worker mine").unwrap_err();
+
+        assert!(error.contains("did you mean `nodes`?"), "{error}");
+        assert!(read("healthy --param pool_size=3 --worker mine").is_ok());
     }
 
     #[test]

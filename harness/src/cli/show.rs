@@ -23,7 +23,7 @@ pub(crate) fn json(report: &Report) {
     let object = json!({
         "dir": report.dir, "headline": report.digest.headline, "verdict": report.verdict, "failure": report.failure, "warnings": report.warnings,
         "findings": report.digest.findings(), "exit_code": report.exit_code,
-        "undemanded": report.undemanded, "machines": report.machines,
+        "undemanded": report.notes, "machines": report.machines,
         "figures": report.figures.to_json(report.target_rate),
     });
     raw(object);
@@ -34,7 +34,7 @@ pub(crate) fn run(report: &Report, verbose: bool) {
     let context = Context {
         failure: report.failure.clone(),
         warnings: report.warnings.clone(),
-        waivers: report.undemanded.clone(),
+        notes: report.notes.clone(),
         load: load(&report.figures, report.target_rate),
         footer: (accept_line(report).into_iter())
             .chain(report_line(&report.dir))
@@ -76,7 +76,7 @@ fn in_full(digest: &Digest, verdict: &VerdictFile, context: &Context, details: &
     for line in details {
         println!("{line}");
     }
-    for why in &context.waivers {
+    for why in &context.notes {
         wrapped("Note: ", why);
     }
     for warning in context.warnings.iter().chain(&verdict.warnings) {
@@ -178,6 +178,8 @@ pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
     let mut tally = format!("{}.", summary::tally(rows));
     if results.compared().iter().any(Compared::is_worse) {
         tally += " The results are worse than the baseline.";
+    } else if results.compared().iter().any(Compared::is_gap) {
+        tally += " Not all results could be compared with the baseline.";
     }
     let label = match results.exit_code() {
         exit::OK if summary::has_gaps(rows) => "PASS (with gaps)  ",

@@ -65,6 +65,8 @@ struct Search<'a> {
     out: PathBuf,
     _claim: Claim,
     check: String,
+    /// Whether that violation failed the run. An excused violation then does not reproduce it.
+    is_failure: bool,
     /// The original run's options that are not part of its scenario.
     like: Planned,
     seed: u64,
@@ -107,9 +109,9 @@ pub(crate) fn main(args: &Args) -> Exit {
 fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
     let dir = &args.run;
     let (ran, verdict) = (folder::ran(dir)?, folder::verdict(dir)?);
-    let checks = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
+    let checks = verdict.named();
     let first = told(checks).into_iter().next();
-    let (check, _) = first.ok_or_else(|| {
+    let (check, result) = first.ok_or_else(|| {
         format!(
             "{}: this run violated no check, so there is nothing to shrink",
             dir.display()
@@ -156,6 +158,7 @@ fn search(args: &Args) -> Result<(Search<'_>, Scenario), String> {
         _claim: claim(&out).map_err(|e| e.to_string())?,
         out,
         check: check.into(),
+        is_failure: !result.as_expected(),
         like,
         seed: ran.seed,
     };
@@ -311,10 +314,15 @@ impl Search<'_> {
                 return Err(Stop::Interrupted);
             }
             for row in &results.rows()[shown.of as usize..] {
-                shown.count(row, &self.check, results.dir());
+                shown.count(row, self.is_shown_by(row), results.dir());
             }
         }
         Ok(shown)
+    }
+
+    fn is_shown_by(&self, row: &Row) -> bool {
+        row.checks.get(&self.check) == Some(&Verdict::Violated)
+            && (!self.is_failure || row.code() == Some(exit::VIOLATED))
     }
 
     /// Saves the smallest scenario so far, and a run of it that violated the check.
@@ -332,9 +340,9 @@ impl Search<'_> {
 }
 
 impl Shown {
-    fn count(&mut self, row: &Row, check: &str, dir: &Path) {
+    fn count(&mut self, row: &Row, is_shown: bool, dir: &Path) {
         self.of += 1;
-        if row.checks.get(check) == Some(&Verdict::Violated) {
+        if is_shown {
             self.times += 1;
             self.last = Some((dir.join(&row.planned.run), row.planned.seed));
         } else if !row.is_measured() {

@@ -47,8 +47,6 @@ count = {times}
 [expect]
 stale-fence-accepted = "any"
 lost-update = "any"
-lease-overrun = "any"
-double-holder.limit = "any"
 linearizable = "any"
 available = "any"
 freed-in-time = "any"

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_nemesis::{Target, Targets};
@@ -27,13 +26,7 @@ const NODES: [Target; 6] = [
 ];
 const WORKERS: [Target; 3] = [Target::Holder, Target::Waiter, Target::Workers];
 
-/// Violations that no lease can prevent. A longer or differently timed fault may cause them.
-const LIMITS: [&str; 2] = [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN];
-/// The checks that a violation of [`LIMITS`] also breaks if the store ignores fencing tokens.
-const DAMAGE: [&str; 2] = [checks::STALE_FENCE_ACCEPTED, checks::LOST_UPDATE];
-
 /// Returns the scenario with different fault times, targets and durations, determined by `seed`.
-/// Requirements that hold only for the faults as written are waived.
 pub(crate) fn vary(s: &Scenario, seed: u64) -> Scenario {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut varied = s.clone();
@@ -53,15 +46,12 @@ pub(crate) fn vary(s: &Scenario, seed: u64) -> Scenario {
     ] {
         *span = stretched(span, factor(&mut rng));
     }
-    // Split the parent check into its classes, since it would also count the waived `limit` class.
-    if let Some(wanted) = varied.expect.remove(checks::DOUBLE_HOLDER) {
-        for class in [checks::DOUBLE_HOLDER_SERVICE, checks::DOUBLE_HOLDER_CLIENT] {
-            varied.expect.entry(class.into()).or_insert(wanted);
+
+    // Whether a violation occurs depends on the timing, so it is still allowed, but not required.
+    for expected in varied.expect.values_mut() {
+        if *expected == Expected::Violated {
+            *expected = Expected::Any;
         }
-    }
-    let damage = if s.store.fenced { &[][..] } else { &DAMAGE };
-    for check in LIMITS.iter().chain(damage) {
-        varied.expect.insert((*check).into(), Expected::Any);
     }
     varied
 }
@@ -130,16 +120,11 @@ mod tests {
                     "{name}"
                 );
                 assert!(s.faults.is_empty() || varied.faults != s.faults);
-                // Violations by the service itself are not waived.
-                let whole = s.expect.get("double-holder");
-                let service = s.expect.get("double-holder.service").or(whole);
-                assert_eq!(
-                    varied.expect.get("double-holder.service"),
-                    service,
-                    "{name}"
-                );
-                for check in ["owner-only", "fence-monotonic"] {
-                    assert_eq!(varied.expect.get(check), s.expect.get(check), "{name}");
+                assert!(varied.expect.keys().eq(s.expect.keys()), "{name}");
+                for (check, expected) in &s.expect {
+                    if *expected != Expected::Violated {
+                        assert_eq!(varied.expect[check], *expected, "{name}");
+                    }
                 }
             }
         }

@@ -57,7 +57,7 @@ fn scenarios() {
     refused(
         "review --candidates a --param b=1",
         2,
-        "fencepost review [OPTIONS]",
+        "cannot be used with",
     );
     refused("test --system nome", 2, "none for a lock without a server");
     refused("run healthy --out taken", 2, "already holds a run");

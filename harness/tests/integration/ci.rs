@@ -57,7 +57,7 @@ const SHORT: &str = "about = \"short\"\nworkers = 1\nclients = 2\n[load]\ndurati
                      [allow]\nmin_grants = 1\n";
 /// A client that writes after its release.
 const BROKEN: &str = "about = \"broken\"\nfail_fast = true\nparams = { bug = \"early-release\" }\n\
-                      workers = 2\nclients = 2\n[load]\nrate = 100.0\nlocks = 1\nduration = \"10s\"\n";
+                      workers = 2\nclients = 2\n[load]\nrate = 100.0\nbest_effort = true\nlocks = 1\nduration = \"10s\"\n";
 
 fn write(dir: &Path, name: &str, text: &str) {
     std::fs::write(dir.join(name), text).unwrap();

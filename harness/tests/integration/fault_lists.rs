@@ -5,7 +5,7 @@ use crate::common::{code, command, fencepost, json, receipts, stderr, told, unwr
 #[test]
 fn a_pause_always_tests_fencing_and_the_saved_scenario_runs() {
     let dir = tempfile::tempdir().unwrap();
-    let line = "run --faults pause --param nodes=1 --rate 10 --duration 2s --seed 1";
+    let line = "run --faults pause --param nodes=1 --rate 10 --best-effort --duration 2s --seed 1";
     let fenced = fencepost(dir.path(), &format!("{line} --out fenced"));
     assert_eq!(code(&fenced), 0, "{}", told(&fenced));
     let page = std::fs::read_to_string(dir.path().join("fenced/report.html")).unwrap();
@@ -31,7 +31,7 @@ fn a_pause_always_tests_fencing_and_the_saved_scenario_runs() {
     // Other faults cannot make up for one that never took effect.
     let path = dir.path().join("fenced/run.json");
     let mut run = json(&path);
-    run["required_faults"] = serde_json::json!(["kill"]);
+    run["rules"]["required_faults"] = serde_json::json!(["kill"]);
     std::fs::write(path, run.to_string()).unwrap();
     assert_eq!(code(&fencepost(dir.path(), "check fenced")), 4);
 }
@@ -83,7 +83,8 @@ fn an_impossible_fault_is_refused_or_listed_before_anything_starts() {
 #[ignore = "needs root and ZooKeeper"]
 fn a_failover_restarts_the_leader_of_zookeeper() {
     let dir = tempfile::tempdir().unwrap();
-    let line = "run --system zookeeper --faults failover --rate 10 --duration 4s --seed 1";
+    let line =
+        "run --system zookeeper --faults failover --rate 10 --best-effort --duration 4s --seed 1";
     let plan = fencepost(dir.path(), &format!("{line} --plan"));
     assert!(unwrapped(&plan).contains(r#"failover of leader (how = "restart")"#));
 
@@ -96,21 +97,22 @@ fn a_failover_restarts_the_leader_of_zookeeper() {
 }
 
 #[test]
-fn a_parameter_that_nearly_matches_one_of_the_systems_gets_a_warning() {
+fn a_parameter_that_nearly_matches_one_of_the_systems_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let system = "worker = 'true'\nport = 7400\nprogram = 'true'\nargs = ['{nodes_each}']\n\
                   params = { nodes_each = 1 }\npromises.lease = true";
     std::fs::write(dir.path().join("own.toml"), system).unwrap();
 
     for command in ["run --faults none", "test"] {
-        let warnings = |param: &str| {
+        for (param, wanted) in [("ndoes_each", 2), ("nodes_each", 0), ("mode", 0)] {
             let line = format!("{command} --system own.toml --plan --param {param}=2");
             let out = fencepost(dir.path(), &line);
-            assert_eq!(code(&out), 0, "{}", told(&out));
-            stderr(&out).matches("did you mean `nodes_each`?").count()
-        };
-        assert_eq!(warnings("ndoes_each"), 1, "{command}");
-        assert_eq!(warnings("nodes_each") + warnings("mode"), 0, "{command}");
+            assert_eq!(code(&out), wanted, "{}", told(&out));
+            assert_eq!(
+                stderr(&out).contains("did you mean `nodes_each`?"),
+                wanted == 2
+            );
+        }
     }
 }
 
@@ -136,7 +138,7 @@ fn a_matrix_passes_its_rate_on_and_a_run_without_late_writes_says_so() {
 #[ignore = "needs root"]
 fn every_fault_takes_effect_on_raftlock() {
     let dir = tempfile::tempdir().unwrap();
-    let line = "run --faults all --rate 20 --duration 30s --seed 1 --out all";
+    let line = "run --faults all --rate 20 --best-effort --duration 30s --seed 1 --out all";
     let out = command(dir.path(), line).output().unwrap();
     assert_eq!(code(&out), 0, "{}", told(&out));
     for fault in [

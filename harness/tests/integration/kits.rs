@@ -17,6 +17,7 @@ clients = 1
 ttl = "1s"
 [load]
 rate = 5.0
+best_effort = true
 locks = 1
 duration = "6s"
 calm = "1s"

@@ -6,7 +6,7 @@ use crate::common::*;
 
 /// A short scenario without faults.
 const SHORT: &str = "about = \"short\"\nworkers = 1\nclients = 2\n\
-                      [load]\nrate = 50.0\nlocks = 1\nduration = \"1s\"\ncalm = \"100ms\"\n\
+                      [load]\nrate = 50.0\nbest_effort = true\nlocks = 1\nduration = \"1s\"\ncalm = \"100ms\"\n\
                       [allow]\nmin_grants = 1\n";
 
 #[track_caller]
@@ -14,6 +14,42 @@ fn output(dir: &Path, command: &str, wanted: i32) -> String {
     let out = fencepost(dir, command);
     assert_eq!(code(&out), wanted, "{command}\n{}", told(&out));
     told(&out)
+}
+
+#[test]
+fn a_missed_rate_is_a_gap_that_can_be_accepted() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    // Two clients that work for 100 ms cannot complete more than 20 cycles per second.
+    let slow = SHORT.replace(
+        "best_effort = true\nlocks = 1",
+        "locks = 50\nwork = '100ms'",
+    );
+    std::fs::write(dir.join("lock.toml"), slow).unwrap();
+
+    let missed = output(dir, "run lock.toml --out missed", 5);
+    assert!(missed.contains("was the limit"), "{missed}");
+    output(dir, "run lock.toml --best-effort --out best", 0);
+
+    let accepted = output(dir, "accept missed --known known.toml", 0);
+    assert!(accepted.contains("the gap in run/rate"), "{accepted}");
+    output(dir, "run lock.toml --known known.toml --out known", 0);
+}
+
+#[test]
+fn a_run_that_did_not_finish_cannot_be_accepted() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    let mut run = start(dir, "run healthy --param bug=early-release --out stopped");
+    wait_for_load(&dir.join("stopped"));
+    let mut interrupt = std::process::Command::new("kill");
+    interrupt.args(["-INT", &run.id().to_string()]).status().unwrap();
+    run.wait().unwrap();
+
+    let refused = output(dir, "accept stopped --known known.toml", 2);
+
+    assert!(refused.contains("did not finish"), "{refused}");
+    assert!(!dir.join("known.toml").exists());
 }
 
 #[test]

@@ -48,14 +48,14 @@ fn ends_with_its_result(text: &str) {
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines.len() <= 22, "{text}");
     assert!(lines.iter().all(|l| l.chars().count() <= 80), "{text}");
-    let [.., data, verdict, report] = lines[..] else {
+    let [.., data, verdict, _, report] = lines[..] else {
         panic!("{text}");
     };
     assert!(
         data.starts_with("Data: ") && data.contains("LOST"),
         "{text}"
     );
-    assert!(verdict.starts_with("PASS  "), "{text}");
+    assert!(verdict.starts_with("REPRODUCED  "), "{text}");
     assert_eq!(report, "Report: run/report.html");
 }
 
@@ -174,7 +174,7 @@ fn ends_early(expect: &str, check: &str) {
 fn work_that_goes_on_after_the_release_loses_updates() {
     let dir = tempfile::tempdir().unwrap();
     let scenario = "about = 'queue'\nworkers = 2\nclients = 2\n[lease]\nttl = '30s'\n\
-        [load]\nrate = 50.0\nlocks = 1\nwork = '30ms'\nwait = '30s'\nduration = '120s'\n\
+        [load]\nrate = 50.0\nbest_effort = true\nlocks = 1\nwork = '30ms'\nwait = '30s'\nduration = '120s'\n\
         [allow]\nmin_grants = 1\n";
     std::fs::write(dir.path().join("queue.toml"), scenario).unwrap();
     let buggy = "run queue.toml --out buggy --param bug=early-release --fail-fast";

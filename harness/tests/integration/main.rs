@@ -26,6 +26,7 @@ mod mangled;
 mod measure;
 mod member_replace;
 mod noisy_workers;
+mod one_verdict;
 mod own_files;
 mod patterns;
 mod reexec;

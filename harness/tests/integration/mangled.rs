@@ -4,7 +4,7 @@
 use crate::common::*;
 
 const SCENARIO: &str = "about = \"a worker that misbehaves\"\nsystem = \"noop\"\nworkers = 1\nclients = 1\n\
-                        timeout = \"300ms\"\nstart_timeout = \"15s\"\n[load]\nrate = 20.0\nwait = \"0s\"\nwork = \"0s\"\n\
+                        timeout = \"300ms\"\nstart_timeout = \"15s\"\n[load]\nrate = 20.0\nbest_effort = true\nwait = \"0s\"\nwork = \"0s\"\n\
                         duration = \"30s\"\n[store]\nkind = \"none\"\n";
 
 /// The request at which the worker misbehaves, how, with which text, and the expected error.

@@ -7,7 +7,7 @@ use crate::common::*;
 /// Leases and allowances are long, so that the result does not depend on the machine's speed.
 const SCENARIO: &str = r#"
 lease = { ttl = "4s" }
-load = { rate = 10.0, duration = "2s", calm = "1s" }
+load = { rate = 10.0, best_effort = true, duration = "2s", calm = "1s" }
 allow = { min_grants = 1, recovery = "60s" }
 faults = [{ fault = "member-replace", target = "node:0", at = "1s" }]
 expect = { available = "any", freed-in-time = "any", fair = "any", double-holder.limit = "any" }

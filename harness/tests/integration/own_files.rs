@@ -15,8 +15,7 @@ use nix::unistd::Pid;
 
 use crate::common::*;
 
-const SHORT: &str =
-    "workers = 1\nclients = 2\n[load]\nrate = 50\nduration = \"1s\"\ncalm = \"300ms\"\n";
+const SHORT: &str = "workers = 1\nclients = 2\n[load]\nrate = 50\nbest_effort = true\nduration = \"1s\"\ncalm = \"300ms\"\n";
 
 /// Files of other tools that resemble our reports.
 const LOOKALIKES: [(&str, &str); 4] = [

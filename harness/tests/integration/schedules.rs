@@ -17,6 +17,7 @@ clients = 2
 ttl = "1s"
 [load]
 rate = 30.0
+best_effort = true
 duration = "9s"
 calm = "2s"
 [story]

@@ -110,7 +110,7 @@ fn keys_that_do_not_apply_are_refused_before_anything_runs() {
 fn server_cases_are_checked_from_their_runs() {
     let dir = tempfile::tempdir().unwrap();
     let broken = "about = 'broken'\nfail_fast = true\nparams = { bug = 'early-release' }\n\
-                  workers = 2\nclients = 2\n[load]\nrate = 100.0\nlocks = 1\nduration = '10s'\n";
+                  workers = 2\nclients = 2\n[load]\nrate = 100.0\nbest_effort = true\nlocks = 1\nduration = '10s'\n";
     fs::write(dir.path().join("broken.toml"), broken).unwrap();
     let gate = "[[runs]]\nscenarios = ['broken.toml', 'leader-kill']\nsystems = ['raftlock']\n";
     fs::write(dir.path().join("gate.toml"), gate).unwrap();

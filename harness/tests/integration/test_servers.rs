@@ -543,7 +543,7 @@ fn only_a_crash_point_loses_what_the_first_start_did_not_sync() {
     std::fs::write(dir.path().join("own.toml"), system).unwrap();
     for (line, expected) in [
         (
-            "run --faults power-cut --seed 1 --duration 15s --rate 20",
+            "run --faults power-cut --seed 1 --duration 15s --rate 20 --best-effort",
             0,
         ),
         ("test --servers --case power-cut.all", 0),

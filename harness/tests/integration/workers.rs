@@ -4,7 +4,7 @@
 use crate::common::*;
 
 const SHORT: &str = "about = \"a worker that misbehaves\"\nsystem = \"noop\"\nworkers = 1\nclients = 1\n\
-                     timeout = \"300ms\"\n[load]\nrate = 20.0\nwait = \"0s\"\nwork = \"0s\"\nduration = \"30s\"\n[store]\nkind = \"none\"\n";
+                     timeout = \"300ms\"\n[load]\nrate = 20.0\nbest_effort = true\nwait = \"0s\"\nwork = \"0s\"\nduration = \"30s\"\n[store]\nkind = \"none\"\n";
 
 fn misbehaves(how: &str, wanted: &str) {
     misbehaves_in(SHORT, how, &[wanted]);
@@ -185,7 +185,7 @@ fn the_template_is_driven_on_every_service() {
     for system in ["noop", "postgres"] {
         for store in ["witness", "none"] {
             let text = format!(
-                "about = \"the template\"\nsystem = \"{system}\"\nworkers = 2\nclients = 1\n[load]\nrate = 20.0\n\
+                "about = \"the template\"\nsystem = \"{system}\"\nworkers = 2\nclients = 1\n[load]\nrate = 20.0\nbest_effort = true\n\
                  locks = 1\nduration = \"2s\"\ncalm = \"500ms\"\n[store]\nkind = \"{store}\"\nfenced = false\n\
                  [expect]\ndouble-holder = \"any\"\n"
             );

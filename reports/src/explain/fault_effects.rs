@@ -148,6 +148,7 @@ mod tests {
             sure: Some(at(1500)),
             heal: Some(at(1501)),
             end: Some(at(1600)),
+            recovered: None,
             skipped: false,
             indeterminate: false,
             reason: None,

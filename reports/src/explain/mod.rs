@@ -6,6 +6,7 @@ pub mod headline;
 pub(crate) mod leadership;
 pub(crate) mod likely_fix;
 pub(crate) mod outcome;
+pub(crate) mod passed;
 pub(crate) mod questions;
 pub(crate) mod review;
 pub mod risk;

@@ -1,5 +1,6 @@
 //! Summarises a run's outcome and findings in a few sentences.
 
+use fencepost_checker::checks::reproduced;
 use fencepost_checker::verdict::{Expected, Outcome, Verdict};
 
 use crate::explain::{headline, run_findings};
@@ -29,10 +30,13 @@ pub(crate) fn outcome(run: &Run) -> (String, Tone) {
     }
 }
 
-/// `PASS` or `FAIL`, if the run has been checked.
+/// `PASS`, `REPRODUCED` or `FAIL`, if the run has been checked.
 pub(crate) fn verdict(run: &Run) -> Option<&'static str> {
+    let checks = run.verdicts.iter().flat_map(|verdicts| &verdicts.checks);
+    let shown = reproduced(checks.map(|check| (check.name.as_str(), &check.result)));
     Some(match run.outcome()? {
-        Outcome::AsExpected => "PASS",
+        Outcome::AsExpected if shown.is_empty() => "PASS",
+        Outcome::AsExpected => "REPRODUCED",
         _ => "FAIL",
     })
 }

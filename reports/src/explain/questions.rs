@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, Verdict};
+use fencepost_history::run::RATE_HELD;
 use fencepost_history::{FaultKind, SituationEnd};
 
 use crate::read::Run;
@@ -12,10 +13,6 @@ use crate::read::rate::Rate;
 use crate::words::{clip, count, of, rate, times};
 
 pub(crate) const FENCING_UNTESTED: &str = "Fencing was not tested";
-
-/// The share of the target rate that counts as holding it. Cycles in progress at either end of a
-/// short period make the measurement inexact.
-const RATE_HELD: f64 = 0.95;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Question {
@@ -223,13 +220,13 @@ fn load(run: &Run) -> String {
     };
 
     // A default rate that the service cannot carry is replaced, but the user's own rate is missed.
-    let is_default = run.option("--faults").is_some() && run.option("--rate").is_none();
+    let is_default = run.facts.rules.required_rate.is_none() && run.option("--rate").is_none();
     let expected = measured.lowered_to.filter(|_| is_default).unwrap_or(target);
-    let verdict = if measured.served() >= expected * RATE_HELD {
-        "Held"
-    } else {
-        "NOT held"
+    let is_held = match run.facts.rules.required_rate {
+        Some(_) => !run.facts.has_missed_rate(),
+        None => measured.served() >= expected * RATE_HELD,
     };
+    let verdict = if is_held { "Held" } else { "NOT held" };
     let period = if measured.between_faults {
         " without faults"
     } else {
@@ -245,12 +242,12 @@ fn load(run: &Run) -> String {
     match measured.lowered_to {
         Some(_) if is_default => {
             answer += &format!(
-                " The service could not carry the default of {target} cycles/s, so the target was lowered."
+                " The load could not keep up with the default of {target} cycles/s, so the target was lowered."
             );
         }
         Some(lowered) => {
             answer += &format!(
-                " The rate of {target} cycles/s was too high for the service, so the run went on at {lowered}."
+                " The load could not keep up with {target} cycles/s, so the run went on at {lowered}."
             );
         }
         None => {}

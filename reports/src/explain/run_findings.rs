@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{Outcome, Step};
-use fencepost_findings::incident::Suspect;
+use fencepost_findings::incident::{Suspect, timer_hint};
 use fencepost_findings::{CaseResult, Failure, NO_FAULT, Results};
 
 use super::fault_effects;
@@ -58,6 +58,9 @@ pub(crate) fn account(run: &Run, exhibit: &Exhibit) -> Option<Account> {
         ("Count", sentence(&times(total))),
         ("Fault", fault(run, exhibit)),
     ];
+    // The timers of a built-in system are known.
+    let timer = timer_hint(exhibit.details()).filter(|_| run.scenario["system"].is_object());
+    facts.extend(timer.map(|text| ("Timers", text)));
     facts.extend(effects(&failures).map(|text| ("Effects", text)));
     facts.extend(variants(&failures).map(|text| ("Also", text)));
 
@@ -83,8 +86,7 @@ fn occurrences(failure: &Failure) -> u64 {
 fn fault(run: &Run, exhibit: &Exhibit) -> String {
     let prime = exhibit.prime_suspect();
     let Some((prime, effect)) = prime.zip(fault_effects::of_cause(run, exhibit)) else {
-        let mut failures = exhibit.finding.iter().flat_map(|case| &case.failure);
-        if failures.next().is_some_and(|own| own.faults().is_empty()) {
+        if exhibit.named_faults().is_some_and(|kinds| kinds.is_empty()) {
             return without_suspect(run, exhibit);
         }
         return among_several(&exhibit.suspects);
@@ -108,7 +110,6 @@ fn among_several(suspects: &[Suspect]) -> String {
     let kinds = BTreeSet::from_iter(suspects.iter().map(|suspect| &*suspect.kind));
     let phrases = Vec::from_iter(kinds.into_iter().map(fault_effects::of_kind));
 
-    // A similar violation can put a distant fault first, although another suspect is near.
     let reason = if suspects.iter().any(|suspect| suspect.is_near) {
         ""
     } else {
@@ -188,7 +189,10 @@ fn variants(failures: &[&Failure]) -> Option<String> {
     let sentences = by_headline.into_iter().map(|(headline, faults)| {
         let phrases = faults.into_iter().map(|(kind, count)| match kind {
             NO_FAULT => format!("{} without a fault", times(count)),
-            _ => format!("{} after {}", times(count), fault_effects::of_kind(kind)),
+            _ => {
+                let kinds = Vec::from_iter(kind.split('+').map(fault_effects::of_kind));
+                format!("{} after {}", times(count), kinds.join(" or "))
+            }
         });
         let phrases = Vec::from_iter(phrases).join(", ");
         format!("{} ({phrases}).", headline.trim_end_matches('.'))

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fencepost_checker::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED, told};
-use fencepost_checker::verdict::{
-    CheckResult, Excuse, Expected, Outcome, Step, Verdict, VerdictFile,
-};
+use fencepost_checker::verdict::{CheckResult, Expected, Outcome, Step, Verdict, VerdictFile};
 use fencepost_findings::Results;
 use fencepost_history::printable;
 
@@ -17,6 +15,7 @@ pub use super::wrap::{wrap, wrap_column};
 use crate::ReportError;
 use crate::explain::headline::{self, Lines};
 use crate::explain::leadership::{MAX_LOCKS, sentences};
+use crate::explain::passed;
 use crate::explain::questions::{self, FENCING_UNTESTED, Question};
 use crate::explain::run_findings::{self, Account};
 use crate::read::verdict::excused;
@@ -55,8 +54,8 @@ pub struct Context {
     /// Why the harness failed, if it did.
     pub failure: Option<String>,
     pub warnings: Vec<String>,
-    /// The checks that were waived, and why.
-    pub waivers: Vec<String>,
+    /// How the command line changed the scenario.
+    pub notes: Vec<String>,
     /// Throughput and latency, in one sentence.
     pub load: Option<String>,
     /// The last lines, such as the path of the report. They are never wrapped.
@@ -113,10 +112,9 @@ impl Digest {
     pub fn screen(&self, verdict: &VerdictFile, context: &Context) -> String {
         let mut checks = self.checks(verdict);
         checks.extend(warnings(verdict, context));
+        checks.extend(context.notes.iter().flat_map(|note| wrap("Note: ", note)));
         let result = self.result(verdict, context);
         if !self.accounts.is_empty() {
-            let waivers = context.waivers.iter().flat_map(|why| wrap("Note: ", why));
-            checks.extend(waivers);
             return join([vec![self.explanation()], checks, result]);
         }
 
@@ -143,8 +141,6 @@ impl Digest {
             lines
         };
         let how = if_it_fits(0, how);
-        let waivers = context.waivers.iter().flat_map(|why| wrap("Note: ", why));
-        checks.extend(if_it_fits(0, waivers.collect()));
         let remedy = if_it_fits(1, self.remedy());
         let trace = if_it_fits(1, self.trace());
         let load = context.load.iter().filter(|_| !self.leads_with_questions);
@@ -200,20 +196,14 @@ impl Digest {
         lines
     }
 
-    /// PASS or FAIL, and why.
+    /// PASS, REPRODUCED or FAIL, and why.
     fn outcome(&self, verdict: &VerdictFile, findings: &Results) -> Vec<String> {
         let (Some(outcome), Some(summary)) = (findings.outcome(), &findings.run) else {
             return outcome_lines(verdict);
         };
 
         match (outcome, run_findings::tally(findings)) {
-            (Outcome::AsExpected, Some(tally)) => {
-                wrap("PASS  ", &format!("{tally}.{}", waivers(verdict)))
-            }
-            (Outcome::AsExpected, None) if self.leads_with_questions => {
-                wrap("PASS  ", &format!("No bug was found.{}", waivers(verdict)))
-            }
-            (Outcome::AsExpected, None) => outcome_lines(verdict),
+            (Outcome::AsExpected, tally) => passed_lines(verdict, tally),
             (_, Some(tally)) => wrap("FAIL  ", &format!("{tally}.")),
             (other, None) => without_verdict(other, &summary.reason),
         }
@@ -271,7 +261,7 @@ fn before_outcome(verdict: &VerdictFile) -> Vec<String> {
     let mut lines: Vec<String> = locks
         .flat_map(|lock| wrap("Leaders: ", &sentences(lock)))
         .collect();
-    for line in excused(verdict.checks.iter().map(|(name, c)| (name.as_str(), c))) {
+    for line in excused(verdict.named()) {
         lines.extend(wrap("", &headline::sentence(&line)));
     }
     lines.extend(wrap("Data: ", &data(verdict)));
@@ -281,11 +271,7 @@ fn before_outcome(verdict: &VerdictFile) -> Vec<String> {
 fn outcome_lines(verdict: &VerdictFile) -> Vec<String> {
     let violated = violated(verdict);
     match verdict.outcome {
-        Outcome::AsExpected if violated.is_empty() => wrap("PASS  ", "No check was violated."),
-        Outcome::AsExpected => {
-            let allowed = "Every violation is one that this scenario expects or allows.";
-            wrap("PASS  ", &format!("{allowed}{}", waivers(verdict)))
-        }
+        Outcome::AsExpected => passed_lines(verdict, None),
         Outcome::Violated => {
             let names = names(&violated, |check| !check.as_expected());
             let s = if names.len() == 1 { "" } else { "s" };
@@ -296,6 +282,11 @@ fn outcome_lines(verdict: &VerdictFile) -> Vec<String> {
         }
         other => without_verdict(other, &verdict.reason),
     }
+}
+
+fn passed_lines(verdict: &VerdictFile, tally: Option<String>) -> Vec<String> {
+    let (label, text) = passed::last_line(verdict, tally);
+    wrap(&format!("{label}  "), &text)
 }
 
 fn without_verdict(outcome: Outcome, why: &str) -> Vec<String> {
@@ -316,27 +307,6 @@ fn after_outcome(verdict: &VerdictFile, context: &Context) -> Vec<String> {
     let footer = context.footer.iter();
     lines.extend(footer.map(|line| printable(line).into_owned()));
     lines
-}
-
-/// A sentence that names each waiver on which a pass depends, if there is one.
-fn waivers(verdict: &VerdictFile) -> String {
-    let is_used = |excuse: Excuse| {
-        let mut excused = verdict.checks.values().flat_map(|c| &c.details.excused);
-        excused.any(|excused| excused.excuse == excuse)
-    };
-    let waivers = [
-        (Excuse::Crash, "`durable = false`"),
-        (Excuse::Failover, "`asynchronous = true`"),
-        (Excuse::Clock, "the excuse `clock`"),
-        (Excuse::HealthCheck, "`health_checks = true`"),
-    ];
-    let used = waivers.into_iter().filter(|(excuse, _)| is_used(*excuse));
-    let used: Vec<&str> = used.map(|(_, waiver)| waiver).collect();
-
-    if used.is_empty() {
-        return String::new();
-    }
-    format!(" Waived by {}.", used.join(" and "))
 }
 
 fn data(verdict: &VerdictFile) -> String {
@@ -360,7 +330,7 @@ fn data(verdict: &VerdictFile) -> String {
 
 /// The violated checks, most important first. A check is omitted if one of its classes is listed.
 fn violated(verdict: &VerdictFile) -> Vec<(&str, &CheckResult)> {
-    let all = told(verdict.checks.iter().map(|(name, c)| (name.as_str(), c)));
+    let all = told(verdict.named());
     let is_covered = |name: &str, whole: &CheckResult| {
         all.iter().any(|(class, c)| {
             class.split_once('.').is_some_and(|(of, _)| of == name)
@@ -465,12 +435,12 @@ mod tests {
         let lost = verdict("as-expected", "", &[(LOST_UPDATE, "violated", "violated")]);
         assert_eq!(
             last_lines(&lost),
-            "Data: 2 acknowledged updates were LOST. Fencing was not tested.\nPASS  Every violation is one that this scenario expects or allows."
+            "Data: 2 acknowledged updates were LOST. Fencing was not tested.\nREPRODUCED  As the scenario expects, the run violated lost-update."
         );
         let kept = verdict("as-expected", "", &[(LOST_UPDATE, "holds", "holds")]);
         assert_eq!(
             last_lines(&kept),
-            "Data: No update was lost. Fencing was not tested.\nPASS  No check was violated."
+            "Data: No update was lost. Fencing was not tested.\nPASS  No bug was found."
         );
     }
 

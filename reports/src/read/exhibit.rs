@@ -5,7 +5,7 @@
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Details;
 use fencepost_findings::incident::Suspect;
-use fencepost_findings::{CaseResult, Results};
+use fencepost_findings::{CaseResult, Failure, Results};
 
 use super::logs::Log;
 use super::scan::excerpt::Close;
@@ -113,13 +113,24 @@ impl Exhibit {
         self.is_finding() && self.details().at.is_some_and(|at| at.time < time)
     }
 
-    /// The fault that explains it best. There is none if the suspects are of several kinds, and all
-    /// ended long before it.
+    /// The kinds of fault that explain its finding. If there are several, the history does not
+    /// show which of them is the cause.
+    pub(crate) fn named_faults(&self) -> Option<Vec<&str>> {
+        let mut failures = self.finding.iter().flat_map(|case| &case.failure);
+        failures.next().map(Failure::faults)
+    }
+
+    /// Whether its suspects point to different causes.
+    pub(crate) fn is_unclear(&self) -> bool {
+        self.named_faults().is_some_and(|kinds| kinds.len() > 1)
+    }
+
+    /// The fault that explains it best. There is none if it needs no fault, or its cause is
+    /// unclear.
     pub(crate) fn prime_suspect(&self) -> Option<&Suspect> {
         let first = self.suspects.first()?;
-        let needs_no_fault = (self.finding.iter().flat_map(|case| &case.failure).next())
-            .is_some_and(|failure| failure.faults().is_empty());
+        let has_one_cause = self.named_faults().is_none_or(|kinds| kinds.len() == 1);
         let is_only_kind = self.suspects.iter().all(|other| other.kind == first.kind);
-        ((first.is_near || is_only_kind) && !needs_no_fault).then_some(first)
+        ((first.is_near || is_only_kind) && has_one_cause).then_some(first)
     }
 }

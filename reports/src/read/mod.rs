@@ -63,7 +63,6 @@ impl Run {
             let odd = RunFile::parse(&text).err();
             run.notes
                 .extend(odd.map(|e| format!("About run.json: {}.", clip(&e, 400))));
-            run.origin = json["origin"].as_str().map(str::to_owned);
             run.describe(json);
         }
         run.read_verdicts(folder);
@@ -190,7 +189,7 @@ impl Run {
                 // A trace can end with an expiry that lies after the violation.
                 let to = exhibit.check.time().unwrap_or(to);
                 let from = prime.map_or(from, |start| start.time);
-                let origin = self.origin.as_ref().unwrap_or(&self.facts.started);
+                let origin = self.facts.origin.as_ref().unwrap_or(&self.facts.started);
                 exhibit.logs = logs::between(folder, origin, from, to);
             }
         }

@@ -1,6 +1,7 @@
 //! The rate of a run, as `latency.json` records it. The line "Rate" of a result and the thresholds
 //! `rate` and `served` of a gate all use this definition.
 
+use fencepost_history::run::Served;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -49,17 +50,11 @@ impl Rate {
     }
 
     /// The cycles per second that got their lock or found it busy.
-    ///
-    /// After a fault, the load catches up on the cycles that it delayed. Those must not make up for
-    /// failed cycles, so the rate of all cycles counts as at most the rate that was offered.
     pub fn served(&self) -> f64 {
-        if self.seconds <= 0.0 || self.cycles() == 0.0 {
-            return 0.0;
-        }
-
+        let served = self.granted.saturating_add(self.busy);
+        let failed = self.rejected.saturating_add(self.errors);
         let offered = self.lowered_to.unwrap_or(self.target);
-        let ended = (self.cycles() / self.seconds).min(offered);
-        ended * (self.granted as f64 + self.busy as f64) / self.cycles()
+        Served::of_cycles(served, failed, self.seconds, offered).rate
     }
 }
 

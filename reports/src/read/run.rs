@@ -21,8 +21,6 @@ pub struct Run {
     pub facts: RunFile,
     /// The resolved scenario. It stays JSON, because its type is defined in the harness.
     pub scenario: serde_json::Value,
-    /// The time of day from which the history's times count. Older folders do not record it.
-    pub(crate) origin: Option<String>,
     /// Whether the folder is a case of `fencepost test` with clients A to D. Such a case has no
     /// load.
     pub(crate) is_case: bool,
@@ -82,7 +80,9 @@ impl Run {
 
     /// Whether the run tried many faults, so that the four answers matter more than any one check.
     pub(crate) fn is_generated(&self) -> bool {
-        self.option("--faults").is_some() || self.scenario["take_turns"] == true
+        self.option("--faults").is_some()
+            || self.scenario["take_turns"] == true
+            || self.scenario["audited"] == true
     }
 
     /// The name by which the user chose the service, such as `sentinel` for `redis-failover`.

@@ -80,11 +80,7 @@ fn a_fault_is_not_named_unless_it_preceded_the_violation_and_touched_its_process
         ),
         (
             "earlier restart",
-            start().restart_server().acquire(0).acquire(1),
-        ),
-        (
-            "restart during the wait",
-            start().request(0).restart_server().grant(0).acquire(1),
+            start().restart_server().works().acquire(0).acquire(1),
         ),
         (
             "another worker",
@@ -101,31 +97,44 @@ fn a_fault_is_not_named_unless_it_preceded_the_violation_and_touched_its_process
 }
 
 #[test]
+fn a_restart_before_the_first_grant_is_not_said_to_have_lost_it() {
+    let history = start().request(0).restart_server().grant(0).acquire(1);
+
+    let remedy = history.report().lines.remedy;
+
+    assert!(!remedy.contains("crashed"), "{remedy}");
+}
+
+#[test]
 fn only_a_violation_before_all_faults_is_said_to_need_none() {
     let before = start().acquire(0).acquire(1).restart_server();
     assert_has(&before.report().html, "None is needed.");
 
-    let long_after = start().restart_server().wait(60_000).acquire(0).acquire(1);
+    let long_after = start().restart_server().works().acquire(0).acquire(1);
     assert_has(&long_after.report().html, "may have had a lasting effect");
 }
 
 #[test]
 fn the_advice_clears_the_servers_only_if_none_of_their_faults_was_recent() {
-    let remedy_after = |calm_ms, is_foreign: bool| {
+    let remedy_after = |has_recovered: bool, is_foreign: bool| {
         let leader = json!({"process": "controller", "type": "info", "f": "leader", "value": {"node": "node:0"}});
         let resumed = start()
             .push(leader)
             .inject("pause", &["node:0"], json!({}))
             .fault_event("pause", &["node:0"], ("heal", "started"), json!({}))
             .fault_event("pause", &["node:0"], ("heal", "healed"), json!({}));
-        let history = resumed.wait(calm_ms).acquire(0).partition("worker:0");
+        let before = if has_recovered {
+            resumed.works()
+        } else {
+            resumed
+        };
+        let history = before.acquire(0).partition("worker:0");
         let fields = json!({"foreign_worker": is_foreign});
         history.acquire(1).report_with(fields).lines.remedy
     };
 
-    assert_has(&remedy_after(0, false), "The service ended or forgot");
-    assert_has(&remedy_after(0, true), "the service or the library");
-    assert_has(&remedy_after(60_000, true), "Only a client had a fault");
+    assert_eq!(remedy_after(false, true), "");
+    assert_has(&remedy_after(true, true), "Only a client had a fault");
 }
 
 #[test]
@@ -176,11 +185,8 @@ fn a_monotonic_clock_is_not_advised_if_another_fault_struck_the_servers_too() {
         .inject("clock", &["node:0"], receipt)
         .acquire(1);
     let Report { lines, html } = history.report();
-    assert_has(&lines.what, "after server 0 was paused");
-    assert_has(
-        &html,
-        "Also active or recent: the clock of server 0 was set",
-    );
+    assert!(!lines.what.contains("after"), "{lines:?}");
+    assert_has(&html, "The history does not show which");
     assert!(!lines.remedy.contains("monotonic clock"), "{lines:?}");
 }
 
@@ -396,7 +402,7 @@ fn a_release_that_only_reports_success_is_not_said_to_have_freed_the_lock() {
 fn a_missing_token_is_not_described_as_a_token_that_did_not_increase() {
     let history = start().acquire(0).release(0).tokenless();
     let report = history.report_with(json!({"foreign_worker": true, "fence_declared": true}));
-    assert_has(&report.lines.what, "A grant had no fencing token");
+    assert_has(&report.lines.what, "A grant had no valid fencing token");
 }
 
 #[test]

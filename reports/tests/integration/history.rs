@@ -55,6 +55,11 @@ impl History {
     }
 
     /// A renewal that the worker makes by itself.
+    /// Two cycles of another worker, which show that the service has recovered from any fault.
+    pub fn works(self) -> Self {
+        self.acquire(3).release(3).wait(1100).acquire(3).release(3)
+    }
+
     pub fn renew(self, worker: u64) -> Self {
         let last = self.events.last().unwrap();
         let mut value = owner(worker);

@@ -21,7 +21,7 @@ class Raftlock(Lock):
     """Each grant has a session of its own, which is its lease."""
 
     # Waiters poll instead of joining raftlock's queue.
-    promises: ClassVar[dict[str, bool]] = {"fifo": False}
+    promises: ClassVar[dict[str, bool]] = {"fence": True, "fifo": False}
     server = 0
 
     def acquire(self, ask: Acquire) -> Held | None:

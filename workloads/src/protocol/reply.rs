@@ -36,6 +36,9 @@ pub struct Hello {
 pub struct Granted {
     pub owner: Arc<str>,
     pub fence: Option<Fence>,
+    /// The token that the worker reported, if it was refused because it is below zero.
+    #[serde(skip)]
+    pub negative_fence: Option<i64>,
     /// Lease as granted, in ms; `None` without a lease.
     pub ttl_ms: Option<u64>,
     /// The id of the last request that the worker had read before it sent the successful attempt,

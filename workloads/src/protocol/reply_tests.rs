@@ -29,6 +29,7 @@ fn every_answer_survives_a_round_trip() {
             Answer::Granted(Granted {
                 owner: "o".into(),
                 fence: None,
+                negative_fence: None,
                 ttl_ms: Some(2),
                 after: None,
             }),

@@ -84,6 +84,7 @@ async fn acquire(state: Arc<State>, client: Arc<Client>, number: u32, id: u64, a
         Answer::Granted(Granted {
             owner: grant.owner.clone(),
             fence: grant.fence,
+            negative_fence: None,
             ttl_ms: grant.ttl.map(millis),
             after: state.read_before(grant.sent),
         }),

@@ -1,8 +1,8 @@
-//! Merges the violations of a run that have the same suspects, and names one kind of fault for
-//! each.
+//! Merges the violations of a run that have the same suspects, and names the fault of each.
 //!
 //! Faults overlap, so one violation seldom shows its cause. Its likes do: if one of them had no
-//! suspect, the bug needs no fault, and if one had a single suspect, that fault is enough.
+//! suspect, the bug needs no fault, and if one had a single suspect, that fault is enough. If
+//! several kinds explain the violations equally well, all of them are named.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,17 +135,29 @@ fn name_faults(classes: &mut [Class]) {
         let suspects = &classes[position].incident.suspects;
         let has_near = suspects.iter().any(|suspect| suspect.is_near);
         let candidates = suspects.iter().filter(|s| s.is_near == has_near);
-        let best = candidates.min_by_key(|suspect| {
+        let candidates = BTreeSet::from_iter(candidates.map(|suspect| suspect.kind.clone()));
+        let explained = |kind: &String| {
             let open = classes.iter().filter(|class| is_open(class));
-            Reverse(open.filter(|c| c.kinds.contains(&suspect.kind)).count())
-        });
-        let kind = best.map_or(NO_FAULT.to_owned(), |suspect| suspect.kind.clone());
+            open.filter(|class| class.kinds.contains(kind)).count()
+        };
+        let most = candidates.iter().map(explained).max();
+        let kinds = Vec::from_iter(
+            (candidates
+                .iter()
+                .filter(|kind| Some(explained(kind)) == most))
+            .cloned(),
+        );
 
+        let name = if kinds.is_empty() {
+            NO_FAULT.to_owned()
+        } else {
+            kinds.join("+")
+        };
         for class in classes.iter_mut().filter(|class| is_open(class)) {
-            if kind == NO_FAULT || class.kinds.contains(&kind) {
-                class.failure.fault = Some(kind.clone());
+            if kinds.iter().all(|kind| class.kinds.contains(kind)) {
+                class.failure.fault = Some(name.clone());
                 let suspects = &mut class.incident.suspects;
-                suspects.sort_by_key(|suspect| suspect.kind != kind);
+                suspects.sort_by_key(|suspect| !kinds.contains(&suspect.kind));
             }
         }
     }

@@ -53,6 +53,19 @@ impl History {
         self
     }
 
+    /// A pause of the leader, during which another server takes over.
+    fn deposed_leader(self, time: f64) -> History {
+        let history = self.leader(time - 0.5, "node:0").fault(time, "pause");
+        history.leader(time + 0.3, "node:1")
+    }
+
+    /// One served acquire in each half second from `start` until `end`, each of a new lock.
+    fn working(self, start: u32, end: u32) -> History {
+        (2 * start..2 * end).fold(self, |history, step| {
+            history.grant(f64::from(step) / 2.0, 9, &format!("other-{step}"), 1)
+        })
+    }
+
     fn two_holders(self, time: f64, lock: &str) -> History {
         self.grant(time, 0, lock, 1).grant(time + 1.0, 1, lock, 2)
     }
@@ -178,7 +191,7 @@ fn a_repeated_token_leads_its_lost_update() {
 
 #[test]
 fn the_occurrence_with_one_fault_names_the_cause() {
-    let mixed = after("clock").fault(1.3, "pause");
+    let mixed = after("clock").fault(1.3, "pause").working(3, 6);
     let results = mixed.two_holders(20.0, "b").fault(20.2, "pause").results();
 
     let [lead] = leads(&results)[..] else {
@@ -191,8 +204,7 @@ fn the_occurrence_with_one_fault_names_the_cause() {
 
 #[test]
 fn a_paused_leader_is_blamed_while_it_may_still_catch_up() {
-    let history = History::default().leader(0.5, "node:0");
-    let mut held = history.grant(1.0, 0, "a", 1).fault(1.2, "pause");
+    let mut held = History::default().grant(1.0, 0, "a", 1).deposed_leader(1.2);
     for time in [3.0, 5.0] {
         let renewal = [
             json!({"owner": "0", "fence": 1}),
@@ -203,13 +215,38 @@ fn a_paused_leader_is_blamed_while_it_may_still_catch_up() {
 
     let results = held.fault(6.0, "clock").grant(6.2, 1, "a", 2).results();
 
-    assert_eq!(leads(&results)[0].fault.as_deref(), Some("pause"));
+    assert_eq!(leads(&results)[0].fault.as_deref(), Some("clock+pause"));
+}
+
+#[test]
+fn a_fault_is_a_suspect_until_the_service_works_again() {
+    let paused = History::default().leader(0.5, "node:0").fault(1.0, "pause");
+    let code_after = |history: History| {
+        let failover = history.two_holders(9.0, "a").fault(9.2, "failover");
+        failover.exit_code_after(&after("pause"))
+    };
+
+    assert_eq!(code_after(paused.clone()), exit::OK);
+    assert_eq!(code_after(paused.working(2, 5)), exit::VIOLATED);
+}
+
+#[test]
+fn an_unclear_cause_is_accepted_only_with_all_its_faults() {
+    let both = after("pause").fault(1.3, "clock");
+
+    let entries = KnownFindings::of_test(&both.results()).entries;
+
+    assert_eq!(entries[0].fault.as_deref(), Some("clock+pause"));
+    assert!(entries[0].coverage().contains("only if clock and pause"));
+    assert_eq!(both.exit_code_after(&both), exit::OK);
+    assert_eq!(after("pause").exit_code_after(&both), exit::VIOLATED);
+    assert_eq!(after("clock").exit_code_after(&both), exit::VIOLATED);
 }
 
 #[test]
 fn a_paused_leader_stays_a_suspect_of_a_later_grant() {
-    let history = History::default().leader(0.5, "node:0");
-    let later = |time| history.clone().fault(1.0, "pause").two_holders(time, "a");
+    let history = History::default().deposed_leader(1.0).working(2, 5);
+    let later = |time| history.clone().two_holders(time, "a");
 
     assert_eq!(later(6.0).exit_code_after(&after("pause")), exit::OK);
     assert_eq!(later(30.0).exit_code_after(&after("pause")), exit::VIOLATED);
@@ -219,7 +256,7 @@ fn a_paused_leader_stays_a_suspect_of_a_later_grant() {
 fn later_outages_delay_a_paused_leaders_catching_up() {
     // Eight faults of half a second each fall in the 12.5 s between the pause and the violation.
     let delayed_by = |target: &str, name: &str| {
-        let mut history = History::default().leader(0.5, "node:0").fault(1.0, "pause");
+        let mut history = History::default().deposed_leader(1.0).working(2, 5);
         for second in 2..10 {
             history = history.fault_on(target, second.into(), name);
         }
@@ -258,6 +295,7 @@ fn an_entry_covers_only_what_its_fault_could_cause() {
 fn a_known_violation_hides_no_other_of_its_check() {
     for lock in ["a", "b"] {
         let again = after("pause")
+            .working(3, 6)
             .grant(20.0, 2, lock, 3)
             .grant(21.0, 3, lock, 4);
         assert_eq!(again.exit_code_after(&after("pause")), exit::VIOLATED);

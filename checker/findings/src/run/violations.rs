@@ -6,11 +6,16 @@ use std::collections::{BTreeMap, HashMap};
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::judge::Judged;
 use fencepost_checker::verdict::{CheckResult, Role, Symptom};
+use fencepost_history::stamp::millis;
 
 use crate::causes::{can_cause, is_safety, is_summary};
 use crate::failure::Failure;
-use crate::incident::{has_overdue_holder, has_paused_acquire, settling, time_of};
+use crate::incident::{has_overdue_holder, has_paused_acquire, time_of};
 use crate::results::RUN;
+
+/// A violation explains what follows on its lock within two leases, or within this many nanoseconds
+/// if that is longer.
+const MIN_REACH: i64 = 6_000_000_000;
 
 /// The fingerprint of two holders, if no stale request is to blame for them.
 const NO_STALE_REQUEST: &str = "no stale request";
@@ -121,11 +126,6 @@ fn is_damage(check: &str) -> bool {
     [checks::LOST_UPDATE, checks::STALE_FENCE_ACCEPTED].contains(&check)
 }
 
-/// Whether the check finds a limitation of all leases, which is no cause that anyone could fix.
-fn is_limitation(check: &str) -> bool {
-    [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN].contains(&check)
-}
-
 /// Takes the occurrences of every violated check, with the likely causes first.
 fn take_all(judged: &mut Judged, crashes: &BTreeMap<u64, String>) -> Vec<Occurrence> {
     let checks = &judged.verdict.checks;
@@ -167,7 +167,7 @@ pub(super) fn without_consequences(
     judged: &mut Judged,
     crashes: &BTreeMap<u64, String>,
 ) -> Vec<Occurrence> {
-    let reach = settling(&judged.run).saturating_mul(2);
+    let reach = MIN_REACH.max(millis(judged.run.lease.ttl_ms.unwrap_or(0)).saturating_mul(2));
     let (summaries, specific): (Vec<_>, Vec<_>) = take_all(judged, crashes)
         .into_iter()
         .partition(|occurrence| is_summary(&occurrence.failure.check));
@@ -177,7 +177,9 @@ pub(super) fn without_consequences(
     for effect in specific {
         let (check, lock) = (&effect.failure.check, &effect.failure.lock);
         let is_allowed = effect.example.as_expected();
-        if is_allowed && (is_limitation(check) || is_damage(check) || !is_safety(check)) {
+        if is_allowed
+            && (checks::is_limit_of_leases(check) || is_damage(check) || !is_safety(check))
+        {
             continue;
         }
 

@@ -230,7 +230,8 @@ impl Check for FreedInTime {
         };
         let mut orphan = conclude(&self.orphan, orphans, "a holder's death or loss");
         if !expires && orphan.verdict == Verdict::Unknown {
-            orphan.reason = "the locks have no lease".into();
+            orphan.reason =
+                "the locks have no lease, and none stayed taken after its holder died".into();
         }
         // A test decides its deadlines in an audit of its own.
         if let Some(key) = self.undecided.first()

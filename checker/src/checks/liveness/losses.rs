@@ -1,5 +1,5 @@
-//! The part of the `usable` check that applies to an audited run: a holder must not lose its lock
-//! if no fault could have caused that.
+//! The part of the `usable` check that applies to a run: a holder must not lose its lock if no
+//! fault could have caused that.
 //!
 //! A run has no idle machine, so a loss does not count if the history shows an overload within the
 //! last lease. That is a request or a ping which took a third of a lease.

@@ -384,7 +384,7 @@ impl Usable {
 
 impl Check for Usable {
     fn event(&mut self, cx: &Cx<'_>) {
-        if cx.fold.is_audited {
+        if !cx.run.is_test_case() {
             if let Some(finding) = self.losses.event(cx) {
                 self.report(cx, Symptom::Lost, finding);
             }
@@ -413,8 +413,8 @@ impl Check for Usable {
         }
     }
 
-    fn finish(self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
-        if fold.is_audited {
+    fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
+        if !run.is_test_case() {
             let Losses {
                 exercised,
                 overloaded,

@@ -130,7 +130,6 @@ pub(super) struct Vacancies {
     locks: Vec<Lock>,
     fault_free: FaultFree,
     is_server_case: bool,
-    is_audited: bool,
     /// The longest lease of any lock, in nanoseconds. It applies to locks that were never granted.
     pub longest_ttl: i64,
 }
@@ -141,7 +140,6 @@ impl Vacancies {
             locks: Vec::new(),
             fault_free: FaultFree::new(),
             is_server_case: run.is_server_case(),
-            is_audited: false,
             longest_ttl: millis(run.lease.ttl_ms.unwrap_or(0)),
         }
     }
@@ -162,9 +160,8 @@ impl Vacancies {
             self.longest_ttl
         };
         let lease = (ttl > 0).then(|| allowance(run, ttl));
-        // In a test or an audit, a lock that nothing frees after its holder's death is a violation.
-        let session = run.system.ends_with_connection || run.is_test_case() || self.is_audited;
-        let timeout = lease.or(session.then(|| millis(run.allow.recovery_ms)));
+        // Even without a lease, something must free the lock of a dead holder.
+        let timeout = Some(lease.unwrap_or(millis(run.allow.recovery_ms)));
         let after = |at: Stamp, time: Option<i64>| time.map(|t| at.time.saturating_add(t));
 
         // A fault on a client can leave part of a quorum or a queue entry behind, but one server
@@ -232,7 +229,6 @@ impl Vacancies {
     /// Handles any event except a new grant.
     pub(super) fn event(&mut self, cx: &Cx<'_>) {
         let now = cx.seen.now;
-        self.is_audited = cx.fold.is_audited;
         self.fault_free.event(cx);
         if let What::Done(op, EventType::Fail | EventType::Info) = &cx.seen.what
             && self.is_server_case

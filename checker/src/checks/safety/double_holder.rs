@@ -7,17 +7,15 @@
 //! - `limit`: as `client`, but a fault such as a pause hid the expiry, or the server ended an idle
 //!   session. This is a limitation of all leases.
 
-use fencepost_history::stamp::millis;
-use fencepost_history::{FaultKind, RunFile};
+use fencepost_history::RunFile;
 use hashbrown::HashSet;
 
+use super::lease_limit::{LeaseLimits, Limit, Proof, may_have_been_revoked};
 use super::overlapping_grants::{OverlappingGrants, overlaps};
 use super::store_order::StoreOrder;
 use crate::checks::finding::{Findings, Otherwise, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{
-    Belief, Candidate, End, Fault, Fold, Grant, GrantId, Harm, How, Mode, Scope, Stamp, What,
-};
+use crate::fold::{Belief, Candidate, Fold, Grant, GrantId, Harm, How, Mode, Stamp, What};
 use crate::store::StoreOp;
 use crate::verdict::{CheckResult, Culprit, Role, Verdict};
 
@@ -44,8 +42,7 @@ const TOLD: usize = 1 << 14;
 
 struct DoubleHolder {
     permits: u64,
-    /// `allow.recovery`, in nanoseconds.
-    recovery: i64,
+    limits: LeaseLimits,
     service: OverlappingGrants,
     client: Findings,
     limit: Findings,
@@ -63,7 +60,7 @@ impl DoubleHolder {
         let permits = run.permits.unwrap_or(1).max(1);
         DoubleHolder {
             permits,
-            recovery: millis(run.allow.recovery_ms),
+            limits: LeaseLimits::new(run),
             service: OverlappingGrants::new(permits),
             client: Findings::default(),
             limit: Findings::default(),
@@ -121,23 +118,15 @@ impl DoubleHolder {
 
     fn overheld(&mut self, fold: &Fold, a: &Grant, others: &[&Grant], proof: &Proof) {
         let at = proof.at;
-        let fault = if fold.is_audited {
-            narrow_excuse(fold, a, proof, self.recovery)
-        } else {
-            excuse(fold, a, proof)
-        };
-        let fault = fault.filter(|fault| fault.start.index < at.index);
-        let excused =
-            fault.is_some() || may_have_idled(fold, a, at) || was_in_flight(a, others, proof);
+        let limit = self.limits.find(fold, a, others, proof);
 
         // Noticing a loss late is neither a claim nor a use.
-        if !excused && proof.how == How::Noticed {
+        if limit.is_none() && proof.how == How::Noticed {
             return;
         }
 
         let waivers = waivers(fold, a, others, at);
-        let is_provisional =
-            (a.self_renewing || fold.is_audited) && (excused || !waivers.is_empty());
+        let is_provisional = limit.is_some() || !waivers.is_empty();
         let first = others.first().map_or(a.id, |g| g.id);
         if !self.told.insert((a.id, first, is_provisional)) {
             return;
@@ -148,13 +137,20 @@ impl DoubleHolder {
                 .retain(|(a, b, _)| fold.grant(*a).is_some() && fold.grant(*b).is_some());
         }
 
-        let mut finding = story(fold, a, others, fault, proof).outlived(a, at, &fold.faults);
-        if excused {
-            self.limit.add(finding);
+        let is_of_service = limit.is_none()
+            && (others.first()).is_some_and(|rival| may_have_been_revoked(fold, a, rival));
+        let why = why_still_held(fold, a, limit, is_of_service);
+        let mut finding = story(a, others, proof, why).outlived(a, at, &fold.faults);
+        if limit.is_some() {
+            return self.limit.add(finding);
+        }
+
+        for record in &mut finding.details.faults {
+            record.hid_expiry = false;
+        }
+        if is_of_service {
+            self.service.add(finding, waivers);
         } else {
-            for record in &mut finding.details.faults {
-                record.hid_expiry &= !fold.is_audited;
-            }
             self.client.add_excusable(finding, waivers);
         }
     }
@@ -224,73 +220,6 @@ fn times(n: u64) -> String {
     }
 }
 
-/// The evidence that a worker still believed it held the lock.
-struct Proof {
-    how: How,
-    act: Stamp,
-    /// The event that completes the violation.
-    at: Stamp,
-    /// When the worker still believed. It is `None` for a write that only reached the store late.
-    believed: Option<Stamp>,
-    from: Option<Stamp>,
-    write: Option<Culprit>,
-}
-
-/// Whether a self-renewing holder reported its loss in time, and only a write that it had begun
-/// before that came late. No library can take such a write back.
-fn was_in_flight(a: &Grant, others: &[&Grant], proof: &Proof) -> bool {
-    let Some((began, (End::Lost, lost))) = proof.from.zip(a.end) else {
-        return false;
-    };
-    let was_in_time = others.iter().all(|b| lost.index < b.ok.index);
-    a.self_renewing && proof.write.is_some() && began.index < lost.index && was_in_time
-}
-
-/// The fault that may have kept the holder of `a` from knowing that it had lost the lock.
-fn excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof) -> Option<&'f Fault> {
-    let faults = &fold.faults;
-    // An operation that began in time may wait at a named point until the worker is paused, even if
-    // the lease expires before the pause begins.
-    let paused_in_operation = || {
-        let in_time = |from: &Stamp| {
-            a.earliest_expiry().is_some_and(|expiry| from.time < expiry)
-                && a.end.is_none_or(|(_, ended)| from.index < ended.index)
-        };
-        let from = proof.from.filter(in_time)?;
-        let mut during = faults.affecting(Scope::Worker(a.worker?), from.time, proof.at.time);
-        during.find(|fault| fault.is(FaultKind::stops))
-    };
-    match proof.believed {
-        _ if !a.self_renewing => faults.hid_expiry(a).or_else(paused_in_operation),
-        Some(at) => faults.misled(a, at.time),
-        // A network fault can delay a write that was sent in time.
-        None => faults
-            .hid_expiry(a)
-            .or_else(|| faults.across(a.worker, a.end_time())),
-    }
-}
-
-/// Like [`excuse`], for an audited run. Only a fault on the holder counts, and its excuse ends.
-fn narrow_excuse<'f>(fold: &'f Fold, a: &Grant, proof: &Proof, recovery: i64) -> Option<&'f Fault> {
-    let Some(believed) = proof.believed else {
-        // Any fault on the holder can delay a write that was sent in time.
-        let sent = proof.from.unwrap_or(proof.at);
-        let mut during =
-            (fold.faults).affecting(Scope::Worker(a.worker?), sent.time, proof.at.time);
-        return during.find(|fault| fault.is(FaultKind::hides_the_loss));
-    };
-
-    // If the worker keeps the deadline, the fault must also have been active at that deadline.
-    let hid_the_end = a.self_renewing || excuse(fold, a, proof).is_some();
-    (fold.faults.still_hides(a, believed.time, recovery)).filter(|_| hid_the_end)
-}
-
-/// Whether the server may have ended the session of `a` by `at`, because it was idle.
-fn may_have_idled(fold: &Fold, a: &Grant, at: Stamp) -> bool {
-    let is_past_limit = a.earliest_expiry().is_some_and(|limit| limit <= at.time);
-    a.ends_idle() && (is_past_limit || !fold.is_audited)
-}
-
 /// The server faults within the last lease that the user has waived, and that may have made the
 /// service forget a self-renewing lock. For other locks, the class `service` reports that.
 fn waivers(fold: &Fold, a: &Grant, others: &[&Grant], at: Stamp) -> Vec<Candidate> {
@@ -334,36 +263,31 @@ fn overlap(a: &Grant, b: &Grant, x: Stamp) -> bool {
     both && !overlaps(a, b) && !overlaps(b, a)
 }
 
-fn story(
-    fold: &Fold,
-    a: &Grant,
-    others: &[&Grant],
-    fault: Option<&Fault>,
-    proof: &Proof,
-) -> Finding {
-    let is_unexplained = a.self_renewing && fault.is_none() && a.ended_otherwise().is_none();
-    let why = match fault {
-        Some(f) => format!("fault {:?} kept it from noticing", f.fault),
-        None if may_have_idled(fold, a, proof.at) => {
-            "the server may end a session that is idle for so long".to_owned()
+/// A clause that says why the holder of `a` did not stop.
+fn why_still_held(fold: &Fold, a: &Grant, limit: Option<Limit<'_>>, is_of_service: bool) -> String {
+    let why = match limit {
+        Some(Limit::Fault(fault)) => {
+            return format!("fault {:?} kept it from noticing", fault.fault);
         }
-        None if was_in_flight(a, others, proof) => {
-            "its write had begun before that report".to_owned()
-        }
-        None if is_unexplained => {
+        Some(Limit::IdleSession) => "the server may end a session that is idle for so long",
+        Some(Limit::WriteInFlight) => "its write had begun before that report",
+        None if is_of_service => "a fault on the servers may have ended its lease early",
+        None if a.self_renewing && a.ended_otherwise().is_none() => {
             "its library renews by itself, so either its renewals had stopped or the lock was \
              granted too often"
-                .to_owned()
         }
-        None if fold.is_audited && fold.faults.hid_expiry(a).is_some() => match a.ttl {
-            Some(_) => "its own deadline should have stopped it".to_owned(),
-            None => "it should have noticed that after the fault was healed".to_owned(),
-        },
-        None => "no fault kept it from noticing".to_owned(),
+        None if fold.faults.hid_expiry(a).is_none() => "no fault kept it from noticing",
+        None if a.ttl.is_some() => "its own deadline should have stopped it",
+        None => "it should have noticed that after the fault was healed",
     };
+    why.to_owned()
+}
+
+fn story(a: &Grant, others: &[&Grant], proof: &Proof, why: String) -> Finding {
     let after = match a.ended_otherwise() {
         Some(ended) => format!(" after it {ended},"),
-        None if is_unexplained => String::new(),
+        // The history does not show when such a lease ends.
+        None if a.self_renewing => String::new(),
         None => " beyond its lease,".to_owned(),
     };
     let (did, does) = match proof.how {

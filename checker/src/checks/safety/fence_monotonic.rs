@@ -9,7 +9,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use fencepost_history::{RunFile, names};
+use fencepost_history::{RunFile, Value, names};
 use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural, unknown};
@@ -85,13 +85,32 @@ impl OneCounter {
 }
 
 impl FenceMonotonic {
+    /// Reports a token below zero. `earlier` is the grant whose token it should have exceeded.
+    fn negative(&mut self, fold: &Fold, earlier: Option<&Grant>, b: &Grant, token: &Value) {
+        let mut text = Vec::new();
+        fencepost_history::json::write_value(&mut text, token);
+        let finding = Finding::new(format!(
+            "{} was granted lock {:?} with token {}, but a fencing token must not be negative",
+            b.who(),
+            b.name,
+            String::from_utf8_lossy(&text)
+        ));
+
+        let finding = earlier.into_iter().fold(finding, Finding::granted);
+        let excuses = earlier.map_or(Vec::new(), |a| excuses(fold, a, b));
+        self.findings
+            .add_excusable(finding.granted(b).at(b.ok, &fold.faults), excuses);
+    }
+
     fn granted(&mut self, cx: &Cx<'_>, b: &Grant) {
         let fold = cx.fold;
         let floor = self.floor.remove(&b.process);
         let floor = waited(fold, b).or(floor);
         let Some(fence) = b.fence else {
             self.fenceless += 1;
-            if cx.run.fence_declared {
+            if let Some(token) = cx.event.value.get(names::NEGATIVE_FENCE) {
+                self.negative(fold, floor.as_deref(), b, token);
+            } else if cx.run.fence_declared {
                 let reason = format!(
                     "{} acquires lock {:?} without a token, although the lock declares that it has one",
                     b.who(),

@@ -6,7 +6,7 @@ use fencepost_history::{EventType, Refusal, RunFile};
 
 use super::double_holder::turnover;
 use super::store_order::StoreOrder;
-use crate::checks::finding::{Findings, holds_if, plural, with_token};
+use crate::checks::finding::{Findings, holds_if, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Op, Stamp, What};
 use crate::store::StoreOp;
@@ -113,7 +113,11 @@ impl Check for LeaseOverrun {
         Some((ENTRY.name, &self.findings))
     }
 
-    fn finish(self: Box<Self>, _: &RunFile, _: &Fold) -> Answers {
+    fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
+        if !self.leases && !run.system.lease && self.findings.is_empty() {
+            return not_applicable("the locks have no lease").into();
+        }
+
         let late = match self.late {
             0 => String::new(),
             n => format!(
@@ -121,11 +125,7 @@ impl Check for LeaseOverrun {
                 plural(n, "write")
             ),
         };
-        let unmet = if self.leases {
-            format!("no lock was taken over from a client that had not released it{late}")
-        } else {
-            "the locks have no lease".to_owned()
-        };
+        let unmet = format!("no lock was taken over from a client that had not released it{late}");
         let why = format!(
             "{} of an unreleased lock, and no later write by its holder{late}",
             plural(self.takeovers, "takeover")

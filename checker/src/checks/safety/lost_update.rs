@@ -143,7 +143,7 @@ struct LostUpdate {
     /// A fault affected the store, so nothing can be proven.
     silent: bool,
     /// Why the check does not apply to this run, if it does not.
-    undemanded: Option<&'static str>,
+    inapplicable: Option<&'static str>,
     /// The check will see the final read, so it remembers what that read must contain.
     to_the_end: bool,
     /// Pairs of updates with the same `prev`. They give a clearer trace than those in `gone`.
@@ -166,7 +166,7 @@ impl LostUpdate {
     fn new(run: &RunFile, to_the_end: bool) -> LostUpdate {
         LostUpdate {
             silent: run.store.faulted,
-            undemanded: undemanded(run),
+            inapplicable: inapplicable(run),
             to_the_end,
             ..LostUpdate::default()
         }
@@ -276,7 +276,7 @@ impl Register {
 
 /// Why the check does not apply. A read-modify-write cycle is safe only under an exclusive lock,
 /// and needs a store that keeps values.
-fn undemanded(run: &RunFile) -> Option<&'static str> {
+fn inapplicable(run: &RunFile) -> Option<&'static str> {
     let mode = run.mode;
     if run.store.kind == StoreFacts::NONE {
         return Some("the store keeps no values");
@@ -396,12 +396,12 @@ impl Check for LostUpdate {
     }
 
     fn found(&self) -> Option<(&'static str, &Findings)> {
-        let demanded = !self.silent && self.undemanded.is_none();
-        demanded.then_some((ENTRY.name, &self.findings))
+        let applies = !self.silent && self.inapplicable.is_none();
+        applies.then_some((ENTRY.name, &self.findings))
     }
 
     fn finish(mut self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
-        if let Some(why) = self.undemanded {
+        if let Some(why) = self.inapplicable {
             return not_applicable(why).into();
         }
         if self.silent {

@@ -4,6 +4,7 @@
 
 pub(super) mod double_holder;
 pub(super) mod fence_monotonic;
+mod lease_limit;
 pub(super) mod lease_overrun;
 pub(super) mod linearizable;
 pub(super) mod lost_update;

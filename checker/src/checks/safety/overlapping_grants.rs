@@ -209,6 +209,11 @@ impl OverlappingGrants {
         }
     }
 
+    /// Adds a double grant that a holder's later claim or write has shown.
+    pub(crate) fn add(&mut self, finding: Finding, excuses: Vec<Candidate>) {
+        self.sure.add_excusable(finding, excuses);
+    }
+
     /// The findings that no later event can refute.
     pub(crate) fn certain(&self) -> &Findings {
         &self.sure

@@ -205,7 +205,7 @@ impl Check for OwnerOnly {
         Some((ENTRY.name, &self.findings))
     }
 
-    fn finish(mut self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
+    fn finish(mut self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers {
         if !fold.disordered {
             for (finding, excuses) in self.by_fence {
                 self.findings.add_excusable(finding, excuses);
@@ -215,6 +215,11 @@ impl Check for OwnerOnly {
             return not_applicable("the lock does not report a release of a grant that has ended")
                 .into();
         }
+        if !run.system.lease && self.exercised == 0 && self.findings.is_empty() {
+            return not_applicable("the locks have no lease, so no client held an expired one")
+                .into();
+        }
+
         let s = if self.exercised == 1 { "" } else { "s" };
         let why = format!(
             "{} or renewal{s} by a client that did not hold the lock, all refused",

@@ -3,6 +3,7 @@
 mod notices;
 mod operations;
 mod self_renewing;
+mod settling;
 mod shared_session;
 
 use fencepost_history::body::{Body, worker_named};
@@ -28,6 +29,8 @@ impl Fold {
                 seen.said = said;
             }
         }
+
+        self.settle(e, &seen);
         seen
     }
 }

@@ -49,7 +49,7 @@ impl Fold {
             }
             Body::Exit { .. } | Body::NodeExit(_) => self.exit(worker, seen),
             Body::Other => match Milestone::of(e) {
-                Some(Milestone::WarmUpBegan) => self.is_audited = true,
+                Some(Milestone::WarmUpBegan) => self.has_warm_up = true,
                 Some(Milestone::WarmedUp { .. }) => self.warmed_up = Some(seen.now),
                 _ => {}
             },

@@ -76,6 +76,7 @@ impl Fold {
             (F::Acquire, EventType::Info) => {
                 self.unknown.entry(op.key).or_insert(op.invoke);
             }
+            (F::Acquire, EventType::Fail) if e.says(Refusal::Busy) => self.refused(&op),
             (F::Release, _) => self.released(&op, seen),
             _ => {}
         }
@@ -86,6 +87,19 @@ impl Fold {
             self.believed(id, op.act, How::Acted, seen);
         }
         seen.what = What::Done(op, e.kind);
+    }
+
+    /// Credits a refusal to the lock's newest grant, if its holder still uses it. A grant whose
+    /// renewals are reported needs no such evidence, and a refusal says nothing about its lease.
+    fn refused(&mut self, op: &Op) {
+        let newest = self.books[op.key as usize].newest;
+        if let Some(grant) = newest.and_then(|id| self.grants.get_mut(&id))
+            && grant.end.is_none()
+            && grant.ok.index < op.invoke.index
+            && (grant.self_renewing || grant.ttl.is_none())
+        {
+            grant.defended = Some(op.invoke);
+        }
     }
 
     /// The TTL in the response, or the requested one if the response does not mention a TTL.
@@ -141,6 +155,7 @@ impl Fold {
             self_renewing: self.self_renewing && ttl.is_some(),
             lease,
             renewed: None,
+            defended: None,
             depth: 1,
             until: self.uncertain_from(op, seen.now),
             release: None,
@@ -155,6 +170,7 @@ impl Fold {
         self.taken_over_by(&grant);
         self.grants.insert(id, grant);
         self.books[op.key as usize].live.push(id);
+        self.books[op.key as usize].newest = Some(id);
         if self.books[op.key as usize].live.len() > LIVE {
             self.retire_lapsed(op.key, seen);
         }

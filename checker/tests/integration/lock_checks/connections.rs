@@ -71,5 +71,5 @@ fn a_dead_holders_lock_is_due_within_the_allowed_recovery() {
     held().tries(1, 9000, "busy").unknown(FREED);
     let mut kept_for_good = dead().tries(1, 9000, "busy");
     kept_for_good.facts.system.ends_with_connection = false;
-    kept_for_good.unknown(FREED);
+    kept_for_good.violates(FREED);
 }

@@ -19,7 +19,7 @@ fn weak() -> Script {
 fn verdict(s: &Script, excuses: &[Excuse]) -> VerdictFile {
     let dir = tempfile::tempdir().unwrap();
     let mut run = json!(s.facts);
-    run["scenario"] = json!({"allow": {"excuses": excuses}});
+    run["rules"]["excuses"] = json!(excuses);
     let mut history = Vec::new();
     s.events.iter().for_each(|e| write_event(&mut history, e));
     std::fs::write(dir.path().join("run.json"), run.to_string()).unwrap();
@@ -106,8 +106,10 @@ fn an_excused_violation_hides_no_other() {
 #[test]
 fn fail_fast_stops_only_without_an_excuse() {
     let s = forgotten(weak());
-    let stops = |excuses| {
-        let mut live = Live::new(&s.facts).allowing(excuses);
+    let stops = |excuses: &[Excuse]| {
+        let mut run = s.facts.clone();
+        run.rules.excuses = excuses.to_vec();
+        let mut live = Live::new(&run);
         s.events.iter().any(|e| live.push(e).is_some())
     };
     assert!(stops(&[]) && !stops(Excuse::ALL));

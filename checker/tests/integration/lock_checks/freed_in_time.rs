@@ -180,7 +180,8 @@ fn a_lock_is_free_from_its_first_release_on() {
 #[test]
 fn the_story_of_refusals_names_a_fault_that_was_in_force_since_the_last_grant() {
     let cut = |s: Script| s.fault_on("cut", "node:0").fault_off("cut", "node:0");
-    let named = |s| {
+    let named = |mut s: Script| {
+        s.facts.allow.recovery_ms = 100;
         let s = refused(freed(s, 100), &[500, 800, 1101]).violates(CHECK);
         s.story(CHECK).iter().any(|t| t == "a fault begins: cut")
     };

@@ -120,7 +120,7 @@ fn an_ok_delayed_by_a_pause_certifies_nothing() {
 #[test]
 fn a_loss_counts_from_when_it_may_have_been_noticed() {
     // The loss is noticed after 100 ms and reported at 400 ms. B's grant is in between.
-    two(200).t(400).lost(0, "a", 1, 100).clean();
+    two(200).t(400).lost(0, "a", 1, 100).only_lost();
     // The loss is noticed after 300 ms, so A provably held the lock when B was granted it.
     two(200).t(400).lost(0, "a", 1, 300).violates(SERVICE);
 }
@@ -224,7 +224,7 @@ fn a_claim_past_the_promised_end_is_the_clients_unless_a_fault_held_it() {
     two(1100).t(1300).claims(0, "a", 1, 1050).clean();
     for (kind, class) in [
         ("pause", LIMIT),
-        ("cut", LIMIT),
+        ("cut", CLIENT),
         ("clock", LIMIT),
         ("disk", CLIENT),
     ] {
@@ -276,7 +276,7 @@ fn a_claim_while_a_release_is_under_way_is_none() {
 }
 
 #[test]
-fn giving_up_early_and_expiry_are_fine() {
+fn giving_up_early_and_expiry_are_safe() {
     script()
         .grant(0, "a", 1)
         .t(100)
@@ -286,7 +286,7 @@ fn giving_up_early_and_expiry_are_fine() {
         .t(200)
         .rel(0, "a", 1)
         .held(0, false)
-        .clean();
+        .only_lost();
 }
 
 #[test]

@@ -15,7 +15,7 @@ const SELF_RENEWING: &str = r#"{"system":{"lease":true,"self_renewing":true}}"#;
 fn election(s: &Script) -> Leadership {
     let dir = tempfile::tempdir().unwrap();
     let mut run = serde_json::to_value(&s.facts).unwrap();
-    run["scenario"] = serde_json::json!({"story": {"lock": "L0", "election": true}});
+    run["rules"]["election"] = "L0".into();
     std::fs::write(dir.path().join("run.json"), run.to_string()).unwrap();
     let mut history = Writer::new(Vec::new());
     history.write_all(&s.events).unwrap();

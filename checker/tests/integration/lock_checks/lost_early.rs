@@ -22,6 +22,7 @@ fn a_lease_given_up_while_it_was_held_is_found_and_is_no_matter_of_safety() {
     let found: Vec<String> = s
         .judge()
         .into_iter()
+        .filter(|(name, _)| name != "usable")
         .filter(|(_, r)| r.verdict == fencepost_checker::verdict::Verdict::Violated)
         .map(|(name, r)| format!("{name}: {}", r.reason))
         .collect();
@@ -37,10 +38,10 @@ fn a_lease_given_up_while_it_was_held_is_found_and_is_no_matter_of_safety() {
 #[test]
 fn what_the_service_does_not_confirm_is_no_proof() {
     for held in ["false", "null"] {
-        released(lost(script(), 400), held).clean().holds(CHECK);
+        released(lost(script(), 400), held).only_lost().holds(CHECK);
     }
-    lost(script(), 400).rel(0, "a", 1).info(0).clean();
-    lost(script(), 400).clean();
+    lost(script(), 400).rel(0, "a", 1).info(0).only_lost();
+    lost(script(), 400).only_lost();
 }
 
 /// A release that frees any holder's lock also reports "was held".
@@ -56,7 +57,7 @@ fn who_lost_it_to_another_is_not_accused() {
 #[test]
 fn a_margin_before_the_end_is_no_loss_for_nothing() {
     // A quarter of the lease, before 984 ms.
-    released(lost(script(), 740), "true").clean();
+    released(lost(script(), 740), "true").only_lost();
     released(lost(script(), 730), "true").violates(CHECK);
     // A successful renewal extends the lease, so the same loss is early.
     let s = script().grant(0, "a", 1).t(600);
@@ -71,7 +72,7 @@ fn a_margin_before_the_end_is_no_loss_for_nothing() {
         .renewed(0, "a", 1, "null", 600)
         .t(740)
         .lost(0, "a", 1, 740);
-    released(s, "true").clean();
+    released(s, "true").only_lost();
 }
 
 #[test]
@@ -82,8 +83,8 @@ fn whom_a_fault_touched_may_be_careful() {
         let s = s.fault_off("cut", target).t(400).lost(0, "a", 1, 400);
         released(s, "true")
     };
-    during("worker:0").clean();
-    during("node:1").clean();
+    during("worker:0").only_lost();
+    during("node:1").only_lost();
     during("worker:1").violates(CHECK);
     // A fault's effects may last for the whole recovery time.
     let after = |ms: i64| {
@@ -91,7 +92,7 @@ fn whom_a_fault_touched_may_be_careful() {
         let s = s.fault_off("cut", "node:1").t(ms).grant(0, "a", 1);
         released(s.t(ms + 50).lost(0, "a", 1, ms + 50), "true")
     };
-    after(380).clean();
+    after(380).only_lost();
     after(420).violates(CHECK);
 }
 
@@ -111,12 +112,12 @@ fn leases_that_were_kept_alive_exercise_it() {
 
 #[test]
 fn more_than_a_quarter_must_be_left_and_then_the_run_is_told() {
-    released(lost(script(), 734), "true").clean();
+    released(lost(script(), 734), "true").only_lost();
     released(lost(script(), 733), "true").is_told_at_once(CHECK);
 }
 
 #[test]
 fn who_had_asked_to_release_it_gives_nothing_up() {
     let s = script().grant(0, "a", 1).rel(0, "a", 1).t(400);
-    s.lost(0, "a", 1, 400).held(0, true).clean();
+    s.lost(0, "a", 1, 400).held(0, true).only_lost();
 }

@@ -25,13 +25,13 @@ fn partition(s: Script) -> Script {
 }
 
 #[test]
-fn a_proxy_does_not_hide_the_end_of_a_lease() {
+fn neither_a_proxy_nor_a_partition_hides_the_end_of_a_lease() {
     let claimed = |fault: fn(Script) -> Script| {
         let s = fault(script().grant(0, "a", 1).t(100));
         s.t(1200).grant(1, "b", 2).t(1301).claims(0, "a", 1, 1300)
     };
     claimed(proxy_fault).violates(CLIENT).holds(LIMIT);
-    claimed(partition).violates(LIMIT).holds(CLIENT);
+    claimed(partition).violates(CLIENT).holds(LIMIT);
 }
 
 #[test]

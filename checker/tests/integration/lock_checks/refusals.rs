@@ -91,7 +91,7 @@ fn slowly(s: Script, from: i64, n: i64, late: i64) -> Script {
 #[test]
 fn who_gave_up_during_a_fault_is_in_nobodys_way_after_it() {
     let lost = || {
-        let s = with(r#"{"system":{"name":"test","fence":true}}"#);
+        let s = with(r#"{"system":{"name":"test","fence":true},"allow":{"recovery_ms":0}}"#);
         let s = s.t(10).invoke(0, "acquire", r#"{"worker":0}"#).t(20);
         let held = r#"{"owner":"a","fence":1,"ttl_ms":null}"#;
         let s = s.done(0, EventType::Ok, held, None).t(50).rel(0, "a", 1);

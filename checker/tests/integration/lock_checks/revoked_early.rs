@@ -41,7 +41,7 @@ fn each_kind_of_refusal_is_a_violation_until_the_earliest_expiry() {
 fn only_a_successful_renewal_extends_the_promise() {
     let renewed = |ok| held().t(600).renewed(0, "a", 1, ok, 600);
     revoked(renewed("true"), 1500).violates(CHECK);
-    revoked(renewed("null"), 1500).clean();
+    revoked(renewed("null"), 1500).only_lost();
     revoked(renewed("null"), 900).violates(CHECK);
     renewed("true").holds(CHECK);
     held().unknown(CHECK);
@@ -62,9 +62,9 @@ fn a_grant_that_its_client_may_have_ended_proves_nothing() {
     let again = held().rel(0, "a", 1).held(0, true).rel(0, "a", 1);
     again.held(0, false).clean();
     let given_up = held().t(300).lost(0, "a", 1, 300).rel(0, "a", 1);
-    given_up.held(0, false).clean();
+    given_up.held(0, false).only_lost();
     let shorter = held().invoke(0, "renew", &RENEW.replace("1000", "100"));
-    revoked(shorter.info(0), 500).clean();
+    revoked(shorter.info(0), 500).only_lost();
     held().invoke(0, "renew", RENEW).fail(0, "refused").clean();
 }
 
@@ -85,18 +85,15 @@ fn a_lock_that_ends_with_its_connection_may_end_with_any_fault() {
 }
 
 #[test]
-fn it_is_allowed_where_a_double_grant_is_and_in_a_test_case_that_does_not_name_it() {
-    let outcome = |command: &str, expect: &[(&str, Expected)]| {
+fn it_is_allowed_where_a_double_grant_is_unless_the_run_names_it() {
+    let outcome = |expect: &[(&str, Expected)]| {
         let mut s = revoked(held(), 500);
-        s.facts.command = vec!["fencepost".into(), command.into()];
         s.facts.expect = expect.iter().map(|(k, e)| ((*k).into(), *e)).collect();
         judge_events(&s.facts, &s.events).outcome
     };
     let waived = ("double-holder.service", Expected::Any);
     let named = (CHECK, Expected::NotViolated);
-    assert_eq!(outcome("run", &[]), Outcome::Violated);
-    assert_eq!(outcome("run", &[waived]), Outcome::AsExpected);
-    assert_eq!(outcome("run", &[waived, named]), Outcome::Violated);
-    assert_eq!(outcome("test", &[]), Outcome::AsExpected);
-    assert_eq!(outcome("test", &[named]), Outcome::Violated);
+    assert_eq!(outcome(&[]), Outcome::Violated);
+    assert_eq!(outcome(&[waived]), Outcome::AsExpected);
+    assert_eq!(outcome(&[waived, named]), Outcome::Violated);
 }

@@ -396,7 +396,21 @@ impl Script {
     /// Asserts that no check is violated.
     #[track_caller]
     pub fn clean(self) -> Self {
+        self.violates_at_most(&[])
+    }
+
+    /// Asserts that no check is violated, except `usable`, which reports a loss without a fault.
+    #[track_caller]
+    pub fn only_lost(self) -> Self {
+        self.violates_at_most(&["usable"])
+    }
+
+    #[track_caller]
+    fn violates_at_most(self, allowed: &[&str]) -> Self {
         for (name, r) in self.judge() {
+            if allowed.contains(&name.as_str()) {
+                continue;
+            }
             assert_ne!(
                 r.verdict,
                 Verdict::Violated,

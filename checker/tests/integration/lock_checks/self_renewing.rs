@@ -107,7 +107,7 @@ fn a_partition_does_not_stop_the_clock_of_the_library() {
 fn a_server_fault_may_have_dropped_a_renewed_lease() {
     let killed = leader().t(5100).fault_on("kill", "node:0");
     let s = claims_at(killed.t(5300).grant(1, "b", 2), 5400);
-    s.violates(LIMIT).holds(CLIENT);
+    s.violates(SERVICE).holds(CLIENT).holds(LIMIT);
 }
 
 #[test]

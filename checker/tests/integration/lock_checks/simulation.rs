@@ -378,7 +378,7 @@ proptest! {
         for (name, r) in verdicts(&events) {
             // Skip liveness, because clients here wait without a queue and responses are slow
             // without a fault.
-            if name == "available" || name.starts_with("freed-in-time") {
+            if ["available", "usable"].contains(&name.as_str()) || name.starts_with("freed-in-time") {
                 continue;
             }
             prop_assert_ne!(r.verdict, Verdict::Violated, "{}: {} {:?}", name, r.reason, r.evidence);

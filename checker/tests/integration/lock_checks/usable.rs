@@ -13,7 +13,7 @@ const CHECK: &str = "usable";
 /// A client whose handoff takes `handoff_ms` and whose refusal takes 5 ms. Recovery may take 2 s.
 fn client(handoff_ms: u64) -> Script {
     let run = r#"{"system":{"name":"test","lease":true,"fence":true,"granularity_ms":1},
-        "lease":{"ttl_ms":1000},"allow":{"recovery_ms":2000}}"#;
+        "lease":{"ttl_ms":1000},"allow":{"recovery_ms":2000},"rules":{"case":"client"}}"#;
     let baseline = format!(r#"{{"handoff_ms":{handoff_ms},"refusal_ms":5,"renews":true}}"#);
     with(run).named("controller", "baseline", &baseline)
 }
@@ -27,8 +27,14 @@ fn release(s: Script, at_ms: i64) -> Script {
 }
 
 #[test]
-fn a_history_without_a_baseline_is_not_judged() {
-    script().grant(0, "a", 1).lost(0, "a", 1, 0).unknown(CHECK);
+fn a_test_case_without_a_baseline_is_not_judged() {
+    let case = with(r#"{"system":{"lease":true},"rules":{"case":"client"}}"#);
+    case.grant(0, "a", 1).lost(0, "a", 1, 0).unknown(CHECK);
+}
+
+#[test]
+fn any_run_reports_a_loss_without_a_fault() {
+    script().grant(0, "a", 1).lost(0, "a", 1, 0).violates(CHECK);
 }
 
 #[test]

@@ -88,6 +88,7 @@ fn a_keeper_stays_with_its_lock_and_a_prober_tries_the_others() {
     let granted = Answer::Granted(fencepost_workloads::protocol::Granted {
         owner: "a".into(),
         fence: None,
+        negative_fence: None,
         ttl_ms: None,
         after: None,
     });

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
+use fencepost_history::run::Served;
 use fencepost_history::{Refusal, names};
 use fencepost_workloads::protocol::{Answer, OpName};
 use hdrhistogram::Histogram;
@@ -180,6 +181,25 @@ impl Figures {
         per_second(self.ended, self.load_ns)
     }
 
+    /// The rate between the faults, or that of the whole load if a fault was always active.
+    pub(crate) fn served(&self, target: f64, machine_busy: Option<f64>) -> Served {
+        let (nanos, cycles) = match self.between_faults.nanos {
+            0 => (self.load_ns, self.whole_load),
+            nanos => (nanos, self.between_faults.cycles),
+        };
+        let seconds = nanos as f64 / 1e9;
+        let (served, failed) = (
+            cycles.granted + cycles.busy,
+            cycles.rejected + cycles.errors,
+        );
+
+        let offered = self.lowered_rate.unwrap_or(target);
+        Served {
+            machine_busy,
+            ..Served::of_cycles(served, failed, seconds, offered)
+        }
+    }
+
     pub fn requests_per_second(&self) -> f64 {
         per_second(self.requests, self.load_ns)
     }
@@ -240,6 +260,8 @@ pub struct Progress {
     pub requests: AtomicU64,
     pub elapsed_ms: AtomicU64,
     pub phase: AtomicU8,
+    /// Whether due cycles wait for a client although no fault is active.
+    pub(crate) is_behind: AtomicBool,
     /// The latest notable event, such as a fault.
     pub note: Mutex<String>,
 }

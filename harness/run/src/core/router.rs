@@ -6,6 +6,7 @@
 //! it is sent.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fencepost_history::body::{self, FaultStatus};
@@ -377,6 +378,8 @@ impl Router {
             self.early.fail(format!("cannot write schedule.jsonl: {e}"));
         }
         self.workers.send(self.recording.is_mute());
+        let is_behind = self.load.backlog() > 0 && !self.schedule.is_faulted();
+        self.progress.is_behind.store(is_behind, Ordering::Relaxed);
         let phase = self.phases.now() as u8;
         self.progress.set(
             &self.load.figures,

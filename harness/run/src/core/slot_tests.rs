@@ -16,6 +16,7 @@ fn granted() -> Answer {
     Answer::Granted(Granted {
         owner: "o".into(),
         fence: Some(Fence(9)),
+        negative_fence: None,
         ttl_ms: Some(2000),
         after: None,
     })

@@ -61,6 +61,7 @@ fn play(
                 Answer::Granted(Granted {
                     owner: "me".into(),
                     fence: Some(Fence(fence)),
+                    negative_fence: None,
                     ttl_ms: Some(1000),
                     after: None,
                 })
@@ -562,6 +563,7 @@ fn the_audit_allows_for_the_longest_lease_of_any_lock() {
     let granted = Answer::Granted(Granted {
         owner: "me".into(),
         fence: None,
+        negative_fence: None,
         ttl_ms: Some(5000),
         after: None,
     });

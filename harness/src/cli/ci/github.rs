@@ -27,7 +27,7 @@ pub(crate) fn annotate(results: &Results) {
         let at_lines = at_lines(&results.dir().join(&row.planned.run));
         at_lines.into_iter().chain([annotation(results, row)])
     });
-    let worse = results.compared().iter().filter(|c| c.is_worse());
+    let worse = results.compared().iter().filter(|c| c.code() != exit::OK);
     let mut all: Vec<String> = worse
         .map(|c| error(&c.metric, &c.said()))
         .chain(runs)

@@ -312,13 +312,9 @@ fn baseline(path: &Path, planned: &[Planned]) -> Result<Vec<Row>, String> {
     };
     let (same, changed): (Vec<Row>, Vec<Row>) =
         Results::rows_of(path)?.into_iter().partition(is_same);
-    let shown = path.display();
-    let names: BTreeSet<String> = changed.into_iter().map(|r| r.planned.scenario).collect();
-    for name in &names {
-        eprintln!("warning: {shown}: `{name}` has changed since the baseline, and is not compared");
-    }
+    // A changed scenario is a gap, which the gate reports with its results.
     match noise::can_tell(&same, planned) {
-        Err(e) if names.is_empty() => Err(format!("--baseline {shown}: {e}")),
+        Err(e) if changed.is_empty() => Err(format!("--baseline {}: {e}", path.display())),
         _ => Ok(same),
     }
 }

@@ -238,6 +238,7 @@ impl Stages<'_> {
                 found_by: FAULT_LIST.into(),
                 duration: Some(FAULT_LIST_DURATION.into()),
                 rate: Some(FAULT_LIST_RATE),
+                best_effort: true,
                 seed: options.seed,
                 params: request.params.to_vec(),
                 ..plan(&batch::scenario_of(FAULT_LIST)?, request, options, system)
@@ -510,7 +511,7 @@ fn status(outcome: Came) -> CaseStatus {
 
 /// Returns the unexpected violation, if there is one, and writes its steps as the case's trace.
 fn explain(dir: &Path, verdict: &VerdictFile, method: &str) -> Option<Failure> {
-    let checks = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
+    let checks = verdict.named();
     let (name, check) = told(checks).into_iter().find(|(_, c)| !c.as_expected())?;
     let trace = TraceLine::of_story(&check.story);
     let end = trace.last().map_or(i64::MAX, |line| line.time);

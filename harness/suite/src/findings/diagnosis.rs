@@ -14,6 +14,7 @@ use std::path::Path;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, VerdictFile};
+use fencepost_findings::incident::timer_hint;
 use fencepost_history::{EventType, F, Mode, Reader, RunFile};
 use fencepost_reports::suite::{
     CaseResult, Failure, LineKind, MANY_CALLS, TraceLine, Trigger, read_trace,
@@ -370,6 +371,10 @@ fn refine(
             }
         }
         _ => {}
+    }
+
+    if let Some(hint) = timer_hint(&result.details) {
+        failure.explanation += &format!(". {}", hint.trim_end_matches('.'));
     }
 
     // For a call that hung, record where it is stuck, and whether it slept through a release.

@@ -38,7 +38,7 @@ struct Search<'a> {
     evidence: &'a Evidence,
     /// The attempt's result if violations are ignored.
     outcome: &'a CaseResult,
-    /// The verdict on the whole history. Verdicts on parts ignore a system's declared excuses.
+    /// The verdict on the whole history.
     whole: &'a VerdictFile,
     /// The locks with a violation in `found`. It is emptied before each prefix of the history is
     /// checked, so that a violation in a prefix is no consequence of one found earlier.
@@ -109,7 +109,7 @@ pub(super) fn find(
 
 /// The name and result of the unexpectedly violated check that reports would show first, if any.
 fn most_telling(verdict: &VerdictFile) -> Option<(&str, &CheckResult)> {
-    let named = verdict.checks.iter().map(|(name, c)| (name.as_str(), c));
+    let named = verdict.named();
     told(named).into_iter().find(|(_, c)| !c.as_expected())
 }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_history::Refusal;
-use fencepost_systems::system::Facts;
+use fencepost_systems::system::{Facts, Which};
 use fencepost_testbed::worker::launch;
 use fencepost_workloads::protocol::{Answer, Granted, Hello};
 
@@ -289,6 +289,9 @@ impl Setting<'_> {
         }
         lock.owns_servers = self.cluster.own_nodes > 0;
 
+        let of_file = self.options.system.as_ref().and_then(Which::own_promises);
+        lock.fence_declared |=
+            lock.facts.fence && of_file.is_some_and(|own| own.fence == Some(true));
         lock.facts.fence = granted.fence.is_some() || lock.fence_declared;
         lock.facts.lease = granted.ttl_ms.is_some();
         match granted.ttl_ms {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use fencepost_checker::checks;
 use fencepost_checker::judge::judge_events;
 use fencepost_findings::causes::is_safety;
+use fencepost_history::run::CaseKind;
 use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Frame, TRACE_FILE, TraceLine};
@@ -36,10 +37,10 @@ const OF_STUCK_LOCKS: [&str; 4] = [
 ];
 
 /// Checks whose violations are notes. They are inherent to leases, or cost only time. A lost update
-/// or an accepted stale token still fails a case unless a pause or an expiry explains it.
-const NOT_FAILURES: [&str; 8] = [
-    checks::DOUBLE_HOLDER_LIMIT,
-    checks::LEASE_OVERRUN,
+/// or an accepted stale token still fails a case unless a pause or an expiry explains it. An early
+/// revocation is reported through `usable`.
+const NOT_FAILURES: [&str; 7] = [
+    checks::REVOKED_EARLY,
     checks::LOST_UPDATE,
     checks::STALE_FENCE_ACCEPTED,
     checks::AVAILABLE,
@@ -207,6 +208,11 @@ impl<'a> Folder<'a> {
         let mut run = record::describe(scenario, facts, &cluster.run_id, 0, command);
         run.foreign_worker = cluster.foreign_worker;
         run.fence_declared = self.lock.fence_declared;
+        run.rules.case = Some(if options.servers {
+            CaseKind::Server
+        } else {
+            CaseKind::Client
+        });
         run.slots = recorded.slots.clone();
         run.workers = run.slots.len() as u32;
         run.faults_planned = recorded.faults as u64;
@@ -221,13 +227,7 @@ impl<'a> Folder<'a> {
 
     /// Whether the history so far has a safety violation.
     pub(super) fn is_violated(&self, recorded: &Record) -> bool {
-        let mut verdict = judge_events(&self.run_file(recorded), &recorded.events);
-
-        // If a health check may excuse an early revocation, that check is ignored here. Only the
-        // check of the saved folder applies the excuse.
-        if !self.scenario.excuses().is_empty() {
-            verdict.checks.remove(checks::REVOKED_EARLY);
-        }
+        let verdict = judge_events(&self.run_file(recorded), &recorded.events);
         (verdict.checks.iter()).any(|(name, check)| is_safety(name) && !check.as_expected())
     }
 

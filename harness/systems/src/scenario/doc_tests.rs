@@ -44,6 +44,10 @@ fn leaves() -> BTreeMap<String, Value> {
         ("audited".to_owned(), default.audited.into()),
         ("situations".to_owned(), Value::Array(Vec::new())),
         ("untested".to_owned(), default.untested.into()),
+        (
+            "load.best_effort".to_owned(),
+            default.load.best_effort.into(),
+        ),
         ("load.long_names".to_owned(), default.load.long_names.into()),
     ]);
     for (key, value) in top {

@@ -80,6 +80,12 @@ fn suggestion(word: &str) -> String {
 pub fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
     let mut s: Scenario = refusal::read(path, text)?;
     s.system.settle(path, text)?;
+    // Nobody asked for the default rate.
+    let written: toml::Table = refusal::read(path, text)?;
+    s.load.best_effort |= written
+        .get("load")
+        .and_then(|load| load.get("rate"))
+        .is_none();
     if s.name.is_empty() {
         s.name = Path::new(path)
             .file_stem()

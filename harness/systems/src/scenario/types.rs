@@ -45,7 +45,7 @@ pub struct Scenario {
     /// Whether the repeating fault plans run one after another, instead of independently.
     #[serde(skip_serializing_if = "is_default")]
     pub take_turns: bool,
-    /// Whether the run begins with a warm-up, ends with an audit, and allows only narrow excuses.
+    /// Whether the run begins with a warm-up, and ends with an audit.
     #[serde(skip_serializing_if = "is_default")]
     pub audited: bool,
     /// The scripts that run before the fault plans.
@@ -71,6 +71,9 @@ pub struct Lease {
 #[serde(default, deny_unknown_fields)]
 pub struct Load {
     pub rate: f64,
+    /// Whether `rate` is only an upper limit, so that a lower rate is no gap.
+    #[serde(skip_serializing_if = "is_default")]
+    pub best_effort: bool,
     pub locks: u32,
     pub workload: Workload,
     pub work: Span,
@@ -202,6 +205,7 @@ impl Default for Load {
     fn default() -> Self {
         Load {
             rate: 50.0,
+            best_effort: false,
             locks: 4,
             workload: Workload::Register,
             work: millis(5),
@@ -263,15 +267,6 @@ const fn millis(ms: u64) -> Span {
 }
 
 impl Scenario {
-    /// The accepted reasons to excuse a violation: `allow.excuses`, and the system's health checks.
-    pub fn excuses(&self) -> Vec<Excuse> {
-        let mut excuses = self.allow.excuses.clone();
-        if self.system.has_health_checks() && !excuses.contains(&Excuse::HealthCheck) {
-            excuses.push(Excuse::HealthCheck);
-        }
-        excuses
-    }
-
     /// The faults that must each take effect at least once, if the plans take turns. The load may
     /// then end before every plan has had its turn.
     pub fn required_faults(&self) -> Option<BTreeSet<String>> {
@@ -287,13 +282,6 @@ impl Scenario {
     pub fn timeout(&self) -> Duration {
         longest(&self.timeout, self.ttl())
     }
-}
-
-/// The excuses that a user asks for by denying a promise. A default waives nothing.
-pub fn waivers(declared: &Promises) -> Vec<Excuse> {
-    let crash = (declared.durable == Some(false)).then_some(Excuse::Crash);
-    let failover = (declared.asynchronous == Some(true)).then_some(Excuse::Failover);
-    crash.into_iter().chain(failover).collect()
 }
 
 /// The duration of a span, or its lower bound if it is a range.

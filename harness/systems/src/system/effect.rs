@@ -72,8 +72,7 @@ impl Usage<'_> {
     }
 }
 
-/// The system's parameter that `name` nearly matches, unless `name` is known itself. A user's
-/// worker may take any parameter, so such a name cannot be refused.
+/// The system's parameter that `name` nearly matches, unless `name` is known itself.
 pub fn misspelt_parameter(name: &str, system: &dyn System) -> Option<String> {
     let mut own = system.parameters();
     own.extend(common::NAMES.map(String::from));

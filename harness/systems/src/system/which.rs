@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::described::{check, split_params};
 use super::registry::{open, open_file};
-use super::{Definition, Origin, Params, System, SystemError, files, saved};
+use super::{Definition, Origin, Params, Promises, System, SystemError, files, saved};
 use crate::refusal::{self, Refusal};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -123,6 +123,23 @@ impl Which {
             Self::Described(file) => split_params(file, given.clone()).1,
             Self::Named(_) => given.clone(),
         }
+    }
+
+    /// The promises in the user's own system file. A built-in system has none.
+    pub fn own_promises(&self) -> Option<&Promises> {
+        match self {
+            Self::Described(file) => Some(&file.promises),
+            Self::Named(_) => None,
+        }
+    }
+
+    /// Whether both are one built-in system, or come from one file, however its path is spelt.
+    pub fn is_same(&self, other: &Which) -> bool {
+        let file = |system: &Which| match system {
+            Self::Described(table) => Path::new(&table.origin.as_ref()?.path).canonicalize().ok(),
+            Self::Named(_) => None,
+        };
+        self == other || file(self).is_some_and(|own| Some(own) == file(other))
     }
 
     /// Whether a session ends by design if its server fails a health check.

@@ -40,8 +40,8 @@ type response struct {
 
 var errUnknownLease = errors.New("the lease does not exist")
 
-// Promises declares that waiters poll, so they are not served in order as they are by etcd's own lock service.
-func (etcdLock) Promises() map[string]any { return object{"fifo": false} }
+// Promises declares a fencing token, and that waiters poll, so they are not served in order as they are by etcd's own lock service.
+func (etcdLock) Promises() map[string]any { return object{"fence": true, "fifo": false} }
 
 // Acquire makes one attempt, and returns nil if the lock is busy.
 func (l etcdLock) Acquire(ask fencepost.Ask) (*fencepost.Held, error) {

@@ -34,9 +34,9 @@ type response struct {
 	Error   struct{ Code string }
 }
 
-// Promises declares that waiters poll instead of joining raftlock's queue, and that the lock is exclusive.
+// Promises declares a fencing token, and that waiters poll instead of joining raftlock's queue, and that the lock is exclusive.
 func (sessionLock) Promises() map[string]any {
-	return object{"fifo": false, "shared": false, "semaphore": false}
+	return object{"fence": true, "fifo": false, "shared": false, "semaphore": false}
 }
 
 // Acquire makes one attempt, and returns nil if the lock is busy.

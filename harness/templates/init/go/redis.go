@@ -27,6 +27,9 @@ const (
 
 type redisLock struct{ fencepost.Setup }
 
+// Promises declares that every grant has a fencing token.
+func (redisLock) Promises() map[string]any { return map[string]any{"fence": true} }
+
 // Acquire makes one attempt, and returns nil if the lock is busy.
 func (l redisLock) Acquire(ask fencepost.Ask) (*fencepost.Held, error) {
 	random := make([]byte, 8)

@@ -17,7 +17,8 @@ func todo(what string) error {
 type lock struct{ connection any }
 
 // TODO: say how your lock differs from its service (`fencepost explain promises`), such as "lease": true.
-func (lock) Promises() map[string]any { return map[string]any{} }
+// Set "fence" to true if acquire returns a fencing token.
+func (lock) Promises() map[string]any { return map[string]any{"fence": false} }
 
 // TODO: return nil if another client holds the lock, or else &fencepost.Held{TTL: ask.TTL, Handle: mutex}.
 func (l lock) Acquire(ask fencepost.Ask) (*fencepost.Held, error) {

@@ -23,7 +23,7 @@ record Worker(Fencepost.Setup setup, AtomicInteger server) implements Fencepost.
     /** Waiters poll, so they are not served in order as they are by etcd's own lock service. */
     @Override
     public Map<String, Object> promises() {
-        return Map.of("fifo", false);
+        return Map.of("fence", true, "fifo", false);
     }
 
     /** Makes one attempt, and returns null if the lock is busy. */

@@ -23,7 +23,7 @@ record Worker(Fencepost.Setup setup, AtomicInteger server) implements Fencepost.
     /** Waiters poll instead of joining raftlock's queue, and the lock is exclusive. */
     @Override
     public Map<String, Object> promises() {
-        return Map.of("fifo", false, "shared", false, "semaphore", false);
+        return Map.of("fence", true, "fifo", false, "shared", false, "semaphore", false);
     }
 
     /** Makes one attempt, and returns null if the lock is busy. */

@@ -7,6 +7,7 @@ import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.URI;
 import java.util.List;
+import java.util.Map;
 import java.util.UUID;
 
 /**
@@ -23,6 +24,11 @@ record Worker(Fencepost.Setup setup) implements Fencepost.Lock {
             "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('PEXPIRE', KEYS[1], ARGV[2]) end return 0";
     static final String RELEASE =
             "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
+
+    @Override
+    public Map<String, Object> promises() {
+        return Map.of("fence", true);
+    }
 
     /** Makes one attempt, and returns null if the lock is busy. */
     @Override

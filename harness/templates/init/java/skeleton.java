@@ -21,7 +21,8 @@ final class Worker implements Fencepost.Lock {
     @Override
     public Map<String, Object> promises() {
         // TODO: say how your lock differs from its service (`fencepost explain promises`), such as "lease", true.
-        return Map.of();
+        // Set "fence" to true if acquire returns a fencing token.
+        return Map.of("fence", false);
     }
 
     @Override

@@ -30,6 +30,7 @@ run(({ endpoints, timeout }) => {
   }
 
   return {
+    promises: { fence: true },
     async acquire({ key, ttl }) {
       const owner = randomUUID();
       const fence = await evaluate(ACQUIRE, { key, owner, ttl });

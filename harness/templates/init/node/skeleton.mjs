@@ -12,7 +12,8 @@ run((setup) => {
   setup.once("connection", () => todo(`connect to ${setup.endpoints}`));
   return {
     // TODO: say how your lock differs from its service (`fencepost explain promises`), such as `lease: true`.
-    promises: {},
+    // Set `fence` to true if acquire returns a fencing token.
+    promises: { fence: false },
     // TODO: return null if another client holds the lock, or else an object with whatever renew and release need.
     acquire: ({ key, ttl }) => todo(`acquire ${key} for ${ttl} ms`),
     // TODO: return false if the lock is lost. Delete this if the lock has no lease, or promises `self_renewing`.

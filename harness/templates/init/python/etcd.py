@@ -21,7 +21,7 @@ class EtcdLock(Lock):
     """The lock is a key with a lease, and its fencing token is the revision that created the key."""
 
     # Waiters poll, so they are not served in order as they are by etcd's own lock service.
-    promises: ClassVar[dict[str, bool]] = {"fifo": False}
+    promises: ClassVar[dict[str, bool]] = {"fence": True, "fifo": False}
     server = 0
 
     def acquire(self, ask: Acquire) -> Held | None:

@@ -69,7 +69,7 @@ class Elector:
 class Leader(Lock):
     """The worker. It reports what the elector believes, and must add no deadline or retry of its own."""
 
-    promises: ClassVar[Mapping[str, bool]] = {"self_renewing": True}
+    promises: ClassVar[Mapping[str, bool]] = {"fence": True, "self_renewing": True}
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)

@@ -7,7 +7,7 @@ the database `postgres`, without a password. fencepost_worker/lock.py documents 
 from __future__ import annotations
 
 import struct
-from typing import Any
+from typing import Any, ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, run
 from wire import Wire
@@ -25,6 +25,7 @@ RELEASE = "SELECT pg_advisory_unlock(hashtextextended({}, 0))"
 class AdvisoryLock(Lock):
     """The lock has no lease. It ends with its connection, and its fencing token comes from a sequence."""
 
+    promises: ClassVar[dict[str, bool]] = {"fence": True}
     wire: Any = None
 
     def acquire(self, ask: Acquire) -> Held | None:

@@ -10,6 +10,7 @@ import secrets
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from time import monotonic
+from typing import ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, run
 
@@ -19,6 +20,8 @@ RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL'
 
 
 class Redlock(Lock):
+    promises: ClassVar[dict[str, bool]] = {"fence": False}
+
     def acquire(self, ask: Acquire) -> Held | None:
         """Makes one attempt. A majority that responds only after the lease has ended grants nothing."""
         owner, end, is_granted = secrets.token_hex(8), monotonic() + (ask.ttl or 0), False

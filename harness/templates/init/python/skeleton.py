@@ -18,7 +18,8 @@ def todo(what: str) -> NoReturn:
 
 class MyLock(Lock):
     # TODO: say how your lock differs from its service (`fencepost explain promises`), such as "lease": True.
-    promises: ClassVar[Mapping[str, Any]] = {}
+    # Set "fence" to True if acquire returns a fencing token.
+    promises: ClassVar[Mapping[str, Any]] = {"fence": False}
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)

@@ -97,10 +97,13 @@ pub fn completion(
         Answer::Info(e) => (EventType::Info, Body::Done, Some(e.clone())),
         ok => (EventType::Ok, answered(ok, after), None),
     };
-    Event {
-        error,
-        ..of_client(process, kind, f, key, body)
+    let mut event = of_client(process, kind, f, key, body);
+    if let (Answer::Granted(granted), Value::Map(fields)) = (answer, &mut event.value)
+        && let Some(token) = granted.negative_fence
+    {
+        fields.push((names::NEGATIVE_FENCE.into(), Value::Int(token.into())));
     }
+    Event { error, ..event }
 }
 
 fn answered(answer: &Answer, after: Option<Stamp>) -> Body {
@@ -361,6 +364,7 @@ mod tests {
         let granted = Answer::Granted(Granted {
             owner: "o".into(),
             fence: Some(Fence(3)),
+            negative_fence: None,
             ttl_ms: None,
             after: None,
         });

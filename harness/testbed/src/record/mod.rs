@@ -17,7 +17,7 @@ use thiserror::Error;
 
 pub use self::folder::{FolderError, RunFolder, mask_secrets};
 pub use self::logs::LogLimiter;
-pub use self::runfile::{describe, now, write, write_with_origin};
+pub use self::runfile::{describe, now, precisely_now, write};
 
 /// How many bytes to reserve on disk, so that the end of a run can be written even if the disk is
 /// full. The smaller size is used if the larger does not fit.

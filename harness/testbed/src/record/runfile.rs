@@ -1,11 +1,12 @@
 //! Builds and writes `run.json`, which has the settings that are needed to check or repeat a run.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
-use fencepost_history::run::{Allow, Facts, LeaseFacts, RunFile, Status, StoreFacts};
+use fencepost_history::run::{
+    Allow, Excuse, Facts, LeaseFacts, Rules, RunFile, Status, StoreFacts,
+};
 use fencepost_secrets::passwords;
 use fencepost_systems::scenario::{Scenario, longest};
 use fencepost_systems::system::{Which, saved};
@@ -42,7 +43,6 @@ pub fn describe(
         lease: LeaseFacts { ttl_ms },
         workers: s.workers,
         clients: s.clients,
-        fence_declared: s.promises.fence == Some(true),
         mode: modes.first().copied().unwrap_or_default(),
         modes,
         permits: Some(s.permits.into()),
@@ -53,6 +53,7 @@ pub fn describe(
             recovery_ms: longest(&s.allow.recovery, s.ttl()).as_millis() as u64,
             min_grants: s.allow.min_grants,
         },
+        rules: rules(s),
         target_rate: s.load.rate,
         faults_planned: faults_planned as u64,
         nodes: Some(0),
@@ -64,51 +65,39 @@ pub fn describe(
     }
 }
 
+/// The rules that follow from the scenario alone.
+fn rules(s: &Scenario) -> Rules {
+    let requires_rate = s.load.rate > 0.0 && !s.load.best_effort;
+    Rules {
+        excuses: s.allow.excuses.clone(),
+        weaknesses: Vec::from_iter(s.system.has_health_checks().then_some(Excuse::HealthCheck)),
+        required_faults: s.required_faults().into_iter().flatten().collect(),
+        required_rate: requires_rate.then_some(s.load.rate),
+        ignores_deadlines: (s.params.get("deadline_check")).is_some_and(|check| check == false),
+        election: s.story.election.then(|| s.story.lock.clone()),
+        case: None,
+    }
+}
+
 /// Atomically replaces `run.json` in `dir`.
 ///
 /// # Errors
 /// If the file cannot be written.
 pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
-    write_with_origin(dir, run, scenario, None)
-}
-
-/// Like [`write()`], and also records the time of day from which the history's times count. The
-/// report needs it to match the lines of logs with events.
-///
-/// # Errors
-/// If the file cannot be written.
-pub fn write_with_origin(
-    dir: &Path,
-    run: &RunFile,
-    scenario: &Scenario,
-    origin: Option<SystemTime>,
-) -> io::Result<()> {
     #[derive(Serialize)]
     struct File<'a> {
         #[serde(flatten)]
         run: &'a RunFile,
         scenario: serde_json::Value,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        required_faults: Option<BTreeSet<String>>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        origin: Option<String>,
     }
-    let (system, excuses) = (&scenario.system, scenario.excuses());
-    let required_faults = scenario.required_faults();
+    let system = &scenario.system;
     let mut scenario = serde_json::to_value(scenario)?;
-    scenario["allow"]["excuses"] = serde_json::to_value(excuses)?;
     if let Which::Described(definition) = system {
         scenario["system"] = saved::summary(definition);
     }
     passwords::mask_settings(&mut scenario["params"]);
     passwords::mask_settings(&mut scenario["store"]["params"]);
-    let file = File {
-        run,
-        scenario,
-        required_faults,
-        origin: origin
-            .map(|time| humantime::format_rfc3339_millis(time.max(UNIX_EPOCH)).to_string()),
-    };
+    let file = File { run, scenario };
     let mut text = passwords::mask_json(&serde_json::to_string_pretty(&file)?);
     text.push('\n');
     let staged = dir.join(".run.json");
@@ -119,6 +108,11 @@ pub fn write_with_origin(
 /// The current time in RFC 3339 format, in UTC and whole seconds.
 pub fn now() -> String {
     humantime::format_rfc3339_seconds(SystemTime::now().max(UNIX_EPOCH)).to_string()
+}
+
+/// Like [`now`], in milliseconds.
+pub fn precisely_now() -> String {
+    humantime::format_rfc3339_millis(SystemTime::now().max(UNIX_EPOCH)).to_string()
 }
 
 #[cfg(test)]

@@ -1,44 +1,42 @@
 //! Handles a fencing token below zero, which the worker protocol cannot express.
 //!
 //! A counter that has overflowed or has been set back can produce such a token. That is a bug of
-//! the lock and not of its worker, so it must not end the run. The token is recorded as 0, which is
-//! lower than every earlier valid token or equal to it, and the checks then report the order.
+//! the lock and not of its worker, so it must not end the run. The token is refused: its grant has
+//! none, and the history keeps the number for the check `fence-monotonic`.
 
-use std::sync::Once;
-
+use fencepost_workloads::protocol::{Answer, FromWorker, OpName, Reply};
 use serde_json::Value;
 
-/// Returns the line with each negative token replaced by 0, or `None` if it has no such token.
-pub(super) fn replace(line: &[u8], worker: usize) -> Option<Vec<u8>> {
-    static WARNED: Once = Once::new();
-
+/// Parses a line without its negative tokens. Returns `None` if it has none, or has another error.
+pub(super) fn parse(line: &[u8], op_of: impl Fn(u64) -> Option<OpName>) -> Option<FromWorker> {
     let mut message: Value = serde_json::from_slice(line).ok()?;
-    let token = raise_to_zero(&mut message)?;
-    WARNED.call_once(|| {
-        tracing::warn!(
-            "worker {worker} reported the fencing token {token}; a token cannot be negative, so each such token is recorded as 0"
-        );
-    });
-    serde_json::to_vec(&message).ok()
+    let token = remove(&mut message)?;
+
+    let mut parsed = FromWorker::parse(&serde_json::to_vec(&message).ok()?, op_of).ok()?;
+    if let FromWorker::Reply(Reply {
+        answer: Answer::Granted(granted),
+        ..
+    }) = &mut parsed
+    {
+        granted.negative_fence = Some(token);
+    }
+    Some(parsed)
 }
 
-/// Replaces the negative tokens anywhere in `value`, and returns the lowest of them.
-fn raise_to_zero(value: &mut Value) -> Option<i64> {
+/// Replaces the negative tokens anywhere in `value` by null, and returns the lowest of them.
+fn remove(value: &mut Value) -> Option<i64> {
     match value {
-        Value::Array(items) => items.iter_mut().filter_map(raise_to_zero).min(),
+        Value::Array(items) => items.iter_mut().filter_map(remove).min(),
         Value::Object(fields) => {
-            let own = fields
-                .get("fence")
-                .and_then(Value::as_i64)
-                .filter(|token| *token < 0);
+            let own = match fields.get("fence") {
+                Some(Value::String(digits)) => digits.parse().ok(),
+                other => other.and_then(Value::as_i64),
+            };
+            let own = own.filter(|token| *token < 0);
             if own.is_some() {
-                fields.insert("fence".into(), 0.into());
+                fields.insert("fence".into(), Value::Null);
             }
-            fields
-                .values_mut()
-                .filter_map(raise_to_zero)
-                .chain(own)
-                .min()
+            fields.values_mut().filter_map(remove).chain(own).min()
         }
         _ => None,
     }
@@ -51,19 +49,30 @@ mod tests {
 
     use super::*;
 
-    fn replaced(message: &Value) -> Option<Value> {
-        let line = replace(message.to_string().as_bytes(), 0)?;
-        Some(serde_json::from_slice(&line).unwrap())
+    fn parsed(op: OpName, value: Value) -> Option<Answer> {
+        let line = json!({"id": 1, "type": "ok", "value": value}).to_string();
+        match parse(line.as_bytes(), |_| Some(op))? {
+            FromWorker::Reply(reply) => Some(reply.answer),
+            other => panic!("{other:?}"),
+        }
     }
 
     #[test]
-    fn only_negative_tokens_are_replaced() {
-        let claims = |a: i64, b: i64| json!({"value": {"claims": [{"fence": a}, {"fence": b}]}});
-        assert_eq!(replaced(&claims(-2, 7)), Some(claims(0, 7)));
-        assert_eq!(replaced(&claims(2, 7)), None);
-        assert_eq!(
-            replaced(&json!({"value": {"ttl_ms": -1, "fence": 1.5}})),
-            None
-        );
+    fn a_grant_keeps_its_negative_token_aside() {
+        for token in [json!(-2), json!("-2")] {
+            let answer = parsed(OpName::Acquire, json!({"owner": "a", "fence": token}));
+
+            let Some(Answer::Granted(granted)) = answer else {
+                panic!("{answer:?}");
+            };
+            assert_eq!((granted.fence, granted.negative_fence), (None, Some(-2)));
+        }
+    }
+
+    #[test]
+    fn other_errors_stay_errors() {
+        let grant = json!({"owner": "a", "fence": 1.5, "ttl_ms": -1});
+
+        assert_eq!(parsed(OpName::Acquire, grant), None);
     }
 }

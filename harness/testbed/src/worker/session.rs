@@ -310,13 +310,8 @@ impl Session {
                 continue;
             }
             let op_of = |id| self.pending.get(&id).map(|asked| asked.op);
-            let parsed =
-                FromWorker::parse(line, op_of).or_else(|e| {
-                    match negative_token::replace(line, self.worker) {
-                        Some(line) => FromWorker::parse(&line, op_of),
-                        None => Err(e),
-                    }
-                });
+            let parsed = FromWorker::parse(line, op_of)
+                .or_else(|e| negative_token::parse(line, op_of).ok_or(e));
             match parsed {
                 Ok(said) => each(self.take(said)?),
                 Err(e) => return Err(self.rubbish(e.to_string())),

@@ -228,7 +228,7 @@ fn a_mounted_file_is_not_taken_for_misplaced_data() {
         "volumes: ['/state', './unused.conf:/etc/unused.conf'], command: redis-server --protected-mode no --save ''",
     );
     fs::write(project.path().join("unused.conf"), "port 6379").unwrap();
-    let line = "run --system service.toml --faults power-cut --duration 2s --rate 20 --seed 1";
+    let line = "run --system service.toml --faults power-cut --duration 2s --rate 20 --best-effort --seed 1";
     expect(project.path(), line, 1, "Reached 2 of 2 situations");
 }
 

@@ -285,7 +285,7 @@ fn broken(run: &Run, check: &Check) -> String {
         checks::DOUBLE_HOLDER_CLIENT if details.faults.iter().any(|fault| !fault.servers) => "A client kept using a lock that it no longer held, for longer than its fault can explain.".into(),
         checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client kept using a lock that it no longer held, although no fault of its own had delayed it.".into(),
         checks::DOUBLE_HOLDER_LIMIT => "A client still believed that it held a lock that another client had acquired: no lease can prevent that.".into(),
-        checks::FENCE_MONOTONIC if details.grants.iter().any(|g| g.fence.is_none()) => "A grant had no fencing token, although the lock declares that it returns one.".into(),
+        checks::FENCE_MONOTONIC if details.grants.iter().any(|g| g.fence.is_none()) => "A grant had no valid fencing token, so a store cannot identify its holder.".into(),
         checks::FENCE_MONOTONIC => format!("The fencing tokens of {service} did not increase: a store that checks them cannot identify the current holder."),
         checks::OWNER_ONLY => {
             let call = match role {

@@ -3,7 +3,7 @@
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::fold::F;
-use fencepost_checker::verdict::{Details, Role, Symptom};
+use fencepost_checker::verdict::{Details, FaultRecord, Role, Symptom};
 use fencepost_findings::incident::{has_overdue_holder, has_paused_acquire, is_on_client};
 use fencepost_history::{FaultKind, HostKind};
 
@@ -208,8 +208,13 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
 }
 
 /// The remedy for a violation. If the evidence of a finding points to none, this is the next step
-/// in looking for its cause.
+/// in looking for its cause. If its suspects point to different causes, there is none, unless the
+/// trace shows the request that is to blame.
 pub(super) fn of_exhibit(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
+    let role = exhibit.details().operation.map(|op| op.role);
+    if exhibit.is_unclear() && !matches!(role, Some(Role::StaleRelease | Role::StaleRenewal)) {
+        return None;
+    }
     proven(run, exhibit).or_else(|| exhibit.is_finding().then(|| next_step(run, exhibit)))
 }
 
@@ -273,11 +278,7 @@ fn proven(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
         checks::DOUBLE_HOLDER_SERVICE
         | checks::DOUBLE_HOLDER
         | checks::LINEARIZABLE
-        | checks::REVOKED_EARLY => {
-            let mut others = exhibit.suspects.iter().filter(|suspect| suspect.is_near);
-            let is_ambiguous = others.any(|other| other.kind == "pause");
-            for_lost_grant(run, details).filter(|remedy| *remedy != CLOCK || !is_ambiguous)
-        }
+        | checks::REVOKED_EARLY => for_lost_grant(run, exhibit),
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN => Cause::of(run, exhibit)
             .filter(Cause::crashed_without_lease)
             .map(|_| LEASE),
@@ -319,13 +320,25 @@ fn proven(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
 }
 
 /// The remedy for a fault that can make a server lose a grant or expire it early.
-fn for_lost_grant(run: &Run, details: &Details) -> Option<Remedy> {
-    let system = run.facts.system.name.as_str();
+fn for_lost_grant(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
+    let (system, details) = (run.facts.system.name.as_str(), exhibit.details());
+    let named = exhibit.named_faults();
+    let is_blamed = |record: &FaultRecord| {
+        exhibit.suspects.iter().any(|suspect| {
+            suspect.start == record.start
+                && named
+                    .as_ref()
+                    .is_none_or(|kinds| kinds.contains(&&*suspect.kind))
+        })
+    };
+    let blamed = || {
+        run.server_faults(details)
+            .filter(|(record, _)| is_blamed(record))
+    };
+
     // Most services are not affected by the time of day, so any other fault is the likelier cause.
-    let only_clock_faults = run
-        .server_faults(details)
-        .all(|(record, _)| record.kind == Some(FaultKind::Clock));
-    run.server_faults(details).find_map(|(record, told)| {
+    let only_clock_faults = blamed().all(|(record, _)| record.kind == Some(FaultKind::Clock));
+    blamed().find_map(|(record, told)| {
         let wall_clock_only =
             told.jumped(&["wall_ms"]).is_some() && told.jumped(&["monotonic_ms"]).is_none();
         // Healing a clock that was set back moves it forward.

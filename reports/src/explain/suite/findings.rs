@@ -462,8 +462,13 @@ pub(crate) fn counts(results: &Results) -> String {
         (count > 0 || *status == CaseStatus::Passed).then(|| format!("{count} {name}"))
     });
     let cases = plural(results.cases.len() as u64, "case");
+    let fencing = if results.lock.fence || results.exit_code() != exit::OK {
+        ""
+    } else {
+        " on a lock without fencing tokens"
+    };
     format!(
-        "{cases} in {:.0} s: {}.",
+        "{cases} in {:.0} s{fencing}: {}.",
         results.seconds,
         counts.collect::<Vec<_>>().join(", ")
     )

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use fencepost_checker::checks::reproduced;
 use fencepost_checker::exit;
 use fencepost_checker::tried::Tried;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
@@ -41,6 +42,9 @@ pub struct Planned {
     pub params: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<f64>,
+    /// Whether a lower rate than `rate` is no gap.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub best_effort: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duration: Option<String>,
     /// Whether the run stops at the first proven violation that the scenario does not allow.
@@ -128,6 +132,7 @@ impl Planned {
             say("--worker", worker);
         }
         say("--seed", &self.seed.to_string());
+        all.extend(self.best_effort.then(|| "--best-effort".to_owned()));
         all.extend(self.fail_fast.then(|| "--fail-fast".to_owned()));
         all
     }
@@ -215,6 +220,9 @@ pub struct Row {
     pub servers: Option<u64>,
     #[serde(default)]
     pub checks: BTreeMap<String, Verdict>,
+    /// Whether the run showed a violation that its scenario expects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reproduced: bool,
     /// What was waived or excused, and why.
     #[serde(default)]
     pub undemanded: Vec<String>,
@@ -248,6 +256,7 @@ impl Row {
             promises: None,
             servers: None,
             checks: BTreeMap::new(),
+            reproduced: false,
             undemanded: Vec::new(),
             failed_before: Vec::new(),
             figures: Figures::default(),
@@ -265,8 +274,9 @@ impl Row {
         let mut row = Row::new(planned, Came::Judged(verdict.outcome), reason);
         let checks = verdict.checks.iter();
         row.checks = checks.map(|(name, c)| (name.clone(), c.verdict)).collect();
+        row.reproduced = !reproduced(verdict.named()).is_empty();
         row.tried = verdict.tried.clone();
-        row.undemanded = excused(verdict.checks.iter().map(|(name, c)| (name.as_str(), c)));
+        row.undemanded = excused(verdict.named());
         row
     }
 

@@ -6,7 +6,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 
-use fencepost_worker::{Acquire, Held, Lock, Result, Setup, run};
+use fencepost_worker::{Acquire, Held, Lock, Result, Setup, Value, json, run};
 
 // Each operation is one script, so that no other client can act between its check and its change.
 const ACQUIRE: &str = "if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return redis.call('INCR', KEYS[2]) end return 0";
@@ -41,6 +41,10 @@ impl RedisLock {
 
 impl Lock for RedisLock {
     type Guard = ();
+
+    fn promises(&self) -> Value {
+        json!({"fence": true})
+    }
 
     fn acquire(&self, ask: &Acquire) -> Result<Option<Held<()>>> {
         let held = ask.held(());

@@ -114,6 +114,7 @@ impl Fake {
                 return Ok(Answer::Granted(Granted {
                     owner,
                     fence: None,
+                    negative_fence: None,
                     ttl_ms: acquire.ttl_ms,
                     after: None,
                 }));

@@ -14,14 +14,14 @@ mod tests;
 use std::time::Duration;
 
 use fencepost_checker::checks;
-use fencepost_checker::verdict::{Excuse, Expected};
+use fencepost_checker::verdict::Expected;
 use fencepost_nemesis::schedule::Span;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 pub use self::list::{FaultList, FaultName, Impossible, Possible};
-use super::types::{Scenario, longest, waivers};
-use crate::system::{Facts, Which};
+use super::types::{Scenario, longest};
+use crate::system::Facts;
 
 /// A holder can keep a lease of this length through an ordinary election.
 const LEASE: Duration = Duration::from_secs(3);
@@ -41,7 +41,7 @@ impl FaultList {
             take_turns: *self != FaultList::Named(Vec::new()),
             ..Scenario::default()
         };
-        scenario.load.rate = DEFAULT_RATE;
+        (scenario.load.rate, scenario.load.best_effort) = (DEFAULT_RATE, true);
         scenario.load.duration = Span::Fixed(DEFAULT_DURATION);
         scenario
     }
@@ -83,8 +83,6 @@ pub fn generate(
     if has(FaultName::PowerCut) {
         scenario.params.insert("disk".into(), "layered".into());
     }
-
-    allow_the_unavoidable(&mut scenario);
     scenario
 }
 
@@ -98,18 +96,4 @@ fn time_to_free(scenario: &Scenario, facts: &Facts) -> Duration {
     let longest_lease = leases.fold(ttl, |most, lease| most.max(longest(lease, ttl)));
     let lock_delay = Duration::from_millis(facts.lock_delay_ms);
     (longest_lease + lock_delay).mul_f64(scenario.allow.freed_factor)
-}
-
-/// Allows what no lease can prevent, and what the user's own system file waives. The checker
-/// excuses a late write only if the lock has no token.
-fn allow_the_unavoidable(scenario: &mut Scenario) {
-    for check in [checks::DOUBLE_HOLDER_LIMIT, checks::LEASE_OVERRUN] {
-        scenario.expect.insert(check.into(), Expected::Any);
-    }
-    if let Which::Described(file) = &scenario.system {
-        scenario.allow.excuses = waivers(&file.promises);
-    }
-    if scenario.store.fenced {
-        scenario.allow.excuses.push(Excuse::LateWrite);
-    }
 }

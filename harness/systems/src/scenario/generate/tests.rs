@@ -95,22 +95,6 @@ fn no_seed_or_duration_changes_the_situations() {
 }
 
 #[test]
-fn only_the_users_own_file_waives_a_crash_or_a_failover() {
-    let excuses = |promises: &str| {
-        let file: crate::system::Definition =
-            toml::from_str(&format!("promises.{promises}")).unwrap();
-        let own = made("all", 1, |s| s.system = Which::Described(file.into()));
-        own.allow.excuses
-    };
-
-    assert_eq!(excuses("lease = true"), [Excuse::LateWrite]);
-    assert_eq!(excuses("durable = false")[0], Excuse::Crash);
-    assert_eq!(excuses("asynchronous = true")[0], Excuse::Failover);
-    let redis = made("all", 1, |s| s.system = "redis".into());
-    assert_eq!(redis.allow.excuses, [Excuse::LateWrite]);
-}
-
-#[test]
 fn a_seed_repeats_its_scenario_and_other_seeds_leave_out_other_things() {
     assert_eq!(made("kill,pause", 7, |_| ()), made("pause,kill", 7, |_| ()));
     let all: Vec<Scenario> = (0..20).map(|seed| made("kill", seed, |_| ())).collect();

@@ -354,7 +354,10 @@ fn maintenance_hooks_are_added_to_the_inherited_ones() {
 fn promises_about_sessions_are_inherited_and_can_be_withdrawn() {
     let promised = |text: &str| {
         let s = crate::scenario::parse("own.toml", &format!("[system]\n{text}")).unwrap();
-        (s.excuses().len(), s.system.expiry_factor())
+        (
+            usize::from(s.system.has_health_checks()),
+            s.system.expiry_factor(),
+        )
     };
     assert_eq!(promised("like = 'consul'"), (1, 2));
     assert_eq!(promised("like = 'etcd'"), (0, 1));

@@ -3,12 +3,20 @@
 //! The harness, the checker and the reports share the `RunFile` type. `run.json` also holds the
 //! resolved scenario, which `RunFile` omits because the scenario's type is in the harness.
 
+mod rules;
+mod upgrade;
+
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
+pub use self::rules::{CaseKind, Excuse, Rules};
+use self::upgrade::upgrade;
 use crate::{stamp, words};
+
+/// The share of a target rate that counts as holding it.
+pub const RATE_HELD: f64 = 0.9;
 
 /// The contents of `run.json` without `scenario`, as docs/reference/history-format.md describes
 /// them. A missing field gets the value that assumes the least.
@@ -30,8 +38,8 @@ pub struct RunFile {
     /// Whether the user supplied the worker. A verdict then applies to its library and the service
     /// together.
     pub foreign_worker: bool,
-    /// The worker or the scenario declared a fencing token, so a grant without one is a violation.
-    /// Otherwise `system.fence` is only inherited from the service.
+    /// The worker, the scenario or the user's system file declared a fencing token, so a grant
+    /// without one is a violation. Otherwise `system.fence` is only that of a built-in system.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub fence_declared: bool,
     /// The number of clients in each worker, including those of the scenario's `[story]`. Clients
@@ -45,9 +53,13 @@ pub struct RunFile {
     pub workload: Option<Workload>,
     pub expect: BTreeMap<String, Expected>,
     pub allow: Allow,
+    pub rules: Rules,
     /// The target number of lock cycles per second.
     pub target_rate: f64,
     pub achieved_rate: Option<f64>,
+    /// How much of the load was served. It is `None` until the load has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub served: Option<Served>,
     pub faults_planned: u64,
     /// The number of server processes that the run monitored, or `None` if it did not monitor
     /// them.
@@ -60,6 +72,10 @@ pub struct RunFile {
     pub command: Vec<String>,
     /// The start time, in RFC 3339 format.
     pub started: String,
+    /// The time of day from which the history's times count, in RFC 3339 format. The report needs
+    /// it to match the lines of logs with events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
     pub ended: Option<String>,
     pub status: Status,
     pub failure: Option<String>,
@@ -71,6 +87,43 @@ pub struct RunFile {
     /// cause false positives.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_until: Option<i64>,
+}
+
+/// The rate that the load reached while no fault was active.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Served {
+    /// The cycles per second that got their lock or found it busy.
+    pub rate: f64,
+    /// The cycles per second that ended in an error or a rejected token.
+    pub failed_rate: f64,
+    /// For how long the rates were measured.
+    pub seconds: f64,
+    /// The share of the machine's processor time that was in use while cycles were overdue, from 0
+    /// to 1. It is `None` if that was never measured.
+    pub machine_busy: Option<f64>,
+}
+
+impl Served {
+    /// The rates of a period in which the load offered `offered` cycles per second.
+    ///
+    /// After a fault, the load catches up on the cycles that it delayed. Those must not make up for
+    /// failed cycles, so the rate of all cycles counts as at most the rate that was offered.
+    pub fn of_cycles(served: u64, failed: u64, seconds: f64, offered: f64) -> Served {
+        let cycles = served as f64 + failed as f64;
+        let per_cycle = if seconds > 0.0 && cycles > 0.0 {
+            (cycles / seconds).min(offered) / cycles
+        } else {
+            0.0
+        };
+
+        Served {
+            rate: served as f64 * per_cycle,
+            failed_rate: failed as f64 * per_cycle,
+            seconds,
+            machine_busy: None,
+        }
+    }
 }
 
 /// One machine of a run.
@@ -241,6 +294,7 @@ impl RunFile {
     /// version supports. The message is a lower-case phrase.
     pub fn parse(text: &str) -> Result<RunFile, String> {
         let mut json: serde_json::Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
+        upgrade(&mut json);
         drop_nulls(&mut json);
         let run: RunFile = serde_json::from_value(json).map_err(|e| e.to_string())?;
         if run.format > 1 {
@@ -256,19 +310,30 @@ impl RunFile {
     /// their names are returned.
     pub fn salvage(json: &serde_json::Value) -> (RunFile, Vec<String>) {
         let mut json = json.clone();
+        upgrade(&mut json);
         drop_nulls(&mut json);
         salvage(RunFile::default(), &json)
     }
 
     /// Whether this is one case of `fencepost test`, and not the run of a scenario.
     pub fn is_test_case(&self) -> bool {
-        self.command.get(1).is_some_and(|word| word == "test")
+        self.rules.case.is_some()
     }
 
     /// Whether this is a case of `fencepost test --servers`.
     pub fn is_server_case(&self) -> bool {
-        let mut options = self.command.iter().take_while(|word| *word != "--");
-        self.is_test_case() && options.any(|word| word == "--servers")
+        self.rules.case == Some(CaseKind::Server)
+    }
+
+    /// Whether the load missed the rate that the user asked for by more than a tenth. Each client
+    /// may have had a cycle in progress at the end, and those do not count as missed.
+    pub fn has_missed_rate(&self) -> bool {
+        let Some((required, served)) = self.rules.required_rate.zip(self.served) else {
+            return false;
+        };
+
+        let missing_cycles = (required * RATE_HELD - served.rate) * served.seconds;
+        missing_cycles > f64::from(self.workers) * f64::from(self.clients)
     }
 
     /// The safety margin before a lease's end, in nanoseconds, in which the checks do not rely on

@@ -1,0 +1,101 @@
+//! Brings the `run.json` of an older release up to date as it is read. No other code needs to know
+//! the older layout.
+
+use serde_json::{Value, json};
+
+use super::rules::{CaseKind, Excuse};
+
+/// Derives `rules` from the scenario and the command line, if the file has none.
+pub(super) fn upgrade(run: &mut Value) {
+    if !run.is_object() || run.get("rules").is_some() {
+        return;
+    }
+
+    let scenario = &run["scenario"];
+    let story = &scenario["story"];
+    let listed = scenario["allow"]["excuses"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    // A run under faults listed the excuses of its declared weaknesses in its scenario.
+    let is_weakness = |excuse: &&Value| match excuse.as_str().and_then(Excuse::of) {
+        Some(Excuse::Crash | Excuse::Failover) => scenario["audited"] == true,
+        excuse => excuse == Some(Excuse::HealthCheck),
+    };
+    let (weaknesses, excuses): (Vec<_>, Vec<_>) = listed.partition(is_weakness);
+    let case = case_kind(&run["command"]);
+    let has_declared_fence =
+        scenario["system"]["promises"]["fence"] == true && run["system"]["fence"] == true;
+
+    run["rules"] = json!({
+        "excuses": excuses,
+        "weaknesses": weaknesses,
+        "required_faults": run["required_faults"],
+        "ignores_deadlines": scenario["params"]["deadline_check"] == false,
+        "election": (story["election"] == true).then_some(&story["lock"]),
+        "case": case,
+    });
+    if has_declared_fence {
+        run["fence_declared"] = true.into();
+    }
+    // A client case reports an early revocation through the check `usable`.
+    if case == Some(CaseKind::Client)
+        && let Some(expect) = run.get_mut("expect").and_then(Value::as_object_mut)
+    {
+        expect.entry("revoked-early").or_insert("any".into());
+    }
+}
+
+fn case_kind(command: &Value) -> Option<CaseKind> {
+    if command[1] != "test" {
+        return None;
+    }
+
+    let mut options = command.as_array()?.iter().take_while(|word| *word != "--");
+    if options.any(|word| word == "--servers") {
+        Some(CaseKind::Server)
+    } else {
+        Some(CaseKind::Client)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::{Expected, RunFile};
+
+    fn read(run: Value) -> RunFile {
+        RunFile::parse(&run.to_string()).unwrap()
+    }
+
+    #[test]
+    fn an_old_case_is_known_by_its_command() {
+        let case =
+            |line: &str| read(json!({"command": Vec::from_iter(line.split(' ')), "expect": {}}));
+
+        let client = case("fencepost test -- worker --servers");
+        assert_eq!(client.rules.case, Some(CaseKind::Client));
+        assert_eq!(client.expect["revoked-early"], Expected::Any);
+        assert!(case("fencepost test --servers").is_server_case());
+        assert_eq!(case("fencepost run test").rules.case, None);
+    }
+
+    #[test]
+    fn old_excuses_keep_their_source() {
+        let rules = |audited: bool| {
+            let allow = json!({"excuses": ["crash", "clock"]});
+            read(json!({"scenario": {"audited": audited, "allow": allow}})).rules
+        };
+
+        assert_eq!(rules(true).weaknesses, [Excuse::Crash]);
+        assert_eq!(rules(false).excuses, [Excuse::Crash, Excuse::Clock]);
+    }
+
+    #[test]
+    fn saved_rules_win_over_the_command() {
+        let run = read(json!({"command": ["fencepost", "test"], "rules": {}}));
+
+        assert!(!run.is_test_case());
+    }
+}

@@ -1,0 +1,67 @@
+//! Tests that every command gives the same verdict on the same lock.
+
+use std::path::Path;
+
+use crate::common::*;
+
+/// The scenario partitions a holder for longer than its lease.
+const SCENARIO: &str = "holder-cut-off";
+
+/// Gives the built-in client, with or without a bug, to every command that can run a scenario,
+/// and asserts that each exits with `wanted`.
+fn assert_all_exit_with(dir: &Path, bug: Option<&str>, wanted: i32) {
+    let copy = stdout(&fencepost(dir, &format!("explain {SCENARIO}")));
+    std::fs::write(dir.join("copy.toml"), copy).unwrap();
+    let params = bug.map_or(String::new(), |bug| format!("params.bug = '{bug}'"));
+    let gate = format!("[[runs]]\nscenarios = ['{SCENARIO}']\n{params}");
+    std::fs::write(dir.join("gate.toml"), gate).unwrap();
+
+    let lock = bug.map_or(String::new(), |bug| format!("--param bug={bug}"));
+    let commands = [
+        format!("run {SCENARIO} {lock} --out by-name"),
+        format!("run copy.toml {lock} --out copy"),
+        "ci gate.toml --out gate".to_owned(),
+        format!("matrix --scenarios {SCENARIO} --systems raftlock {lock} --out matrix"),
+        format!("hunt {SCENARIO} {lock} --budget 1s --out hunt"),
+    ];
+    let running = commands.each_ref().map(|line| start(dir, line));
+    let outputs = running.map(|command| command.wait_with_output().unwrap());
+    for (line, output) in commands.iter().zip(outputs) {
+        assert_eq!(code(&output), wanted, "{line}\n{}", told(&output));
+    }
+
+    for folder in ["by-name", "copy"] {
+        let checked = fencepost(dir, &format!("check {folder}"));
+        assert_eq!(code(&checked), wanted, "{}", told(&checked));
+    }
+    let rules = |folder: &str| json(&dir.join(folder).join("run.json"))["rules"].take();
+    assert_eq!(rules("by-name"), rules("copy"));
+}
+
+#[test]
+fn a_client_without_a_deadline_fails_every_command() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+
+    assert_all_exit_with(dir, Some("told-losses"), 1);
+    assert_eq!(
+        verdict(&dir.join("copy"), "double-holder.client"),
+        "violated"
+    );
+
+    let shrunk = fencepost(dir, "shrink by-name --repeat 1 --budget 1s --out shrunk");
+    assert_eq!(code(&shrunk), 0, "{}", told(&shrunk));
+    let regression = fencepost(dir, "run shrunk/shrunk.toml --out regression");
+    assert_eq!(code(&regression), 1, "{}", told(&regression));
+}
+
+#[test]
+fn a_correct_client_passes_every_command() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+
+    assert_all_exit_with(dir, None, 0);
+
+    let shrunk = fencepost(dir, "shrink by-name --out shrunk");
+    assert_eq!(code(&shrunk), 2, "{}", told(&shrunk));
+}
