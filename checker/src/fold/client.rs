@@ -34,7 +34,7 @@ impl Who {
 }
 
 /// How a sentence refers to a client.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Naming {
     /// `worker 1, client 0`.
     #[default]

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use fencepost_history::{Mode, Stamp, Value};
+use serde::{Deserialize, Serialize};
 
 use super::client::{Naming, Who};
 use super::lease::LeaseBounds;
@@ -16,7 +17,7 @@ pub type KeyId = u32;
 pub type GrantId = u64;
 
 /// How the use of a grant by its worker ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum End {
     /// The client invoked its release.
     Released,
@@ -29,11 +30,13 @@ pub enum End {
 }
 
 /// A grant is provably held from `ok` until `until` or its earliest expiry, whichever comes first.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Grant {
     pub id: GrantId,
     pub key: KeyId,
+    #[serde(skip)]
     pub name: Arc<str>,
+    #[serde(with = "super::archive::owner")]
     pub owner: Value,
     pub fence: Option<u64>,
     /// The last token that a re-entry returned, if that was higher than `fence`.
@@ -168,7 +171,7 @@ impl Grant {
     }
 
     /// Whether `other` is a later grant that conflicts with this one.
-    pub fn is_superseded_by(&self, other: &Grant) -> bool {
+    pub(crate) fn is_superseded_by(&self, other: &Grant) -> bool {
         other.id != self.id && other.later_than(self) && other.conflicts(self)
     }
 

@@ -2,17 +2,17 @@
 //! open operations, the grants and when their leases may end, the grants that workers provably
 //! believe they hold, and the active faults. All checks and the report use this one state.
 //!
-//! To bound its memory, the fold keeps only the open operations and grants, plus the last `PAST`
-//! ended grants of each key. It forgets older grants, which are then never used as evidence of a
-//! violation.
+//! The fold forgets no grant. It keeps the live and the recently ended grants of each lock at hand,
+//! and moves older ones to a compact archive. If an event names an archived grant, the fold brings
+//! it back.
 //!
 //! Pass the events to [`Fold::step`] in history order. It updates the state, and returns a [`Seen`]
 //! that describes the event. A caller that needs the past as well, for example to draw it, can
 //! collect these:
 //!
 //! - Grants: [`Seen::granted`] reports a new grant, which changes later if it is renewed or ends.
-//!   [`Seen::forgotten`] has its final form when the fold forgets it. After the last event,
-//!   [`Fold::grants`] has the grants that were not forgotten.
+//!   [`Seen::archived`] has it once more when the fold archives it. After the last event,
+//!   [`Fold::grants`] has the grants that were never archived.
 //! - Operations: [`What::Done`] is a completed one, with its invocation and the grant that it
 //!   named. [`Fold::open_ops`] has those without a response at the end.
 //! - Faults: [`Fold::faults`] keeps all of them, each with its [`Fault::span`]. A pause is a fault
@@ -32,7 +32,7 @@
 //! let mut fold = Fold::new(&RunFile::default());
 //! let mut holds = Vec::new();
 //! for event in &recorded.events {
-//!     holds.extend(fold.step(event).forgotten);
+//!     holds.extend(fold.step(event).archived);
 //! }
 //! holds.extend(fold.grants().cloned());
 //! assert_eq!(holds[0].fence, Some(7));
@@ -40,29 +40,33 @@
 //! # Ok::<(), fencepost_history::ReadError>(())
 //! ```
 
+mod archive;
+mod book;
 mod client;
 mod excuses;
 mod faults;
 mod grant;
 mod leaders;
 mod lease;
+mod lookup;
 mod operation;
 mod recovery;
 mod returned_grants;
 mod step;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::pairs::Pairs;
 use fencepost_history::run::Excuse;
 use fencepost_history::stamp::{millis, within};
-use fencepost_history::{Event, EventType, RunFile, Value};
+use fencepost_history::{Event, EventType, RunFile};
 pub use fencepost_history::{F, Mode, Stamp};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
+use self::archive::Archive;
+use self::book::Book;
 pub use self::client::{Clients, Naming, Who};
 use self::excuses::Excuses;
 pub(crate) use self::excuses::{Candidate, Harm};
@@ -73,18 +77,6 @@ pub use self::lease::{Basis, Bound, LeaseBounds};
 pub use self::operation::Op;
 pub use self::recovery::Recovery;
 pub use self::returned_grants::{Known, value_hash};
-
-/// The number of ended grants that are remembered for each lock.
-const PAST: usize = 64;
-/// If a lock has more live grants than this, those that have expired are treated as ended.
-const LIVE: usize = 64;
-
-#[derive(Default)]
-struct Book {
-    live: Vec<GrantId>,
-    past: VecDeque<GrantId>,
-    newest: Option<GrantId>,
-}
 
 /// The kind of an event, as the fold interpreted it.
 // Only one exists at a time, so a large variant costs nothing. A box would cost an allocation for
@@ -128,8 +120,10 @@ pub struct Seen {
     pub lost: Option<(GrantId, Stamp)>,
     /// The grants that this event proves their workers believed in.
     pub beliefs: SmallVec<[Belief; 2]>,
-    /// The grants that the fold has just forgotten, in their final state.
-    pub forgotten: Vec<Grant>,
+    /// The previous grant of the lock that had the token of the new grant.
+    pub(crate) same_token: Option<GrantId>,
+    /// The grants that the fold has just archived.
+    pub archived: Vec<Grant>,
     /// The event's body. Calls and grants are not included, because they have moved into the fold.
     pub said: Body,
 }
@@ -171,7 +165,11 @@ pub struct Fold {
     keys: HashMap<Arc<str>, KeyId, foldhash::fast::FixedState>,
     names: Vec<Arc<str>>,
     books: Vec<Book>,
+    /// The grants that are at hand.
     grants: HashMap<GrantId, Grant, foldhash::fast::FixedState>,
+    archive: Archive,
+    /// The last grant of each lock to each process, for an operation that does not name its grant.
+    last_granted: HashMap<(KeyId, u64), GrantId, foldhash::fast::FixedState>,
     next_grant: GrantId,
     /// A token has gone backwards, so tokens no longer show the order of grants.
     pub disordered: bool,
@@ -198,14 +196,6 @@ pub struct Fold {
     warmed_up: Option<Stamp>,
 }
 
-/// The client or worker that refers to a grant.
-#[derive(Clone, Copy)]
-enum By {
-    /// A client, identified by its process.
-    Client(u64),
-    Worker(Option<u32>),
-}
-
 impl Fold {
     /// Creates the state before the first event of this run.
     pub fn new(run: &RunFile) -> Fold {
@@ -226,6 +216,8 @@ impl Fold {
             names: Vec::new(),
             books: Vec::new(),
             grants: HashMap::default(),
+            archive: Archive::default(),
+            last_granted: HashMap::default(),
             next_grant: 0,
             disordered: false,
             pairs: Pairs::default(),
@@ -268,42 +260,6 @@ impl Fold {
     /// event.
     pub(crate) fn confirmed(&self, candidates: &[Candidate]) -> Option<Candidate> {
         excuses::confirmed((&self.faults, &self.leaders), candidates)
-    }
-
-    /// A grant that is still remembered.
-    pub fn grant(&self, id: GrantId) -> Option<&Grant> {
-        self.grants.get(&id)
-    }
-
-    /// All grants that are still remembered, in the order in which they were made.
-    pub fn grants(&self) -> impl Iterator<Item = &Grant> {
-        let mut ids: Vec<GrantId> = self.grants.keys().copied().collect();
-        ids.sort_unstable();
-        ids.into_iter().filter_map(|id| self.grants.get(&id))
-    }
-
-    /// A lock's live grants, and those that ended recently.
-    pub fn grants_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
-        let book = &self.books[key as usize];
-        book.live
-            .iter()
-            .chain(&book.past)
-            .filter_map(|id| self.grants.get(id))
-    }
-
-    /// A lock's grants that have not ended. Their leases may have expired.
-    pub fn live_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
-        let book = &self.books[key as usize];
-        book.live.iter().filter_map(|id| self.grants.get(id))
-    }
-
-    /// Live grants of a key, and the last `n` that ended.
-    pub fn recent_of(&self, key: KeyId, n: usize) -> impl Iterator<Item = &Grant> {
-        let book = &self.books[key as usize];
-        book.live
-            .iter()
-            .chain(book.past.iter().rev().take(n))
-            .filter_map(|id| self.grants.get(id))
     }
 
     /// Whether an acquire that is open, or has an unknown outcome, may have been granted this lock
@@ -373,49 +329,6 @@ impl Fold {
         (id, name)
     }
 
-    /// Finds the grant with this owner and token. A missing owner or token matches any. If several
-    /// grants match, one that belongs to `by` is preferred.
-    fn resolve(&self, key: KeyId, owner: &Value, fence: Option<u64>, by: By) -> Option<GrantId> {
-        let nameless = *owner == Value::Null && fence.is_none();
-        let fits = |g: &Grant| {
-            if nameless {
-                return matches!(by, By::Client(process) if process == g.process);
-            }
-            (*owner == Value::Null || g.owner == *owner) && (fence.is_none() || g.has_fence(fence))
-        };
-        let book = &self.books[key as usize];
-        let mut named = book
-            .live
-            .iter()
-            .rev()
-            .chain(book.past.iter().rev())
-            .filter_map(|id| self.grants.get(id).filter(|g| fits(g)));
-        let first = named.next()?;
-        let own = |g: &&Grant| match by {
-            By::Client(process) => g.caller == Some(self.caller(process)),
-            By::Worker(worker) => worker.is_some() && g.worker == worker,
-        };
-        let own = Some(first).filter(own).or_else(|| named.find(own));
-        Some(own.unwrap_or(first).id)
-    }
-
-    fn retire(&mut self, id: GrantId, seen: &mut Seen) {
-        let Some(key) = self.grants.get(&id).map(|g| g.key) else {
-            return;
-        };
-        let book = &mut self.books[key as usize];
-        let Some(at) = book.live.iter().position(|g| *g == id) else {
-            return;
-        };
-        book.live.remove(at);
-        book.past.push_back(id);
-        if book.past.len() > PAST
-            && let Some(old) = book.past.pop_front()
-        {
-            seen.forgotten.extend(self.grants.remove(&old));
-        }
-    }
-
     /// Records that a worker provably believed in a grant at this moment.
     fn believed(&mut self, grant: GrantId, at: Stamp, how: How, seen: &mut Seen) {
         if let Some(g) = self.grants.get_mut(&grant)
@@ -470,7 +383,8 @@ impl Seen {
             renewed_unknown: None,
             lost: None,
             beliefs: SmallVec::new(),
-            forgotten: Vec::new(),
+            same_token: None,
+            archived: Vec::new(),
             said: Body::Other,
         }
     }

@@ -1,48 +1,60 @@
-//! Remembers which grants (lock, owner and token) acquires have returned, so that a check can
-//! detect a release or write under a grant that was never made. Memory is bounded: once old grants
-//! have been dropped, a grant that is not found counts as unknown.
+//! Indexes all grants by the names under which an operation can refer to them: the lock together
+//! with the owner, the token or both.
 
 use std::hash::{BuildHasher, Hasher};
 
 use fencepost_history::Value;
-use hashbrown::HashSet;
+use hashbrown::HashMap;
 
-use super::grant::KeyId;
+use super::grant::{GrantId, KeyId};
 
-/// The size of one generation of entries. Two generations are kept.
-const GENERATION: usize = 1 << 20;
-
-#[derive(Default)]
-pub struct Known {
-    young: HashSet<u64, foldhash::fast::FixedState>,
-    old: HashSet<u64, foldhash::fast::FixedState>,
-    forgot: bool,
+/// The first and the last grant that had a name. An id has 32 bits here, which is enough for any
+/// history that fits in memory.
+#[derive(Clone, Copy)]
+struct Bearers {
+    first: u32,
+    last: u32,
 }
 
+#[derive(Default)]
+pub struct Known(HashMap<u64, Bearers, foldhash::fast::FixedState>);
+
 impl Known {
-    pub fn insert(&mut self, key: KeyId, owner: &Value, fence: Option<u64>) {
-        if self.young.len() >= GENERATION {
-            self.forgot |= !self.old.is_empty();
-            self.old = std::mem::take(&mut self.young);
+    /// Adds the names of a grant. Returns the previous grant with its token, if there is one.
+    pub fn insert(
+        &mut self,
+        id: GrantId,
+        key: KeyId,
+        owner: &Value,
+        fence: Option<u64>,
+    ) -> Option<GrantId> {
+        let with_token = fence.and_then(|_| self.last(key, &Value::Null, fence));
+
+        let last = id as u32;
+        for (owner, fence) in [(owner, fence), (owner, None), (&Value::Null, fence)] {
+            let name = self.0.entry(hash(key, owner, fence));
+            name.or_insert(Bearers { first: last, last }).last = last;
         }
-        self.young.insert(hash(key, owner, fence));
-        // An operation may identify its grant by the owner alone, or by the token alone.
-        self.young.insert(hash(key, owner, None));
-        self.young.insert(hash(key, &Value::Null, fence));
+        with_token
     }
 
-    /// Whether an acquire has returned this grant. `None` means that it may have been forgotten.
-    pub fn contains(&self, key: KeyId, owner: &Value, fence: Option<u64>) -> Option<bool> {
-        let h = hash(key, owner, fence);
-        if self.young.contains(&h) || self.old.contains(&h) {
-            return Some(true);
-        }
-        (!self.forgot).then_some(false)
+    /// Whether an acquire has returned this grant.
+    pub fn contains(&self, key: KeyId, owner: &Value, fence: Option<u64>) -> bool {
+        self.0.contains_key(&hash(key, owner, fence))
+    }
+
+    /// The first grant with this name. Any operation under the name was sent after it had returned.
+    pub(crate) fn first(&self, key: KeyId, owner: &Value, fence: Option<u64>) -> Option<GrantId> {
+        Some(self.0.get(&hash(key, owner, fence))?.first.into())
+    }
+
+    pub(crate) fn last(&self, key: KeyId, owner: &Value, fence: Option<u64>) -> Option<GrantId> {
+        Some(self.0.get(&hash(key, owner, fence))?.last.into())
     }
 }
 
 fn hash(key: KeyId, owner: &Value, fence: Option<u64>) -> u64 {
-    let mut h = foldhash::fast::FixedState::default().build_hasher();
+    let mut h = foldhash::quality::FixedState::default().build_hasher();
     h.write_u32(key);
     hash_value(owner, &mut h);
     h.write_u64(fence.map_or(u64::MAX, |f| f ^ 0x5bd1_e995));

@@ -127,7 +127,7 @@ pub(crate) struct Elections {
     lock: Option<String>,
     /// Whether every other lock counts too. A background load would make too many grants to keep.
     all_locks: bool,
-    forgotten: Vec<Grant>,
+    archived: Vec<Grant>,
     end: i64,
     is_over: bool,
 }
@@ -137,7 +137,7 @@ impl Elections {
         Elections {
             lock: lock.map(String::from),
             all_locks: run.system.self_renewing && run.target_rate <= 0.0,
-            forgotten: Vec::new(),
+            archived: Vec::new(),
             end: 0,
             is_over: false,
         }
@@ -156,9 +156,9 @@ impl Elections {
             self.end = seen.now.time;
             self.is_over = matches!(seen.what, What::Phase(Some(phase)) if phase.is_over());
         }
-        for grant in &seen.forgotten {
+        for grant in &seen.archived {
             if self.is_term(grant) {
-                self.forgotten.push(grant.clone());
+                self.archived.push(grant.clone());
             }
         }
     }
@@ -167,7 +167,7 @@ impl Elections {
     pub(crate) fn finish(&self, fold: &Fold) -> Vec<Leadership> {
         let remembered = fold.grants().filter(|grant| self.is_term(grant));
         let mut by_lock = BTreeMap::<&str, Vec<&Grant>>::new();
-        for grant in self.forgotten.iter().chain(remembered) {
+        for grant in self.archived.iter().chain(remembered) {
             by_lock.entry(&grant.name).or_default().push(grant);
         }
         let leadership = |(lock, mut grants): (&str, Vec<&Grant>)| {

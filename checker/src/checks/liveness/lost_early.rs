@@ -32,8 +32,6 @@ const LEFT: i64 = 4;
 /// The reason that a worker gives if the service reported the loss
 /// (docs/reference/worker-protocol.md).
 const TOLD: &str = Refusal::NotHeld.name();
-/// The maximum number of losses that wait for their release. Further ones are ignored.
-const WAITING: usize = 4096;
 
 /// A loss that was early, provided that its release finds the lock still held.
 struct Loss {
@@ -76,7 +74,7 @@ impl LostEarly {
         let now = cx.seen.now;
         let needed = g.ttl.map_or(0, |ttl| ttl / LEFT);
         let enough = g.earliest_expiry().is_none_or(|p| p - now.time > needed);
-        if !enough || g.release.is_some() || self.lost.len() >= WAITING {
+        if !enough || g.release.is_some() {
             return;
         }
         let why = match &cx.seen.said {

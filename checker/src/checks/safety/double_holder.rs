@@ -7,6 +7,8 @@
 //! - `limit`: as `client`, but a fault such as a pause hid the expiry, or the server ended an idle
 //!   session. This is a limitation of all leases.
 
+use std::borrow::Cow;
+
 use fencepost_history::RunFile;
 use hashbrown::HashSet;
 
@@ -37,7 +39,7 @@ pub(crate) const CLIENT: &str = "double-holder.client";
 pub(crate) const LIMIT: &str = "double-holder.limit";
 pub(crate) const CLASSES: &[&str] = &[SERVICE, CLIENT, LIMIT];
 
-/// The number of reported pairs of grants above which the pairs with a forgotten grant are dropped.
+/// The number of reported pairs of grants above which the pairs with an archived rival are dropped.
 const TOLD: usize = 1 << 14;
 
 struct DoubleHolder {
@@ -106,13 +108,16 @@ impl DoubleHolder {
             }
             return;
         }
-        let rivals: Vec<&Grant> = cx
-            .fold
-            .grants_of(a.key)
-            .filter(|b| overlap(a, b, belief.at))
-            .collect();
+
+        // The recent grants are enough to show the violation, unless none of them conflicts.
+        let is_rival = |b: &Cow<'_, Grant>| overlap(a, b, belief.at);
+        let recent = cx.fold.grants_of(a.key).map(Cow::Borrowed);
+        let mut rivals = Vec::from_iter(recent.filter(is_rival));
+        if rivals.is_empty() {
+            rivals.extend(cx.fold.successors(a, belief.at.index).find(is_rival));
+        }
         for b in rivals {
-            self.overheld(cx.fold, a, &[b], &proof);
+            self.overheld(cx.fold, a, &[&b], &proof);
         }
     }
 
@@ -132,9 +137,8 @@ impl DoubleHolder {
             return;
         }
         if self.told.len() > TOLD {
-            // The fold reports beliefs only for grants that it remembers.
             self.told
-                .retain(|(a, b, _)| fold.grant(*a).is_some() && fold.grant(*b).is_some());
+                .retain(|(_, rival, _)| fold.grant(*rival).is_some());
         }
 
         let is_of_service = limit.is_none()

@@ -23,11 +23,6 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|_| Box::new(FenceMonotonic::default())),
 };
 
-/// The size of one generation of recent tokens. Two generations are kept.
-const RECENT: usize = 1 << 15;
-
-type Recent = HashMap<(KeyId, u64), Arc<Grant>, foldhash::fast::FixedState>;
-
 #[derive(Default)]
 struct FenceMonotonic {
     findings: Findings,
@@ -35,8 +30,6 @@ struct FenceMonotonic {
     top: HashMap<KeyId, Arc<Grant>, foldhash::fast::FixedState>,
     /// For each process with an open acquire, the value of `top` when it was invoked.
     floor: HashMap<u64, Arc<Grant>, foldhash::fast::FixedState>,
-    young: Recent,
-    old: Recent,
     ordered: u64,
     /// The numbers of grants with and without a token.
     fences: u64,
@@ -105,8 +98,8 @@ impl FenceMonotonic {
     fn granted(&mut self, cx: &Cx<'_>, b: &Grant) {
         let fold = cx.fold;
         let floor = self.floor.remove(&b.process);
-        let floor = waited(fold, b).or(floor);
-        let Some(fence) = b.fence else {
+        let floor = (floor.into_iter().chain(waited(fold, b))).max_by_key(|a| a.fence);
+        if b.fence.is_none() {
             self.fenceless += 1;
             if let Some(token) = cx.event.value.get(names::NEGATIVE_FENCE) {
                 self.negative(fold, floor.as_deref(), b, token);
@@ -119,7 +112,7 @@ impl FenceMonotonic {
                 self.findings.add(Finding::new(reason).granted(b));
             }
             return;
-        };
+        }
         self.fences += 1;
         let b = Arc::new(b.clone());
 
@@ -132,9 +125,8 @@ impl FenceMonotonic {
                 wrong.push((finding, excuses(fold, a, &b)));
             }
         }
-        let slot = (b.key, fence);
-        let twin = self.young.get(&slot).or_else(|| self.old.get(&slot));
-        if let Some(a) = twin
+        let twin = cx.seen.same_token.and_then(|id| fold.any_grant(id));
+        if let Some(a) = twin.as_deref()
             && !a.same_owner(&b)
             && !(a.mode == Mode::Shared && b.mode == Mode::Shared)
         {
@@ -149,10 +141,6 @@ impl FenceMonotonic {
             self.findings.add_excusable(finding, excuses);
         }
 
-        if self.young.len() >= RECENT {
-            self.old = std::mem::take(&mut self.young);
-        }
-        self.young.insert(slot, b.clone());
         let top = self.top.entry(b.key).or_insert_with(|| b.clone());
         if top.fence < b.fence {
             *top = b;
@@ -184,17 +172,19 @@ fn least_excusable<'g>(fold: &'g Fold, top: &'g Grant, b: &Grant) -> &'g Grant {
     contradicted.max_by_key(|a| a.asked.index).unwrap_or(top)
 }
 
-/// For an exclusive grant that waited, the grant with the highest token that returned before its
-/// successful attempt. Other modes are exempt, because a waiter with an older token may be notified
-/// after one with a newer token.
+/// For an exclusive grant that waited, the grant with the highest token that returned between its
+/// request and its successful attempt. Other modes are exempt, because a waiter with an older token
+/// may be notified after one with a newer token.
 fn waited(fold: &Fold, b: &Grant) -> Option<Arc<Grant>> {
     if b.asked == b.acquire || b.mode != Mode::Exclusive {
         return None;
     }
     // `asked` is the last event before the attempt, so an equal index counts as earlier.
-    let before = |a: &&Grant| a.fence.is_some() && a.ok.index <= b.asked.index;
-    let highest = fold.grants_of(b.key).filter(before).max_by_key(|a| a.fence);
-    highest.cloned().map(Arc::new)
+    let before = (fold.granted_after(b.key, b.acquire)).take_while(|a| a.ok.index <= b.asked.index);
+    let highest = before
+        .filter(|a| a.fence.is_some())
+        .max_by_key(|a| a.fence)?;
+    Some(Arc::new(highest.into_owned()))
 }
 
 fn story(fold: &Fold, a: &Grant, b: &Grant, how: &str) -> Finding {

@@ -47,11 +47,11 @@ impl LeaseOverrun {
         if a.ends_idle() {
             return;
         }
-        match a.late_write(op.act, cx.fold.grants_of(a.key)) {
+        match cx.fold.late_write(a, op.act) {
             Some(b) => {
                 let came = if accepted { "accepted" } else { "rejected" };
                 let (now, write) = (cx.seen.now, Role::LateWrite);
-                let f = story(a, b, Culprit::new(write, op, Some(now)), op.act, came);
+                let f = story(a, &b, Culprit::new(write, op, Some(now)), op.act, came);
                 self.findings.add(f.outlived(a, now, &cx.fold.faults));
             }
             None => self.late += u64::from(a.expired_for(op.act)),

@@ -8,7 +8,7 @@ use fencepost_history::{EventType, RunFile};
 use super::unreturned_grants::UnreturnedGrants;
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{Candidate, F, Fold, Grant, Harm, Mode, Op, What};
+use crate::fold::{Candidate, F, Fold, Grant, Harm, Op, What};
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -17,9 +17,6 @@ pub(crate) const ENTRY: Entry = Entry {
     new: |_| Box::new(OwnerOnly::default()),
     live: Some(|_| Box::new(OwnerOnly::default())),
 };
-
-/// The number of ended grants that are searched for one that superseded the caller's.
-const LOOK_BACK: usize = 8;
 
 #[derive(Default)]
 struct OwnerOnly {
@@ -63,12 +60,9 @@ impl OwnerOnly {
     }
 
     fn superseded(&mut self, cx: &Cx<'_>, a: &Grant, operation: Culprit, success: bool) {
-        if a.mode == Mode::Semaphore {
-            return;
-        }
         let (verb, sent) = (verb(operation), operation.invoke);
-        let rival = a.successor(sent, cx.fold.recent_of(a.key, LOOK_BACK));
-        let Some(b) = rival else { return };
+        let rival = cx.fold.successors(a, sent.index).next();
+        let Some(b) = rival.as_deref() else { return };
         self.exercised += 1;
         if !success {
             return;
@@ -106,9 +100,9 @@ impl OwnerOnly {
     }
 
     /// Handles an operation on an unknown grant. It is a violation only if the grant provably never
-    /// existed, rather than having been forgotten.
+    /// existed.
     fn stranger(&mut self, cx: &Cx<'_>, op: &Op, success: bool) {
-        let never = cx.fold.known.contains(op.key, &op.owner, op.fence) == Some(false)
+        let never = !cx.fold.known.contains(op.key, &op.owner, op.fence)
             && cx.fold.unknown_acquire(op.key).is_none();
         if !never {
             return;
@@ -132,7 +126,7 @@ impl OwnerOnly {
         .tell(cx.seen.now, "the operation succeeds")
         .caused_by(operation)
         .at(cx.seen.now, &cx.fold.faults);
-        let certain = self.pending.add(cx.fold, op, finding);
+        let certain = self.pending.add(cx, op, finding);
         self.certain(certain);
     }
 
@@ -183,7 +177,7 @@ impl Check for OwnerOnly {
                 F::Release => false,
                 F::Renew => *kind == EventType::Ok,
                 F::Acquire => {
-                    let certain = self.pending.returned(cx.fold, op, *kind);
+                    let certain = self.pending.returned(cx.fold, op);
                     return self.certain(certain);
                 }
                 _ => return,

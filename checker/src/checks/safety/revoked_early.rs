@@ -226,9 +226,6 @@ impl Check for RevokedEarly {
             }
             _ => {}
         }
-        for forgotten in &cx.seen.forgotten {
-            self.exempt.remove(&forgotten.id);
-        }
     }
 
     fn found(&self) -> Option<(&'static str, &Findings)> {

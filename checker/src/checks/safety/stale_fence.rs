@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use fencepost_history::RunFile;
+use fencepost_history::{RunFile, Value};
 use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural};
@@ -151,9 +151,8 @@ fn verb(f: F) -> &'static str {
 /// Finds a log line's grant in the fold. During a run, the grant's event precedes the line.
 fn granted(fold: &Fold, pair: &Pair, line: &Line) -> Option<Grant> {
     let key = fold.find_key(&pair.key)?;
-    fold.grants_of(key)
-        .find(|g| g.has_fence(Some(line.fence)))
-        .cloned()
+    let id = fold.known.last(key, &Value::Null, Some(line.fence))?;
+    Some(fold.any_grant(id)?.into_owned())
 }
 
 fn story(pair: &Pair, fold: &Fold) -> Finding {

@@ -8,29 +8,19 @@
 //! before a write of A. B sent that operation only after it had acquired the lock, so A's write
 //! also arrived after B had acquired it.
 
-use std::sync::Arc;
-
 use fencepost_history::{EventType, Refusal, Value};
-use hashbrown::HashMap;
-use smallvec::SmallVec;
+use hashbrown::{HashMap, HashSet};
 
 use crate::checks::Cx;
-use crate::fold::{F, Fold, Grant, KeyId, Op, Stamp, What, value_hash};
+use crate::fold::{Fold, Grant, GrantId, KeyId, Op, Stamp, What, value_hash};
 use crate::store::{ChangeId, StoreOp};
 use crate::verdict::{Culprit, Role};
-
-/// The maximum number of rivals that are remembered for one write. `LOOK` limits the later grants
-/// that are examined for more.
-const RIVALS: usize = 80;
-const LOOK: u32 = 4096;
-/// The maximum number of suspect writes that are remembered.
-const SUSPECTS: usize = 4096;
 
 /// A write under grant `a` that reached the store after the lease of `a` had expired and `b` had
 /// been granted the lock.
 pub(crate) struct LateWrite {
     pub a: Grant,
-    pub b: Arc<Grant>,
+    pub b: Grant,
     /// Invocation of the write, and its completion.
     pub op: Stamp,
     pub done: Option<Stamp>,
@@ -49,106 +39,62 @@ impl LateWrite {
     }
 }
 
+/// A write that may have reached the store after its lease had expired.
 struct Suspect {
-    change: ChangeId,
-    a: Grant,
-    /// After this time, the write is past the lease of `a`.
+    grant: GrantId,
+    /// After this time, the write is past the lease.
     deadline: i64,
     op: Stamp,
+    /// It is `None` if the outcome is unknown. Such a write may arrive at any later time.
     done: Option<Stamp>,
-    rivals: Vec<Arc<Grant>>,
-    /// The number of later grants that have been examined.
-    looked: u32,
-    /// The first rival whose operation has appeared in the store's log.
-    shown: Option<Arc<Grant>>,
-    told: bool,
 }
-
-type Rival = (u32, Arc<Grant>);
-type Suspects = SmallVec<[u32; 2]>;
 
 /// Collects suspect writes from the history, and then looks for them in the store's log.
 #[derive(Default)]
 pub(crate) struct StoreOrder {
-    suspects: Vec<Suspect>,
-    /// Writes of unknown outcome that still need rivals. Such a write may arrive at any later
-    /// time.
-    afloat: HashMap<KeyId, Vec<u32>>,
-    /// The lookup tables for the log's lines, built after the history has ended.
-    index: Option<Index>,
-}
-
-#[derive(Default)]
-struct Index {
-    writes: HashMap<(KeyId, ChangeId), Suspects>,
-    rivals: HashMap<(KeyId, Option<u64>), Vec<Rival>>,
+    suspects: HashMap<(KeyId, ChangeId), Vec<Suspect>>,
+    has_read_log: bool,
+    /// The grants whose operations have appeared in the log so far.
+    shown: HashSet<GrantId>,
+    /// For each lock, the index at which the last of those grants was returned.
+    last_shown: HashMap<KeyId, u64>,
 }
 
 impl StoreOrder {
     pub(crate) fn event(&mut self, cx: &Cx<'_>) {
-        if let What::Done(op, kind) = &cx.seen.what {
-            let refused = *kind == EventType::Fail && !cx.event.says(Refusal::StaleFence);
-            if !refused {
-                self.consider(cx.fold, op, Some(cx.seen.now), *kind == EventType::Info);
-            }
-        }
-        if let Some(b) = cx.seen.granted.and_then(|id| cx.fold.grant(id))
-            && let Some(afloat) = self.afloat.get_mut(&b.key)
+        if let What::Done(op, kind) = &cx.seen.what
+            && (*kind != EventType::Fail || cx.event.says(Refusal::StaleFence))
         {
-            let b = Arc::new(b.clone());
-            afloat.retain(|n| {
-                let s = &mut self.suspects[*n as usize];
-                s.looked += 1;
-                if rivals(&s.a, s.deadline, &b) {
-                    s.rivals.push(b.clone());
-                }
-                s.rivals.len() < RIVALS && s.looked < LOOK
-            });
+            let done = (*kind != EventType::Info).then_some(cx.seen.now);
+            self.suspect(cx.fold, op, done);
         }
     }
 
-    fn consider(&mut self, fold: &Fold, op: &Op, done: Option<Stamp>, afloat: bool) {
-        if !matches!(op.f, F::Write | F::Add) || self.suspects.len() >= SUSPECTS {
-            return;
-        }
-        let Some(a) = op.grant.and_then(|id| fold.grant(id)) else {
+    fn suspect(&mut self, fold: &Fold, op: &Op, done: Option<Stamp>) {
+        let id = op.grant.filter(|_| op.f.changes());
+        let Some(grant) = id.and_then(|id| fold.any_grant(id)) else {
             return;
         };
         // Without a lease, a write cannot be late.
-        let Some(deadline) = a.write_deadline(op.act) else {
+        let Some(deadline) = grant.write_deadline(op.act) else {
             return;
         };
-        let late = afloat || done.is_none_or(|d| d.time > deadline);
-        if !late {
-            return;
+
+        if let Some(done) = done {
+            let has_rival = || fold.successors(&grant, done.index).next().is_some();
+            // If the timestamps already prove that it followed another grant, the log adds nothing.
+            if done.time <= deadline || fold.late_write(&grant, op.act).is_some() || !has_rival() {
+                return;
+            }
         }
-        // If the timestamps already prove that it followed another grant, the log adds nothing.
-        if !afloat && a.late_write(op.act, fold.grants_of(a.key)).is_some() {
-            return;
-        }
-        let rivals: Vec<Arc<Grant>> = fold
-            .grants_of(op.key)
-            .filter(|b| rivals(a, deadline, b))
-            .take(RIVALS)
-            .map(|b| Arc::new(b.clone()))
-            .collect();
-        if rivals.is_empty() && !afloat {
-            return;
-        }
-        if afloat {
-            let n = self.suspects.len() as u32;
-            self.afloat.entry(op.key).or_default().push(n);
-        }
-        self.suspects.push(Suspect {
-            change: (op.f, value_hash(&op.value)),
-            a: a.clone(),
+
+        let change = (op.f, value_hash(&op.value));
+        let suspects = self.suspects.entry((op.key, change)).or_default();
+        suspects.push(Suspect {
+            grant: grant.id,
             deadline,
             op: op.invoke,
-            done: if afloat { None } else { done },
-            rivals,
-            looked: 0,
-            shown: None,
-            told: false,
+            done,
         });
     }
 
@@ -159,75 +105,53 @@ impl StoreOrder {
 
     /// Processes the next line of the log, and returns the late write that it proves, if any.
     pub(crate) fn store(&mut self, fold: &Fold, line: &StoreOp) -> Option<LateWrite> {
-        if self.index.is_none() {
-            let open: Vec<Op> = fold.open_ops().cloned().collect();
-            for op in open {
-                self.consider(fold, &op, None, true);
+        if !std::mem::replace(&mut self.has_read_log, true) {
+            for op in fold.open_ops() {
+                self.suspect(fold, op, None);
             }
         }
-        let index = self
-            .index
-            .get_or_insert_with(|| indexed(&mut self.suspects));
         if self.suspects.is_empty() {
             return None;
         }
-        let key: KeyId = fold.find_key(&line.key)?;
-        let mut found = None;
-        if matches!(line.f, F::Write | F::Add)
-            && let Some(writes) = index.writes.get(&(key, line.change()))
+
+        let key = fold.find_key(&line.key)?;
+        let late = self.late_write(fold, key, line);
+        self.show(fold, key, line);
+        late
+    }
+
+    /// The suspect write of this line, if a rival's operation came before it in the log.
+    fn late_write(&mut self, fold: &Fold, key: KeyId, line: &StoreOp) -> Option<LateWrite> {
+        let last_shown = *self.last_shown.get(&key)?;
+        let suspects = self.suspects.get_mut(&(key, line.change()))?;
+
+        let proof = |(position, suspect): (usize, &Suspect)| {
+            let writer = fold.any_grant(suspect.grant)?;
+            let until = last_shown.min(suspect.done.map_or(u64::MAX, |done| done.index));
+            let rival = (fold.successors(&writer, until))
+                .find(|rival| rival.ok.time > suspect.deadline && self.shown.contains(&rival.id))?;
+            let late = LateWrite {
+                a: writer.into_owned(),
+                b: rival.into_owned(),
+                op: suspect.op,
+                done: suspect.done,
+            };
+            Some((position, late))
+        };
+        let (position, late) = suspects.iter().enumerate().find_map(proof)?;
+        suspects.remove(position);
+        Some(late)
+    }
+
+    /// Notes the grant under which the operation of this line was sent.
+    fn show(&mut self, fold: &Fold, key: KeyId, line: &StoreOp) {
+        if (line.owner != Value::Null || line.fence.is_some())
+            && let Some(id) = fold.known.first(key, &line.owner, line.fence)
+            && self.shown.insert(id)
+            && let Some(grant) = fold.any_grant(id)
         {
-            for n in writes {
-                let s = &mut self.suspects[*n as usize];
-                if !s.told
-                    && let Some(b) = s.shown.clone()
-                {
-                    s.told = true;
-                    found = Some(LateWrite {
-                        a: s.a.clone(),
-                        b,
-                        op: s.op,
-                        done: s.done,
-                    });
-                }
-            }
-        }
-        // A rival that was seen once need not be looked for again.
-        if let Some(rivals) = index.rivals.get_mut(&(key, line.fence)) {
-            let change = line.change();
-            rivals.retain(|(n, b)| {
-                let s = &mut self.suspects[*n as usize];
-                let its_own = s.change == change && matches!(line.f, F::Write | F::Add);
-                if s.shown.is_none() && !its_own && under(b, line) {
-                    s.shown = Some(b.clone());
-                }
-                s.shown.is_none()
-            });
-        }
-        found
-    }
-}
-
-fn indexed(suspects: &mut [Suspect]) -> Index {
-    let mut index = Index::default();
-    for (n, s) in (0..).zip(suspects) {
-        let key = s.a.key;
-        index.writes.entry((key, s.change)).or_default().push(n);
-        for b in std::mem::take(&mut s.rivals) {
-            let slot = (key, b.fence);
-            index.rivals.entry(slot).or_default().push((n, b));
+            let last = self.last_shown.entry(key).or_default();
+            *last = grant.ok.index.max(*last);
         }
     }
-    index
-}
-
-/// Whether `b` is a later, conflicting grant that returned after the lease of `a` had expired.
-fn rivals(a: &Grant, deadline: i64, b: &Grant) -> bool {
-    a.is_superseded_by(b) && b.ok.time > deadline
-}
-
-/// Whether the log line is an operation under this grant.
-fn under(g: &Grant, line: &StoreOp) -> bool {
-    let owner = line.owner == Value::Null || line.owner == g.owner;
-    let named = line.owner != Value::Null || line.fence.is_some();
-    named && owner && g.has_fence(line.fence)
 }

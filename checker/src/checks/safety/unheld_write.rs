@@ -40,7 +40,7 @@ impl UnheldWrite {
         self.writes += 1;
         let nameless = op.owner == Value::Null && op.fence.is_none();
         let known = cx.fold.known.contains(op.key, &op.owner, op.fence);
-        if nameless || known != Some(false) {
+        if nameless || known {
             let mark = mark(&op.name, &op.owner, op.fence);
             self.unexplained = self.unexplained.wrapping_sub(mark);
             return;
@@ -52,7 +52,7 @@ impl UnheldWrite {
         }
         let finding =
             story(&cx.fold.naming.name(op.who), op, cx.seen.now).at(cx.seen.now, &cx.fold.faults);
-        self.findings.extend(self.pending.add(cx.fold, op, finding));
+        self.findings.extend(self.pending.add(cx, op, finding));
     }
 }
 
@@ -75,9 +75,7 @@ impl Check for UnheldWrite {
         let reached = *kind == EventType::Ok || cx.event.says(Refusal::StaleFence);
         match op.f {
             F::Write | F::Add if reached => self.written(cx, op),
-            F::Acquire => self
-                .findings
-                .extend(self.pending.returned(cx.fold, op, *kind)),
+            F::Acquire => self.findings.extend(self.pending.returned(cx.fold, op)),
             _ => {}
         }
     }
@@ -101,8 +99,7 @@ impl Check for UnheldWrite {
         let never = match fold.find_key(&line.key) {
             None => true,
             Some(key) => {
-                fold.known.contains(key, &line.owner, line.fence) == Some(false)
-                    && !fold.may_have_returned(key)
+                !fold.known.contains(key, &line.owner, line.fence) && !fold.may_have_returned(key)
             }
         };
         if never && !nameless && self.findings.is_empty() {

@@ -4,68 +4,64 @@
 //! is still in progress may yet return that grant, so the violation is reported only after all such
 //! acquires have ended without it.
 
-use fencepost_history::{EventType, Value};
+use fencepost_history::{Stamp, Value};
+use hashbrown::HashMap;
 
-use crate::checks::Finding;
+use crate::checks::{Cx, Finding};
 use crate::fold::{F, Fold, KeyId, Op};
-
-/// The maximum number of findings that are held back at once.
-const MOST: usize = 256;
 
 struct Question {
     finding: Finding,
     key: KeyId,
     owner: Value,
     fence: Option<u64>,
-    /// Processes whose acquires were open at the time.
-    open: Vec<u64>,
+    /// Only an acquire that was invoked before this event can refute the finding.
+    at: Stamp,
 }
 
+/// The open questions, by the process for whose acquire each waits.
 #[derive(Default)]
-pub(crate) struct UnreturnedGrants(Vec<Question>);
+pub(crate) struct UnreturnedGrants(HashMap<u64, Vec<Question>>);
 
 impl UnreturnedGrants {
     /// Returns the finding if no acquire of its lock is open. Otherwise holds it back until those
     /// acquires have ended.
-    pub(crate) fn add(&mut self, fold: &Fold, op: &Op, finding: Finding) -> Option<Finding> {
-        let acquires = fold
-            .open_ops()
-            .filter(|o| o.key == op.key && o.f == F::Acquire);
-        let open: Vec<u64> = acquires.map(|o| o.process).collect();
-        if open.is_empty() {
-            return Some(finding);
-        }
-        if self.0.len() < MOST {
-            self.0.push(Question {
-                finding,
-                key: op.key,
-                owner: op.owner.clone(),
-                fence: op.fence,
-                open,
-            });
-        }
-        None
+    pub(crate) fn add(&mut self, cx: &Cx<'_>, op: &Op, finding: Finding) -> Option<Finding> {
+        let question = Question {
+            finding,
+            key: op.key,
+            owner: op.owner.clone(),
+            fence: op.fence,
+            at: cx.seen.now,
+        };
+        self.ask(cx.fold, question)
     }
 
     /// Handles the end of an acquire. Returns the findings that no open acquire can refute any
     /// more.
-    pub(crate) fn returned(&mut self, fold: &Fold, acquire: &Op, kind: EventType) -> Vec<Finding> {
-        let mut certain = Vec::new();
-        for mut q in std::mem::take(&mut self.0) {
-            if q.key != acquire.key || !q.open.contains(&acquire.process) {
-                self.0.push(q);
-                continue;
-            }
-            q.open.retain(|p| *p != acquire.process);
-            let known = fold.known.contains(q.key, &q.owner, q.fence);
-            if kind == EventType::Info || known != Some(false) {
-                continue;
-            }
-            match q.open.is_empty() {
-                true => certain.push(q.finding),
-                false => self.0.push(q),
-            }
-        }
-        certain
+    pub(crate) fn returned(&mut self, fold: &Fold, acquire: &Op) -> Vec<Finding> {
+        let mut questions = self.0.remove(&acquire.process).unwrap_or_default();
+        questions.retain(|question| {
+            let unknown = fold.unknown_acquire(question.key);
+            unknown.is_none_or(|invoked| invoked.index > question.at.index)
+                && !(fold.known).contains(question.key, &question.owner, question.fence)
+        });
+
+        let questions = questions.into_iter();
+        (questions.filter_map(|question| self.ask(fold, question))).collect()
+    }
+
+    fn ask(&mut self, fold: &Fold, question: Question) -> Option<Finding> {
+        let may_refute = |open: &&Op| {
+            open.key == question.key
+                && open.f == F::Acquire
+                && open.invoke.index < question.at.index
+        };
+        let Some(acquire) = fold.open_ops().find(may_refute) else {
+            return Some(question.finding);
+        };
+
+        self.0.entry(acquire.process).or_default().push(question);
+        None
     }
 }

@@ -4,7 +4,8 @@ use fencepost_history::body::{Body, Claim, Phase, PointState, Told};
 use fencepost_history::{Event, F, FaultKind, Milestone};
 
 use crate::fold::faults::First;
-use crate::fold::{By, End, Fold, GrantId, How, Seen, Stamp, What};
+use crate::fold::lookup::By;
+use crate::fold::{End, Fold, GrantId, How, Seen, Stamp, What};
 
 impl Fold {
     pub(super) fn named(&mut self, worker: Option<u32>, e: &Event, said: &Body, seen: &mut Seen) {
@@ -131,12 +132,12 @@ impl Fold {
     }
 
     /// The grant that a worker's report refers to.
-    fn claimed(&self, worker: Option<u32>, claim: &Claim) -> Option<GrantId> {
-        let of = |key| self.resolve(key, &claim.owner, claim.fence, By::Worker(worker));
-        match &claim.key {
-            Some(name) => of(self.find_key(name)?),
-            None => (0..self.keys()).find_map(of),
-        }
+    fn claimed(&mut self, worker: Option<u32>, claim: &Claim) -> Option<GrantId> {
+        let mut keys = match &claim.key {
+            Some(name) => self.find_key(name).map(|key| key..key + 1)?,
+            None => 0..self.keys(),
+        };
+        keys.find_map(|key| self.resolve(key, &claim.owner, claim.fence, By::Worker(worker)))
     }
 
     fn point(&mut self, process: u64, state: PointState, now: Stamp) {

@@ -4,8 +4,9 @@ use fencepost_history::body::{Body, Call, Granted};
 use fencepost_history::stamp::nanos;
 use fencepost_history::{Event, EventType, Refusal, Value};
 
+use crate::fold::lookup::By;
 use crate::fold::{
-    By, End, F, Fold, Grant, GrantId, How, KeyId, LIVE, LeaseBounds, Op, Scope, Seen, Stamp, What,
+    End, F, Fold, Grant, GrantId, How, KeyId, LeaseBounds, Op, Scope, Seen, Stamp, What,
 };
 
 impl Fold {
@@ -62,6 +63,9 @@ impl Fold {
     }
 
     pub(super) fn complete(&mut self, mut op: Op, e: &Event, answer: Body, seen: &mut Seen) {
+        if let Some(id) = op.grant {
+            self.recall(id);
+        }
         self.sign_of_life(op.worker, op.act);
         match answer {
             Body::Granted(granted) => self.granted(&op, granted, seen),
@@ -74,7 +78,8 @@ impl Fold {
         }
         match (op.f, e.kind) {
             (F::Acquire, EventType::Info) => {
-                self.unknown.entry(op.key).or_insert(op.invoke);
+                let first = self.unknown.entry(op.key).or_insert(op.invoke);
+                *first = std::cmp::min_by_key(*first, op.invoke, |invoked| invoked.index);
             }
             (F::Acquire, EventType::Fail) if e.says(Refusal::Busy) => self.refused(&op),
             (F::Release, _) => self.released(&op, seen),
@@ -92,7 +97,7 @@ impl Fold {
     /// Credits a refusal to the lock's newest grant, if its holder still uses it. A grant whose
     /// renewals are reported needs no such evidence, and a refusal says nothing about its lease.
     fn refused(&mut self, op: &Op) {
-        let newest = self.books[op.key as usize].newest;
+        let newest = self.books[op.key as usize].newest();
         if let Some(grant) = newest.and_then(|id| self.grants.get_mut(&id))
             && grant.end.is_none()
             && grant.ok.index < op.invoke.index
@@ -127,12 +132,14 @@ impl Fold {
         // A lock without a TTL may still end with a session that is idle for too long.
         let length = ttl.or(self.idle_limit).map(|t| t - (self.margin)(t));
         let lease = length.map(|length| LeaseBounds::new(sent, seen.now, length));
-        self.known.insert(op.key, &owner, fence);
-        if let Some(id) = self.entered_again(op, &owner, fence) {
+        let entered = self.entered_again(op, &owner, fence);
+        let id = entered.unwrap_or(self.next_grant);
+        seen.same_token = self.known.insert(id, op.key, &owner, fence);
+        self.last_granted.insert((op.key, op.process), id);
+        if entered.is_some() {
             return self.reenter(id, fence, lease);
         }
         self.disordered |= fence.is_some_and(|f| self.goes_back(op.key, asked, f));
-        let id = self.next_grant;
         self.next_grant += 1;
         let mut grant = Grant {
             id,
@@ -168,12 +175,7 @@ impl Fold {
         self.allow_for_session(&mut grant, seen.now.time);
         self.end_self_renewed_leases(&mut grant);
         self.taken_over_by(&grant);
-        self.grants.insert(id, grant);
-        self.books[op.key as usize].live.push(id);
-        self.books[op.key as usize].newest = Some(id);
-        if self.books[op.key as usize].live.len() > LIVE {
-            self.retire_lapsed(op.key, seen);
-        }
+        self.file(grant, seen);
         seen.granted = Some(id);
     }
 
@@ -284,19 +286,7 @@ impl Fold {
     /// Whether another client took the lock over from `g` before `asked`, and has let it go. The
     /// same owner may then get a new grant, although it has not noticed that it lost the old one.
     fn was_held_since(&self, g: &Grant, asked: Stamp) -> bool {
-        let ended = self.grants_of(g.key).filter(|other| other.end.is_some());
-        g.successor(asked, ended).is_some()
-    }
-
-    fn retire_lapsed(&mut self, key: KeyId, seen: &mut Seen) {
-        let lapsed: Vec<GrantId> = self
-            .live_of(key)
-            .filter(|g| g.over_at(seen.now))
-            .map(|g| g.id)
-            .collect();
-        for id in lapsed {
-            self.retire(id, seen);
-        }
+        (self.successors(g, asked.index)).any(|other| other.end.is_some())
     }
 
     fn released(&mut self, op: &Op, seen: &mut Seen) {

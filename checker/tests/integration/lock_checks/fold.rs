@@ -188,7 +188,7 @@ fn only_an_open_or_unknown_acquire_of_a_lock_may_have_granted_it_unseen() {
 }
 
 #[test]
-fn the_last_64_grants_that_ended_are_remembered() {
+fn the_last_64_grants_that_ended_stay_at_hand() {
     for (ended, oldest) in [(64, 1), (65, 2)] {
         let s = (1..=ended).fold(script(), |s, n| s.grant(0, "a", n).gives_back(0, "a", n));
         let fold = fold(&s.grant(0, "a", 99));
@@ -210,28 +210,9 @@ fn of_more_than_64_live_grants_those_that_lapsed_are_ended() {
 #[test]
 fn every_bit_of_a_fence_tells_it_from_one_that_was_returned() {
     let mut known = Known::default();
-    known.insert(0, &Value::Null, Some(0));
+    known.insert(0, 0, &Value::Null, Some(0));
     for bit in 0..64 {
-        assert_eq!(known.contains(0, &Value::Null, Some(1 << bit)), Some(false));
-    }
-}
-
-#[test]
-fn once_grants_are_forgotten_none_is_said_never_to_have_been_returned() {
-    let mut known = Known::default();
-    let owner = |n: u64| Value::Int(n.into());
-    // Look up the first grant that was returned, and one that never was.
-    for (more, answers) in [
-        (1..400_000, [Some(true), Some(false)]),
-        (400_000..710_000, [None, None]),
-    ] {
-        for n in more {
-            known.insert(0, &owner(n), Some(n));
-        }
-        assert_eq!(
-            [1, 0].map(|n| known.contains(0, &owner(n), Some(n))),
-            answers
-        );
+        assert!(!known.contains(0, &Value::Null, Some(1 << bit)));
     }
 }
 

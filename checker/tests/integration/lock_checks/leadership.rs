@@ -97,7 +97,7 @@ fn a_leader_that_resigns_after_the_load_led_to_its_end() {
 }
 
 #[test]
-fn terms_that_the_fold_has_forgotten_still_count() {
+fn terms_that_the_fold_has_archived_still_count() {
     let term = |s: Script, n: u64| {
         let s = s.t(n as i64 * 10).acq(0).got(0, "a", n);
         s.t(n as i64 * 10 + 7).rel(0, "a", n).held(0, true)

@@ -154,30 +154,21 @@ fn a_line_of_the_log_names_its_grant_by_owner_or_fence() {
 }
 
 #[test]
-fn a_write_of_unknown_outcome_is_held_against_the_next_80_holders() {
-    for (n, count) in [(80, 1), (81, 0)] {
-        let s = turns(in_flight().t(1100).info(0), "exclusive", n);
-        assert_eq!(overruns(&lands_after(s, n + 1)), count, "{n}");
-    }
+fn a_write_of_unknown_outcome_is_held_against_every_later_holder() {
+    let s = turns(in_flight().t(1100).info(0), "exclusive", 200);
+    assert_eq!(overruns(&lands_after(s, 201)), 1);
+
+    let s = writes(first("shared"), 900).t(1100).info(0);
+    let s = turns(s, "shared", 5000).grant(1, "b", 6000);
+    assert_eq!(overruns(&lands_after(s, 6000)), 1);
 }
 
 #[test]
-fn a_write_of_unknown_outcome_is_followed_for_4096_grants() {
-    for (readers, count) in [(4095, 1), (4096, 0)] {
-        let s = writes(first("shared"), 900).t(1100).info(0);
-        let s = turns(s, "shared", readers).grant(1, "b", 5000);
-        assert_eq!(overruns(&lands_after(s, 5000)), count, "{readers}");
-    }
-}
-
-#[test]
-fn the_log_is_searched_for_4096_writes_and_reads_take_no_room() {
-    for (f, others, count) in [("write", 4095, 1), ("write", 4096, 0), ("read", 4096, 1)] {
-        let unknown = |s: Script, p| s.invoke(p, f, r#"{"worker":0,"fence":1}"#).info(p);
-        let s = (2..others + 2).fold(in_flight(), unknown);
-        let s = s.t(1100).grant(1, "b", 2).ok(0);
-        assert_eq!(overruns(&lands_after(s, 2)), count, "{others} {f}");
-    }
+fn many_writes_of_unknown_outcome_hide_no_late_write() {
+    let unknown = |s: Script, p| s.invoke(p, "write", r#"{"worker":0,"fence":1}"#).info(p);
+    let s = (2..5000).fold(in_flight(), unknown);
+    let s = s.t(1100).grant(1, "b", 2).ok(0);
+    assert_eq!(overruns(&lands_after(s, 2)), 1);
 }
 
 #[test]

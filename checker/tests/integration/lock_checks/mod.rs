@@ -13,6 +13,7 @@ mod excuses;
 mod fence_monotonic;
 mod findings;
 mod fold;
+mod forgetting;
 mod freed_in_time;
 mod fuzz;
 mod holders;

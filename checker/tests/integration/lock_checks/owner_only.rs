@@ -85,9 +85,9 @@ fn only_an_acquire_of_that_lock_that_was_open_then_may_have_made_the_grant() {
 }
 
 #[test]
-fn up_to_256_findings_wait_for_an_open_acquire() {
+fn any_number_of_findings_wait_for_an_open_acquire() {
     let s = (0..257).fold(script().acq(1), |s, _| stranger(s, true));
-    assert_eq!(answer(&s.fail(1, "busy"), OWNER).count, 256);
+    assert_eq!(answer(&s.fail(1, "busy"), OWNER).count, 257);
 }
 
 #[test]

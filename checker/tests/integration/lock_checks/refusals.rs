@@ -104,9 +104,9 @@ fn who_gave_up_during_a_fault_is_in_nobodys_way_after_it() {
         )
     };
     slowly(lost(), 50_100, 8, 1).violates(FREED);
-    slowly(lost(), 50_100, 2, 1).clean();
+    slowly(lost(), 50_100, 2, 1).unknown(FREED);
     // If the refusals are still late, each waiter may have had its turn in that time.
-    slowly(lost(), 50_100, 8, 350).clean();
+    slowly(lost(), 50_100, 8, 350).unknown(FREED);
 }
 
 /// Process 0 dies with a read lock. Then, `n` times, process 1 reads and a writer is refused.

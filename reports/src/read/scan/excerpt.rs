@@ -111,7 +111,7 @@ impl Close {
             return;
         };
         self.grants.extend(
-            seen.forgotten
+            seen.archived
                 .iter()
                 .filter(|g| self.made.remove(&g.id))
                 .cloned(),

@@ -85,7 +85,7 @@ impl Whole {
 
     /// Adds an event. `late` is the store's result if the event is a late write.
     pub fn push(&mut self, seen: &Seen, late: Option<Late>) {
-        for g in &seen.forgotten {
+        for g in &seen.archived {
             self.hold(g);
         }
         if let What::Done(op, kind) = &seen.what {

@@ -14,7 +14,7 @@ pub(crate) fn read_grants(folder: &Path, run: &RunFile) -> Vec<Grant> {
     let (mut fold, mut grants) = (Fold::new(run), Vec::new());
     // The report of the case lists any damage to its history.
     let _ = events(&history_of(folder), |event| {
-        grants.extend(fold.step(&event).forgotten.iter().cloned());
+        grants.extend(fold.step(&event).archived.iter().cloned());
         true
     });
     grants.extend(fold.grants().cloned());
