@@ -72,6 +72,17 @@ impl Report {
         self.answered == 0
     }
 
+    /// Turns a pass into an unknown outcome, because it depends on a guess. Other outcomes stay.
+    pub fn withdraw_pass(&mut self, reason: String) {
+        if self.outcome == Outcome::Linearizable {
+            self.outcome = Outcome::Unknown(Spent {
+                reason,
+                ..Spent::default()
+            });
+            (self.undecided, self.held, self.holding) = (self.keys, 0, Vec::new());
+        }
+    }
+
     /// Clears all violations and sets `outcome`, for use if they turn out to be unproven. Their
     /// keys then count as `held` if `outcome` is linearizable, and otherwise as `undecided`.
     pub fn withdraw_violations(&mut self, outcome: Outcome) {

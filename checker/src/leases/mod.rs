@@ -39,6 +39,8 @@ const SHORTEST_HISTORY: i64 = 1_000_000;
 /// Jepsen's times step back by less than this, which is within the margin of a lease.
 const JITTER: i64 = 5_000_000;
 
+const OF_A_RUN: &str = "this is the history of a run, whose leases cannot be checked without its run.json: pass the run's folder";
+
 /// What the caller knows about the leases and times of a history.
 #[derive(Clone, Debug)]
 pub struct Leases {
@@ -51,6 +53,8 @@ pub struct Leases {
     /// Whether the times are known to be in nanoseconds. If not, a history that spans less than a
     /// millisecond is also checked as if its times were in milliseconds.
     pub unit_is_certain: bool,
+    /// Assumes that each lease began at the response to its acquire, and not at the request.
+    pub counts_from_grant: bool,
 }
 
 impl Default for Leases {
@@ -60,6 +64,7 @@ impl Default for Leases {
             ttl_unit: None,
             resolution: Some(Duration::ZERO),
             unit_is_certain: false,
+            counts_from_grant: false,
         }
     }
 }
@@ -71,6 +76,11 @@ impl Leases {
             kind,
             ModelKind::FencedMutexLeased | ModelKind::Mutex | ModelKind::OwnerMutex
         )
+    }
+
+    /// Whether the lease checks overruled the model in this report.
+    pub fn have_decided(report: &Report) -> bool {
+        report.decided_by == BY
     }
 
     /// Whether [`check_leases`] may change a report.
@@ -136,8 +146,11 @@ pub fn check_leases(
     }
     let Some(decoded) = Decoded::read(&mut records.into_iter(), kind, &report.model, options)?
     else {
-        let note = "this is the history of a run: check its folder for the lease checks";
-        report.notes.push(note.into());
+        if report.outcome == Outcome::Linearizable {
+            report.withdraw_pass(OF_A_RUN.into());
+        } else {
+            report.notes.push(OF_A_RUN.into());
+        }
         return Ok(report);
     };
     let scales = decoded.scales(leases, &mut report.notes)?;
@@ -275,6 +288,7 @@ impl Decoded {
         ));
         let scale = |time: i64, plain_ttl: f64| Scale {
             origin,
+            counts_from_grant: leases.counts_from_grant,
             time,
             plain_ttl,
             default_ttl_ms: leases.ttl.map(|ttl| ttl.as_secs_f64() * 1e3),

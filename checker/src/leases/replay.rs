@@ -22,6 +22,7 @@ pub(super) struct Scale {
     pub plain_ttl: f64,
     pub default_ttl_ms: Option<f64>,
     pub resolution_ms: u64,
+    pub counts_from_grant: bool,
 }
 
 /// What the checks found on one lock.
@@ -50,7 +51,8 @@ pub(super) fn replay(
     let mut expired = false;
     for (index, step) in (0..).zip(steps) {
         let timing = timings[step.op];
-        let time = if step.kind == EventType::Ok {
+        let is_moved = scale.counts_from_grant && step.f == F::Acquire;
+        let time = if step.kind == EventType::Ok || is_moved {
             timing.returned
         } else {
             timing.sent

@@ -25,6 +25,8 @@ pub struct History {
     pub unread: Vec<(String, u64)>,
     /// The rank of each event. `None` if the ranks equal the indexes.
     ranks: Option<Vec<u64>>,
+    /// The events are in the order of the file only because the times of a process step back.
+    has_doubtful_order: bool,
 }
 
 impl History {
@@ -34,6 +36,30 @@ impl History {
             Some(r) => r[i],
             None => self.events[i].index,
         }
+    }
+
+    /// The same events in the order of their times, if the order of the file was only a guess. The
+    /// events of each process keep their order.
+    pub fn ordered_by_time(&self) -> Option<History> {
+        if !self.has_doubtful_order {
+            return None;
+        }
+
+        let mut latest: HashMap<Process, i64> = HashMap::new();
+        let mut records = Vec::from_iter(self.records());
+        for Record { event, .. } in &mut records {
+            let latest = latest.entry(event.process.clone()).or_insert(event.time);
+            event.time = event.time.max(*latest);
+            *latest = event.time;
+        }
+        by_time(&mut records);
+
+        Some(History {
+            lines: records.iter().map(|record| record.line).collect(),
+            ranks: Some(records.iter().map(|record| record.rank).collect()),
+            events: records.into_iter().map(|record| record.event).collect(),
+            ..History::default()
+        })
     }
 
     /// The events with line and rank, as [`Reader`] yields them.
@@ -126,6 +152,7 @@ fn collect(reader: Reader) -> Result<History, ReadError> {
         names: reader.names(),
         unread: reader.unread(),
         ranks,
+        has_doubtful_order: reader.back() && !merged,
     })
 }
 

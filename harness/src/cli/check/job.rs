@@ -10,7 +10,7 @@ use fencepost_checker::{
     check_history, check_leases, check_records, check_stream, exit,
 };
 use fencepost_history::import::{self, ImportError, Imported, Settings, Source};
-use fencepost_history::{EventType, Process, ReadError, Record, Value};
+use fencepost_history::{EventType, History, Process, ReadError, Record, Value};
 
 use super::answer::{Answer, counted, named, outcome};
 use super::logs;
@@ -18,6 +18,13 @@ use super::origin::Origin;
 
 /// How many rows of a file are inspected to decide whether it can be checked as a stream.
 pub(super) const FIRST_ROWS: usize = 256;
+
+/// The line of an application log from which a lease counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum LeaseFrom {
+    Request,
+    Grant,
+}
 
 pub(super) enum Trouble {
     Read(ReadError),
@@ -40,6 +47,7 @@ pub(super) struct Job<'a> {
     pub must_import: bool,
     /// Whether the user has declared, with `--complete`, that no log line is missing.
     pub is_complete: bool,
+    pub lease_from: Option<LeaseFrom>,
 }
 
 impl Job<'_> {
@@ -142,8 +150,10 @@ impl Job<'_> {
 
     fn sorted(&self, origin: &Origin) -> Result<Option<Answer>, Trouble> {
         let history = origin.whole().map_err(Trouble::Read)?;
-        let report = check_history(&history, self.model, self.initial.as_ref(), &self.options);
-        let report = report.map_err(Trouble::Check)?;
+        let check = |history: &History| {
+            let report = check_history(history, self.model, self.initial.as_ref(), &self.options)?;
+            check_leases(history.records(), report, &self.leases, &self.options)
+        };
         let events = history.events.iter();
         let mut calls = events
             .filter(|e| e.kind == EventType::Invoke && matches!(e.process, Process::Client(_)));
@@ -151,9 +161,20 @@ impl Job<'_> {
         if calls.any(|e| e.key.is_some() != keyed) {
             return Ok(None);
         }
-        let report = check_leases(history.records(), report, &self.leases, &self.options);
+
+        let mut report = check(&history).map_err(Trouble::Check)?;
+        let by_time = history
+            .ordered_by_time()
+            .and_then(|other| check(&other).ok());
+        if let Some(Outcome::Violated(why)) = by_time.map(|other| other.outcome) {
+            let reason = format!(
+                "the times of a process step back, so the order of the lines was used, but in the order of the times {}: correct the times, or use --fields time=- if the lines are in their real order",
+                why.summary
+            );
+            report.withdraw_pass(reason);
+        }
         Ok(Some(Answer::new(
-            with_unread(report.map_err(Trouble::Check)?, &history.unread),
+            with_unread(report, &history.unread),
             history.warnings.iter().map(ToString::to_string).collect(),
             history.names,
         )))
@@ -213,16 +234,40 @@ impl Job<'_> {
     }
 
     fn check(&self, logs: &Imported) -> Result<Report, CheckError> {
-        let check = |sources: &[Source]| self.check_sources(logs, sources);
-        if logs.is_lock_log {
-            logs::check(logs, self.kind, self.is_complete, check)
-        } else {
-            check(&[Source::Line])
+        if !logs.is_lock_log {
+            return self.check_sources(logs, &[Source::Line], self.leases.clone());
         }
+
+        let check_with = |counts_from_grant: bool| {
+            let leases = Leases {
+                counts_from_grant,
+                ..self.leases.clone()
+            };
+            let check = |sources: &[Source]| self.check_sources(logs, sources, leases.clone());
+            logs::check(logs, self.kind, self.is_complete, check)
+        };
+        let mut report = check_with(self.lease_from == Some(LeaseFrom::Grant))?;
+        if report.outcome == Outcome::Linearizable
+            && self.lease_from.is_none()
+            && logs.has_waits
+            && let Outcome::Violated(why) = check_with(true)?.outcome
+        {
+            let reason = format!(
+                "the verdict depends on when a lease begins: --lease-from request gives no violation, and --lease-from grant shows that {}",
+                why.summary
+            );
+            report.withdraw_pass(reason);
+        }
+        Ok(report)
     }
 
     /// Checks only the events whose origin, such as a log line, is one of `sources`.
-    fn check_sources(&self, logs: &Imported, sources: &[Source]) -> Result<Report, CheckError> {
+    fn check_sources(
+        &self,
+        logs: &Imported,
+        sources: &[Source],
+        mut leases: Leases,
+    ) -> Result<Report, CheckError> {
         // The import has applied these options.
         let mut options = self.options.clone();
         let intake = &mut options.intake;
@@ -230,7 +275,6 @@ impl Job<'_> {
         intake.independent &= !self.settings.locks;
         let deadline = self.settings.deadline;
         options.limit = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-        let mut leases = self.leases.clone();
         leases.resolution = logs.resolution;
         // In a log, a renewal shows its holder even if the model has no such operation.
         let skips_renewals = logs.is_lock_log && self.kind != ModelKind::FencedMutexLeased;

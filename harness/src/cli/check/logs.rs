@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fencepost_checker::checks::DOUBLE_HOLDER_SERVICE;
 use fencepost_checker::explain::Explanation;
-use fencepost_checker::{CheckError, ModelKind, Outcome, Report, Spent, clip};
+use fencepost_checker::{CheckError, Leases, ModelKind, Outcome, Report, Spent, clip};
 use fencepost_history::import::Source::{self, ImpliedRelease, Line, MissingRelease, Unmatched};
 use fencepost_history::import::{Evidence, Imported, Place};
 
@@ -31,10 +31,10 @@ pub(super) fn check(
     let written = [Line, Unmatched, ImpliedRelease];
     let mut report = check(if is_complete { &written[..2] } else { &written })?;
     let Outcome::Violated(why) = &report.outcome else {
-        return Ok(match &logs.double_hold {
-            Some(place) if report.outcome == Outcome::Linearizable => double_hold(report, place),
-            _ => report,
-        });
+        if let Some(reason) = hidden_overlap(logs, kind, &report) {
+            report.withdraw_pass(reason);
+        }
+        return Ok(report);
     };
     if !is_complete && why.class != DOUBLE_HOLDER_SERVICE {
         let mut proven = check(&[Line, ImpliedRelease, MissingRelease])?;
@@ -98,17 +98,19 @@ fn withdrawn(mut report: Report, reason: &str) -> Report {
     report
 }
 
-/// Turns a pass into an unknown outcome, because two holds of one owner overlap.
-fn double_hold(mut report: Report, place: &Place) -> Report {
-    let reason = format!(
-        "the grant at {place} is to an owner that already held the lock and that releases it twice, so two threads may have held it together: log the thread and name it in --fields process=NAME+NAME, or use --model reentrant"
-    );
-    report.outcome = Outcome::Unknown(Spent {
-        reason,
-        ..Spent::default()
-    });
-    (report.undecided, report.held, report.holding) = (report.keys, 0, Vec::new());
-    report
+/// A reason why two holds may overlap, although the model accepts the log.
+fn hidden_overlap(logs: &Imported, kind: ModelKind, report: &Report) -> Option<String> {
+    if let Some(place) = &logs.double_hold {
+        return Some(format!(
+            "the grant at {place} is to an owner that already held the lock and that releases it twice, so two threads may have held it together: log the thread and name it in --fields process=NAME+NAME, or use --model reentrant"
+        ));
+    }
+
+    let relies_on_expiry = Leases::have_decided(report) && !kind.has_tokens();
+    let place = logs.late_release.as_ref().filter(|_| relies_on_expiry)?;
+    Some(format!(
+        "the release at {place} follows the grant to another client, so its client may have worked on after its lease: log whether it still held the lock and name that in --fields held=NAME, or use --model fenced-mutex-leased if tokens protect the data"
+    ))
 }
 
 fn events_of<'a>(logs: &'a Imported, key: Option<&str>) -> impl Iterator<Item = Evidence<'a>> {

@@ -28,7 +28,7 @@ use fencepost_secrets::out::raw;
 use fencepost_systems::outputs;
 use fencepost_systems::scenario::absolute_time;
 
-use self::job::{Job, Trouble};
+use self::job::{Job, LeaseFrom, Trouble};
 use self::mapping::Mapping;
 use self::origin::Origin;
 use super::process::fail;
@@ -101,6 +101,9 @@ pub(crate) struct Args {
     /// The unit of a lease field whose name has none: s, ms, us or ns
     #[arg(long, value_name = "UNIT")]
     ttl_unit: Option<Unit>,
+    /// Whether a lease in an application log counts from its request or from its grant
+    #[arg(long, value_name = "LINE")]
+    lease_from: Option<LeaseFrom>,
     /// Write an HTML page with a diagram of the violation to this file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -253,6 +256,8 @@ impl Args {
         let mut settings = mapping.settings()?;
         settings.reading.longest = (self.memory / 32).clamp(1 << 20, 64 << 20) as usize;
         settings.deadline = deadline;
+        let given = self.reading.settings()?.map.into_iter();
+        settings.required = given.map(|(from, _)| from).collect();
         settings.has_initial = self.initial.is_some();
         settings.independent = self.independent;
         settings.owner = match &self.owner {
@@ -317,6 +322,7 @@ impl Args {
             settings,
             leases,
             is_complete: self.complete,
+            lease_from: self.lease_from,
             must_import: self.save_mapping.is_some() || self.mapping.is_some(),
         })
     }

@@ -2,7 +2,7 @@
 //! follows from the operations and fields in the file, such as acquires that carry fencing tokens.
 //! A model is suggested only if it can read the file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use fencepost_checker::MODELS;
 use fencepost_history::import::{Settings, import, survey};
@@ -20,6 +20,10 @@ struct Seen {
     weight: bool,
     lease: bool,
     owner: bool,
+    /// The processes that have acquired a lock.
+    acquirers: HashSet<Process>,
+    /// Whether a process released a lock that it had not acquired, which only `mutex` allows.
+    has_foreign_release: bool,
     fenced_write: bool,
     /// Whether an invocation is `[key nil]` or `[key [old new]]`, like Jepsen's independent keys.
     keyed: bool,
@@ -97,6 +101,13 @@ impl Seen {
         if self.operations.len() < 64 && !self.operations.contains(f) {
             self.operations.insert(f.to_owned());
         }
+        match (f, kind) {
+            ("acquire", EventType::Ok) => drop(self.acquirers.insert(event.process.clone())),
+            ("release", EventType::Ok) => {
+                self.has_foreign_release |= !self.acquirers.contains(&event.process);
+            }
+            _ => {}
+        }
         let value = without_key.unwrap_or(&event.value);
         let has = |m: &str| value.get(m).is_some_and(|v| *v != Value::Null);
         let write = matches!(f, "read" | "write" | "cas");
@@ -153,8 +164,8 @@ impl Seen {
                 s if s.fence => "fenced-mutex",
                 s if s.shared => "shared",
                 s if s.weight => "weighted-semaphore:N",
-                s if s.owner => "owner-mutex",
-                _ => "mutex",
+                s if s.has_foreign_release && !s.owner => "mutex",
+                _ => "owner-mutex",
             });
         }
         let plain = match self.fenced_write {

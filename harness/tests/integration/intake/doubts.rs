@@ -72,13 +72,13 @@ fn a_plain_release_does_not_say_that_the_lock_was_held() {
         "host=b msg=acquired lock=o token=2",
         "host=a msg=released lock=o",
     ]);
-    for model in [OWNED, LEASED] {
-        expect(&late, model, 0, "still held");
+    for (model, code) in [(OWNED, 5), (LEASED, 0)] {
+        expect(&late, model, code, "still held");
         expect(late.replace("=500", "=9000"), model, 1, "");
         expect(late.replace("released", "released held=true"), model, 1, "");
         expect(&lost, model, 0, "add nothing to a hold");
     }
-    expect(&late, OWNED, 0, "may have expired");
+    expect(&late, OWNED, 5, "may have expired");
     expect(&late, &format!("{OWNED} --ttl 0s"), 2, "at least 1ms");
 }
 

@@ -157,7 +157,7 @@ fn the_history_of_a_run_is_left_to_the_checks_of_its_folder() {
     expect(
         takeover(2, r#""ttl_ms":60000"#) + lost,
         LEASED,
-        0,
-        "check its folder",
+        5,
+        "pass the run's folder",
     );
 }

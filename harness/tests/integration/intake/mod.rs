@@ -4,6 +4,7 @@
 mod cases;
 mod doubts;
 mod generated;
+mod guesses;
 mod incomplete;
 mod kinds;
 mod layouts;

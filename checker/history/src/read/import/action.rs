@@ -1,7 +1,8 @@
 //! Decides which operation a record of an application log describes, and whether the record starts
 //! or completes it. For example, the message "lock acquired" completes an acquire.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hashbrown::HashMap;
@@ -62,6 +63,9 @@ pub(super) fn truth(value: &Value) -> Option<bool> {
     }
 }
 
+/// The values of an error field that report success, without their separators.
+const NO_ERROR: &str = "none noerror ok success";
+
 /// The field that reports an error. In a log, `error=false` and `error=none` report that there was
 /// none.
 pub(super) fn error_field<'f, 'r>(fields: &'f Fields<'r>) -> Option<&'f Field<'r>> {
@@ -69,7 +73,10 @@ pub(super) fn error_field<'f, 'r>(fields: &'f Fields<'r>) -> Option<&'f Field<'r
         let is_blank = matches!(&*field.value, Value::Map(inner) if inner.is_empty())
             || field.value.items().is_some_and(|items| items.is_empty())
             || truth(&field.value) == Some(false)
-            || has_word("none ok success", &field.text().to_lowercase());
+            || has_word(
+                NO_ERROR,
+                &field.text().to_lowercase().replace(['_', '-', ' '], ""),
+            );
         fields.own_format || !is_blank
     };
     let errors = fields.candidates(Role::Error).filter(is_error);
@@ -90,6 +97,8 @@ pub(super) struct Actions<'s> {
     /// The messages of operations that lack the word "lock", each with the object that it names
     /// and its first line.
     pub objects: BTreeMap<Arc<str>, (Arc<str>, Place)>,
+    /// The texts that `--map` has matched.
+    pub matched: RefCell<BTreeSet<String>>,
     /// Whether an option declares that all events are about one lock.
     has_one_lock: bool,
 }
@@ -105,6 +114,7 @@ impl<'s> Actions<'s> {
             phrases: HashMap::new(),
             values: HashMap::new(),
             objects: BTreeMap::new(),
+            matched: RefCell::default(),
             has_one_lock: pairs.any(|(ours, theirs)| ours == "key" && theirs == NONE),
         }
     }
@@ -316,6 +326,9 @@ impl<'s> Actions<'s> {
             let masked = |word| if has_digit(word) { "*" } else { word };
             let words: Vec<&str> = text.split(' ').map(masked).collect();
             text = words.join(" ").into();
+        }
+        if target(&text).is_some() && !self.matched.borrow().contains(bare(&text)) {
+            self.matched.borrow_mut().insert(bare(&text).to_owned());
         }
         match target(&text) {
             Some(to) if *locks && has_word("busy failed refused", to) => "acquire failed".into(),

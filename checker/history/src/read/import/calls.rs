@@ -30,8 +30,8 @@ pub(super) struct Calls {
     pub notices: u64,
     /// The number of lock operations that add nothing to the lines before them.
     pub redundant: u64,
-    /// The number of releases that follow a grant to another owner.
-    pub late: u64,
+    /// The entries of the releases that follow a grant to another owner.
+    pub late: Vec<usize>,
     /// The number of releases by an owner that had no grant.
     pub orphans: u64,
     /// The number of grants to an owner that already had one.

@@ -26,6 +26,14 @@ pub(super) fn count_leases_from_requests(calls: &Calls, entries: &mut [Entry]) {
     }
 }
 
+/// Whether some grant has a line of its own for its request, and no expiry time.
+pub(super) fn has_waits(calls: &Calls, entries: &[Entry]) -> bool {
+    calls.all.iter().any(|call| {
+        let response = call.last.filter(|last| *last != call.first);
+        response.is_some_and(|last| !entries[last].lock.ttl_by_expiry)
+    })
+}
+
 /// What the lines so far show about one owner of one lock.
 #[derive(Default)]
 struct Holder {
@@ -175,7 +183,7 @@ impl Sweep<'_> {
         let is_late = holder.has_rival && self.settings.leases && call.held(self.entries).is_none();
         if let (Some(last), Some(EventType::Ok), true) = (call.last, kind, is_late) {
             self.entries[last].action.kind = Some(EventType::Info);
-            self.calls.late += 1;
+            self.calls.late.push(last);
         }
     }
 

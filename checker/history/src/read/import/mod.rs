@@ -93,6 +93,11 @@ pub struct Imported {
     /// The first grant to an owner that already held the lock, and that later released it twice.
     /// Such an owner may be two threads that the log does not tell apart.
     pub double_hold: Option<Place>,
+    /// The first release that follows another client's grant, and does not say whether its client
+    /// still had the lock.
+    pub late_release: Option<Place>,
+    /// Whether some lease could count from the line of its request, or from that of its grant.
+    pub has_waits: bool,
     /// An event of the controller, if the logs include the history of a Fencepost run.
     controller: Option<Record>,
     clock_changes: Vec<(Place, i64)>,
@@ -212,6 +217,7 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
         files = Files::read(inputs, &mut parser, settings)?;
     }
     let mut entries = std::mem::take(&mut parser.entries);
+    require_matches(&parser, settings, &files.start)?;
     calls::recognise_history(&mut entries);
     let mut fields = parser.mapping.pairs();
     let clock = sort(&mut entries, &mut parser, &mut fields, settings)?;
@@ -247,6 +253,11 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
         is_lock_log: is_lock_log(&entries),
         has_handoff: calls.has_handoff,
         double_hold: holds::double_hold(&calls, &entries),
+        late_release: calls
+            .late
+            .first()
+            .map(|entry| entries[*entry].place.clone()),
+        has_waits: holds::has_waits(&calls, &entries),
         unended: files.unended,
         ignored: files.ignored,
         events: Events::new(entries, calls.all, &clock, skew),
@@ -264,6 +275,23 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
         },
         doubts,
     })
+}
+
+/// Refuses a `--map` that matches no line, because the lines that it was meant for were skipped.
+fn require_matches(
+    parser: &Parser<'_>,
+    settings: &Settings,
+    start: &Place,
+) -> Result<(), ImportError> {
+    let matched = parser.actions.matched.borrow();
+    let is_used = |name: &str| matched.contains(name) || name == F::Renew.name();
+    match settings.required.iter().find(|name| !is_used(name)) {
+        Some(name) => Err(start.error(format!(
+            "--map {} matches no line: give each message exactly, with a --map of its own, or move it to a mapping file if it need not occur",
+            settings::quoted(name)
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Sorts the entries. If the file name was needed to distinguish processes, this adds it to
@@ -402,7 +430,7 @@ fn assumptions(
     missing: Option<Missing>,
 ) -> Vec<String> {
     let skew = settings.clock_skew;
-    let (instants, late) = (calls.instants, calls.late);
+    let (instants, late) = (calls.instants, calls.late.len());
     let has_epoch = clock.is_wall_clock && !clock.notations.iter().all(|n| n.starts_with("dates"));
     let since = if has_epoch {
         " (numbers count from 1970)"

@@ -75,6 +75,9 @@ const WORDS: &[(Word, &str)] = &[
     ),
 ];
 
+/// After one of these words, a duration is that of a wait.
+const WAITS: &str = "after wait waited waiting blocked";
+
 /// Words next to "lock" that qualify the event, and are not the lock's name.
 const QUALIFIERS: &str = "already never still almost nearly again previously maybe twice is held \
                           stale read write shared exclusive taken will another other someone";
@@ -378,8 +381,21 @@ pub(super) fn values(text: &str) -> Vec<(&'static str, String)> {
             && at(n.checked_sub(2)) == "for"
             && !has_digit(&before)
             && (written.starts_with(['\'', '"']) || word.contains(' '));
+        // "Acquired lock orders for 5s" has a lease, and "after waiting for 5s" has none.
+        let is_of_lock = || {
+            let subject = at(n.checked_sub(2)).to_lowercase();
+            let names_lock = |(name, value): &(&str, String)| {
+                *name == "msg.lock" && value.to_lowercase().ends_with(&subject)
+            };
+            let is_after_wait = (all[..n].iter()).any(|word| has_word(WAITS, &word.to_lowercase()));
+            meaning(&subject).role == Role::Ttl
+                || !is_after_wait
+                    && (matches!(lookup(&subject), Some(Noun | Verb(..) | Common(..)))
+                        || found.iter().any(names_lock))
+        };
         let name = match (&*before, meaning(&before).role) {
-            ("for" | "of" | "ttl" | "lease", _) if time.is_some() => "msg.ttl",
+            ("ttl" | "lease", _) if time.is_some() => "msg.ttl",
+            ("for" | "of", _) if time.is_some() && is_of_lock() => "msg.ttl",
             _ if time.is_some() => continue,
             // As in "lock for order 17".
             _ if follows_name && has_digit(word) && !has_digit(&before) => "msg.lock",

@@ -27,6 +27,8 @@ pub struct Settings {
     pub has_initial: bool,
     /// Pairs of an operation name or message in the logs, and the operation to read it as.
     pub map: Vec<(String, String)>,
+    /// The names in `map` that must each occur in the logs. A saved mapping can have others.
+    pub required: Vec<String>,
     /// Operations or messages that the check leaves out.
     pub ignore: Vec<String>,
     /// The value of a lock operation is `[key, value]`.

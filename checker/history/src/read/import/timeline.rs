@@ -301,7 +301,8 @@ fn remove_copies(all: &mut Vec<Entry>, single_holder: bool, names_may_recur: boo
             } else if file == other_file {
                 entry.lock.steps_back
                     || entry.get("fence").is_some()
-                    || single_holder && distance == 0
+                    // Two threads can well log the same line within one second.
+                    || single_holder && distance == 0 && entry.time % SECOND != 0
             } else {
                 !names_may_recur || unrotated(file) == unrotated(other_file)
             }
