@@ -23,7 +23,7 @@ pub struct Timed<O> {
 
 impl<O> Timed<O> {
     /// Whether the outcome is unknown, so that the operation may be left out.
-    pub fn is_optional(&self) -> bool {
+    pub(crate) fn is_optional(&self) -> bool {
         self.ret == NEVER
     }
 }

@@ -50,7 +50,7 @@ pub struct Suspect {
 }
 
 impl Incident {
-    pub fn suspects_kind(&self, kind: &str) -> bool {
+    pub(crate) fn suspects_kind(&self, kind: &str) -> bool {
         self.suspects.iter().any(|suspect| suspect.kind == kind)
     }
 }
@@ -70,7 +70,7 @@ pub fn is_on_client(kind: &str) -> bool {
 }
 
 /// The kind of a fault, as a file of known findings names it.
-pub fn kind_of(fault: &Fault) -> String {
+pub(crate) fn kind_of(fault: &Fault) -> String {
     let kind = match fault.kind {
         // A failover that restarts the leader is recorded as a kill.
         _ if &*fault.fault == "failover" => "failover",

@@ -188,7 +188,7 @@ fn take_effect<W: Workload>(
 
 /// Swaps two adjacent stamps, which shrinks an interval or reverses an order. Stamps stay unique,
 /// and every call stays before its return.
-pub fn swap_stamps<O>(ops: &mut [Timed<O>], rng: &mut Rng) {
+pub(crate) fn swap_stamps<O>(ops: &mut [Timed<O>], rng: &mut Rng) {
     let mut stamps: Vec<u64> = ops
         .iter()
         .flat_map(|o| [o.call, o.ret])
