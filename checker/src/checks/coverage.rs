@@ -79,14 +79,17 @@ fn missed_rate(run: &RunFile) -> Option<Untested> {
 
     let limit = match served.machine_busy {
         _ if served.failed_rate * 2.0 > required - served.rate => {
-            format!("{:.0} cycles/s ended in an error", served.failed_rate)
+            format!(
+                "{:.0} cycles/s ended in an error or a rejected token",
+                served.failed_rate
+            )
         }
         Some(busy) if busy >= SATURATED => format!(
             "the machine was the limit, because its processors were {:.0}% busy",
             busy * 100.0
         ),
         Some(busy) => format!(
-            "the service was the limit, because the clients waited for it or for its locks while the processors were {:.0}% busy",
+            "the service or the client was the limit, because the cycles took too long although the processors were only {:.0}% busy",
             busy * 100.0
         ),
         None => {

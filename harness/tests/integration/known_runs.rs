@@ -43,7 +43,10 @@ fn a_run_that_did_not_finish_cannot_be_accepted() {
     let mut run = start(dir, "run healthy --param bug=early-release --out stopped");
     wait_for_load(&dir.join("stopped"));
     let mut interrupt = std::process::Command::new("kill");
-    interrupt.args(["-INT", &run.id().to_string()]).status().unwrap();
+    interrupt
+        .args(["-INT", &run.id().to_string()])
+        .status()
+        .unwrap();
     run.wait().unwrap();
 
     let refused = output(dir, "accept stopped --known known.toml", 2);

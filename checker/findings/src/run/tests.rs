@@ -129,6 +129,7 @@ impl History {
         let mut run = fencepost_history::RunFile::default();
         run.system = fencepost_history::run::Facts::leased("redis");
         (run.system.fence, run.lease.ttl_ms) = (true, Some(3000));
+        run.fence_declared = true;
         (run.status, run.allow.min_grants) = (fencepost_history::Status::Complete, 1);
         run.expect = serde_json::from_value(self.expect.clone()).unwrap_or_default();
 
@@ -300,6 +301,21 @@ fn a_known_violation_hides_no_other_of_its_check() {
             .grant(21.0, 3, lock, 4);
         assert_eq!(again.exit_code_after(&after("pause")), exit::VIOLATED);
     }
+}
+
+#[test]
+fn a_known_missing_token_hides_no_token_that_goes_back() {
+    let tokenless = [
+        json!({"ttl_ms": 3000}),
+        json!({"owner": "0", "ttl_ms": 3000}),
+    ];
+    let missing = History::default().call(1.0, 0, "acquire", "a", tokenless);
+    let falling = History::default()
+        .grant(1.0, 0, "a", 7)
+        .grant(5.0, 1, "a", 6);
+
+    assert_eq!(missing.exit_code_after(&missing), exit::OK);
+    assert_eq!(falling.exit_code_after(&missing), exit::VIOLATED);
 }
 
 #[test]

@@ -17,6 +17,8 @@ use crate::results::RUN;
 /// if that is longer.
 const MIN_REACH: i64 = 6_000_000_000;
 
+/// The fingerprint of a grant that lacks its promised token.
+const NO_TOKEN: &str = "no token";
 /// The fingerprint of two holders, if no stale request is to blame for them.
 const NO_STALE_REQUEST: &str = "no stale request";
 /// The fingerprint of two holders, of which one was paused during its acquire.
@@ -48,6 +50,11 @@ impl Occurrence {
         if self.failure.is_crash() {
             let mut evidence = self.example.evidence.iter();
             return evidence.find_map(|index| crashes.get(index)).cloned();
+        }
+        if self.failure.check == checks::FENCE_MONOTONIC {
+            let grant = self.example.details.grants.last()?;
+            let is_missing = grant.fence.is_none() && self.example.details.at.is_none();
+            return is_missing.then(|| NO_TOKEN.into());
         }
         if self.failure.key().symptom != "two-holders" {
             return None;

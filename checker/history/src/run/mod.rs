@@ -17,6 +17,8 @@ use crate::{stamp, words};
 
 /// The share of a target rate that counts as holding it.
 pub const RATE_HELD: f64 = 0.9;
+/// A cycle that was due this many seconds before the end of the load should have ended.
+const LONGEST_CYCLE: f64 = 2.0;
 
 /// The contents of `run.json` without `scenario`, as docs/reference/history-format.md describes
 /// them. A missing field gets the value that assumes the least.
@@ -325,15 +327,18 @@ impl RunFile {
         self.rules.case == Some(CaseKind::Server)
     }
 
-    /// Whether the load missed the rate that the user asked for by more than a tenth. Each client
-    /// may have had a cycle in progress at the end, and those do not count as missed.
+    /// Whether the load missed the rate that the user asked for by more than a tenth. The cycles
+    /// that may have been in progress at the end do not count as missed.
     pub fn has_missed_rate(&self) -> bool {
         let Some((required, served)) = self.rules.required_rate.zip(self.served) else {
             return false;
         };
 
         let missing_cycles = (required * RATE_HELD - served.rate) * served.seconds;
-        missing_cycles > f64::from(self.workers) * f64::from(self.clients)
+        let unfinished = (required - served.rate - served.failed_rate) * served.seconds;
+        let clients = f64::from(self.workers) * f64::from(self.clients);
+        let in_progress = unfinished.min(clients).min(required * LONGEST_CYCLE);
+        missing_cycles > in_progress.max(1.0)
     }
 
     /// The safety margin before a lease's end, in nanoseconds, in which the checks do not rely on

@@ -40,3 +40,18 @@ fn takeovers_are_counted() {
     let s = script().grant(0, "a", 1).t(1500).grant(1, "b", 2);
     s.answers(CHECK, Holds, "2 grants, 1 takeover from a live holder");
 }
+
+#[test]
+fn only_cycles_in_progress_are_forgiven_a_missed_rate() {
+    let has_missed = |rate: f64, failed_rate: f64| {
+        let run = serde_json::json!({"workers": 4, "clients": 8, "rules": {"required_rate": 10.0},
+            "served": {"rate": rate, "failed_rate": failed_rate, "seconds": 6.0}});
+        let run = fencepost_history::RunFile::parse(&run.to_string()).unwrap();
+        run.has_missed_rate()
+    };
+
+    assert!(!has_missed(9.0, 1.0));
+    assert!(!has_missed(7.0, 0.0));
+    assert!(has_missed(7.0, 3.0));
+    assert!(has_missed(5.0, 0.0));
+}

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import secrets
 import socket
-from typing import ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, NoEffect, run
 
@@ -19,7 +18,7 @@ RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL'
 
 
 class RedisLock(Lock):
-    promises: ClassVar[dict[str, bool]] = {"fence": True}
+    promises = {"fence": True}  # noqa: RUF012
 
     def acquire(self, ask: Acquire) -> Held | None:
         """Makes one attempt, and returns None if the lock is busy."""

@@ -10,7 +10,6 @@ import secrets
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from time import monotonic
-from typing import ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, run
 
@@ -20,7 +19,7 @@ RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL'
 
 
 class Redlock(Lock):
-    promises: ClassVar[dict[str, bool]] = {"fence": False}
+    promises = {"fence": False}  # noqa: RUF012
 
     def acquire(self, ask: Acquire) -> Held | None:
         """Makes one attempt. A majority that responds only after the lease has ended grants nothing."""
