@@ -1,6 +1,7 @@
 //! Lists deliberate bugs, such as skipping a disk sync, that the simulation tests (`sim/`) can
-//! switch on to prove that their checks detect them. Outside tests, all are disabled at compile
-//! time.
+//! switch on to prove that their checks detect them. In a debug build, the environment variable
+//! `RAFTLOCK_FLAW` switches one on in the same way, to test Fencepost's scenarios. A release build
+//! has none of them.
 
 /// A deliberate bug that a test can switch on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,8 +65,11 @@ pub(crate) fn active(flaw: Flaw) -> bool {
     ACTIVE.with(|active| active.get() == Some(flaw))
 }
 
-/// Always false outside tests.
+/// Whether `RAFTLOCK_FLAW` names this bug. It is always false in a release build.
 #[cfg(not(test))]
-pub(crate) const fn active(_: Flaw) -> bool {
-    false
+pub(crate) fn active(flaw: Flaw) -> bool {
+    use std::sync::LazyLock;
+
+    static NAMED: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("RAFTLOCK_FLAW").ok());
+    cfg!(debug_assertions) && (NAMED.as_ref()).is_some_and(|name| *name == format!("{flaw:?}"))
 }
