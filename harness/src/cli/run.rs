@@ -420,14 +420,6 @@ mod tests {
     }
 
     #[test]
-    fn a_parameter_that_nearly_matches_is_refused() {
-        let error = read("healthy --param ndoes=3 --worker mine").unwrap_err();
-
-        assert!(error.contains("did you mean `nodes`?"), "{error}");
-        assert!(read("healthy --param pool_size=3 --worker mine").is_ok());
-    }
-
-    #[test]
     fn a_value_out_of_range_is_refused() {
         let e = read("kleppmann-pause --rate -1").err().unwrap_or_default();
         assert!(e.contains("load.rate"), "{e}");

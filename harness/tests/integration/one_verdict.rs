@@ -4,8 +4,9 @@ use std::path::Path;
 
 use crate::common::*;
 
-/// The scenario partitions a holder for longer than its lease.
-const SCENARIO: &str = "holder-cut-off";
+/// The scenario partitions a leader for longer than its lease. A leader keeps its lock, so the
+/// result does not depend on how soon the partition takes effect.
+const SCENARIO: &str = "elector-partitioned";
 
 /// Gives the built-in client, with or without a bug, to every command that can run a scenario,
 /// and asserts that each exits with `wanted`.
@@ -39,6 +40,7 @@ fn assert_all_exit_with(dir: &Path, bug: Option<&str>, wanted: i32) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_client_without_a_deadline_fails_every_command() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
@@ -56,6 +58,7 @@ fn a_client_without_a_deadline_fails_every_command() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_correct_client_passes_every_command() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();

@@ -28,7 +28,7 @@ fn a_comparison_reports_what_fencepost_bench_measured() {
     std::fs::hard_link(env!("CARGO_BIN_EXE_raftlock"), &raftlock).unwrap();
     let compare = || {
         let mut command = Command::new(&raftlock);
-        command.args(["bench", "--compare=redis", "--repeat=2", "--json"]);
+        command.args(["bench", "--compare=redis", "--rounds=2", "--json"]);
         command.current_dir(dir.path()).env("PATH", dir.path());
         command.output().unwrap()
     };
