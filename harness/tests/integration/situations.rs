@@ -7,7 +7,7 @@ use fencepost_testkit::needs::require;
 
 use crate::common::{code, fencepost, json, told, unwrapped};
 
-const SHORT: &str = "--rate 5 --duration 1s";
+const SHORT: &str = "--rate 5 --best-effort --duration 1s";
 
 /// Runs a broken lock, and returns the reason of the check that it must violate.
 fn violation(line: &str, check: &str) -> String {
