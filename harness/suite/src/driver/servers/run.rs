@@ -129,9 +129,11 @@ impl ServerCase {
 
         let parts = actions.split_inclusive(|action| *action == ServerAction::EndLink);
         for (list, actions) in links.iter().zip(parts) {
-            let mut link = Link::default();
-            link.case = list.to_string();
-            link.steps = start..start + actions.len();
+            let link = Link {
+                case: list.to_string(),
+                steps: start..start + actions.len(),
+                ..Link::default()
+            };
             start = link.steps.end;
             recorder.evidence.links.push(link);
         }

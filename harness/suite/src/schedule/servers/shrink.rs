@@ -165,10 +165,10 @@ async fn count_repeats(pool: &mut Pool, batch: &mut [Failed], stop: &Cancellatio
             .count();
 
         // A run that was cut short has not finished, but it may still have shown the violation.
-        let mut repeats = Repeats::default();
-        repeats.runs = 1 + runs.max(failures) as u32;
-        repeats.failed = 1 + failures as u32;
-        result.repeats = Some(repeats);
+        result.repeats = Some(Repeats {
+            runs: 1 + runs.max(failures) as u32,
+            failed: 1 + failures as u32,
+        });
     }
 }
 
