@@ -101,7 +101,7 @@ fn scenarios_are_grouped_by_purpose() {
         ("etcd-dead-waiter", "clients"),
         ("nodes-kill", "Server"),
         ("leader-cut", "Network"),
-        ("clock-drift", "Clock"),
+        ("wall-clock-jumps", "Clock"),
         ("disk-full", "Disk"),
         ("etcd-upgrade", "Upgrades"),
     ] {

@@ -116,8 +116,9 @@ fn a_sequencer_is_refused_where_a_comparison_of_fences_would_accept_it() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs nft"]
 fn a_holder_is_silent_in_jeopardy_and_writes_on_under_the_new_leader() {
+    require(&["nft"]);
     let ran = as_expected("grace-period");
     let fence = ran.writes("story", true)[0];
     let its = |l: &&Value| l["key"] == "story" && l["fence"] == fence;
