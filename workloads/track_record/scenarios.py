@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
 """Runs each built-in scenario with the bug of scenarios.toml, and prints the results as Markdown.
 
-It needs a debug build, because only that has raftlock's flaws. The exit code is 1 if a seed misses its
-bug, or if the correct lock does not pass.
+It needs a debug build, because only that has raftlock's flaws. It reads the scenarios from the source tree,
+so a changed scenario needs no new build. The exit code is 1 if a seed misses its bug, or if the correct lock
+does not pass.
 """
 
 import argparse
 import json
 import shlex
-import subprocess
 import sys
 import tempfile
 import tomllib
@@ -21,6 +21,11 @@ from markdown_text import table
 from timed_run import FINDING, PASSED, timed_run
 
 HERE = Path(__file__).resolve().parent
+SCENARIOS = HERE.parent.parent / "scenarios"
+
+
+def path_of(scenario: str) -> Path:
+    return SCENARIOS / f"{scenario}.toml"
 
 
 @dataclass(frozen=True)
@@ -28,6 +33,7 @@ class Seeded:
     scenario: str
     check: str
     options: str = ""
+    correct: str = ""
     bug: str = ""
     flaw: str = ""
     edit: Sequence[str] = ()
@@ -36,19 +42,19 @@ class Seeded:
         return [word.replace("{here}", str(HERE)) for word in shlex.split(options)]
 
     def correct_command(self, fencepost: str) -> list[str]:
-        return [fencepost, "run", self.scenario, *self.words(self.options)]
+        return [fencepost, "run", str(path_of(self.scenario)), *self.words(f"{self.options} {self.correct}")]
 
     def broken_command(self, fencepost: str, folder: Path) -> list[str]:
         """The command that runs the bug. An edited scenario is written beside `folder`."""
-        scenario = self.scenario
+        scenario = path_of(self.scenario)
         if self.edit:
-            explain = [fencepost, "explain", "--kind", "scenario", scenario]
             old, new = self.edit
-            scenario = f"{folder}.toml"
-            Path(scenario).write_text(subprocess.check_output(explain, text=True).replace(old, new))
+            edited = scenario.read_text().replace(old, new)
+            scenario = folder.with_suffix(".toml")
+            scenario.write_text(edited)
 
         flaw = ["env", f"RAFTLOCK_FLAW={self.flaw}"] if self.flaw else []
-        return [*flaw, fencepost, "run", scenario, *self.words(f"{self.options} {self.bug}")]
+        return [*flaw, fencepost, "run", str(scenario), *self.words(f"{self.options} {self.bug}")]
 
 
 def run(command: list[str], seed: int, folder: Path) -> int:
@@ -65,16 +71,46 @@ def is_caught(seeded: Seeded, seed: int, fencepost: str, out: Path) -> bool:
     return any(name.startswith(seeded.check) and check["verdict"] == "violated" for name, check in checks.items())
 
 
+def expects_violation(scenario: Path) -> bool:
+    """Whether a check, or a class of a check such as `double-holder.limit`, must be violated."""
+    expected = tomllib.loads(scenario.read_text()).get("expect", {}).values()
+    return any("violated" in (result.values() if isinstance(result, dict) else [result]) for result in expected)
+
+
+def reproduce(scenarios: list[str], seeds: int, jobs: int, fencepost: str, out: Path) -> int:
+    """Runs scenarios that expect a violation. Such a run exits with 0 only if it shows the violation."""
+
+    def count(scenario: str) -> int:
+        command = [fencepost, "run", str(path_of(scenario))]
+        codes = [run(command, seed, out / f"{scenario}-{seed}") for seed in range(1, seeds + 1)]
+        print(f"{scenario}: the seeds exit with {codes}", file=sys.stderr)
+        return codes.count(PASSED)
+
+    with ThreadPoolExecutor(jobs) as pool:
+        counts = list(pool.map(count, scenarios))
+
+    rows = [(f"`{scenario}`", f"{reproduced} of {seeds}") for scenario, reproduced in zip(scenarios, counts, strict=True)]
+    print(table(["Scenario", "Seeds that reproduced the violation"], rows))
+    return int(any(reproduced != seeds for reproduced in counts))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("scenarios", nargs="*", help="the scenarios to run; the default is all")
     parser.add_argument("--fencepost", default="fencepost")
+    parser.add_argument("--demonstrations", action="store_true", help="run the scenarios that expect a violation instead")
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=1)
     parser.add_argument("--out", type=Path, help="an empty folder for the results")
     args = parser.parse_args()
     out = args.out or Path(tempfile.mkdtemp())
     out.mkdir(parents=True, exist_ok=True)
+
+    if args.demonstrations:
+        known = sorted(path.stem for path in SCENARIOS.glob("*.toml") if expects_violation(path))
+        if unknown := sorted(set(args.scenarios) - set(known)):
+            parser.error(f"no scenario that expects a violation is called {', '.join(unknown)}")
+        return reproduce(args.scenarios or known, args.seeds, args.jobs, args.fencepost, out)
 
     entries = tomllib.loads((HERE / "scenarios.toml").read_text())
     if unknown := sorted(set(args.scenarios) - set(entries)):

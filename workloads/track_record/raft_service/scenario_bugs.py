@@ -1,12 +1,15 @@
 """Server bugs that a built-in scenario is about. ../scenarios.toml says which scenario must catch each."""
 
 import asyncio
+import json
 import tempfile
 import time
+import zlib
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-from server import ELECTION, Json, Node
+from server import ELECTION, PEER_TIMEOUT, Json, Node
 
 
 class NoExpiry(Node):
@@ -93,3 +96,76 @@ class IgnoresDiskError(Node):
     def write(self, name: str, rows: list[Any], append: bool = False, sync: bool = True) -> None:
         if self.can_write():
             super().write(name, rows, append, sync)
+
+
+class ShrinksQuorum(AnyQuorum):
+    """A leader also stops counting peers that do not respond, so it goes on granting on the small side of a partition."""
+
+    async def send_entries(self, peer: int) -> None:
+        await super().send_entries(peer)
+        self.last_response = time.monotonic()
+
+    def take_over(self) -> None:
+        super().take_over()
+        self.last_response = time.monotonic()
+
+    def tick(self) -> None:
+        if self.ready and time.monotonic() > self.last_response + PEER_TIMEOUT:
+            self.is_alone = True
+            self.advance()
+        super().tick()
+
+
+class PatientFollowers(Node):
+    """This is no bug. Followers wait 2 s longer for their leader, so that it can restart before an election."""
+
+    def delay_election(self) -> None:
+        super().delay_election()
+        if self.leader is not None:
+            self.election_at += 2
+
+
+class ResumesLeadership(PatientFollowers):
+    """A restarted leader resumes its term without an election. That is safe only if its disk has lost nothing."""
+
+    def take_over(self) -> None:
+        super().take_over()
+        self.write("led", [self.term])
+
+    async def run(self) -> None:
+        if self.read("led") == [self.term]:
+            self.say(f"resumes its term, with log to {self.last}")
+            self.leader = self.me
+            self.next = dict.fromkeys(self.peers, self.last + 1)
+            self.spawn(self.propose({}))
+        await super().run()
+
+
+class RefusesDamage(PatientFollowers):
+    """This is no bug. Each record has a checksum, and a server with a damaged record does not start."""
+
+    def checksum(self, row: object) -> int:
+        return zlib.crc32(json.dumps(row).encode())
+
+    def write(self, name: str, rows: list[Any], append: bool = False, sync: bool = True) -> None:
+        super().write(name, [[self.checksum(row), row] for row in rows], append, sync)
+
+    def records(self, name: str) -> Iterator[Any]:
+        """Raises ValueError at the first damaged record."""
+        path = self.data / name
+        for line in path.read_bytes().splitlines() if path.exists() else []:
+            checksum, row = json.loads(line)
+            if checksum != self.checksum(row):
+                raise ValueError(f"{name} has a damaged record")
+            yield row
+
+    def read(self, name: str) -> list[Any]:
+        return list(self.records(name))
+
+
+class TruncatesAtDamage(RefusesDamage, ResumesLeadership):
+    """A damaged record is mistaken for a torn last write. The leader drops it and all later ones, and goes on leading."""
+
+    def records(self, name: str) -> Iterator[Any]:
+        with suppress(ValueError):
+            yield from super().records(name)
