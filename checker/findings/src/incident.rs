@@ -206,10 +206,11 @@ fn at_risk_since(check: &str, violation: &CheckResult) -> Option<i64> {
         return violation.story.first().map(|step| step.time);
     }
 
-    // A service can keep a grant, and still forget its token.
-    let is_of_tokens = check == checks::FENCE_MONOTONIC;
+    // A service can keep a grant, and still forget its token or lose the means to end it.
+    let survives_renewal =
+        check == checks::FENCE_MONOTONIC || check.starts_with(checks::FREED_IN_TIME);
     let of_grants = details.grants.iter().map(|grant| {
-        let upheld = grant.upheld.filter(|_| !is_of_tokens);
+        let upheld = grant.upheld.filter(|_| !survives_renewal);
         upheld.unwrap_or(grant.acquire)
     });
     let of_culprit = details.operation.map(|culprit| culprit.invoke);

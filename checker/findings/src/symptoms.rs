@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
+use crate::results::RUN;
 use crate::{
     ALL_FAULTS, CLIENT_CRASH, CaseResult, Failure, Frame, Hang, MANY_CALLS, NO_FAULT, SERVICE,
     STALE_RESPONSE, Source,
@@ -190,8 +191,11 @@ impl Hang {
 impl CaseResult {
     /// Its symptom or its gap, in one sentence.
     pub fn headline(&self) -> &'static str {
-        let failure = self.failure.as_ref();
-        failure.map_or("These cases are not tested.", Failure::headline)
+        match &self.failure {
+            Some(failure) => failure.headline(),
+            None if self.id.starts_with(RUN) => "The run did not test all that it was asked to.",
+            None => "These cases are not tested.",
+        }
     }
 
     /// Its headline, after the name of the case or, in a run, of the fault.

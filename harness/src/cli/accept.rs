@@ -90,7 +90,7 @@ fn accept(args: &Args) -> Result<(), String> {
     if text == old_text && args.known.exists() {
         let read: Vec<_> = args.results.iter().map(|d| d.to_string_lossy()).collect();
         let read = read.join(", ");
-        println!("{name} already has every finding of {read}, and was not changed.");
+        println!("{name} was not changed, because there is no new finding or gap in {read}.");
         return Ok(());
     }
     // Appending can break a file that lists its findings inline.

@@ -15,7 +15,7 @@ pub(crate) fn last_line(verdict: &VerdictFile, tally: Option<String>) -> (&'stat
         sentences.push(format!(
             "As the scenario expects, the run violated {shown}."
         ));
-    } else if sentences.is_empty() {
+    } else if sentences.is_empty() && !has_lost_data(verdict) {
         sentences.push("No bug was found.".into());
     }
 
@@ -39,13 +39,16 @@ fn excused(verdict: &VerdictFile) -> impl Iterator<Item = &Excused> {
     checks.flat_map(|check| &check.details.excused)
 }
 
+fn has_lost_data(verdict: &VerdictFile) -> bool {
+    excused(verdict).any(|excused| excused.excuse == Excuse::LateWrite)
+}
+
 fn without_fencing(verdict: &VerdictFile) -> Option<String> {
     if verdict.checks.get(checks::FENCE_MONOTONIC)?.applicable {
         return None;
     }
 
-    let has_lost_data = excused(verdict).any(|excused| excused.excuse == Excuse::LateWrite);
-    let harm = if has_lost_data {
+    let harm = if has_lost_data(verdict) {
         ", so a late write overwrote newer data"
     } else {
         ""

@@ -129,10 +129,13 @@ fn fencing(run: &Run) -> String {
         Verdict::Unknown => format!("{FENCING_UNTESTED}: {}.", clip(&stale.reason, 200)),
     };
     if let Some(order) = violation(run, checks::FENCE_MONOTONIC) {
-        answer += &format!(
-            " The lock's tokens FAILED to increase {}.",
-            times(order.count)
-        );
+        let mut grants = order.details.grants.iter();
+        let flaw = if grants.any(|grant| grant.fence.is_some()) {
+            "FAILED to increase"
+        } else {
+            "were MISSING or negative"
+        };
+        answer += &format!(" The lock's tokens {flaw} {}.", times(order.count));
     }
     answer
 }

@@ -219,7 +219,9 @@ impl Digest {
         let mut lines = checks(verdict);
         let violated = violated(verdict);
         let unexpected = names(&violated, |check| !check.as_expected());
-        if !self.accounts.is_empty() && !unexpected.is_empty() {
+        let outcome = self.findings.as_ref().and_then(Results::outcome);
+        let are_known = outcome == Some(Outcome::AsExpected);
+        if !self.accounts.is_empty() && !unexpected.is_empty() && !are_known {
             lines.extend(wrap("Violated unexpectedly: ", &unexpected.join(", ")));
         }
         lines

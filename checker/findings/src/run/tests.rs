@@ -40,6 +40,13 @@ impl History {
         )
     }
 
+    fn refusal(self, time: f64, client: u32, lock: &str) -> History {
+        let mut history = self.grant(time, client, lock, 0);
+        let response = history.events.last_mut().unwrap();
+        (response["type"], response["error"]) = ("fail".into(), "busy".into());
+        history
+    }
+
     fn leader(mut self, time: f64, node: &str) -> History {
         let leader = json!({"node": node});
         self.add(
@@ -229,6 +236,24 @@ fn a_fault_is_a_suspect_until_the_service_works_again() {
 
     assert_eq!(code_after(paused.clone()), exit::OK);
     assert_eq!(code_after(paused.working(2, 5)), exit::VIOLATED);
+}
+
+#[test]
+fn a_renewal_clears_no_suspect_of_a_stuck_lock() {
+    let grant = json!({"owner": "0", "fence": 1});
+    let mut history = History::default().grant(0.5, 0, "a", 1).fault(1.0, "clock");
+    for second in 2..8 {
+        let renewal = [grant.clone(), json!({"ttl_ms": 3000})];
+        history = history.call(second.into(), 0, "renew", "a", renewal);
+    }
+    let mut history = history.call(8.0, 0, "release", "a", [grant, json!({"held": true})]);
+    for second in 9..20 {
+        history = history.refusal(second.into(), 1, "a");
+    }
+
+    let results = history.results();
+
+    assert_eq!(leads(&results)[0].fault.as_deref(), Some("clock"));
 }
 
 #[test]
