@@ -359,6 +359,7 @@ impl Setup {
             worker: u32::MAX,
             client: 0,
             timeout,
+            pipeline: Default::default(),
         };
         (self.store_kind.admin)(cx).map_err(|e| RunError::Wrong(e.to_string()))
     }

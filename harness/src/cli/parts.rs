@@ -11,7 +11,7 @@ use fencepost_checker::exit;
 use fencepost_nemesis::fuse_disk;
 use fencepost_systems::host::relay;
 use fencepost_systems::host::swarm::{Brief, agent, task};
-use fencepost_workloads::stores::witness::WitnessArgs;
+use fencepost_workloads::stores::witness::{WitnessArgs, witness_main};
 use fencepost_workloads::worker::worker_blocking;
 
 use super::process::{block_on, fail};
@@ -141,7 +141,7 @@ pub(crate) fn main(part: Part) -> ExitCode {
                 no_raise_on_read,
                 sequencer,
             };
-            block_on(fencepost_testbed::store::serve(args)).unwrap_or_else(|code| code)
+            witness_main(args)
         }
         Part::Node {
             node: Node::Raftlock(serve),

@@ -5,19 +5,12 @@ use std::path::Path;
 use fencepost_systems::host::{Process, ProcessSpec, UnitId, spawn};
 use fencepost_workloads::protocol::{Params, StoreConf};
 use fencepost_workloads::stores::witness;
-use futures_util::future::LocalBoxFuture;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, ChildStdout};
 
 use super::{READY, RunError, Testbed, programs};
 
 const PORT: u16 = 7400;
-
-/// Runs the reference store in this process. The future is boxed so that it is compiled in this
-/// crate, which is optimised, and not in the `fencepost` crate, which is not.
-pub fn serve(args: witness::WitnessArgs) -> LocalBoxFuture<'static, std::process::ExitCode> {
-    Box::pin(witness::witness_main(args))
-}
 
 impl Testbed {
     /// Starts the reference store on the host's network. It logs its operations to the file `log`.

@@ -15,6 +15,7 @@ use crate::clock;
 use crate::error::{CallError, Outcome, Retry, WireError};
 use crate::routes::{BucketMap, Routes, group_of_session};
 use crate::secure::Security;
+use crate::streams::Streams;
 use crate::trouble::{explain, tls_hint};
 use crate::types::{AcquireOptions, Alive, Grant, LockInfo, Mode, SessionInfo, Undone};
 
@@ -34,6 +35,7 @@ struct ErrorBody {
 #[derive(Debug, Clone)]
 pub struct Api {
     inner: Arc<Inner>,
+    pub(crate) streams: Streams,
 }
 
 #[derive(Debug)]
@@ -72,7 +74,14 @@ impl Api {
         };
         Ok(Api {
             inner: Arc::new(inner),
+            streams: Streams::default(),
         })
+    }
+
+    /// Makes the calls that use a stream share these streams with other pools.
+    #[must_use]
+    pub fn sharing(self, streams: Streams) -> Self {
+        Api { streams, ..self }
     }
 
     /// The timeout for a call, in addition to its `wait_ms`.
@@ -123,13 +132,13 @@ impl Api {
     }
 
     /// The group of a lock, if the map is known.
-    pub(crate) fn group_of(&self, name: &str) -> Option<u32> {
+    pub fn group_of(&self, name: &str) -> Option<u32> {
         self.routes().map.as_ref()?.group_of(name)
     }
 
     /// The group that serves a session's lock. A grant may have moved away from the session's own
     /// group.
-    fn group_for(&self, name: &str, session: &str) -> Option<u32> {
+    pub(crate) fn group_for(&self, name: &str, session: &str) -> Option<u32> {
         self.group_of(name).or_else(|| group_of_session(session))
     }
 
@@ -375,11 +384,13 @@ impl Api {
         {
             return Err(leader);
         }
-        let lost = matches!(wire.code.as_str(), "no_leader" | "no_map");
-        if lost || matches!(wire.retry, Retry::OtherNode | Retry::SameRequest) {
+        let outcome = wire.outcome();
+        if let Outcome::DefiniteFail(error) | Outcome::Unknown(error) = &outcome
+            && error.blames_the_node()
+        {
             self.routes().failed(group);
         }
-        Ok(wire.outcome())
+        Ok(outcome)
     }
 
     fn transport<T>(&self, error: &reqwest::Error, group: Option<u32>) -> Outcome<T> {

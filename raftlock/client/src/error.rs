@@ -66,6 +66,12 @@ impl CallError {
             taken: None,
         }
     }
+
+    /// Whether the next request should go to another node.
+    pub(crate) fn blames_the_node(&self) -> bool {
+        matches!(self.code.as_str(), "no_leader" | "no_map")
+            || matches!(self.retry, Retry::OtherNode | Retry::SameRequest)
+    }
 }
 
 /// How a call ended.
@@ -105,11 +111,11 @@ impl<T> Outcome<T> {
 /// An error in the server's JSON format.
 #[derive(Debug, Deserialize)]
 pub(crate) struct WireError {
-    pub(crate) code: String,
+    code: String,
     message: String,
     pub(crate) effect: String,
     #[serde(default)]
-    pub(crate) retry: Retry,
+    retry: Retry,
     retry_after_ms: Option<u32>,
     pub(crate) leader: Option<String>,
     epoch: Option<u64>,

@@ -50,12 +50,13 @@ mod notices;
 mod options;
 mod pause;
 pub mod pem;
-mod queue;
 mod routes;
 mod secure;
 mod session;
 mod sessions;
 mod stream;
+mod streamed;
+mod streams;
 mod trouble;
 mod types;
 
@@ -69,6 +70,7 @@ pub use self::options::ClientOptions;
 pub use self::routes::BucketMap;
 pub use self::secure::Security;
 pub use self::stream::{Event, Stream};
+pub use self::streams::Streams;
 pub use self::trouble::explain;
 pub use self::types::{
     AcquireOptions, Alive, Buckets, Grant, LockInfo, Member, Members, Mode, SessionInfo, Undone,

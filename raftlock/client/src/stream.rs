@@ -85,7 +85,14 @@ const MESSAGE_LIMIT: usize = 256 << 10;
 /// The most requests that are sent in one batch.
 const GATHER: usize = 256;
 
-type Pending = HashMap<u64, oneshot::Sender<Line>>;
+/// The caller of an open call.
+struct Caller {
+    response: oneshot::Sender<Line>,
+    /// Receives the call's places in the queue, which are otherwise reported as events.
+    queued: Option<mpsc::UnboundedSender<u64>>,
+}
+
+type Pending = HashMap<u64, Caller>;
 
 struct Inner {
     out: mpsc::UnboundedSender<String>,
@@ -152,14 +159,13 @@ impl Stream {
         Ok((Stream { inner }, received))
     }
 
-    /// Sends one request; `fields` is the inside of its JSON object after `id`.
-    fn send(&self, id: u64, fields: &str) -> oneshot::Receiver<Line> {
-        let (tx, rx) = oneshot::channel();
-        if let Some(pending) = &mut *self.inner.pending() {
-            pending.insert(id, tx);
-        }
-        let _ = self.inner.out.send(format!("{{\"id\":{id},{fields}}}\n"));
-        rx
+    pub(crate) fn is_open(&self) -> bool {
+        self.inner.pending().is_some()
+    }
+
+    /// Whether `other` is a clone of this stream.
+    pub(crate) fn is(&self, other: &Stream) -> bool {
+        Arc::ptr_eq(&self.inner, &other.inner)
     }
 
     /// Allocates a call number for [`Stream::acquire_numbered`].
@@ -168,16 +174,31 @@ impl Stream {
     }
 
     async fn call(&self, fields: &str) -> Outcome<Line> {
-        self.numbered(self.number(), fields).await
+        self.numbered(self.number(), fields, None).await
     }
 
-    async fn numbered(&self, id: u64, fields: &str) -> Outcome<Line> {
+    /// Makes one call. `fields` is the inside of its JSON object after `id`.
+    async fn numbered(
+        &self,
+        id: u64,
+        fields: &str,
+        queued: Option<mpsc::UnboundedSender<u64>>,
+    ) -> Outcome<Line> {
         // 64 bytes are enough for the id and the surrounding JSON.
         if fields.len() + 64 > MESSAGE_LIMIT {
             let why = "the request exceeds the message limit of 256 KiB";
             return Outcome::DefiniteFail(CallError::local("too_large", why, Retry::No));
         }
-        outcome(self.send(id, fields).await.ok())
+
+        let (response, responded) = oneshot::channel();
+        if let Some(pending) = &mut *self.inner.pending() {
+            pending.insert(id, Caller { response, queued });
+        } else {
+            let why = "the stream had ended before the request was sent";
+            return Outcome::DefiniteFail(CallError::local("connect", why, Retry::OtherNode));
+        }
+        let _ = self.inner.out.send(format!("{{\"id\":{id},{fields}}}\n"));
+        outcome(responded.await.ok())
     }
 
     /// Opens a session in the group of `lock`. Its end is reported as [`Event::Lost`].
@@ -245,11 +266,32 @@ impl Stream {
         options: &AcquireOptions,
     ) -> Outcome<Grant> {
         let fields = acquire_fields(name, session, options);
-        let line = self.numbered(number, &fields).await;
-        line.map(|line| Grant {
-            token: line.token.unwrap_or_default(),
-            count: line.count,
-        })
+        self.numbered(number, &fields, None).await.map(grant)
+    }
+
+    /// Acquires a lock, and calls `queued` with the number of waiters ahead if it has to wait.
+    pub(crate) async fn acquire_queued(
+        &self,
+        name: &str,
+        session: &str,
+        options: &AcquireOptions,
+        mut queued: impl FnMut(u64),
+    ) -> Outcome<Grant> {
+        if options.wait_ms == 0 {
+            return self.acquire(name, session, options).await;
+        }
+
+        let (place, mut places) = mpsc::unbounded_channel();
+        let fields = acquire_fields(name, session, options);
+        let acquire = self.numbered(self.number(), &fields, Some(place));
+        tokio::pin!(acquire);
+        loop {
+            tokio::select! {
+                biased;
+                Some(ahead) = places.recv() => queued(ahead),
+                outcome = &mut acquire => return outcome.map(grant),
+            }
+        }
     }
 
     /// Releases a lock, and returns the remaining re-entrant count.
@@ -404,6 +446,12 @@ fn take(inner: &Inner, events: &mpsc::UnboundedSender<Event>, text: &str) {
         return;
     };
     let event = if let Some(ahead) = line.queued {
+        if let Some(pending) = &*inner.pending()
+            && let Some(queued) = pending.get(&line.id).and_then(|call| call.queued.as_ref())
+        {
+            let _ = queued.send(ahead);
+            return;
+        }
         Event::Queued {
             call: line.id,
             ahead,
@@ -426,12 +474,19 @@ fn take(inner: &Inner, events: &mpsc::UnboundedSender<Event>, text: &str) {
             .pending()
             .as_mut()
             .and_then(|pending| pending.remove(&line.id));
-        if let Some(tx) = waiting {
-            let _ = tx.send(line);
+        if let Some(caller) = waiting {
+            let _ = caller.response.send(line);
         }
         return;
     };
     let _ = events.send(event);
+}
+
+fn grant(line: Line) -> Grant {
+    Grant {
+        token: line.token.unwrap_or_default(),
+        count: line.count,
+    }
 }
 
 fn outcome(line: Option<Line>) -> Outcome<Line> {

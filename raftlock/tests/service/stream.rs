@@ -100,7 +100,7 @@ async fn a_lost_session_is_told_with_its_grants() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_on_a_stream_that_has_ended_is_unknown_at_once() {
+async fn a_call_on_a_stream_that_has_ended_fails_at_once() {
     let (handle, url, _dir) = start().await;
     let (stream, mut events) = Stream::connect(&url).await.unwrap();
     handle.stop().await;
@@ -113,7 +113,7 @@ async fn a_call_on_a_stream_that_has_ended_is_unknown_at_once() {
     let shown = timeout(Duration::from_secs(5), stream.show("x"))
         .await
         .unwrap();
-    assert!(matches!(shown, Outcome::Unknown(error) if error.code == "transport"));
+    assert!(matches!(shown, Outcome::DefiniteFail(error) if error.code == "connect"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

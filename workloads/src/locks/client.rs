@@ -155,6 +155,8 @@ pub struct LockContext {
     /// The timeout for one call to the service.
     pub timeout: Duration,
     pub signals: Signals,
+    /// The connections to raftlock that this client shares with the others of its worker.
+    pub streams: raftlock_client::Streams,
     /// The name of this client's seeded bug, if any. [`open`](super::open) fills it in.
     pub mistake: Option<&'static str>,
 }

@@ -1,5 +1,5 @@
-//! A client of raftlock, the built-in lock service. It uses the HTTP API, except that a waiting
-//! acquire uses the WebSocket API, which reports when the request is queued.
+//! A client of raftlock, the built-in lock service. Acquires, releases and keepalives use the
+//! WebSocket API, on streams that all clients of a worker share. The other calls use HTTP.
 //!
 //! Locks are held under a session. A client has one for each pair of namespace (a lock name's
 //! prefix before `/`) and Raft group (a shard). Renewing a grant sends a keepalive for its session.
@@ -12,12 +12,12 @@
 //! A failed call counts as having had no effect only if nothing was sent or the server declares
 //! `"effect": "none"` (`WireError::outcome` in `raftlock/client/src/error.rs`).
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use foldhash::{HashMap, HashSet};
 use raftlock_client::{AcquireOptions, Api, CallError as ApiError, Mode as ApiMode, Outcome};
 use tokio::sync::Mutex;
 
@@ -43,17 +43,11 @@ type Place = (Arc<str>, u32);
 
 type KeyAndOwner = (Arc<str>, Arc<str>);
 
-#[derive(Default)]
-struct Sessions {
-    by_place: HashMap<Place, Session>,
-    group_of: HashMap<Arc<str>, u32>,
-}
-
 struct Raftlock {
     api: Api,
     label: String,
     timeout: Duration,
-    sessions: Mutex<Sessions>,
+    sessions: Mutex<HashMap<Place, Session>>,
     /// The grants that may keep their session alive.
     renewable: parking_lot::Mutex<HashSet<KeyAndOwner>>,
     requests: AtomicU64,
@@ -63,6 +57,7 @@ struct Raftlock {
 fn new(cx: LockContext) -> Result<BoxedLock, ConfError> {
     let endpoints: Vec<String> = cx.system.endpoints.iter().map(|e| e.addr.clone()).collect();
     let api = Api::new(&endpoints, cx.timeout).map_err(|e| ConfError(e.to_string()))?;
+    let api = api.sharing(cx.streams);
     // Start each client at a different node, as in a real deployment.
     for _ in 0..cx.client as usize % endpoints.len() {
         api.next_node();
@@ -122,42 +117,45 @@ impl Raftlock {
     /// A session for `key` with at least half of its TTL left.
     async fn session(&self, key: &Arc<str>, ttl: Duration) -> Result<Session, CallError> {
         let mut all = self.sessions.lock().await;
-        let namespace: Arc<str> = namespace_of(key).into();
-        let place = all.group_of.get(key).map(|g| (namespace.clone(), *g));
+        let place = self
+            .api
+            .group_of(key)
+            .map(|group| (namespace_of(key).into(), group));
         if let Some(place) = place
-            && let Some(known) = all.by_place.get(&place).cloned()
+            && let Some(known) = all.get(&place).cloned()
         {
             if known.is_fresh() {
                 return Ok(known);
             }
-            if let Ok(fresh) = self.keepalive(&known).await {
-                all.by_place.insert(place, fresh.clone());
+            if let Ok(fresh) = Box::pin(self.keepalive(&known)).await {
+                all.insert(place, fresh.clone());
                 return Ok(fresh);
             }
         }
+        drop(all);
+        self.open_session(key, ttl).await
+    }
+
+    async fn open_session(&self, key: &str, ttl: Duration) -> Result<Session, CallError> {
         let sent = Instant::now();
         let ttl_ms = ttl.as_millis() as u64;
         // A session whose creation is unknown holds no locks and expires, so the error is definite.
-        let info = failed(
-            self.api
-                .create_session(ttl_ms, &self.label, Some(key))
-                .await,
-        )
-        .map_err(|e| CallError::definite(format!("no session: {e}")))?;
+        let opened = Box::pin(self.api.create_session(ttl_ms, &self.label, Some(key)));
+        let info =
+            failed(opened.await).map_err(|e| CallError::definite(format!("no session: {e}")))?;
         let session = Session {
             id: info.session.into(),
             ttl: Duration::from_millis(info.ttl_ms),
             sent,
         };
-        all.group_of.insert(key.clone(), info.group);
-        all.by_place
-            .insert((namespace, info.group), session.clone());
+        let place = (namespace_of(key).into(), info.group);
+        self.sessions.lock().await.insert(place, session.clone());
         Ok(session)
     }
 
     async fn keepalive(&self, session: &Session) -> Result<Session, CallError> {
         let sent = Instant::now();
-        let outcome = self.api.keepalive(&session.id).await;
+        let outcome = self.api.keepalive_streamed(&session.id).await;
         if session_is_gone(&outcome) {
             return Err(CallError::not_held());
         }
@@ -174,16 +172,12 @@ impl Raftlock {
         let of_another =
             |(_, owner): &KeyAndOwner| parts(owner).is_ok_and(|(session, _)| session != id);
         self.renewable.lock().retain(of_another);
-        self.sessions
-            .lock()
-            .await
-            .by_place
-            .retain(|_, s| &*s.id != id);
+        self.sessions.lock().await.retain(|_, s| &*s.id != id);
     }
 
     async fn remember(&self, fresh: &Session) {
         let mut all = self.sessions.lock().await;
-        if let Some(s) = all.by_place.values_mut().find(|s| s.id == fresh.id) {
+        if let Some(s) = all.values_mut().find(|s| s.id == fresh.id) {
             s.sent = s.sent.max(fresh.sent);
             s.ttl = fresh.ttl;
         }
@@ -203,9 +197,6 @@ impl Raftlock {
         };
         let id = session.id.clone();
         let acquire = async {
-            if options.wait_ms == 0 {
-                return self.api.acquire(&want.key, &id, &options).await;
-            }
             let mut waits = false;
             let queued = |_| {
                 // The first message confirms queueing. Each later one is a wake-up.
@@ -234,7 +225,7 @@ impl Raftlock {
             let kept = tokio::select! {
                 biased;
                 outcome = &mut acquire => return outcome,
-                kept = self.keepalive(session) => kept,
+                kept = Box::pin(self.keepalive(session)) => kept,
             };
             match kept {
                 Ok(fresh) => {
@@ -261,8 +252,7 @@ impl LockClient for Raftlock {
         // The lock has moved to another group. Like a redirect to the leader, this refusal had no
         // effect.
         if is_refused(&outcome, "wrong_group") {
-            self.sessions.lock().await.group_of.remove(&want.key);
-            session = self.session(&want.key, ttl).await?;
+            session = self.open_session(&want.key, ttl).await?;
             outcome = self.wait(want, &mut session).await;
         }
         self.remember(&session).await;
@@ -321,7 +311,10 @@ impl LockClient for Raftlock {
         let (id, token) = parts(&grant.owner)?;
         let (request, end) = (self.request(), Instant::now() + self.timeout);
         let outcome = loop {
-            let outcome = self.api.release(&grant.key, id, token, request).await;
+            let outcome = self
+                .api
+                .release_streamed(&grant.key, id, token, request)
+                .await;
             if !is_refused(&outcome, "moving") || Instant::now() >= end {
                 break outcome;
             }
@@ -348,14 +341,7 @@ impl LockClient for Raftlock {
     }
 
     async fn close(&self) {
-        let sessions: Vec<Session> = self
-            .sessions
-            .lock()
-            .await
-            .by_place
-            .drain()
-            .map(|(_, s)| s)
-            .collect();
+        let sessions: Vec<Session> = self.sessions.lock().await.drain().map(|(_, s)| s).collect();
         for session in sessions {
             // A session that cannot be closed expires.
             let _ = self.api.close(&session.id).await;

@@ -1,12 +1,14 @@
 //! The `Store` trait, through which a client reads and writes the data that its lock protects. Each
 //! key has a single value (a register) and a set.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 
 use crate::locks::client::{CallError, ConfError};
 use crate::protocol::{Hold, Item, StoreConf};
+use crate::wire::pipeline::Pipeline;
 
 /// A change of a key's register or set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +47,9 @@ pub struct StoreContext {
     pub worker: u32,
     pub client: u32,
     pub timeout: Duration,
+    /// The connection to the reference store that this client shares with the others of its
+    /// worker.
+    pub pipeline: Arc<Pipeline>,
 }
 
 /// The controller's access to a store, which needs no grant.

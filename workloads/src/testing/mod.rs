@@ -117,6 +117,7 @@ pub(crate) fn lock_context(
         seed: 7,
         timeout: Duration::from_secs(2),
         signals: Signals::new(|_| {}),
+        streams: Default::default(),
         mistake: None,
     }
 }
@@ -138,6 +139,7 @@ pub(crate) fn store_context(kind: &str, addr: &str, fenced: bool) -> StoreContex
         worker: 0,
         client: 0,
         timeout: Duration::from_secs(2),
+        pipeline: Default::default(),
     }
 }
 

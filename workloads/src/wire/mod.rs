@@ -2,6 +2,7 @@
 //! share.
 
 pub(crate) mod etcd;
+pub(crate) mod pipeline;
 pub(crate) mod postgres;
 pub(crate) mod redis;
 pub(crate) mod tcp;

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -43,15 +42,10 @@ impl<C: FromSocket> Slot<C> {
         }
     }
 
-    /// Returns an idle connection that is still open, or opens a new one.
+    /// Returns an idle connection that is still open, or opens a new one, and whether it is new.
     ///
     /// # Errors
     /// Errors are definite, because nothing was sent.
-    pub(crate) async fn take(&self) -> Result<C, CallError> {
-        Ok(self.take_or_open().await?.0)
-    }
-
-    /// Like [`Slot::take`], but also returns whether the connection is new.
     pub(crate) async fn take_or_open(&self) -> Result<(C, bool), CallError> {
         while let Some(conn) = self.idle.lock().pop() {
             if conn.is_open() {
@@ -85,55 +79,4 @@ pub(crate) async fn connect(addr: &str, within: Duration) -> Result<TcpStream, C
         .set_nodelay(true)
         .map_err(|e| CallError::definite(format!("connect {addr}: {e}")))?;
     Ok(socket)
-}
-
-/// A connection on which each request line gets one response line, in order.
-pub(crate) struct LineConn {
-    socket: TcpStream,
-    buf: Vec<u8>,
-}
-
-impl FromSocket for LineConn {
-    fn from_socket(socket: TcpStream) -> Self {
-        LineConn {
-            socket,
-            buf: Vec::new(),
-        }
-    }
-
-    fn is_open(&self) -> bool {
-        is_open(&self.socket)
-    }
-}
-
-impl LineConn {
-    /// Sends `bytes` and reads one line. After an error, the caller must drop the connection.
-    ///
-    /// # Errors
-    /// Errors are unknown, because the request may have had an effect once its first byte was sent.
-    pub(crate) async fn exchange(
-        &mut self,
-        bytes: &[u8],
-        within: Duration,
-    ) -> Result<Vec<u8>, CallError> {
-        match timeout(within, self.try_exchange(bytes)).await {
-            Ok(Ok(line)) => Ok(line),
-            Ok(Err(e)) => Err(CallError::unknown(e.to_string())),
-            Err(_) => Err(CallError::unknown("timeout")),
-        }
-    }
-
-    async fn try_exchange(&mut self, bytes: &[u8]) -> std::io::Result<Vec<u8>> {
-        self.socket.write_all(bytes).await?;
-        self.buf.clear();
-        loop {
-            if self.socket.read_buf(&mut self.buf).await? == 0 {
-                return Err(std::io::ErrorKind::UnexpectedEof.into());
-            }
-            if self.buf.last() == Some(&b'\n') {
-                self.buf.pop();
-                return Ok(std::mem::take(&mut self.buf));
-            }
-        }
-    }
 }

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raftlock_client::Streams;
+
 use super::behaviour::Behaviour;
 use super::lines::Out;
 use super::ops;
@@ -13,6 +15,7 @@ use crate::locks::{self, seeded};
 use crate::protocol::{Answer, BEFORE_STORE_WRITE, Hello, Init, Op, Promises, Reply, VERSION};
 use crate::stores;
 use crate::stores::store::StoreContext;
+use crate::wire::pipeline::Pipeline;
 
 /// The maximum number of clients in one worker.
 const MAX_CLIENTS: u32 = 1024;
@@ -99,6 +102,7 @@ impl Session {
         let behaviour = Behaviour::from(&init.system.params, mistake)?;
         let ttl = init.ttl_ms.map(Duration::from_millis);
         let state = Arc::new(State::new(self.out.clone(), behaviour, ttl));
+        let (streams, pipeline) = (Streams::default(), Arc::<Pipeline>::default());
         let clients = (0..init.clients)
             .map(|client| {
                 let timeout = Duration::from_millis(init.timeout_ms);
@@ -112,6 +116,7 @@ impl Session {
                             seed: init.seed,
                             timeout,
                             signals: signals(&state),
+                            streams: streams.clone(),
                             mistake: None,
                         },
                     )?,
@@ -120,6 +125,7 @@ impl Session {
                         worker: init.worker,
                         client,
                         timeout,
+                        pipeline: pipeline.clone(),
                     })?,
                 }))
             })

@@ -77,6 +77,7 @@ impl Service {
                 seed,
                 timeout: TIMEOUT,
                 signals: Signals::new(|_| ()),
+                streams: Default::default(),
                 mistake: None,
             };
             Ok(locks::open(&system.name, context)?)

@@ -12,7 +12,7 @@ use crate::protocol::{Hold, Item, put};
 use crate::stores::store::{
     Armed, BoxedStore, Change, FinalState, Home, Store, StoreAdmin, StoreContext, StoreKind,
 };
-use crate::wire::tcp::{LineConn, Slot};
+use crate::wire::pipeline::{Connection, Pipeline};
 
 pub const KIND: StoreKind = StoreKind {
     name: "witness",
@@ -24,7 +24,8 @@ pub const KIND: StoreKind = StoreKind {
 
 #[derive(Clone)]
 struct Client {
-    slot: Arc<Slot<LineConn>>,
+    pipeline: Arc<Pipeline>,
+    addr: Arc<str>,
     timeout: Duration,
     id: Arc<AtomicU64>,
 }
@@ -34,7 +35,8 @@ fn client(cx: StoreContext) -> Result<Client, ConfError> {
         return Err(ConfError("store \"witness\" needs an \"addr\"".into()));
     }
     Ok(Client {
-        slot: Arc::new(Slot::new(cx.conf.addr, cx.timeout)),
+        pipeline: cx.pipeline,
+        addr: cx.conf.addr.into(),
         timeout: cx.timeout,
         id: Arc::default(),
     })
@@ -74,7 +76,7 @@ impl Client {
     async fn ready(&self, ask: &Ask) -> Result<Shot, CallError> {
         let mut bytes = Vec::with_capacity(160);
         put(ask, &mut bytes);
-        let conn = self.slot.take().await?;
+        let conn = self.pipeline.open(&self.addr, self.timeout).await?;
         Ok(Shot {
             client: self.clone(),
             conn,
@@ -91,32 +93,28 @@ impl Client {
 /// A prepared request that only needs to be written to the socket.
 struct Shot {
     client: Client,
-    conn: LineConn,
+    conn: Connection,
     bytes: Vec<u8>,
     id: u64,
 }
 
 impl Shot {
-    async fn exchange(mut self) -> Result<Told, CallError> {
-        // If no response arrives, the connection is dropped with `self`.
-        let line = self.conn.exchange(&self.bytes, self.client.timeout).await?;
+    async fn exchange(self) -> Result<Told, CallError> {
+        let Client {
+            pipeline, timeout, ..
+        } = &self.client;
+        let line = pipeline.exchange(&self.conn, self.bytes, *timeout).await?;
         let told: Told = serde_json::from_slice(&line)
             .map_err(|e| CallError::unknown(format!("witness answered rubbish: {e}")))?;
         match told {
-            Told { ok: true, id, .. } if id == self.id => {
-                self.client.slot.put(self.conn);
-                Ok(told)
-            }
+            Told { ok: true, id, .. } if id == self.id => Ok(told),
             // The server refuses before it applies. It uses id 0 if it cannot parse the request.
             Told {
                 ok: false,
                 id,
                 error: Some(error),
                 ..
-            } if id == self.id || id == 0 => {
-                self.client.slot.put(self.conn);
-                Err(CallError::definite(error))
-            }
+            } if id == self.id || id == 0 => Err(CallError::definite(error)),
             _ => Err(CallError::unknown(format!(
                 "unexpected response of the witness to request {}: {told:?}",
                 self.id

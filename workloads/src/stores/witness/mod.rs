@@ -43,8 +43,12 @@ pub struct WitnessArgs {
 }
 
 /// Serves until killed. Prints `{"listening":"HOST:PORT"}` once it accepts connections.
-pub async fn witness_main(args: WitnessArgs) -> ExitCode {
-    match run(args).await {
+pub fn witness_main(args: WitnessArgs) -> ExitCode {
+    // The store applies one operation at a time, so a second thread would only add handoffs.
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build();
+
+    match runtime.and_then(|runtime| runtime.block_on(run(args))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("witness: {e}");

@@ -73,7 +73,7 @@ impl Witness {
         let mut inner = self.inner.lock().await;
         let Inner { state, log, lines } = &mut *inner;
         lines.clear();
-        while let Some(len) = input[used..].iter().position(|b| *b == b'\n') {
+        while let Some(len) = memchr::memchr(b'\n', &input[used..]) {
             let line = &input[used..used + len];
             used += len + 1;
             let told = match serde_json::from_slice::<Ask>(line) {

@@ -1,9 +1,9 @@
 //! The reference store's logic, without I/O: which operations it accepts, and how it logs them.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use fencepost_history::Refusal;
+use foldhash::HashMap;
 use serde::Serialize;
 
 use super::wire::{Ask, Told, Verb};
@@ -58,7 +58,7 @@ impl State {
     pub(crate) fn new(rules: Rules) -> Self {
         State {
             rules,
-            slots: HashMap::new(),
+            slots: HashMap::default(),
             seq: 0,
         }
     }
