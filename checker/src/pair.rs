@@ -183,6 +183,10 @@ impl<F: Family> Pairing<F> {
         };
         let ops = &mut self.parts[key].ops;
         let place = ops.len();
+        // Doubling would waste a third of the memory of a history with many keys.
+        if place == ops.capacity() {
+            ops.reserve_exact(place / 4 + 2);
+        }
         ops.push(Timed {
             call: stamp,
             ret: NEVER,

@@ -6,9 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fencepost_history::Value;
-use fencepost_history::json::ValueParser;
+use fencepost_history::json::{Fields, ValueParser};
 
 use crate::fold::{F, value_hash};
+use crate::read_ahead::read_ahead;
 
 /// One operation as the store saw it, in its serial order.
 #[derive(Clone, Debug)]
@@ -30,36 +31,61 @@ pub struct StoreOp {
 /// Identifies one change to a key. Written values and added elements are unique.
 pub type ChangeId = (F, u64);
 
+/// The fields of one line of the log.
+#[derive(Default)]
+struct Line {
+    seq: Option<u64>,
+    f: Option<F>,
+    key: Option<Arc<str>>,
+    resource: Option<Arc<str>>,
+    fence: Option<u64>,
+    owner: Value,
+    value: Value,
+    element: Option<Value>,
+    accepted: Option<bool>,
+    highest: Option<u64>,
+}
+
+impl Fields for Line {
+    const EXPECTED: &'static str = "an object, one operation per line";
+
+    #[inline]
+    fn set(&mut self, name: &str, value: Value) -> Result<(), &'static str> {
+        match (name, value) {
+            ("seq", seq) => self.seq = seq.as_u64(),
+            ("op", Value::Str(op)) => self.f = Some(F::of(&op).unwrap_or_default()),
+            ("key", Value::Str(key)) => self.key = Some(key),
+            ("resource", Value::Str(resource)) => self.resource = Some(resource),
+            ("fence", fence) => self.fence = fence.as_u64(),
+            ("owner", owner) => self.owner = owner,
+            ("value", value) => self.value = value,
+            ("element", element) => self.element = Some(element),
+            ("accepted", accepted) => self.accepted = accepted.as_bool(),
+            ("highest", highest) => self.highest = highest.as_u64(),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
 impl StoreOp {
-    /// Builds an operation from a parsed line.
+    /// Parses one line of the log.
     ///
     /// # Errors
-    /// A lower-case phrase that names the missing field.
-    pub fn from_value(v: &Value) -> Result<StoreOp, &'static str> {
-        let word = |n: &str| v.get(n).and_then(Value::as_str);
-        let f = word("op").ok_or("op is missing")?;
-        let f = F::of(f).unwrap_or_default();
-        let member = if f == F::Add { "element" } else { "value" };
+    /// A lower-case phrase that says what is wrong with the line.
+    pub fn parse(parser: &mut ValueParser, line: &[u8]) -> Result<StoreOp, String> {
+        let line: Line = parser.parse_fields(line)?;
+        let f = line.f.ok_or("op is missing")?;
         Ok(StoreOp {
-            seq: v
-                .get("seq")
-                .and_then(Value::as_u64)
-                .ok_or("seq is missing")?,
+            seq: line.seq.ok_or("seq is missing")?,
             f,
-            key: word("key").unwrap_or_default().into(),
-            resource: word("resource").map(Arc::from),
-            fence: v.get("fence").and_then(Value::as_u64),
-            owner: v.get("owner").cloned().unwrap_or_default(),
-            value: v
-                .get(member)
-                .or_else(|| v.get("value"))
-                .cloned()
-                .unwrap_or_default(),
-            accepted: v
-                .get("accepted")
-                .and_then(Value::as_bool)
-                .ok_or("accepted is missing")?,
-            highest: v.get("highest").and_then(Value::as_u64),
+            key: line.key.unwrap_or_default(),
+            resource: line.resource,
+            fence: line.fence,
+            owner: line.owner,
+            value: line.element.filter(|_| f == F::Add).unwrap_or(line.value),
+            accepted: line.accepted.ok_or("accepted is missing")?,
+            highest: line.highest,
         })
     }
 
@@ -85,49 +111,61 @@ pub struct LogEnd {
 /// # Errors
 /// If the file cannot be read. A missing file counts as an empty log.
 pub fn read_store(folder: &Path, mut each: impl FnMut(&StoreOp)) -> io::Result<LogEnd> {
-    let mut end = LogEnd::default();
     let file = match File::open(folder.join("store.jsonl")) {
         Ok(file) => file,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(end),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(LogEnd::default()),
         Err(e) => return Err(e),
     };
-    let mut reader = BufReader::with_capacity(1 << 16, file);
-    let mut parser = ValueParser::default();
-    let mut line = Vec::new();
-    let mut last_seq = None;
-    loop {
-        line.clear();
-        if reader.read_until(b'\n', &mut line)? == 0 {
-            return Ok(end);
+    let mut log = Log {
+        reader: BufReader::with_capacity(1 << 16, file),
+        parser: ValueParser::default(),
+        line: Vec::new(),
+        last_seq: None,
+        end: LogEnd::default(),
+    };
+
+    let operations = std::iter::from_fn(|| log.next().transpose());
+    read_ahead(operations, |operations| {
+        for op in operations {
+            each(&op?);
         }
-        let terminated = line.last() == Some(&b'\n');
-        end.lines += 1;
-        if line.trim_ascii().is_empty() {
-            continue;
-        }
-        let op = parse(&mut parser, &line, last_seq);
-        match op {
-            Ok(op) => {
-                last_seq = Some(op.seq);
-                each(&op);
-            }
-            Err(_) if !terminated => {
-                end.torn = true;
-                return Ok(end);
-            }
-            Err(what) => {
-                end.malformed = Some(format!("store.jsonl, line {}: {what}", end.lines));
-                return Ok(end);
-            }
-        }
-    }
+        io::Result::Ok(())
+    })?;
+    Ok(log.end)
 }
 
-fn parse(parser: &mut ValueParser, line: &[u8], last: Option<u64>) -> Result<StoreOp, String> {
-    let text = std::str::from_utf8(line).map_err(|_| "not UTF-8".to_owned())?;
-    let op = StoreOp::from_value(&parser.parse(text.trim())?)?;
-    if last.is_some_and(|l| op.seq <= l) {
-        return Err(format!("seq {} does not increase", op.seq));
+struct Log {
+    reader: BufReader<File>,
+    parser: ValueParser,
+    line: Vec<u8>,
+    last_seq: Option<u64>,
+    end: LogEnd,
+}
+
+impl Log {
+    /// The next operation, or `None` at the end of the file and at a line that is not valid.
+    fn next(&mut self) -> io::Result<Option<StoreOp>> {
+        self.line.clear();
+        while self.line.trim_ascii().is_empty() {
+            if self.reader.read_until(b'\n', &mut self.line)? == 0 {
+                return Ok(None);
+            }
+            self.end.lines += 1;
+        }
+
+        let what = match StoreOp::parse(&mut self.parser, self.line.trim_ascii()) {
+            Ok(op) if self.last_seq < Some(op.seq) => {
+                self.last_seq = Some(op.seq);
+                return Ok(Some(op));
+            }
+            Ok(op) => format!("seq {} does not increase", op.seq),
+            Err(what) => what,
+        };
+        if self.line.ends_with(b"\n") {
+            self.end.malformed = Some(format!("store.jsonl, line {}: {what}", self.end.lines));
+        } else {
+            self.end.torn = true;
+        }
+        Ok(None)
     }
-    Ok(op)
 }

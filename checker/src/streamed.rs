@@ -13,6 +13,7 @@ use crate::intake::Unread;
 use crate::kind::ModelKind;
 use crate::leases::Leases;
 use crate::options::Options;
+use crate::read_ahead::read_ahead;
 use crate::report::Report;
 
 /// The result of [`check_stream`].
@@ -35,18 +36,16 @@ pub fn check_stream(
 ) -> Streamed {
     let leased = matches!(model.parse(), Ok(ModelKind::FencedMutexLeased));
     let (mut read_error, mut has_leases) = (None, false);
-    let records = std::iter::from_fn(|| match reader.next()? {
-        Ok(record) => {
+    let unread = Cell::default();
+
+    let report = read_ahead(reader, |records| {
+        let records = records.map_while(|record| {
+            let record = record.map_err(|error| read_error = Some(error)).ok()?;
             has_leases = has_leases || leased && Leases::are_in(&record.event);
             Some((record.event, record.rank, record.line))
-        }
-        Err(error) => {
-            read_error = Some(error);
-            None
-        }
+        });
+        ranked(records, model, initial, options, &unread)
     });
-    let unread = Cell::default();
-    let report = ranked(records, model, initial, options, &unread);
     Streamed {
         report,
         read_error,

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use crate::Value;
 use crate::intern::Interner;
-use crate::json::utf16;
 
 const DEEPEST: u32 = 96;
 
@@ -376,6 +375,19 @@ fn number(word: &str) -> Option<Value> {
         return None;
     }
     Value::real(word.trim_end_matches('M'))
+}
+
+/// Decodes a `\u` escape, given the escape that follows it. Also returns whether both were used. An
+/// unpaired surrogate becomes U+FFFD.
+fn utf16(first: u32, second: Option<u32>) -> (char, bool) {
+    let low = second.filter(|l| (0xdc00..0xe000).contains(l));
+    match low {
+        Some(low) if (0xd800..0xdc00).contains(&first) => {
+            let code = 0x10000 + ((first - 0xd800) << 10) + (low - 0xdc00);
+            (char::from_u32(code).unwrap_or('\u{fffd}'), true)
+        }
+        _ => (char::from_u32(first).unwrap_or('\u{fffd}'), false),
+    }
 }
 
 #[cfg(test)]

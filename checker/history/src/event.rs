@@ -69,6 +69,7 @@ words! {
 
 impl Refusal {
     /// Whether `error` is this refusal. Details may follow the name, as in `stale-fence: 3 < 4`.
+    #[inline]
     pub fn is(self, error: &str) -> bool {
         // The gRPC timeout `deadline exceeded` must not match.
         let meant =
@@ -79,6 +80,7 @@ impl Refusal {
 
 impl Event {
     /// Whether the event's error is this refusal.
+    #[inline]
     pub fn says(&self, refusal: Refusal) -> bool {
         self.error.as_deref().is_some_and(|e| refusal.is(e))
     }

@@ -4,12 +4,16 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 const SLOTS: usize = 4096;
-const LONGEST: usize = 48;
+const LONGEST: usize = 64;
+/// The most users of one copy of a string. A reader that runs ahead then no longer changes the
+/// count of a copy that another thread is reading, which would slow both down.
+const USERS: usize = 128;
 
 /// A direct-mapped cache of strings. Its size is fixed, so a stream of unique owners does not grow
 /// it. A collision costs only an allocation.
 pub(crate) struct Interner {
-    slots: Vec<Option<Arc<str>>>,
+    /// Each string with its hash, which spares a look at a string that is not the wanted one.
+    slots: Vec<Option<(u64, Arc<str>)>>,
     hasher: foldhash::fast::FixedState,
 }
 
@@ -23,18 +27,19 @@ impl Default for Interner {
 }
 
 impl Interner {
+    #[inline]
     pub(crate) fn get(&mut self, s: &str) -> Arc<str> {
         if s.len() > LONGEST {
             return Arc::from(s);
         }
-        let slot = self.hasher.hash_one(s) as usize % SLOTS;
-        match &self.slots[slot] {
-            Some(held) if &**held == s => held.clone(),
-            _ => {
-                let fresh: Arc<str> = Arc::from(s);
-                self.slots[slot] = Some(fresh.clone());
-                fresh
+        let hash = self.hasher.hash_one(s);
+        match &mut self.slots[hash as usize % SLOTS] {
+            Some((own, held))
+                if *own == hash && **held == *s && Arc::strong_count(held) < USERS =>
+            {
+                held.clone()
             }
+            slot => slot.insert((hash, Arc::from(s))).1.clone(),
         }
     }
 }

@@ -81,6 +81,7 @@ impl Milestone {
     }
 
     /// The milestone that an event records, if it records one.
+    #[inline]
     pub fn of(event: &Event) -> Option<Milestone> {
         if !matches!(&event.process, Process::Named(name) if **name == *names::CONTROLLER) {
             return None;

@@ -20,6 +20,7 @@ pub enum Value {
 
 impl Value {
     /// Looks up a field of a map. Returns `None` if it is absent or this is not a map.
+    #[inline]
     pub fn get(&self, name: &str) -> Option<&Value> {
         match self {
             Value::Map(m) => m.iter().find(|(k, _)| &**k == name).map(|(_, v)| v),
@@ -85,6 +86,7 @@ impl Value {
     }
 
     /// The value as an integer, if it is an integer or a float without a fraction.
+    #[inline]
     pub fn as_whole(&self) -> Option<i128> {
         match self {
             Value::Int(i) => Some(*i),
@@ -95,6 +97,7 @@ impl Value {
     }
 
     /// The value as an integer. A string of digits counts, because CSV has no types.
+    #[inline]
     pub(crate) fn counted(&self) -> Option<i128> {
         match self {
             Value::Str(s) if s.bytes().all(|b| b.is_ascii_digit()) => s.parse().ok(),
@@ -120,6 +123,7 @@ impl Value {
 
     /// The value as a `u64`, from a number or a decimal string. Fencing tokens may be written
     /// either way.
+    #[inline]
     pub fn as_u64(&self) -> Option<u64> {
         match self {
             Value::Int(i) => u64::try_from(*i).ok(),

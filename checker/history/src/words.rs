@@ -19,6 +19,7 @@ macro_rules! words {
             }
 
             /// The variant with this name, if there is one.
+            #[inline]
             pub fn of(word: &str) -> Option<$name> {
                 match word {
                     $($word => Some($name::$variant),)*

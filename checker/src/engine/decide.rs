@@ -290,11 +290,11 @@ pub(super) mod tests {
             ops: &two_grants(),
             fast: Some(&|_: &[Timed<LockOp>]| says.clone()),
             tell: &Locks {
-                owners: vec![String::new()],
+                owners: Default::default(),
                 modes: false,
             },
             states: &Locks {
-                owners: Vec::new(),
+                owners: Default::default(),
                 modes: false,
             },
             options: &options,

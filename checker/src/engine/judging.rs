@@ -286,7 +286,7 @@ mod tests {
         let wrong = |_: &[Timed<LockOp>]| Fast::Linearizable;
         let model = Counting { permits: 1 };
         let tell = Locks {
-            owners: Vec::new(),
+            owners: Default::default(),
             modes: false,
         };
         let run = job.judge(&model, &parts, Some(&wrong), &tell, Heard::default());

@@ -12,7 +12,8 @@ use super::judging::{Heard, Job, Run};
 use super::stream::Feed;
 use crate::error::CheckError;
 use crate::explain::tell::{Elements, Locks, Registers, Strings, Tell, TellState, Txns};
-use crate::fast::{Fast, cores, counting, fenced, fenced_register, reentrant, zones};
+use crate::fast::prefix::NearLinear;
+use crate::fast::{Fast, cores, counting, fenced, fenced_register, queue, reentrant, zones};
 use crate::intake::{Unjudged, Unread};
 use crate::kind::ModelKind;
 use crate::memory::SOON;
@@ -49,10 +50,35 @@ impl<S: std::fmt::Debug> TellState<S> for Debugged {
 }
 
 /// The paired operations, and the notes collected while pairing them.
-struct Paired<F: Family> {
+pub(super) struct Paired<F: Family> {
     family: F,
     parts: Vec<Keyed<F::Op>>,
     heard: Heard,
+}
+
+impl<F: Family> Paired<F> {
+    pub(super) fn of(mut pairing: Pairing<F>) -> Paired<F> {
+        let parts = pairing.finish();
+        let silent = (pairing.silent > 0).then(|| {
+            format!(
+                "{} keys, at which every operation failed, say nothing",
+                pairing.silent
+            )
+        });
+        let named = Unjudged {
+            what: "events of named processes (nemesis, controller, workers)".into(),
+            count: pairing.named,
+        };
+        Paired {
+            family: pairing.family,
+            parts,
+            heard: Heard {
+                unknown: pairing.unknown,
+                notes: silent.into_iter().chain(pairing.firsts.note()).collect(),
+                unjudged: Some(named).filter(|n| n.count > 0).into_iter().collect(),
+            },
+        }
+    }
 }
 
 impl Job<'_> {
@@ -76,10 +102,11 @@ impl Job<'_> {
                 let initial = contents(&mut family.values, initial)
                     .ok_or_else(|| self.bad_initial(initial))?;
                 let p = self.pair(family, feed, self.options.partition)?;
+                let fast = (initial.is_empty()).then_some(&queue::check as &dyn NearLinear<_>);
                 self.judge(
                     &Queue { initial },
                     &p.parts,
-                    None,
+                    fast,
                     &Elements(p.family.values),
                     p.heard,
                 )
@@ -132,26 +159,7 @@ impl Job<'_> {
             }
             pairing.push(event, stamp)
         })?;
-        let parts = pairing.finish();
-        let silent = (pairing.silent > 0).then(|| {
-            format!(
-                "{} keys, at which every operation failed, say nothing",
-                pairing.silent
-            )
-        });
-        let named = Unjudged {
-            what: "events of named processes (nemesis, controller, workers)".into(),
-            count: pairing.named,
-        };
-        Ok(Paired {
-            family: pairing.family,
-            parts,
-            heard: Heard {
-                unknown: pairing.unknown,
-                notes: silent.into_iter().chain(pairing.firsts.note()).collect(),
-                unjudged: Some(named).filter(|n| n.count > 0).into_iter().collect(),
-            },
-        })
+        Ok(Paired::of(pairing))
     }
 
     fn lock(&self, kind: ModelKind, feed: Feed, initial: &Value) -> Run {
@@ -159,12 +167,20 @@ impl Job<'_> {
         let view = view(kind, self.options.busy_counts);
         let family = LockFamily::new(view, &self.options.intake);
         let mut p = self.pair(family, feed, self.options.partition)?;
-        for part in p.parts.iter_mut().filter(|_| view.leased) {
-            use_first_tokens(&mut part.ops);
-        }
         holders
             .begin(&mut p.family, &mut p.parts)
             .map_err(|()| self.bad_initial(initial))?;
+
+        let shifted = |stamp: u64| (self.index)(stamp.saturating_sub(holders::STAMPS));
+        let index = if holders.any() { &shifted } else { self.index };
+        Job { index, ..*self }.paired_lock(kind, p)
+    }
+
+    pub(super) fn paired_lock(&self, kind: ModelKind, mut p: Paired<LockFamily>) -> Run {
+        let view = p.family.view();
+        for part in p.parts.iter_mut().filter(|_| view.leased) {
+            use_first_tokens(&mut part.ops);
+        }
         if let Some((index, what)) = p.family.strange.misspelt() {
             return Err(CheckError::Malformed {
                 index,
@@ -173,7 +189,7 @@ impl Job<'_> {
             });
         }
         let tell = Locks {
-            owners: p.family.names(),
+            owners: std::mem::take(&mut p.family.owners),
             modes: view.shared.is_some(),
         };
         let mut heard = p.heard;
@@ -182,15 +198,7 @@ impl Job<'_> {
         self.unread
             .set(Unread::new(&p.family.strange, p.family.has_bare_values));
         let parts = &p.parts;
-        let shifted = |stamp: u64| (self.index)(stamp.saturating_sub(holders::STAMPS));
-        let job = Job {
-            index: match holders.any() {
-                true => &shifted,
-                false => self.index,
-            },
-            ..*self
-        };
-        let mut report = job.locks(kind, view, parts, &tell, heard)?;
+        let mut report = self.locks(kind, view, parts, &tell, heard)?;
         if matches!(report.outcome, Outcome::Violated(_)) && self.options.prefix {
             report.notes.extend(advice(kind, parts));
             report.notes.extend(zero_fence(parts));

@@ -6,6 +6,7 @@ mod decide;
 mod holders;
 mod judging;
 mod kinds;
+mod pushed;
 mod stream;
 
 use std::borrow::Borrow;
@@ -17,6 +18,7 @@ use fencepost_history::{Event, History, Record, Value};
 pub use self::custom::{check, check_model};
 use self::judging::Job;
 pub(crate) use self::kinds::view;
+pub(crate) use self::pushed::LockHistory;
 use self::stream::{Feed, Sink};
 pub(crate) use self::stream::{Indexes, Stamps};
 use crate::error::CheckError;

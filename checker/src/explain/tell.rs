@@ -13,6 +13,7 @@ use crate::models::kv::{KvCall, KvOp};
 use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::models::locks::Fenced;
 use crate::models::multi::Txn;
+use crate::models::owners::Owners;
 use crate::models::register::{RegCall, RegOp, Took};
 use crate::models::values::{Values, show};
 
@@ -37,14 +38,14 @@ fn plain(value: &Value) -> Json {
 /// Describes the operations and states of a lock.
 pub(crate) struct Locks {
     /// The owners' names by number. Empty if the model has no owners.
-    pub owners: Vec<String>,
+    pub owners: Owners,
     /// Whether the model distinguishes exclusive and shared grants.
     pub modes: bool,
 }
 
 impl Tell<LockOp> for Locks {
     fn call(&self, op: &LockOp) -> String {
-        let owner = match self.owners.get(op.owner as usize) {
+        let owner = match self.owners.name(op.owner) {
             Some(o) if op.call != LockCall::Held => format!(" for owner {o}"),
             _ => String::new(),
         };
@@ -88,8 +89,8 @@ impl Tell<LockOp> for Locks {
 
 impl Locks {
     fn owner(&self, owner: u32) -> Json {
-        let name = self.owners.get(owner as usize);
-        name.map_or_else(|| owner.into(), |n| n.as_str().into())
+        let name = self.owners.name(owner);
+        name.map_or_else(|| owner.into(), Json::from)
     }
 
     fn hold(&self, (owner, depth): (u32, u32)) -> Json {

@@ -9,6 +9,7 @@ pub(crate) mod counting;
 pub(crate) mod fenced;
 pub(crate) mod fenced_register;
 pub(crate) mod prefix;
+pub(crate) mod queue;
 pub(crate) mod reentrant;
 pub(crate) mod sessions;
 pub(crate) mod zones;

@@ -10,6 +10,7 @@
 //! checked.
 
 use super::{Fast, Finding};
+use crate::models::collections::QueueOp;
 use crate::models::lock_ops::{Answer, LockCall, LockOp};
 use crate::models::register::{RegCall, RegOp, Took};
 use crate::ops::{NEVER, Timed};
@@ -40,6 +41,16 @@ impl Pending for LockOp {
             answer: Answer::Unknown,
             ..*self
         })
+    }
+}
+
+impl Pending for QueueOp {
+    fn pending(&self) -> Option<Self> {
+        match self {
+            QueueOp::Enqueue(_) => Some(self.clone()),
+            QueueOp::Dequeue(None) => None,
+            QueueOp::Dequeue(Some(_)) | QueueOp::DequeueUnknown => Some(QueueOp::DequeueUnknown),
+        }
     }
 }
 

@@ -1,78 +1,68 @@
-//! Keeps the grants that are no longer recent, in a compact form. A client can use a grant at any
-//! time after it has ended, so none is ever dropped.
+//! Stores all grants by their ids. The live and the recent ones are at hand, and the others are
+//! packed. A client can use a grant at any time after it has ended, so none is ever dropped.
 
 use std::sync::Arc;
 
 use super::grant::{Grant, GrantId};
-
-/// The size of one block of encoded grants, in bytes. Blocks are never copied as the archive grows.
-const BLOCK: usize = 1 << 16;
+use crate::packed::Packed;
 
 #[derive(Default)]
-pub(super) struct Archive {
-    blocks: Vec<Vec<u8>>,
-    /// Where each grant begins, by its id.
-    places: Vec<Option<Place>>,
+pub(super) struct Grants {
+    at_hand: Vec<Option<Box<Grant>>>,
+    /// The position in `archive` of each grant that is not at hand.
+    positions: Vec<u32>,
+    archive: Packed<Grant>,
 }
 
-#[derive(Clone, Copy)]
-struct Place {
-    block: u32,
-    offset: u16,
-}
+impl Grants {
+    pub(super) fn next_id(&self) -> GrantId {
+        self.at_hand.len() as GrantId
+    }
 
-impl Archive {
-    /// Stores a grant. Returns whether it could be encoded.
-    pub(super) fn insert(&mut self, grant: &Grant) -> bool {
-        let open = self.blocks.pop_if(|block| block.len() < BLOCK);
-        let mut block = open.unwrap_or_else(|| Vec::with_capacity(BLOCK + BLOCK / 64));
-        let place = Place {
-            block: self.blocks.len() as u32,
-            offset: block.len() as u16,
-        };
-        let is_stored = postcard::to_io(grant, &mut block).is_ok();
-        self.blocks.push(block);
+    /// Adds the grant with the id [`Grants::next_id`].
+    pub(super) fn push(&mut self, grant: Box<Grant>) {
+        self.at_hand.push(Some(grant));
+        self.positions.push(0);
+    }
 
-        let position = grant.id as usize;
-        if self.places.len() <= position {
-            self.places.resize(position + 1, None);
+    #[inline]
+    pub(super) fn get(&self, id: GrantId) -> Option<&Grant> {
+        self.at_hand.get(id as usize)?.as_deref()
+    }
+
+    pub(super) fn get_mut(&mut self, id: GrantId) -> Option<&mut Grant> {
+        self.at_hand.get_mut(id as usize)?.as_deref_mut()
+    }
+
+    pub(super) fn archive(&mut self, id: GrantId) {
+        if let Some(grant) = self.at_hand[id as usize].take() {
+            self.positions[id as usize] = self.archive.push(&grant) as u32;
         }
-        self.places[position] = is_stored.then_some(place);
-        is_stored
     }
 
-    pub(super) fn contains(&self, id: GrantId) -> bool {
-        matches!(self.places.get(id as usize), Some(Some(_)))
+    /// A grant that is not at hand. `names` has the name of each lock.
+    pub(super) fn unpack(&self, id: GrantId, names: &[Arc<str>]) -> Option<Grant> {
+        let position = *self.positions.get(id as usize)?;
+        Some(named(self.archive.get(position as usize)?, names))
     }
 
-    /// The grant as it was stored. `names` has the name of each lock.
-    pub(super) fn get(&self, id: GrantId, names: &[Arc<str>]) -> Option<Grant> {
-        let place = (*self.places.get(id as usize)?)?;
-        let bytes = &self.blocks[place.block as usize][usize::from(place.offset)..];
+    /// Brings a grant back to hand, where it then stays. Few grants are used so long after their
+    /// end.
+    pub(super) fn recall(&mut self, id: GrantId, names: &[Arc<str>]) {
+        if self.get(id).is_none() {
+            self.at_hand[id as usize] = self.unpack(id, names).map(Box::new);
+        }
+    }
 
-        let mut grant: Grant = postcard::from_bytes(bytes).ok()?;
-        grant.name = names[grant.key as usize].clone();
-        Some(grant)
+    /// All grants. Those at hand come last, in the order in which they were made.
+    pub(super) fn iter(&self, names: &[Arc<str>]) -> impl Iterator<Item = Grant> {
+        let archived = self.archive.iter().filter(|old| self.get(old.id).is_none());
+        let at_hand = self.at_hand.iter().flatten().map(|grant| (**grant).clone());
+        archived.map(|grant| named(grant, names)).chain(at_hand)
     }
 }
 
-/// Encodes an owner as its JSON text.
-pub(super) mod owner {
-    use fencepost_history::{Value, json};
-    use serde::{Deserialize, Deserializer, Serializer, de};
-
-    pub(in crate::fold) fn serialize<S: Serializer>(
-        owner: &Value,
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
-        let mut text = Vec::new();
-        json::write_value(&mut text, owner);
-        to.serialize_bytes(&text)
-    }
-
-    pub(in crate::fold) fn deserialize<'de, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<Value, D::Error> {
-        json::parse_value(<&str>::deserialize(from)?).map_err(de::Error::custom)
-    }
+fn named(grant: Grant, names: &[Arc<str>]) -> Grant {
+    let name = names[grant.key as usize].clone();
+    Grant { name, ..grant }
 }

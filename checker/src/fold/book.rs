@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 
-use fencepost_history::{Mode, Stamp};
+use fencepost_history::Mode;
+use smallvec::SmallVec;
 
-use super::grant::GrantId;
+use super::grant::{Grant, GrantId};
 
 #[derive(Default)]
 pub(super) struct Book {
-    pub live: Vec<GrantId>,
+    pub live: SmallVec<[GrantId; 2]>,
     /// The grants that ended last, in the order in which they ended.
     pub recent: VecDeque<GrantId>,
     /// All grants, in the order of their responses.
@@ -18,18 +19,46 @@ pub(super) struct Book {
 pub(super) struct Line {
     /// The index of the response.
     pub granted: u64,
-    pub id: GrantId,
+    /// The highest token of this grant and all earlier ones, or 0 if they have none.
+    pub highest: u64,
+    id: u32,
     pub mode: Mode,
 }
 
+impl Line {
+    pub(super) fn id(&self) -> GrantId {
+        self.id.into()
+    }
+}
+
 impl Book {
-    pub(super) fn newest(&self) -> Option<GrantId> {
-        self.all.last().map(|line| line.id)
+    pub(super) fn add(&mut self, grant: &Grant) {
+        let highest = self.all.last().map(|line| line.highest).max(grant.fence);
+        self.live.push(grant.id);
+        self.all.push(Line {
+            granted: grant.ok.index,
+            highest: highest.unwrap_or(0),
+            id: grant.id as u32,
+            mode: grant.mode,
+        });
     }
 
-    /// The lines of the grants that were returned after the event `since`.
-    pub(super) fn lines_after(&self, since: Stamp) -> &[Line] {
-        let start = self.all.partition_point(|line| line.granted <= since.index);
-        &self.all[start..]
+    pub(super) fn newest(&self) -> Option<GrantId> {
+        self.all.last().map(Line::id)
+    }
+
+    /// The lines of the grants that were returned up to the index `until`, and the later lines.
+    pub(super) fn split(&self, until: u64) -> (&[Line], &[Line]) {
+        // Almost every question is about the last few grants, and a full search reads cold memory.
+        let is_earlier = |line: &Line| line.granted <= until;
+        let recent = self.all.len().saturating_sub(4);
+        let start = if self.all.get(recent).is_some_and(is_earlier) {
+            recent
+        } else {
+            0
+        };
+
+        let earlier = start + self.all[start..].partition_point(is_earlier);
+        self.all.split_at(earlier)
     }
 }

@@ -6,7 +6,9 @@ use fencepost_history::RunFile;
 
 /// The caller of an operation: its process, its worker, and its client number if that worker has
 /// several clients.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize,
+)]
 pub struct Who {
     pub process: u64,
     pub worker: Option<u32>,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fencepost_history::body::{Action, FaultStatus, Told};
 use fencepost_history::{FaultKind, Serves, Stamp};
+use smallvec::SmallVec;
 
 use super::grant::Grant;
 
@@ -95,6 +96,9 @@ pub struct Faults {
     pub all: Vec<Fault>,
     /// The positions of the faults that are not yet verified to be gone.
     open: Vec<usize>,
+    /// The positions of the other faults in the order in which they ended, each with the latest
+    /// time at which it or an earlier one ended.
+    ended: Vec<(i64, usize)>,
     /// The positions of the faults that are healed, and from which the service has yet to recover.
     pub(super) settling: Vec<usize>,
 }
@@ -152,6 +156,13 @@ impl Faults {
     fn end(&mut self, i: usize, now: Stamp) {
         self.all[i].end = Some(now);
         self.open.retain(|&o| o != i);
+        let latest = self.ended.last().map_or(now.time, |(time, _)| *time);
+        self.ended.push((latest.max(now.time), i));
+    }
+
+    /// The faults that are not yet verified to be gone.
+    pub(crate) fn open(&self) -> impl Iterator<Item = &Fault> {
+        self.open.iter().map(|position| &self.all[*position])
     }
 
     /// Whether the worker is provably paused now: its state T was verified, and its healing has not
@@ -168,7 +179,13 @@ impl Faults {
     /// The faults that may have been active on `scope` at some time from `from` to `to`, in the
     /// order in which they began.
     pub fn affecting(&self, scope: Scope, from: i64, to: i64) -> impl Iterator<Item = &Fault> {
-        self.all.iter().filter(move |fault| {
+        let ended = self.ended.iter().rev().take_while(|(end, _)| from <= *end);
+        let mut positions = SmallVec::<[usize; 16]>::from_slice(&self.open);
+        positions.extend(ended.map(|(_, position)| *position));
+        positions.sort_unstable();
+
+        let faults = positions.into_iter().map(|position| &self.all[position]);
+        faults.filter(move |fault| {
             let active = fault.start.time <= to && fault.end.is_none_or(|end| from <= end.time);
             let in_scope = || match scope {
                 Scope::Worker(w) => fault.workers.contains(&w),
@@ -216,7 +233,7 @@ impl Faults {
     /// close those too.
     pub(super) fn may_close(&self, worker: Option<u32>, from: Stamp, to: Stamp) -> Option<Stamp> {
         let ends = self
-            .affecting(Scope::Worker(worker?), i64::MIN, i64::MAX)
+            .affecting(Scope::Worker(worker?), from.time, i64::MAX)
             .filter(|fault| fault.kind == Some(FaultKind::Packets))
             .map(|fault| fault.end.unwrap_or(to));
         ends.filter(|end| end.index > from.index)

@@ -36,7 +36,7 @@ pub struct Grant {
     pub key: KeyId,
     #[serde(skip)]
     pub name: Arc<str>,
-    #[serde(with = "super::archive::owner")]
+    #[serde(with = "super::owner")]
     pub owner: Value,
     pub fence: Option<u64>,
     /// The last token that a re-entry returned, if that was higher than `fence`.
@@ -82,12 +82,21 @@ pub struct Grant {
     pub believed: Stamp,
     /// How its worker stopped using it, and when that was recorded. The service may still hold it.
     pub end: Option<(End, Stamp)>,
+    /// The index of the event at which it stopped being live.
+    pub(super) retired: Option<u64>,
+    /// The grant of its lock that stopped being live before it.
+    pub(super) retired_after: Option<GrantId>,
 }
 
 impl Grant {
     /// Whether this is its token, or one that a re-entry may have returned.
     pub(crate) fn has_fence(&self, fence: Option<u64>) -> bool {
         self.fence == fence || (self.fence < fence && fence <= self.raised_fence)
+    }
+
+    /// Whether it is among [`Fold::live_of`](super::Fold::live_of) its lock.
+    pub(crate) fn is_live(&self) -> bool {
+        self.retired.is_none()
     }
 
     /// The bounds on the end of its lease, or `None` if it is held until it is released.

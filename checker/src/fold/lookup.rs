@@ -1,14 +1,16 @@
 //! Files the grants of each lock, and finds them again, however old they are.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 use fencepost_history::{Mode, Stamp, Value};
 
-use super::book::Line;
-use super::{Fold, Grant, GrantId, KeyId, Seen};
+use super::{Fold, Grant, GrantId, KeyId};
 
-/// The number of ended grants of each lock that stay at hand.
-const RECENT: usize = 64;
+/// The number of ended grants that stay at hand, for all locks together. A lock's share is within
+/// `RECENT`. These limits only save memory, because every older grant can be unpacked.
+const AT_HAND: usize = 4096;
+const RECENT: RangeInclusive<usize> = 2..=64;
 /// If a lock has more live grants than this, those that have expired are treated as ended.
 const LIVE: usize = 64;
 
@@ -21,41 +23,51 @@ pub(super) enum By {
 }
 
 impl Fold {
-    /// A grant that is at hand, as all are that the last event named.
+    /// A grant that is at hand, as all live ones are, and all that the last event named.
+    #[inline]
     pub fn grant(&self, id: GrantId) -> Option<&Grant> {
-        self.grants.get(&id)
+        self.grants.get(id)
     }
 
     /// A grant of any age.
-    pub(crate) fn any_grant(&self, id: GrantId) -> Option<Cow<'_, Grant>> {
-        let archived = || self.archive.get(id, &self.names).map(Cow::Owned);
+    pub fn any_grant(&self, id: GrantId) -> Option<Cow<'_, Grant>> {
+        let archived = || self.grants.unpack(id, &self.names).map(Cow::Owned);
         self.grant(id).map(Cow::Borrowed).or_else(archived)
     }
 
-    /// The grants that were never archived, in the order in which they were made.
-    pub fn grants(&self) -> impl Iterator<Item = &Grant> {
-        let mut grants = Vec::from_iter(self.grants.values());
-        grants.retain(|grant| !self.archive.contains(grant.id));
-        grants.sort_unstable_by_key(|grant| grant.id);
-        grants.into_iter()
-    }
-
-    /// A lock's live grants, and those that ended recently.
-    pub fn grants_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
-        let book = &self.books[key as usize];
-        (book.live.iter().chain(&book.recent)).filter_map(|id| self.grant(*id))
+    /// All grants so far. A long history yields them in no particular order.
+    pub fn grants(&self) -> impl Iterator<Item = Grant> {
+        self.grants.iter(&self.names)
     }
 
     /// A lock's grants that have not ended. Their leases may have expired.
     pub fn live_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
-        self.recent_of(key, 0)
+        let live = self.books[key as usize].live.iter();
+        live.filter_map(|id| self.grant(*id))
     }
 
-    /// A lock's live grants, and the last `count` that ended.
-    pub fn recent_of(&self, key: KeyId, count: usize) -> impl Iterator<Item = &Grant> {
-        let book = &self.books[key as usize];
-        let ended = book.recent.iter().rev().take(count);
-        (book.live.iter().chain(ended)).filter_map(|id| self.grant(*id))
+    /// A lock's live grants, and the last two that ended.
+    pub(crate) fn recent_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
+        let ended = self.books[key as usize].recent.iter().rev();
+        let ended = ended.take(*RECENT.start()).filter_map(|id| self.grant(*id));
+        self.live_of(key).chain(ended)
+    }
+
+    /// The grants of a lock that were live at the event `since` or later. The live ones come first,
+    /// and then the others from the latest backwards.
+    pub(crate) fn live_since(
+        &self,
+        key: KeyId,
+        since: Stamp,
+    ) -> impl Iterator<Item = Cow<'_, Grant>> {
+        let mut next = self.books[key as usize].recent.back().copied();
+        let ended = std::iter::from_fn(move || {
+            let grant = self.any_grant(next.take()?)?;
+            next = grant.retired_after;
+            Some(grant)
+        });
+        let ended = ended.take_while(move |grant| grant.retired >= Some(since.index));
+        self.live_of(key).map(Cow::Borrowed).chain(ended)
     }
 
     /// All grants of a lock that were returned after the event `since`, in that order.
@@ -64,8 +76,32 @@ impl Fold {
         key: KeyId,
         since: Stamp,
     ) -> impl Iterator<Item = Cow<'_, Grant>> {
-        let lines = self.books[key as usize].lines_after(since);
-        lines.iter().filter_map(|line| self.any_grant(line.id))
+        let (_, lines) = self.books[key as usize].split(since.index);
+        lines.iter().filter_map(|line| self.any_grant(line.id()))
+    }
+
+    /// All grants of a lock that were returned up to the event `until`, from the latest backwards.
+    pub(crate) fn granted_until(
+        &self,
+        key: KeyId,
+        until: Stamp,
+    ) -> impl Iterator<Item = Cow<'_, Grant>> {
+        let (lines, _) = self.books[key as usize].split(until.index);
+        let latest_first = lines.iter().rev();
+        latest_first.filter_map(|line| self.any_grant(line.id()))
+    }
+
+    /// The highest token of a lock that was returned up to the index `until`, and its first grant.
+    /// The token is 0 if there were only grants without one.
+    pub(crate) fn highest_until(&self, key: KeyId, until: u64) -> Option<(u64, GrantId)> {
+        let (lines, _) = self.books[key as usize].split(until);
+        let first = match lines {
+            [.., before, last] if before.highest == last.highest => {
+                &lines[lines.partition_point(|line| line.highest < last.highest)]
+            }
+            _ => lines.last()?,
+        };
+        Some((first.highest, first.id()))
     }
 
     /// All grants that supersede `grant` and were returned up to the index `until`, in that order.
@@ -76,12 +112,12 @@ impl Fold {
     ) -> impl Iterator<Item = Cow<'f, Grant>> {
         let lines = match grant.mode {
             Mode::Semaphore => &[],
-            _ => self.books[grant.key as usize].lines_after(grant.acquire),
+            _ => self.books[grant.key as usize].split(grant.acquire.index).1,
         };
         (lines.iter())
             .take_while(move |line| line.granted <= until)
             .filter(|line| (grant.mode, line.mode) != (Mode::Shared, Mode::Shared))
-            .filter_map(|line| self.any_grant(line.id))
+            .filter_map(|line| self.any_grant(line.id()))
             .filter(|other| grant.is_superseded_by(other))
     }
 
@@ -92,51 +128,40 @@ impl Fold {
     }
 
     /// Files a new grant.
-    pub(super) fn file(&mut self, grant: Grant, seen: &mut Seen) {
-        let (id, key) = (grant.id, grant.key);
+    pub(super) fn file(&mut self, grant: Box<Grant>) {
+        let (key, now) = (grant.key, grant.ok);
         let book = &mut self.books[key as usize];
-        book.live.push(id);
-        book.all.push(Line {
-            granted: grant.ok.index,
-            id,
-            mode: grant.mode,
-        });
-        self.grants.insert(id, grant);
+        book.add(&grant);
+        self.grants.push(grant);
 
         if book.live.len() > LIVE {
-            let lapsed = self.live_of(key).filter(|grant| grant.over_at(seen.now));
+            let lapsed = self.live_of(key).filter(|grant| grant.over_at(now));
             for id in Vec::from_iter(lapsed.map(|grant| grant.id)) {
-                self.retire(id, seen);
+                self.retire(id, now);
             }
         }
     }
 
     /// Moves a grant that has ended out of the live ones.
-    pub(super) fn retire(&mut self, id: GrantId, seen: &mut Seen) {
-        let Some(grant) = self.grants.get(&id) else {
+    pub(super) fn retire(&mut self, id: GrantId, now: Stamp) {
+        let share = (AT_HAND / self.books.len()).clamp(*RECENT.start(), *RECENT.end());
+        let Some(grant) = self.grants.get_mut(id).filter(|g| g.retired.is_none()) else {
             return;
         };
+
         let book = &mut self.books[grant.key as usize];
-        let Some(position) = book.live.iter().position(|live| *live == id) else {
-            return;
-        };
-        book.live.remove(position);
+        (grant.retired, grant.retired_after) = (Some(now.index), book.recent.back().copied());
+        book.live.retain(|live| *live != id);
         book.recent.push_back(id);
 
-        if book.recent.len() > RECENT
-            && let Some(oldest) = book.recent.pop_front()
-            && (self.grants.get(&oldest)).is_some_and(|grant| self.archive.insert(grant))
-        {
-            seen.archived.extend(self.grants.remove(&oldest));
+        let excess = book.recent.len().saturating_sub(share);
+        for oldest in book.recent.drain(..excess) {
+            self.grants.archive(oldest);
         }
     }
 
-    /// Brings a grant back to hand, where it then stays. Few grants are used so long after their
-    /// end.
     pub(super) fn recall(&mut self, id: GrantId) {
-        if let Some(Cow::Owned(grant)) = self.any_grant(id) {
-            self.grants.insert(id, grant);
-        }
+        self.grants.recall(id, &self.names);
     }
 
     /// Finds the grant with this owner and token, and brings it to hand. A missing owner or token
@@ -164,16 +189,23 @@ impl Fold {
         let book = &self.books[key as usize];
         let at_hand = book.live.iter().rev().chain(book.recent.iter().rev());
         let mut named = at_hand.filter_map(|id| self.grant(*id)).filter(fits);
-        if let Some(first) = named.next() {
-            let own = Some(first).filter(is_own).or_else(|| named.find(is_own));
-            return Some(own.unwrap_or(first).id);
+        let first = named.next();
+        if let Some(own) = first.filter(is_own).or_else(|| named.find(is_own)) {
+            return Some(own.id);
         }
 
-        let id = match by {
-            _ if !is_nameless => self.known.last(key, owner, fence)?,
-            By::Client(process) => *self.last_granted.get(&(key, process))?,
-            By::Worker(_) => return None,
+        let last_of_client = match by {
+            By::Client(process) => self.last_granted.get(&(key, process)),
+            By::Worker(_) => None,
         };
+        let own = last_of_client.and_then(|id| self.any_grant(*id));
+        let own = (own.as_deref()).filter(|grant| fits(grant) && (is_nameless || is_own(grant)));
+        let id = match own.or(first) {
+            Some(grant) => grant.id,
+            None if is_nameless => return None,
+            None => self.known.last(key, owner, fence)?,
+        };
+        drop(named);
         self.recall(id);
         Some(id)
     }

@@ -11,8 +11,7 @@
 //! collect these:
 //!
 //! - Grants: [`Seen::granted`] reports a new grant, which changes later if it is renewed or ends.
-//!   [`Seen::archived`] has it once more when the fold archives it. After the last event,
-//!   [`Fold::grants`] has the grants that were never archived.
+//!   After the last event, [`Fold::grants`] has all of them.
 //! - Operations: [`What::Done`] is a completed one, with its invocation and the grant that it
 //!   named. [`Fold::open_ops`] has those without a response at the end.
 //! - Faults: [`Fold::faults`] keeps all of them, each with its [`Fault::span`]. A pause is a fault
@@ -30,11 +29,10 @@
 //! {"index":2,"time":5000,"process":0,"type":"invoke","f":"release","key":"L","value":{"owner":"a","fence":7}}
 //! "#)?;
 //! let mut fold = Fold::new(&RunFile::default());
-//! let mut holds = Vec::new();
 //! for event in &recorded.events {
-//!     holds.extend(fold.step(event).archived);
+//!     fold.step(event);
 //! }
-//! holds.extend(fold.grants().cloned());
+//! let holds = Vec::from_iter(fold.grants());
 //! assert_eq!(holds[0].fence, Some(7));
 //! assert_eq!(holds[0].end.map(|(how, at)| (how, at.time)), Some((End::Released, 5000)));
 //! # Ok::<(), fencepost_history::ReadError>(())
@@ -50,6 +48,7 @@ mod leaders;
 mod lease;
 mod lookup;
 mod operation;
+mod owner;
 mod recovery;
 mod returned_grants;
 mod step;
@@ -65,7 +64,7 @@ pub use fencepost_history::{F, Mode, Stamp};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-use self::archive::Archive;
+use self::archive::Grants;
 use self::book::Book;
 pub use self::client::{Clients, Naming, Who};
 use self::excuses::Excuses;
@@ -122,8 +121,6 @@ pub struct Seen {
     pub beliefs: SmallVec<[Belief; 2]>,
     /// The previous grant of the lock that had the token of the new grant.
     pub(crate) same_token: Option<GrantId>,
-    /// The grants that the fold has just archived.
-    pub archived: Vec<Grant>,
     /// The event's body. Calls and grants are not included, because they have moved into the fold.
     pub said: Body,
 }
@@ -165,12 +162,9 @@ pub struct Fold {
     keys: HashMap<Arc<str>, KeyId, foldhash::fast::FixedState>,
     names: Vec<Arc<str>>,
     books: Vec<Book>,
-    /// The grants that are at hand.
-    grants: HashMap<GrantId, Grant, foldhash::fast::FixedState>,
-    archive: Archive,
+    grants: Grants,
     /// The last grant of each lock to each process, for an operation that does not name its grant.
     last_granted: HashMap<(KeyId, u64), GrantId, foldhash::fast::FixedState>,
-    next_grant: GrantId,
     /// A token has gone backwards, so tokens no longer show the order of grants.
     pub disordered: bool,
     pairs: Pairs<Op>,
@@ -215,10 +209,8 @@ impl Fold {
             keys: HashMap::default(),
             names: Vec::new(),
             books: Vec::new(),
-            grants: HashMap::default(),
-            archive: Archive::default(),
+            grants: Grants::default(),
             last_granted: HashMap::default(),
-            next_grant: 0,
             disordered: false,
             pairs: Pairs::default(),
             last_claims: HashMap::new(),
@@ -275,6 +267,7 @@ impl Fold {
     }
 
     /// The operation of this process that has not returned.
+    #[inline]
     pub fn open(&self, process: u64) -> Option<&Op> {
         self.pairs.open().get(&process).map(|o| &o.kept)
     }
@@ -331,7 +324,7 @@ impl Fold {
 
     /// Records that a worker provably believed in a grant at this moment.
     fn believed(&mut self, grant: GrantId, at: Stamp, how: How, seen: &mut Seen) {
-        if let Some(g) = self.grants.get_mut(&grant)
+        if let Some(g) = self.grants.get_mut(grant)
             && g.believed.index < at.index
         {
             g.believed = at;
@@ -348,7 +341,7 @@ impl Fold {
     /// Records that a worker has stopped using all its grants.
     fn left(&mut self, worker: u32, how: End, now: Stamp) {
         for id in self.books.iter().flat_map(|b| &b.live) {
-            if let Some(g) = self.grants.get_mut(id)
+            if let Some(g) = self.grants.get_mut(*id)
                 && g.worker == Some(worker)
             {
                 g.end.get_or_insert((how, now));
@@ -360,7 +353,7 @@ impl Fold {
     fn end_holds(&mut self, worker: Option<u32>, now: Stamp) {
         let ids: Vec<GrantId> = self.books.iter().flat_map(|b| b.live.clone()).collect();
         for id in ids {
-            if let Some(g) = self.grants.get_mut(&id)
+            if let Some(g) = self.grants.get_mut(id)
                 && (worker.is_none() || g.worker == worker)
             {
                 g.end_at(now);
@@ -384,7 +377,6 @@ impl Seen {
             lost: None,
             beliefs: SmallVec::new(),
             same_token: None,
-            archived: Vec::new(),
             said: Body::Other,
         }
     }

@@ -2,9 +2,11 @@
 //! with the owner, the token or both.
 
 use std::hash::{BuildHasher, Hasher};
+use std::mem::replace;
 
 use fencepost_history::Value;
 use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 
 use super::grant::{GrantId, KeyId};
 
@@ -28,14 +30,22 @@ impl Known {
         owner: &Value,
         fence: Option<u64>,
     ) -> Option<GrantId> {
-        let with_token = fence.and_then(|_| self.last(key, &Value::Null, fence));
+        let with_token = self.add(hash(key, &Value::Null, fence), id);
+        self.add(hash(key, owner, None), id);
+        self.add(hash(key, owner, fence), id);
+        fence.and(with_token)
+    }
 
+    /// Gives a name to a grant, and returns its previous bearer.
+    fn add(&mut self, name: u64, id: GrantId) -> Option<GrantId> {
         let last = id as u32;
-        for (owner, fence) in [(owner, fence), (owner, None), (&Value::Null, fence)] {
-            let name = self.0.entry(hash(key, owner, fence));
-            name.or_insert(Bearers { first: last, last }).last = last;
+        match self.0.entry(name) {
+            Entry::Occupied(known) => Some(replace(&mut known.into_mut().last, last).into()),
+            Entry::Vacant(unknown) => {
+                unknown.insert(Bearers { first: last, last });
+                None
+            }
         }
-        with_token
     }
 
     /// Whether an acquire has returned this grant.

@@ -36,8 +36,7 @@ impl Certain {
 /// have shown that they noticed no loss. The absence of a report therefore proves nothing, and
 /// [`super::judge`] gives the verdict after the run.
 ///
-/// Memory depends on the open operations, grants, faults and keys, and not on the length of the
-/// history. Past state is capped at about 100 MB, and a one-hour run needs far less.
+/// It keeps a compact record of every grant and update, so its memory grows with the history.
 ///
 /// ```
 /// use fencepost_checker::judge::Live;

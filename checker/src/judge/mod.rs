@@ -7,7 +7,7 @@ mod outcome;
 mod tokenless;
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -24,6 +24,7 @@ use self::tokenless::Tokens;
 use crate::checks::{self, Lineup, applied, unknown};
 use crate::fold::{Fold, Seen};
 use crate::leadership::Elections;
+use crate::read_ahead::read_ahead;
 use crate::store::{LogEnd, StoreOp, read_store};
 use crate::tried;
 use crate::verdict::{CheckResult, LEADERSHIP_CHECK, Outcome, Step, Verdict, VerdictFile};
@@ -128,10 +129,12 @@ pub fn judge_in_full(folder: &Path, observer: &mut dyn Observer) -> Result<Judge
         read_store(folder, |op| lineup.store_again(op)).map_err(of_store)?;
     }
     let mut judged = judging.finish(&run);
-    let readers = std::iter::once_with(|| Reader::open(&history)).flatten();
-    let records = readers.flat_map(|reader| reader.map_while(Result::ok));
-    let times = records.map(|r| (r.event.index, r.event.time));
-    stamp_stories(&mut judged.verdict, times);
+    stamp_stories(&mut judged.verdict, |indexes| {
+        let reader = Reader::open(&history).ok();
+        let events = reader.map(|reader| reader.select(indexes));
+        let events = events.into_iter().flatten();
+        events.map(|event| (event.index, event.time)).collect()
+    });
     judged.is_plain = plain;
     Ok(judged)
 }
@@ -162,7 +165,7 @@ where
         times.push((event.index, event.time));
     }
     let mut verdict = judging.finish(run).verdict;
-    stamp_stories(&mut verdict, times.into_iter());
+    stamp_stories(&mut verdict, |_| times);
     verdict
 }
 
@@ -181,13 +184,16 @@ fn run_file(folder: &Path) -> Result<RunFile, JudgeError> {
 
 /// Fills in the times of trace steps from the history, because the linearizability engines know
 /// only indexes.
-fn stamp_stories(verdict: &mut VerdictFile, times: impl Iterator<Item = (u64, i64)>) {
+fn stamp_stories(
+    verdict: &mut VerdictFile,
+    times_of: impl FnOnce(BTreeSet<u64>) -> Vec<(u64, i64)>,
+) {
     let stories = verdict.checks.values_mut().map(|c| &mut c.story);
     let mut bare: Vec<&mut Step> = stories.flatten().filter(|s| s.time == 0).collect();
     if bare.is_empty() {
         return;
     }
-    for (index, time) in times {
+    for (index, time) in times_of(bare.iter().map(|step| step.index).collect()) {
         for step in bare.iter_mut().filter(|s| s.index == index) {
             step.time = time;
         }
@@ -325,15 +331,14 @@ impl Judging {
 
     fn stream(&mut self, path: &Path, observer: &mut dyn Observer) -> Result<(), Stop> {
         let mut reader = Reader::open(path).map_err(Stop::Read)?;
-        let mut result = Ok(());
-        while let (Ok(()), Some(next)) = (&result, reader.next()) {
-            result = match next {
-                Ok(r) => self
-                    .event(&r.event, r.line, observer)
-                    .map_err(|_| Stop::Sequence),
-                Err(e) => Err(Stop::Read(e)),
-            };
-        }
+        let result = read_ahead(&mut reader, |records| {
+            for record in records {
+                let record = record.map_err(Stop::Read)?;
+                let checked = self.event(&record.event, record.line, observer);
+                checked.map_err(|_| Stop::Sequence)?;
+            }
+            Ok(())
+        });
         self.warn(reader.warnings());
         result
     }

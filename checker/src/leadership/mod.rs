@@ -127,7 +127,6 @@ pub(crate) struct Elections {
     lock: Option<String>,
     /// Whether every other lock counts too. A background load would make too many grants to keep.
     all_locks: bool,
-    archived: Vec<Grant>,
     end: i64,
     is_over: bool,
 }
@@ -137,7 +136,6 @@ impl Elections {
         Elections {
             lock: lock.map(String::from),
             all_locks: run.system.self_renewing && run.target_rate <= 0.0,
-            archived: Vec::new(),
             end: 0,
             is_over: false,
         }
@@ -156,18 +154,17 @@ impl Elections {
             self.end = seen.now.time;
             self.is_over = matches!(seen.what, What::Phase(Some(phase)) if phase.is_over());
         }
-        for grant in &seen.archived {
-            if self.is_term(grant) {
-                self.archived.push(grant.clone());
-            }
-        }
     }
 
     /// The figures of each lock, in the order of their names.
     pub(crate) fn finish(&self, fold: &Fold) -> Vec<Leadership> {
-        let remembered = fold.grants().filter(|grant| self.is_term(grant));
+        if self.lock.is_none() && !self.all_locks {
+            return Vec::new();
+        }
+
+        let terms = Vec::from_iter(fold.grants().filter(|grant| self.is_term(grant)));
         let mut by_lock = BTreeMap::<&str, Vec<&Grant>>::new();
-        for grant in self.archived.iter().chain(remembered) {
+        for grant in &terms {
             by_lock.entry(&grant.name).or_default().push(grant);
         }
         let leadership = |(lock, mut grants): (&str, Vec<&Grant>)| {

@@ -222,7 +222,7 @@ impl Decoded {
             locks: pairing.finish().into_iter().map(Lock::new).collect(),
             indexes,
             tell: Locks {
-                owners: pairing.family.0.names(),
+                owners: pairing.family.0.owners,
                 modes: false,
             },
             ignored_write: words.ignored_write(|f| kind.may_be_changed_by(f)),

@@ -7,9 +7,9 @@ use fencepost_history::{Event, EventType, Process, Strange, Value};
 use hashbrown::{HashMap, HashSet};
 
 use super::fences::{Fences, number};
+use super::owners::{Name, Owners};
 use super::values::{clip, show};
 use crate::intake::{Intake, OwnerBy, Unjudged};
-use crate::memory::growth;
 use crate::pair::Family;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -75,17 +75,10 @@ const MEMBERS: &[&str] = &[
     "wait_ms", "permits", "due", "acquired", "granted", "ok", "ttl",
 ];
 
-#[derive(PartialEq, Eq, Hash)]
-enum Name {
-    Int(i128),
-    Str(Arc<str>),
-    Process(u64),
-}
-
 /// Decodes acquire, release and held.
 pub(crate) struct LockFamily {
     view: LockView,
-    owners: HashMap<Name, u32, foldhash::fast::RandomState>,
+    pub owners: Owners,
     /// The fields that may name the owner.
     by: Vec<String>,
     fences: Fences,
@@ -115,7 +108,7 @@ impl LockFamily {
         };
         LockFamily {
             view,
-            owners: HashMap::default(),
+            owners: Owners::default(),
             strange: Strange::new(MEMBERS)
                 .with(&by)
                 .with(intake.fence.as_slice()),
@@ -135,11 +128,6 @@ impl LockFamily {
         self.view
     }
 
-    fn intern(&mut self, name: Name) -> u32 {
-        let next = self.owners.len() as u32;
-        *self.owners.entry(name).or_insert(next)
-    }
-
     fn owner(&mut self, value: &Value) -> Option<u32> {
         let Value::Map(_) = value else {
             return None;
@@ -148,13 +136,13 @@ impl LockFamily {
         let (i, v) = self.by.iter().enumerate().find_map(found)?;
         let name = match v {
             Value::Int(i) => Name::Int(*i),
-            Value::Str(s) => Name::Str(s.clone()),
+            Value::Str(s) => Name::Str(s),
             _ => return None,
         };
         if i > 0 && self.named_by.is_none() {
             self.named_by = Some(self.by[i].clone());
         }
-        Some(self.intern(name))
+        Some(self.owners.number(&name))
     }
 
     /// Finds the owner of a call: the one that it names, or else the last owner seen for its
@@ -166,7 +154,7 @@ impl LockFamily {
         self.assumed.insert(process);
         match self.known.get(&process) {
             Some(o) => *o,
-            None => self.intern(Name::Process(process)),
+            None => self.owners.number(&Name::Process(process)),
         }
     }
 
@@ -260,19 +248,6 @@ impl LockFamily {
 
     pub(crate) fn fence(&self, value: &Value) -> Result<Option<u64>, String> {
         self.fences.of(value)
-    }
-
-    /// The owners' names by number, for traces.
-    pub(crate) fn names(&self) -> Vec<String> {
-        let mut names = vec![String::new(); self.owners.len()];
-        for (name, &i) in &self.owners {
-            names[i as usize] = match name {
-                Name::Int(n) => n.to_string(),
-                Name::Str(s) => clip(s),
-                Name::Process(p) => format!("process {p}"),
-            };
-        }
-        names
     }
 
     pub(crate) fn weight(&self, value: &Value) -> Result<u32, String> {
@@ -486,7 +461,7 @@ impl Family for LockFamily {
     }
 
     fn growth(&self) -> u64 {
-        growth(&self.owners)
+        self.owners.growth()
     }
 
     fn keep_unknown(&self, op: &LockOp) -> bool {

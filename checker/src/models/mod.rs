@@ -6,6 +6,7 @@ pub mod kv;
 pub mod lock_ops;
 pub mod locks;
 pub mod multi;
+pub(crate) mod owners;
 pub mod register;
 pub(crate) mod renewals;
 pub(crate) mod values;

@@ -12,7 +12,8 @@
 //! match the next read.
 //!
 //! States that rule out every remaining read are equivalent, so they are merged. Appends that no
-//! read observes then do not multiply the states.
+//! read observes then do not multiply the states. A read does not count if an overwriting
+//! operation certainly comes between the state and it.
 
 use crate::ops::NEVER;
 
@@ -25,6 +26,8 @@ pub(super) struct Touch {
     pub slot: u32,
     pub class: u32,
     pub read: bool,
+    /// Whether it overwrites the whole state.
+    pub blind: bool,
     pub op: u32,
 }
 
@@ -43,6 +46,8 @@ pub(super) struct Guides {
     parts: Vec<Vec<Read>>,
     /// The same reads, without the data on resets.
     pub ahead: Vec<Vec<Ahead>>,
+    /// The call of each overwriting operation, and the earliest return of it or a later one.
+    overwrites: Vec<(u64, u64)>,
 }
 
 /// A read of a part.
@@ -52,6 +57,8 @@ pub(super) struct Ahead {
     pub ret: u64,
     pub slot: u32,
     pub class: u32,
+    /// The earliest call of this read and of those that return after it.
+    pub earliest_call: u64,
 }
 
 /// An upcoming read that prunes the states which make it impossible. It does not prune if it has
@@ -69,7 +76,8 @@ pub(super) struct Guide {
 /// The number of upcoming reads consulted per part. One is not enough, because it may be done
 /// already.
 pub(crate) const DEEP: usize = 6;
-/// The most writes before a read that are searched for resets. A read with more does not guide.
+/// The most writes before a read that are searched for resets. A read that needs more does not
+/// guide.
 const LOOK: usize = 4096;
 
 impl Guides {
@@ -80,24 +88,34 @@ impl Guides {
         resets: &dyn Fn(u32, u32) -> bool,
     ) -> Guides {
         let mut parts: Vec<Vec<Touch>> = Vec::new();
+        let mut overwrites = Vec::new();
         for t in touches {
+            if t.blind {
+                overwrites.push((t.call, t.ret));
+            }
             if parts.len() <= t.part as usize {
                 parts.resize_with(t.part as usize + 1, Default::default);
             }
             parts[t.part as usize].push(t);
         }
         let parts: Vec<Vec<Read>> = parts.iter().map(|p| reads(p, resets)).collect();
-        let ahead = |r: &Read| Ahead {
-            call: r.it.call,
-            ret: r.it.ret,
-            slot: r.it.slot,
-            class: r.it.class,
-        };
-        let ahead = parts
-            .iter()
-            .map(|p| p.iter().map(ahead).collect())
-            .collect();
-        Guides { parts, ahead }
+
+        let mut earliest_return = NEVER;
+        for (_, ret) in overwrites.iter_mut().rev() {
+            earliest_return = earliest_return.min(*ret);
+            *ret = earliest_return;
+        }
+        Guides {
+            ahead: parts.iter().map(|reads| ahead(reads)).collect(),
+            parts,
+            overwrites,
+        }
+    }
+
+    /// The stamp by which every state of the stamp `now` has certainly been overwritten.
+    pub(crate) fn horizon(&self, now: u64) -> u64 {
+        let next = self.overwrites.partition_point(|(call, _)| *call <= now);
+        self.overwrites.get(next).map_or(NEVER, |(_, ret)| *ret)
     }
 
     /// Returns the guides of each part at the stamp `now`.
@@ -122,26 +140,49 @@ impl Guides {
     }
 }
 
+fn ahead(reads: &[Read]) -> Vec<Ahead> {
+    let mut earliest_call = NEVER;
+    let mut all = Vec::from_iter(reads.iter().rev().map(|Read { it, .. }| {
+        earliest_call = earliest_call.min(it.call);
+        Ahead {
+            call: it.call,
+            ret: it.ret,
+            slot: it.slot,
+            class: it.class,
+            earliest_call,
+        }
+    }));
+    all.reverse();
+    all
+}
+
 fn reads(touches: &[Touch], resets: &dyn Fn(u32, u32) -> bool) -> Vec<Read> {
-    // Only writes to the part can be resets.
-    let writes: Vec<&Touch> = touches.iter().filter(|t| !t.read).collect();
+    // Only writes to the part can be resets. Each has the latest return of it or an earlier one.
+    let mut latest_return = 0;
+    let writes = Vec::from_iter(touches.iter().filter(|t| !t.read).map(|write| {
+        latest_return = latest_return.max(write.ret);
+        (write, latest_return)
+    }));
+
     let mut all = Vec::new();
     for it in touches.iter().filter(|t| t.read && t.ret != NEVER) {
-        let before = writes.partition_point(|w| w.call < it.ret);
+        let before = writes.partition_point(|(write, _)| write.call < it.ret);
         let (mut after, mut open) = (0, Vec::new());
-        // Search backwards from the read. Resets that returned long ago no longer matter once it
-        // can guide.
-        for w in writes[..before]
-            .iter()
-            .rev()
-            .take(LOOK)
-            .filter(|w| resets(w.class, it.class))
-        {
-            after = after.max(if w.ret == NEVER { NEVER } else { w.call });
-            open.push((w.slot, w.ret));
-        }
-        if before > LOOK {
-            after = NEVER;
+        // Search backwards from the read. Resets that returned before it can guide do not matter.
+        for (count, (write, latest_return)) in writes[..before].iter().rev().enumerate() {
+            if *latest_return < after || after == NEVER {
+                break;
+            }
+            if count == LOOK {
+                after = NEVER;
+            } else if resets(write.class, it.class) {
+                after = after.max(if write.ret == NEVER {
+                    NEVER
+                } else {
+                    write.call
+                });
+                open.push((write.slot, write.ret));
+            }
         }
         all.push(Read {
             it: *it,

@@ -124,7 +124,9 @@ fn lay_out(
     }
     let touches = (0..spans.len()).filter_map(|i| {
         let (call, ret) = spans[i];
-        let Class { part, read, .. } = *class(i);
+        let Class {
+            part, read, blind, ..
+        } = *class(i);
         let (slot, class) = (slot_of[i], class_of[i]);
         part.map(|part| Touch {
             part,
@@ -133,6 +135,7 @@ fn lay_out(
             slot,
             class,
             read,
+            blind,
             op: i as u32,
         })
     });

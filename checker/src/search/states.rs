@@ -6,7 +6,6 @@ use std::hash::BuildHasher;
 
 use hashbrown::{HashMap, HashTable};
 
-use super::guide::Ahead;
 use super::plan::Class;
 use super::used::Used;
 use crate::model::Model;
@@ -115,8 +114,6 @@ pub(super) struct Tables<'a> {
     /// with a million states.
     rows: Vec<u32>,
     hashed: HashMap<(u32, u32), u32, Hash>,
-    /// The reads that are still possible, by state and part.
-    live: HashMap<(u32, u32), Vec<Ahead>, Hash>,
     pub used: Used,
 }
 
@@ -127,7 +124,6 @@ impl<'a> Tables<'a> {
             classes,
             rows: Vec::new(),
             hashed: HashMap::default(),
-            live: HashMap::default(),
             used: Used::new(),
         }
     }
@@ -165,29 +161,6 @@ impl<'a> Tables<'a> {
             }
             next => next,
         }
-    }
-
-    /// Whether `is` holds for a read among `reads` that the state leaves possible.
-    pub(crate) fn any_live(
-        &mut self,
-        state: u32,
-        part: u32,
-        reads: &[Ahead],
-        is: impl Fn(&Ahead) -> bool,
-    ) -> bool {
-        let space = &*self.space;
-        let possible = || {
-            reads
-                .iter()
-                .filter(|r| !space.precludes(state, r.class))
-                .copied()
-                .collect()
-        };
-        self.live
-            .entry((state, part))
-            .or_insert_with(possible)
-            .iter()
-            .any(is)
     }
 
     /// Computes and caches these transitions.

@@ -32,6 +32,8 @@ pub(super) struct Around<const W: usize> {
     pub guides: Vec<Vec<Guide>>,
     pub now: u64,
     ahead: Arc<Vec<Vec<Ahead>>>,
+    /// No read that is called after this stamp can observe a present state.
+    horizon: u64,
 }
 
 impl<const W: usize> Around<W> {
@@ -45,7 +47,14 @@ impl<const W: usize> Around<W> {
             guides: Vec::new(),
             now: 0,
             ahead: Arc::new(plan.guides.ahead.clone()),
+            horizon: u64::MAX,
         }
+    }
+
+    pub(crate) fn advance(&mut self, plan: &Plan, now: u64) {
+        self.now = now;
+        self.guides = plan.guides.at(now);
+        self.horizon = plan.guides.horizon(now);
     }
 
     pub(crate) fn add(&mut self, slot: u32, class: u32) {
@@ -90,10 +99,13 @@ impl<const W: usize> Around<W> {
         }
     }
 
-    /// The part that a class touches, and all reads of it.
+    /// The part that a class touches, and the reads of it between now and the horizon.
     fn reads(&self, class: u32) -> Option<(u32, &[Ahead])> {
         let part = self.classes[class as usize].part?;
-        Some((part, self.ahead.get(part as usize)?))
+        let reads = self.ahead.get(part as usize)?;
+        let from = reads.partition_point(|read| read.ret < self.now);
+        let to = reads.partition_point(|read| read.earliest_call <= self.horizon);
+        Some((part, &reads[from..to.max(from)]))
     }
 
     /// Whether an upcoming read of the part that `class` touched has become impossible.
@@ -139,7 +151,7 @@ impl Lookup for Live<'_, '_> {
         self.0.space.precludes(state, class)
     }
     fn fade(&mut self, state: u32, part: u32, reads: &[Ahead], is: impl Fn(&Ahead) -> bool) -> u32 {
-        if self.0.any_live(state, part, reads, is) {
+        if (reads.iter()).any(|read| is(read) && !self.precludes(state, read.class)) {
             state
         } else {
             self.0.space.fade(state, part)
@@ -217,8 +229,7 @@ fn arrive<L: Lookup, const W: usize>(
         return None;
     }
     if let Some((part, reads)) = around.reads(class) {
-        let open =
-            |r: &Ahead| r.ret >= around.now && (r.call > around.now || !has(&c.done, r.slot));
+        let open = |r: &Ahead| r.call > around.now || !has(&c.done, r.slot);
         c.state = look.fade(state, part, reads, open);
     }
     Some(c)

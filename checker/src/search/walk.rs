@@ -95,8 +95,7 @@ impl<'a, const W: usize> Walk<'a, W> {
                 at.step += 1;
                 continue;
             };
-            at.around.now = self.plan.stamps[at.step];
-            at.around.guides = self.plan.guides.at(at.around.now);
+            at.around.advance(self.plan, self.plan.stamps[at.step]);
             let width = Width::level(self.level);
             let (next, narrowed) = match self.work.close(&at.frontier, &at.around, slot, width) {
                 Ok(next) => next,

@@ -120,8 +120,7 @@ impl Tail {
         let lines = std::mem::replace(&mut self.rest, rest);
         lines
             .split(|b| *b == b'\n')
-            .filter_map(|l| std::str::from_utf8(l).ok().filter(|l| !l.is_empty()))
-            .filter_map(|l| StoreOp::from_value(&self.parser.parse(l).ok()?).ok())
+            .filter_map(|line| StoreOp::parse(&mut self.parser, line).ok())
             .collect()
     }
 }

@@ -1,14 +1,15 @@
 //! Reads JSON lines files leniently. A truncated or partly unreadable file must still give a
 //! report, which then describes the damage.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 
 use fencepost_history::{Event, ReadError, Reader, Value, json};
 
-/// Calls `each` with every event until it returns `false`. Returns one sentence for each problem
+/// Calls `each` with every event. Returns one sentence for each problem
 /// with the file.
-pub(crate) fn events(path: &Path, mut each: impl FnMut(Event) -> bool) -> Vec<String> {
+pub(crate) fn events(path: &Path, mut each: impl FnMut(Event)) -> Vec<String> {
     let mut odd = Vec::new();
     let mut reader = match Reader::open(path) {
         Ok(reader) => reader,
@@ -19,11 +20,7 @@ pub(crate) fn events(path: &Path, mut each: impl FnMut(Event) -> bool) -> Vec<St
     };
     for record in reader.by_ref() {
         match record {
-            Ok(record) => {
-                if !each(record.event) {
-                    return odd;
-                }
-            }
+            Ok(record) => each(record.event),
             Err(e) => odd.push(format!(
                 "The history could only be read up to this error: {e}."
             )),
@@ -36,6 +33,14 @@ pub(crate) fn events(path: &Path, mut each: impl FnMut(Event) -> bool) -> Vec<St
             .map(|w| format!("About the history: {w}.")),
     );
     odd
+}
+
+/// The events with these indexes, as far as the history can be read.
+pub(crate) fn select(path: &Path, indexes: BTreeSet<u64>) -> BTreeMap<u64, Event> {
+    let reader = Reader::open(path).ok();
+    let events = reader.map(|reader| reader.select(indexes));
+    let events = events.into_iter().flatten();
+    events.map(|event| (event.index, event)).collect()
 }
 
 fn missing(path: &Path) -> String {

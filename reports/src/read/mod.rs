@@ -5,6 +5,7 @@
 pub(crate) mod batch;
 pub(crate) mod cause;
 pub(crate) mod events;
+pub(crate) mod evidence;
 pub(crate) mod exhibit;
 mod focus;
 pub(crate) mod logs;
@@ -18,38 +19,32 @@ pub(crate) mod scan;
 mod short_names;
 pub(crate) mod store;
 pub(crate) mod suite;
+pub(crate) mod timeline;
 pub(crate) mod trace;
 pub(crate) mod verdict;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use fencepost_checker::Report;
-use fencepost_checker::checks::{self, is_modelled, pictured};
+use fencepost_checker::checks;
 use fencepost_checker::fold::Naming;
 use fencepost_checker::judge::{NO_TOKEN, history_of};
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_findings::{Results, incident};
-use fencepost_history::{Event, Process, RunFile, Status, names};
+use fencepost_history::{RunFile, Status};
 
 use self::exhibit::Exhibit;
 use self::metrics::Figures;
 pub use self::pass::Pass;
 pub(crate) use self::run::{Focus, Run, Token};
-use self::scan::Asked;
 use self::trace::Story;
 use self::verdict::Answers;
 use crate::ReportError;
 use crate::words::{clip, plainly};
 
-/// The most events that are shown for each check, in total, and as context of the trace.
-pub(crate) const MAX_EVIDENCE: usize = 24;
-pub(crate) const MAX_SHOWN: usize = 400;
-pub(crate) const MAX_CONTEXT: usize = 200;
-
 impl Run {
-    /// Reads what `pass` has not collected from the folder, and rereads the history as far as the
-    /// trace requires. The history and the logs are streamed.
+    /// Reads what `pass` has not collected from the folder, and looks up the events that the
+    /// verdicts cite. The history and the logs are streamed.
     pub fn load(folder: &Path, mut pass: Pass) -> Result<Run, ReportError> {
         if !folder.is_dir() {
             return Err(ReportError::NotAFolder(folder.to_path_buf()));
@@ -68,11 +63,11 @@ impl Run {
         run.read_verdicts(folder);
         run.findings = run.read_findings(folder, pass.findings.take());
         run.exhibits = Exhibit::all(run.findings.as_ref(), run.verdicts.as_ref());
-        let asked = run.asked();
-        let odd = pass.complete(&mut run, folder, asked)?;
+        let odd = pass.complete(&mut run, folder)?;
         run.note_store(folder);
         run.notes.extend(odd);
         let history = history_of(folder);
+        evidence::look_up(&mut run, &history);
         let latency = run.json(folder, "latency.json").map(|(file, _)| file);
         let target = Some(run.facts.target_rate).filter(|rate| *rate > 0.0);
         run.figures = Figures::new(&run.scan, target, latency.as_ref());
@@ -81,8 +76,7 @@ impl Run {
             run.shorten_names();
         }
         run.focus = focus::choose(&run);
-        run.context = run.read_context(&history);
-        run.contradiction = run.contradicted(&history);
+        run.history = history;
         run.sibling_reports = sibling_reports(folder);
         run.note_status();
         Ok(run)
@@ -146,14 +140,12 @@ impl Run {
         fits.then_some(findings)
     }
 
-    /// Gives each exhibit its excerpt of the history, its suspects, its trace and its log lines.
+    /// Gives each exhibit its suspects, its trace and its log lines.
     fn complete_exhibits(&mut self, folder: &Path) {
         let mut exhibits = std::mem::take(&mut self.exhibits);
-        let excerpts = std::mem::take(&mut self.scan.excerpts);
         let others = Vec::from_iter(self.verdicts.iter().flat_map(Answers::violated));
 
-        for (exhibit, excerpt) in exhibits.iter_mut().zip(excerpts) {
-            exhibit.close = excerpt;
+        for exhibit in &mut exhibits {
             if !exhibit.is_finding() {
                 exhibit.suspects = incident::suspects(
                     &exhibit.check.name,
@@ -235,82 +227,6 @@ impl Run {
                     .into(),
             );
         }
-    }
-
-    /// Reads the events of the focused lock and of the nemesis, from the trace's start to its end.
-    fn read_context(&self, history: &Path) -> BTreeMap<u64, Event> {
-        let mut context = BTreeMap::new();
-        let steps = self.lead().into_iter().flat_map(|lead| &lead.story.steps);
-        let steps = steps.map(|s| s.index);
-        let (Some(first), Some(last)) = (steps.clone().min(), steps.max()) else {
-            return context;
-        };
-        let lock = self.focus.as_ref().map(|f| &*f.lock).unwrap_or_default();
-        // Any problems with the file have already been reported.
-        let _ = events::events(history, |event| {
-            let named = event.key.as_deref();
-            let about = match &event.process {
-                Process::Client(_) => named.unwrap_or_default() == lock,
-                Process::Named(name) => {
-                    &**name == names::NEMESIS || (named.is_some() && named == Some(lock))
-                }
-            };
-            let fresh = event.index >= first && !self.scan.shown.contains_key(&event.index);
-            let go_on = event.index < last && context.len() < MAX_CONTEXT;
-            if about && fresh && event.index <= last {
-                context.insert(event.index, event);
-            }
-            go_on
-        });
-        context
-    }
-
-    /// If `linearizable` is violated, checks that lock's events up to the last evidence again, to
-    /// draw them.
-    fn contradicted(&self, history: &Path) -> Option<Box<Report>> {
-        let mut checks = self.verdicts.iter().flat_map(Answers::violated);
-        let check = checks.find(|c| c.name == checks::LINEARIZABLE)?;
-        let (first, last) = (
-            check.result.evidence.first()?,
-            check.result.evidence.last()?,
-        );
-        let key = self.scan.shown.get(first)?.key.clone();
-        let mut mine = Vec::new();
-        // Any problems with the file have already been reported.
-        let _ = events::events(history, |event| {
-            let go_on = event.index < *last;
-            if is_modelled(&event) && event.key == key {
-                mine.push(event);
-            }
-            go_on
-        });
-        pictured(&self.facts, mine.into_iter()).map(Box::new)
-    }
-
-    /// The events that the checks cite, limited for each check and in total.
-    fn asked(&self) -> Asked {
-        let mut asked = Asked::default();
-        for exhibit in &self.exhibits {
-            asked.shown.extend(exhibit.cited());
-            asked.excerpts.push(exhibit.excerpt());
-            let story = exhibit.check.result.story.iter().take(MAX_EVIDENCE);
-            asked.moments.extend(story.map(|s| s.time));
-        }
-        let checks = self.verdicts.iter().flat_map(|v| &v.checks);
-        for check in checks {
-            let steps = check.result.story.iter().map(|s| s.index);
-            let evidence = check.result.evidence.iter().copied();
-            for index in steps.take(MAX_EVIDENCE).chain(evidence.take(MAX_EVIDENCE)) {
-                if asked.shown.len() < MAX_SHOWN {
-                    asked.shown.insert(index);
-                }
-            }
-        }
-        for check in self.verdicts.iter().flat_map(Answers::violated) {
-            let story = check.result.story.iter().take(MAX_EVIDENCE);
-            asked.moments.extend(story.map(|s| s.time));
-        }
-        asked
     }
 
     fn json(&mut self, folder: &Path, name: &str) -> Option<(serde_json::Value, String)> {

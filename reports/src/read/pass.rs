@@ -15,7 +15,7 @@ use super::events::events;
 use super::run::Run;
 use super::store::Store;
 use crate::ReportError;
-use crate::read::scan::{Asked, Scan};
+use crate::read::scan::Scan;
 
 #[derive(Default)]
 struct Gathered {
@@ -68,41 +68,22 @@ impl Pass {
 
     /// Fills in the `store` and `scan` of `run`, reading whatever was not collected. Returns the
     /// problems with the history.
-    pub(super) fn complete(
-        self,
-        run: &mut Run,
-        folder: &Path,
-        asked: Asked,
-    ) -> Result<Vec<String>, ReportError> {
-        // A long run was thinned before the times of its violations were known, so read it again.
-        let fits =
-            |(g, _): &(Gathered, Fold)| g.scan.whole.dropped == 0 || asked.moments.is_empty();
-        let (gathered, judged) = self.gathered.filter(fits).unzip();
-        match gathered {
-            Some(Gathered { store, scan }) => (run.store, run.scan) = (store, scan),
-            None => {
-                let path = folder.join("store.jsonl");
-                run.store =
-                    Store::read(folder).map_err(|source| ReportError::Read { path, source })?;
-            }
+    pub(super) fn complete(self, run: &mut Run, folder: &Path) -> Result<Vec<String>, ReportError> {
+        if let Some((Gathered { store, scan }, fold)) = self.gathered {
+            (run.store, run.scan) = (store, scan);
+            run.scan.finish(fold);
+            return Ok(Vec::new());
         }
-        let (first, evidence) = (judged.is_none(), !asked.shown.is_empty());
-        run.scan.ask(asked);
-        let (mut fold, mut odd) = (Fold::new(&run.facts), Vec::new());
-        // The evidence is known only after the whole history is checked, so it needs another pass.
-        if first || evidence {
-            odd = events(&history_of(folder), |event| {
-                let seen = fold.step(&event);
-                if first {
-                    run.scan.push(&event, &seen, &fold, &run.store);
-                }
-                run.scan.attend(event, &seen, &fold) || first
-            });
-        }
-        for excerpt in &mut run.scan.excerpts {
-            excerpt.finish(&fold);
-        }
-        run.scan.finish(judged.unwrap_or(fold));
+
+        let path = folder.join("store.jsonl");
+        run.store = Store::read(folder).map_err(|source| ReportError::Read { path, source })?;
+
+        let mut fold = Fold::new(&run.facts);
+        let odd = events(&history_of(folder), |event| {
+            let seen = fold.step(&event);
+            run.scan.push(&event, &seen, &fold, &run.store);
+        });
+        run.scan.finish(fold);
         Ok(odd)
     }
 }

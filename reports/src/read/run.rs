@@ -1,9 +1,10 @@
 //! Defines `Run`, which holds everything that was read from one run folder: its settings, verdicts,
 //! figures and evidence. Every section of the run's report is built from it.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use fencepost_checker::Report;
 use fencepost_checker::verdict::{Details, FaultRecord, Leadership, Outcome};
 use fencepost_findings::Results;
 use fencepost_history::{Event, RunFile};
@@ -33,10 +34,11 @@ pub struct Run {
     pub(crate) exhibits: Vec<Exhibit>,
     pub focus: Option<Focus>,
     pub figures: Figures,
-    /// The events of the focused lock that surround the trace, but are not evidence.
-    pub context: BTreeMap<u64, Event>,
-    /// The report of the linearizability checker, if the check `linearizable` is violated.
-    pub contradiction: Option<Box<Report>>,
+    /// The events of the focused lock that surround the trace, but are not evidence. They are read
+    /// when a page needs them.
+    pub(super) context: OnceCell<BTreeMap<u64, Event>>,
+    /// The path of the history.
+    pub(crate) history: PathBuf,
     /// Links to the reports in sibling folders, by scenario.
     pub sibling_reports: BTreeMap<String, String>,
     /// One sentence for each thing that is missing, truncated or omitted.
@@ -111,10 +113,5 @@ impl Run {
                 let mut applied = self.scan.faults.iter().filter(|f| f.applied());
                 Some((record, applied.find(|f| f.fault.start == record.start)?))
             })
-    }
-
-    /// Whether the event with this index is shown, so that a link to it resolves.
-    pub fn shows(&self, index: u64) -> bool {
-        self.scan.shown.contains_key(&index) || self.context.contains_key(&index)
     }
 }

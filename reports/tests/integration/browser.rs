@@ -158,6 +158,6 @@ fn a_million_events_open() {
         let ready = page.eval("performance.getEntriesByName('ready')[0]?.startTime");
         eprintln!("ready after {ready} ms");
     }
-    assert!(size < 10_000_000, "{size} bytes");
+    assert!(size < 2_000_000, "{size} bytes");
     assert_eq!(page.complaints(), [""; 0]);
 }

@@ -1,11 +1,8 @@
-//! A fast JSON reader and writer for histories. It keeps 64-bit integers exact, and builds no
-//! intermediate tree.
+//! Reads and writes the JSON of histories. Integers of up to 128 bits stay exact.
 
 mod event;
-mod parse;
+mod read;
 mod write;
 
-pub(crate) use self::event::EventParser;
-pub(crate) use self::parse::utf16;
-pub use self::parse::{ValueParser, parse_value};
+pub use self::read::{Fields, ValueParser, parse_value};
 pub use self::write::{write_event, write_value};

@@ -30,6 +30,9 @@ pub(super) type Next = Result<Option<(RawEvent, u64)>, Stop>;
 pub(super) trait Events: Send {
     fn next(&mut self, warnings: &mut Warnings) -> Next;
 
+    /// Allows the reader to leave out the events before this index, if that saves time.
+    fn skip_to(&mut self, _index: u64) {}
+
     /// Reports any damage in the rest of a compressed stream.
     fn damage(&mut self) -> Option<String> {
         None

@@ -4,7 +4,7 @@ use super::format::{Events, Format, Next};
 use super::lines::Lines;
 use super::source::{MARK, Stop, Syntax, syntax_of};
 use crate::error::{ReadError, TORN, Warnings};
-use crate::json::EventParser;
+use crate::json::ValueParser;
 
 pub(super) const FORMAT: Format = Format {
     // This parser supports only the standard field names.
@@ -12,14 +12,23 @@ pub(super) const FORMAT: Format = Format {
     open: |source, reading, _| {
         Ok(Box::new(Jsonl {
             lines: Lines::new(source, reading.longest),
-            parser: EventParser::default(),
+            parser: ValueParser::default(),
+            first_wanted: 0,
         }))
     },
 };
 
 struct Jsonl {
     lines: Lines,
-    parser: EventParser,
+    parser: ValueParser,
+    first_wanted: u64,
+}
+
+/// The index of a line that begins with it, as Fencepost's own lines do.
+fn leading_index(line: &[u8]) -> Option<u64> {
+    let rest = line.strip_prefix(br#"{"index":"#)?;
+    let digits = rest.split(|byte| *byte == b',').next()?;
+    str::from_utf8(digits).ok()?.parse().ok()
 }
 
 impl Events for Jsonl {
@@ -34,7 +43,13 @@ impl Events for Jsonl {
             if bytes.iter().all(u8::is_ascii_whitespace) {
                 continue;
             }
-            let (raw, terminated) = (self.parser.parse(bytes), l.terminated);
+            if self.first_wanted > 0
+                && leading_index(bytes).is_some_and(|index| index < self.first_wanted)
+            {
+                continue;
+            }
+
+            let (raw, terminated) = (self.parser.parse_fields(bytes), l.terminated);
             let line = self.lines.number;
             match raw {
                 Ok(raw) => return Ok(Some((raw, line))),
@@ -45,6 +60,10 @@ impl Events for Jsonl {
                 Err(what) => return Err(Stop::Read(ReadError::malformed(line, what))),
             }
         }
+    }
+
+    fn skip_to(&mut self, index: u64) {
+        self.first_wanted = index;
     }
 
     fn damage(&mut self) -> Option<String> {

@@ -162,6 +162,12 @@ impl Check for Deadlock {
                     self.granted(cx.fold, g);
                 }
             }
+            // This spares a look at the grant later, when it is no longer in the processor's cache.
+            What::Done(op, _) if op.f == F::Release => {
+                if let Some(held) = self.held.get_mut(&cx.fold.caller(op.process)) {
+                    held.retain(|id| cx.fold.grant(*id).is_some_and(|g| g.end.is_none()));
+                }
+            }
             _ => {}
         }
     }

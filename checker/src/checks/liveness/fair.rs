@@ -10,7 +10,6 @@
 //! An overloaded service wakes its waiters late too. The time for which it also kept another
 //! worker's request for another lock waiting therefore does not count as silence.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use fencepost_history::RunFile;
@@ -31,8 +30,7 @@ pub(crate) const ENTRY: Entry = Entry {
 /// The shortest silence after a release that counts as a lost wake-up, in nanoseconds. The limit is
 /// half a lease if that is longer.
 const SLEEP: i64 = 500_000_000;
-/// How many slow requests are remembered, and the shortest that counts as slow, in nanoseconds.
-const SLOW_REQUESTS: usize = 64;
+/// The shortest request that counts as slow, in nanoseconds.
 const SLOW: i64 = SLEEP / 2;
 
 /// The time that a request took although it had no reason to wait.
@@ -76,8 +74,8 @@ struct Fair {
     waiting: HashMap<u64, Waiter>,
     /// The last successful release of each lock that has not been granted again since.
     freed: HashMap<KeyId, (Stamp, Stamp)>,
-    /// The latest slow requests that have returned.
-    delays: VecDeque<Delay>,
+    /// The slow requests that have returned since the queues were last empty.
+    delays: Vec<Delay>,
     /// Grants to a waiter with others behind it.
     exercised: u64,
 }
@@ -178,7 +176,8 @@ impl Fair {
     /// delayed.
     fn overload(&self, fold: &Fold, b: &Grant, since: i64) -> i64 {
         let open = fold.open_ops().filter_map(|op| Delay::of(op, b.ok.time));
-        let unrelated = (self.delays.iter().copied().chain(open))
+        let returned = self.delays.iter().rev().copied();
+        let unrelated = (returned.take_while(|delay| delay.to > since).chain(open))
             .filter(|delay| delay.key != b.key && delay.worker != b.who.worker);
 
         let overlaps = unrelated.map(|delay| delay.to - delay.from.max(since));
@@ -187,8 +186,8 @@ impl Fair {
 
     fn done(&mut self, cx: &Cx<'_>, op: &Op) {
         self.delays.extend(Delay::of(op, cx.seen.now.time));
-        if self.delays.len() > SLOW_REQUESTS {
-            self.delays.pop_front();
+        if self.waiting.is_empty() {
+            self.delays.clear();
         }
 
         match op.f {

@@ -82,13 +82,12 @@ impl FaultFree {
     }
 
     fn faults_changed(&mut self, fold: &Fold, now: Stamp) {
-        let all = &fold.faults.all;
-        self.servers_faulted = all.iter().any(|f| f.nodes && !f.skipped);
+        self.servers_faulted = (fold.faults.all.iter()).any(|f| f.nodes && !f.skipped);
         self.servers = self.servers.or(Some((now, FAULTS_ENDED)));
         for healed in self.workers.values_mut() {
             healed.get_or_insert(now);
         }
-        for fault in all.iter().filter(|f| is_active(f)) {
+        for fault in fold.faults.open().filter(|f| is_active(f)) {
             self.servers = self.servers.filter(|_| !fault.nodes);
             let affected = fault.workers.iter().chain([&ANY_WORKER]);
             self.workers.extend(affected.map(|w| (*w, None)));

@@ -126,7 +126,7 @@ impl FreedInTime {
 
 /// Whether `op` was refused although the lock's last holder left it more than one timeout earlier.
 fn is_long_refused(cx: &Cx<'_>, op: &Op, vacancy: &Vacancy) -> bool {
-    let last_holder = vacancy.last_holder.and_then(|id| cx.fold.grant(id));
+    let last_holder = vacancy.last_holder.and_then(|id| cx.fold.any_grant(id));
     let left = last_holder.and_then(|grant| grant.end);
     let timeout = vacancy.deadline.map(|end| end - vacancy.since.time);
     let is_long = (left.zip(timeout))
@@ -137,8 +137,8 @@ fn is_long_refused(cx: &Cx<'_>, op: &Op, vacancy: &Vacancy) -> bool {
 /// A finding whose trace starts with the last holder and the start of the vacancy.
 fn vacated(fold: &Fold, reason: String, v: &Vacancy) -> Finding {
     let mut finding = Finding::new(reason);
-    if let Some(g) = v.last_holder.and_then(|id| fold.grant(id)) {
-        finding = finding.granted(g);
+    if let Some(g) = v.last_holder.and_then(|id| fold.any_grant(id)) {
+        finding = finding.granted(&g);
         if let Some(release) = g.release {
             finding = finding.tell(release, format!("{} releases lock {:?}", g.who(), g.name));
         }

@@ -25,9 +25,6 @@ const REPEATS: u32 = 3;
 const PROMPT: i64 = 20_000_000;
 /// The longest pause between a polling client's last attempt and the end of its wait.
 const LAST_TRY: i64 = 500_000_000;
-/// The maximum number of refusals that wait for a concurrent acquire. A further one replaces the
-/// last.
-const MAX_PENDING: usize = 1024;
 
 /// The earliest time at which an acquire can have made its last attempt. An acquire that gave up
 /// early may have been refused at once, and its response may have been delayed.
@@ -105,7 +102,8 @@ impl Refusals {
         if cx.event.kind != EventType::Fail {
             let grant = cx.seen.granted.and_then(|id| cx.fold.grant(id));
             let held_from = grant.map_or(op.invoke, |g| g.asked);
-            self.pending.retain(|r| r.response.index < held_from.index);
+            let earlier = (self.pending).partition_point(|r| r.response.index < held_from.index);
+            self.pending.truncate(earlier);
             // A client that leaked a session lock can re-enter it, and readers can join a leaked
             // read lock, so neither is a handoff.
             if grant.is_some() && op.mode != Mode::Shared {
@@ -135,7 +133,6 @@ impl Refusals {
             && vacancy.free_from.is_some_and(|from| op.invoke.time >= from);
         if overdue || free {
             let disturbed = vacancy.since == vacancy.fault_free_since;
-            self.pending.truncate(MAX_PENDING - 1);
             self.pending.push_back(Refused {
                 who: op.who,
                 invoke: op.invoke,

@@ -7,8 +7,6 @@
 //! - `limit`: as `client`, but a fault such as a pause hid the expiry, or the server ended an idle
 //!   session. This is a limitation of all leases.
 
-use std::borrow::Cow;
-
 use fencepost_history::RunFile;
 use hashbrown::HashSet;
 
@@ -39,8 +37,8 @@ pub(crate) const CLIENT: &str = "double-holder.client";
 pub(crate) const LIMIT: &str = "double-holder.limit";
 pub(crate) const CLASSES: &[&str] = &[SERVICE, CLIENT, LIMIT];
 
-/// The number of reported pairs of grants above which the pairs with an archived rival are dropped.
-const TOLD: usize = 1 << 14;
+/// The most rivals that are counted for one claim or use of an ended grant.
+const RIVALS: usize = 64;
 
 struct DoubleHolder {
     permits: u64,
@@ -98,24 +96,19 @@ impl DoubleHolder {
                 .map(|op| Culprit::new(Role::LateWrite, op, Some(cx.seen.now))),
         };
         if a.mode == Mode::Semaphore {
-            let others: Vec<&Grant> = cx
-                .fold
-                .grants_of(a.key)
-                .filter(|b| b.id != a.id && b.certain_at(belief.at))
-                .collect();
+            let mut others = Vec::from_iter(cx.fold.live_since(a.key, belief.at));
+            others.retain(|b| b.id != a.id && b.certain_at(belief.at));
             if others.len() as u64 >= self.permits {
+                let others = Vec::from_iter(others.iter().map(|b| &**b));
                 self.overheld(cx.fold, a, &others, &proof);
             }
             return;
         }
 
-        // The recent grants are enough to show the violation, unless none of them conflicts.
-        let is_rival = |b: &Cow<'_, Grant>| overlap(a, b, belief.at);
-        let recent = cx.fold.grants_of(a.key).map(Cow::Borrowed);
-        let mut rivals = Vec::from_iter(recent.filter(is_rival));
-        if rivals.is_empty() {
-            rivals.extend(cx.fold.successors(a, belief.at.index).find(is_rival));
-        }
+        let rivals = (cx.fold.live_since(a.key, a.ok)).filter(|b| overlap(a, b, belief.at));
+        let mut rivals = Vec::from_iter(rivals.take(RIVALS));
+        let live = rivals.partition_point(|b| b.is_live());
+        rivals[live..].reverse();
         for b in rivals {
             self.overheld(cx.fold, a, &[&b], &proof);
         }
@@ -135,10 +128,6 @@ impl DoubleHolder {
         let first = others.first().map_or(a.id, |g| g.id);
         if !self.told.insert((a.id, first, is_provisional)) {
             return;
-        }
-        if self.told.len() > TOLD {
-            self.told
-                .retain(|(_, rival, _)| fold.grant(*rival).is_some());
         }
 
         let is_of_service = limit.is_none()
@@ -177,7 +166,7 @@ impl Met {
             Mode::Exclusive => self.exclusive += 1,
             Mode::Shared => self.shared += 1,
             Mode::Semaphore => {
-                let held = fold.grants_of(b.key).filter(|a| a.certain_at(b.ok));
+                let held = fold.live_of(b.key).filter(|a| a.certain_at(b.ok));
                 let held = held.count() as u64;
                 self.most = self.most.max(held);
                 self.full += u64::from(held >= permits);
@@ -405,7 +394,7 @@ fn overall(classes: &[&CheckResult; 3]) -> CheckResult {
 /// that owner's lease expired before it released the lock (a takeover).
 pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
     let mut handed = false;
-    for a in fold.recent_of(b.key, 2) {
+    for a in fold.recent_of(b.key) {
         if a.id == b.id || a.same_owner(b) {
             continue;
         }
@@ -418,7 +407,7 @@ pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
         let ran_out = a.release.is_none_or(|r| expiry.is_some_and(|p| r.time > p));
         // A grant that is never released stays live, but it is taken over only once.
         let first = || {
-            let others = fold.recent_of(b.key, 2).filter(|g| g.id != b.id);
+            let others = fold.recent_of(b.key).filter(|g| g.id != b.id);
             a.successor(b.ok, others).is_none()
         };
         if ran_out && !a.ends_idle() && a.over_at(b.ok) && a.conflicts(b) && first() {

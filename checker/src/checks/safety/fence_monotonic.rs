@@ -6,6 +6,7 @@
 //!
 //! If the history declares that tokens come from one counter, they are also compared across locks.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural, unknown};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{Candidate, F, Fold, Grant, Harm, KeyId, Mode, What};
+use crate::fold::{Candidate, F, Fold, Grant, GrantId, Harm, KeyId, Mode, What};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "fence-monotonic",
@@ -23,18 +24,36 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|_| Box::new(FenceMonotonic::default())),
 };
 
+/// The number of earlier grants that a token is compared with after a reset.
+const CONCURRENT: usize = 64;
+
 #[derive(Default)]
 struct FenceMonotonic {
     findings: Findings,
     /// For each lock, the grant with the highest token.
-    top: HashMap<KeyId, Arc<Grant>, foldhash::fast::FixedState>,
+    top: HashMap<KeyId, Token, foldhash::fast::FixedState>,
     /// For each process with an open acquire, the value of `top` when it was invoked.
-    floor: HashMap<u64, Arc<Grant>, foldhash::fast::FixedState>,
+    floor: HashMap<u64, Token, foldhash::fast::FixedState>,
     ordered: u64,
     /// The numbers of grants with and without a token.
     fences: u64,
     fenceless: u64,
     one_counter: Option<OneCounter>,
+}
+
+/// A token, and the grant or re-entry that returned it.
+#[derive(Clone, Copy)]
+struct Token {
+    fence: u64,
+    grant: GrantId,
+}
+
+impl Token {
+    fn grant(self, fold: &Fold) -> Option<Grant> {
+        let mut grant = fold.any_grant(self.grant)?.into_owned();
+        grant.fence = grant.fence.and(Some(self.fence));
+        Some(grant)
+    }
 }
 
 /// The state for comparing tokens across locks.
@@ -99,10 +118,11 @@ impl FenceMonotonic {
         let fold = cx.fold;
         let floor = self.floor.remove(&b.process);
         let floor = (floor.into_iter().chain(waited(fold, b))).max_by_key(|a| a.fence);
-        if b.fence.is_none() {
+        let Some(fence) = b.fence else {
             self.fenceless += 1;
             if let Some(token) = cx.event.value.get(names::NEGATIVE_FENCE) {
-                self.negative(fold, floor.as_deref(), b, token);
+                let earlier = floor.and_then(|floor| floor.grant(fold));
+                self.negative(fold, earlier.as_ref(), b, token);
             } else if cx.run.fence_declared {
                 let reason = format!(
                     "{} acquires lock {:?} without a token, although the lock declares that it has one",
@@ -112,25 +132,25 @@ impl FenceMonotonic {
                 self.findings.add(Finding::new(reason).granted(b));
             }
             return;
-        }
+        };
         self.fences += 1;
-        let b = Arc::new(b.clone());
 
         let mut wrong = Vec::new();
-        if let Some(top) = floor.filter(|a| a.fence.is_some()) {
-            self.ordered += 1;
-            if is_not_higher(&b, &top) {
-                let a = least_excusable(fold, &top, &b);
-                let finding = story(fold, a, &b, "which is not higher than");
-                wrong.push((finding, excuses(fold, a, &b)));
-            }
+        self.ordered += u64::from(floor.is_some());
+        let reached = floor.filter(|floor| fence <= floor.fence);
+        if let Some(top) = reached.and_then(|floor| floor.grant(fold))
+            && is_not_higher(b, &top)
+        {
+            let a = least_excusable(fold, top, b);
+            let finding = story(fold, &a, b, "which is not higher than");
+            wrong.push((finding, excuses(fold, &a, b)));
         }
         let twin = cx.seen.same_token.and_then(|id| fold.any_grant(id));
         if let Some(a) = twin.as_deref()
-            && !a.same_owner(&b)
+            && !a.same_owner(b)
             && !(a.mode == Mode::Shared && b.mode == Mode::Shared)
         {
-            wrong.push((story(fold, a, &b, "which repeats"), excuses(fold, a, &b)));
+            wrong.push((story(fold, a, b, "which repeats"), excuses(fold, a, b)));
         }
 
         // A token that breaks both rules is one violation, which is excused only if both are.
@@ -141,9 +161,10 @@ impl FenceMonotonic {
             self.findings.add_excusable(finding, excuses);
         }
 
-        let top = self.top.entry(b.key).or_insert_with(|| b.clone());
-        if top.fence < b.fence {
-            *top = b;
+        let token = Token { fence, grant: b.id };
+        let top = self.top.entry(b.key).or_insert(token);
+        if top.fence < fence {
+            *top = token;
         }
     }
 }
@@ -162,29 +183,29 @@ fn excuses(fold: &Fold, a: &Grant, b: &Grant) -> Vec<Candidate> {
 
 /// Chooses the grant to compare `b` with, which is normally `top`. If a crash may have reset the
 /// tokens since `top`, it is the latest grant whose token `b` fails to exceed, because tokens must
-/// rise again after a reset.
-fn least_excusable<'g>(fold: &'g Fold, top: &'g Grant, b: &Grant) -> &'g Grant {
-    if excuses(fold, top, b).is_empty() {
+/// rise again after a reset. Only the last grants matter: if an older one has a higher token than
+/// they have, one of them has already been reported.
+fn least_excusable(fold: &Fold, top: Grant, b: &Grant) -> Grant {
+    if excuses(fold, &top, b).is_empty() {
         return top;
     }
-    let earlier = |a: &&Grant| a.ok.index < b.acquire.index && is_not_higher(b, a);
-    let contradicted = fold.grants_of(b.key).filter(earlier).chain([top]);
-    contradicted.max_by_key(|a| a.asked.index).unwrap_or(top)
+
+    let earlier = fold.granted_until(b.key, b.acquire).take(CONCURRENT);
+    let contradicted = earlier.filter(|a| is_not_higher(b, a) && a.asked.index > top.asked.index);
+    let latest = contradicted.max_by_key(|a| a.asked.index);
+    latest.map_or(top, Cow::into_owned)
 }
 
-/// For an exclusive grant that waited, the grant with the highest token that returned between its
-/// request and its successful attempt. Other modes are exempt, because a waiter with an older token
+/// For an exclusive grant that waited, the highest token that was returned before its
+/// successful attempt. Other modes are exempt, because a waiter with an older token
 /// may be notified after one with a newer token.
-fn waited(fold: &Fold, b: &Grant) -> Option<Arc<Grant>> {
+fn waited(fold: &Fold, b: &Grant) -> Option<Token> {
     if b.asked == b.acquire || b.mode != Mode::Exclusive {
         return None;
     }
     // `asked` is the last event before the attempt, so an equal index counts as earlier.
-    let before = (fold.granted_after(b.key, b.acquire)).take_while(|a| a.ok.index <= b.asked.index);
-    let highest = before
-        .filter(|a| a.fence.is_some())
-        .max_by_key(|a| a.fence)?;
-    Some(Arc::new(highest.into_owned()))
+    let (fence, grant) = fold.highest_until(b.key, b.asked.index)?;
+    (fence > 0).then_some(Token { fence, grant })
 }
 
 fn story(fold: &Fold, a: &Grant, b: &Grant, how: &str) -> Finding {
@@ -214,7 +235,7 @@ impl Check for FenceMonotonic {
                     && op.f == F::Acquire
                     && let Some(top) = self.top.get(&op.key)
                 {
-                    self.floor.insert(*p, top.clone());
+                    self.floor.insert(*p, *top);
                 }
             }
             What::Done(op, _) if op.f == F::Acquire => {
@@ -223,10 +244,11 @@ impl Check for FenceMonotonic {
                     None => drop(self.floor.remove(&op.process)),
                 }
                 // The next holder must also exceed the token of a re-entry.
-                if let Some(top) = self.top.get_mut(&op.key)
-                    && let Some(now) = cx.fold.grant(top.id).filter(|g| g.raised_fence > top.fence)
+                if cx.fold.raises_fences
+                    && let Some(top) = self.top.get_mut(&op.key)
+                    && let Some(raised) = cx.fold.grant(top.grant).and_then(|g| g.raised_fence)
                 {
-                    Arc::make_mut(top).fence = now.raised_fence;
+                    top.fence = top.fence.max(raised);
                 }
             }
             _ => {}

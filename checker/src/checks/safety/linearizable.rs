@@ -3,12 +3,8 @@
 //! `fenced-mutex-leased`, a model in which a grant may expire at any time. If such a lock has no
 //! fencing tokens, no model fits, because any grant may have expired.
 //!
-//! The model's checker runs on its own thread and reads the events from a channel. It has a limit
-//! on the number of states that it explores, but no time limit, so the verdict is the same on every
-//! machine.
-
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::JoinHandle;
+//! The model's checker has a limit on the number of states that it explores, but no time limit, so
+//! the verdict is the same on every machine.
 
 use fencepost_history::{Event, F, Process, RunFile};
 use hashbrown::HashMap;
@@ -16,6 +12,7 @@ use hashbrown::HashMap;
 use super::overlapping_grants::OverlappingGrants;
 use crate::checks::finding::{Findings, Otherwise, not_applicable, plural, result, unknown};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
+use crate::engine::LockHistory;
 use crate::fold::{Fold, Harm, Mode, Stamp, What};
 use crate::verdict::{CheckResult, Step, Verdict};
 use crate::{CheckError, Options, Outcome, Report, check_events};
@@ -27,10 +24,6 @@ pub(crate) const ENTRY: Entry = Entry {
     live: None,
 };
 
-/// The number of events in a batch for the checker's thread. `UNDER_WAY` is the number of batches
-/// that its channel holds.
-const BATCH: usize = 1024;
-const UNDER_WAY: usize = 16;
 /// The maximum number of states that the general search explores for one key.
 const STATES: u64 = 2_000_000;
 const MEMORY: u64 = 1 << 30;
@@ -40,8 +33,7 @@ const OWNER: usize = 10;
 type Answer = Result<Report, CheckError>;
 
 struct Linearizable {
-    engine: Option<(SyncSender<Vec<Event>>, JoinHandle<Answer>)>,
-    batch: Vec<Event>,
+    history: Option<LockHistory>,
     model: Result<String, &'static str>,
     /// The numbers of grants with and without a token.
     fences: u64,
@@ -83,8 +75,7 @@ pub(crate) fn model_of(run: &RunFile) -> Result<String, &'static str> {
 impl Linearizable {
     fn new(run: &RunFile) -> Self {
         Linearizable {
-            engine: None,
-            batch: Vec::new(),
+            history: (model_of(run).ok()).map(|model| LockHistory::new(model, options())),
             model: model_of(run),
             fences: 0,
             fenceless: 0,
@@ -92,17 +83,6 @@ impl Linearizable {
             overlapping: (run.system.lease || run.system.ends_with_connection)
                 .then(|| OverlappingGrants::new(run.permits.unwrap_or(1).max(1))),
         }
-    }
-
-    fn hand_over(&mut self) {
-        let Ok(model) = &self.model else { return };
-        let (to, _) = self.engine.get_or_insert_with(|| {
-            let (to, from) = sync_channel(UNDER_WAY);
-            let model = model.clone();
-            (to, std::thread::spawn(move || engine(from, &model)))
-        });
-        // If the engine's thread has ended, it already has its result.
-        let _ = to.send(std::mem::take(&mut self.batch));
     }
 }
 
@@ -116,10 +96,6 @@ fn options() -> Options {
         parallel: false,
         ..Options::default()
     }
-}
-
-fn engine(from: Receiver<Vec<Event>>, model: &str) -> Answer {
-    check_events(from.into_iter().flatten(), model, None, &options())
 }
 
 /// Whether the model gets this event. It gets only the acquires and releases of clients.
@@ -221,9 +197,11 @@ impl Check for Linearizable {
             overlapping.event(cx);
         }
         let e = cx.event;
-        if !is_modelled(e) || self.model.is_err() {
+        let Some(history) = self.history.as_mut().filter(|_| is_modelled(e)) else {
             return;
-        }
+        };
+        history.push(e);
+
         if let Some(granted) = cx.seen.granted.and_then(|id| cx.fold.grant(id)) {
             match granted.fence {
                 Some(_) => self.fences += 1,
@@ -237,17 +215,10 @@ impl Check for Linearizable {
                 .entry(p)
                 .or_insert_with(|| cx.fold.naming.name(op.who));
         }
-        self.batch.push(e.clone());
-        if self.batch.len() >= BATCH {
-            self.hand_over();
-        }
     }
 
     fn finish(mut self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
-        if !self.batch.is_empty() {
-            self.hand_over();
-        }
-        let answer = match (&self.model, self.engine.take()) {
+        let answer = match (&self.model, self.history.take()) {
             (Err(why), _) => not_applicable(why),
             (Ok(model), _) if self.fenceless > 0 && model.contains("fenced") => match self.fences {
                 0 => not_applicable("no grant has a fencing token"),
@@ -259,13 +230,7 @@ impl Check for Linearizable {
             },
             (Ok(_), _) if fold.raises_fences => not_applicable("a re-entry raises the token"),
             (Ok(_), None) => unknown("no acquire or release to check"),
-            (Ok(_), Some((to, thread))) => {
-                drop(to);
-                match thread.join() {
-                    Ok(answer) => with_excuse(conclude(answer, &self.workers), fold),
-                    Err(_) => unknown("the engine failed; please report this history"),
-                }
-            }
+            (Ok(_), Some(history)) => with_excuse(conclude(history.check(), &self.workers), fold),
         };
         let overlapping = self.overlapping.take().map(|o| o.finish(fold));
         let answer = match overlapping {

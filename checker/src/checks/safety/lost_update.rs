@@ -10,16 +10,20 @@
 //! provably applied. Every branch of lost updates ends in a tip, so it is enough to check that each
 //! tip is in the chain that leads to the final value.
 
+use std::hash::BuildHasher;
+
 use fencepost_history::body::Body;
 use fencepost_history::run::StoreFacts;
 use fencepost_history::{EventType, RunFile, Value};
-use hashbrown::HashMap;
+use hashbrown::{HashMap, hash_map};
+use serde::{Deserialize, Serialize};
 
 use crate::checks::finding::{Findings, Otherwise, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{
-    Candidate, F, Fold, GrantId, Harm, Mode, Naming, Op, Seen, Stamp, What, Who, value_hash,
+    Candidate, F, Fold, GrantId, Harm, KeyId, Mode, Naming, Op, Seen, Stamp, What, Who, value_hash,
 };
+use crate::packed::Packed;
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -29,13 +33,7 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(LostUpdate::new(run, false))),
 };
 
-/// How many `prev` values are remembered in each of two generations. A conflict with a forgotten
-/// value is still found at the end, because the final value does not derive from the lost update.
-/// Fewer are enough during a run, because two updates from one value are usually close together.
-const CONSUMED: usize = 1 << 19;
-const CONSUMED_LIVE: usize = 1 << 16;
-
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Update {
     invoke: Stamp,
     done: Stamp,
@@ -136,7 +134,27 @@ struct Last {
     set: Option<Vec<u64>>,
 }
 
-type Consumed = HashMap<(u32, u64), Update, foldhash::fast::FixedState>;
+/// The first update that was made from each value.
+#[derive(Default)]
+struct Consumed {
+    /// The position in `updates`, by the hash of the lock and the value.
+    positions: HashMap<u64, u32, foldhash::fast::FixedState>,
+    updates: Packed<Update>,
+}
+
+impl Consumed {
+    /// Returns the earlier update from `prev`. If there is none, `update` is recorded as the first.
+    fn first_or_insert(&mut self, key: KeyId, prev: u64, update: &Update) -> Option<Update> {
+        let hash = foldhash::quality::FixedState::default().hash_one((key, prev));
+        match self.positions.entry(hash) {
+            hash_map::Entry::Occupied(first) => self.updates.get(*first.get() as usize),
+            hash_map::Entry::Vacant(none) => {
+                none.insert(self.updates.push(update) as u32);
+                None
+            }
+        }
+    }
+}
 
 #[derive(Default)]
 struct LostUpdate {
@@ -151,9 +169,7 @@ struct LostUpdate {
     gone: Findings,
     late: LateWrites,
     registers: HashMap<u32, Register>,
-    /// The first update that was made from each value.
-    young: Consumed,
-    old: Consumed,
+    consumed: Consumed,
     /// For each set, the hash, invocation and response of every acknowledged element.
     elements: HashMap<u32, Vec<(u64, Stamp, Stamp)>>,
     last: HashMap<u32, Last>,
@@ -176,27 +192,11 @@ impl LostUpdate {
         self.updates += 1;
         let update = Update::new(fold, op, done);
         let (value, prev) = (value_hash(&op.value), value_hash(&op.prev));
-        let slot = (op.key, prev);
-        match self.young.get(&slot).or_else(|| self.old.get(&slot)) {
-            Some(first) => {
-                let finding = with_grants(shared(op, first, &update), fold, first, op, done);
-                let since = std::cmp::min_by_key(first.since, update.since, |at| at.index);
-                let excuses = self
-                    .late
-                    .excuses(fold, op.key, op.fence.is_some(), since, done);
-                self.findings.add_excusable(finding, excuses);
-            }
-            None => {
-                let room = if self.to_the_end {
-                    CONSUMED
-                } else {
-                    CONSUMED_LIVE
-                };
-                if self.young.len() >= room {
-                    self.old = std::mem::take(&mut self.young);
-                }
-                self.young.insert(slot, update.clone());
-            }
+        if let Some(first) = self.consumed.first_or_insert(op.key, prev, &update) {
+            let finding = with_grants(shared(op, &first, &update), fold, &first, op, done);
+            let since = std::cmp::min_by_key(first.since, update.since, |at| at.index);
+            let excuses = (self.late).excuses(fold, op.key, op.fence.is_some(), since, done);
+            self.findings.add_excusable(finding, excuses);
         }
         if !self.to_the_end {
             return;
@@ -313,8 +313,8 @@ fn shared(op: &Op, a: &Update, b: &Update) -> Finding {
 
 /// Adds the grants of two conflicting updates to a finding. The second update is `op`.
 fn with_grants(mut f: Finding, fold: &Fold, first: &Update, op: &Op, done: Stamp) -> Finding {
-    let grant = |id: Option<GrantId>| fold.grant(id?);
-    let (rival, held) = (grant(first.grant), grant(op.grant));
+    let rival = first.grant.and_then(|id| fold.any_grant(id));
+    let (rival, held) = (rival.as_deref(), op.grant.and_then(|id| fold.grant(id)));
     let mut grants: Vec<_> = rival.into_iter().chain(held).collect();
     grants.sort_by_key(|g| g.ok.index);
     f = grants.into_iter().fold(f, Finding::involving);

@@ -10,6 +10,7 @@ pub(super) mod linearizable;
 pub(super) mod lost_update;
 mod overlapping_grants;
 pub(super) mod owner_only;
+mod pending;
 pub(super) mod reentrant;
 pub(super) mod revoked_early;
 pub(super) mod stale_fence;

@@ -14,31 +14,19 @@
 use fencepost_history::{EventType, Refusal};
 use hashbrown::HashMap;
 
+use super::pending::{Pending, Suspicion};
 use super::stale_operations::StaleOperations;
 use crate::checks::finding::{Findings, with_token};
 use crate::checks::{Cx, Finding};
 use crate::fold::{
-    Belief, Candidate, Fault, Fold, Grant, GrantId, Harm, KeyId, Mode, Scope, Stamp, What,
+    Candidate, F, Fault, Fold, Grant, GrantId, Harm, KeyId, Mode, Scope, Stamp, What,
 };
 use crate::verdict::{Culprit, Role};
-
-/// A finding that stands unless a worker later reports that it had already lost the lock.
-struct Pending {
-    holders: Vec<GrantId>,
-    /// The grants whose workers have not yet shown that they still believed in them.
-    unsure: Vec<GrantId>,
-    at: Stamp,
-    finding: Finding,
-    excuses: Vec<Candidate>,
-}
-
-/// The maximum number of findings that may still be withdrawn.
-const PENDING: usize = 256;
 
 /// Detects grants that conflict with those that are provably held.
 pub(super) struct OverlappingGrants {
     permits: u64,
-    pending: Vec<Pending>,
+    pending: Pending,
     sure: Findings,
     stale: StaleOperations,
     /// The index of the last acquire of each lock that was refused as busy.
@@ -62,7 +50,7 @@ impl OverlappingGrants {
     pub(crate) fn new(permits: u64) -> Self {
         OverlappingGrants {
             permits,
-            pending: Vec::new(),
+            pending: Pending::default(),
             sure: Findings::default(),
             stale: StaleOperations::default(),
             refused: HashMap::default(),
@@ -82,13 +70,30 @@ impl OverlappingGrants {
         {
             self.refused.insert(op.key, cx.seen.now.index);
         }
+
+        // If a worker believed in its grant at or after an overlap, it cannot have noticed a loss
+        // before it.
         for belief in &cx.seen.beliefs {
-            self.confirm(*belief);
+            self.confirm(belief.grant, belief.at);
         }
-        if !self.pending.is_empty()
-            && (cx.seen.lost.is_some() || matches!(cx.seen.what, What::Exit(_)))
-        {
-            self.recheck(cx.fold);
+        if let Some((lost, _)) = cx.seen.lost {
+            self.pending.withdraw(cx.fold, lost);
+        }
+        match &cx.seen.what {
+            What::Exit(_) => {
+                for holder in self.pending.holders() {
+                    self.pending.withdraw(cx.fold, holder);
+                }
+            }
+            // A worker's output is in order, so it reports a loss before it responds to the
+            // release.
+            What::Done(op, EventType::Ok) if op.f == F::Release && op.worker.is_some() => {
+                let grant = op.grant.and_then(|id| cx.fold.grant(id));
+                if let Some(released) = grant.filter(|grant| !grant.is_live()) {
+                    self.confirm(released.id, cx.seen.now);
+                }
+            }
+            _ => {}
         }
     }
 
@@ -168,44 +173,21 @@ impl OverlappingGrants {
         finding = finding.granted(b);
         finding.details.operation = others.iter().find_map(|a| self.cause(cx, a, b));
         let finding = finding.at(at, &cx.fold.faults);
-        if self.pending.len() >= PENDING {
-            let sure = self.pending.remove(0);
-            self.sure.add_excusable(sure.finding, sure.excuses);
-        }
         let confirmed = others.iter().chain([&b]).map(|g| g.last_confirmed());
         let since = confirmed.min_by_key(|sent| sent.index).unwrap_or(at);
         let holders: Vec<GrantId> = others.iter().map(|g| g.id).chain([b.id]).collect();
         let harm = Harm::Regranted { asked: b.asked };
-        self.pending.push(Pending {
-            unsure: holders.clone(),
-            holders,
+        self.pending.add(Suspicion {
+            unsure: holders,
             at,
             finding,
             excuses: cx.fold.excuses(harm, since, at),
         });
     }
 
-    /// Withdraws the findings that are explained by a loss which was noticed before the overlap.
-    fn recheck(&mut self, fold: &Fold) {
-        self.pending.retain(|p| {
-            p.holders.iter().all(|id| {
-                let until = fold.grant(*id).and_then(|g| g.until);
-                until.is_none_or(|u| u.index > p.at.index)
-            })
-        });
-    }
-
-    /// Confirms pending findings. If a worker believed in its grant at or after the overlap, it
-    /// cannot have noticed a loss before it.
-    fn confirm(&mut self, belief: Belief) {
-        let confirmed = |p: &mut Pending| {
-            if belief.at.index >= p.at.index {
-                p.unsure.retain(|id| *id != belief.grant);
-            }
-            p.unsure.is_empty()
-        };
-        for p in self.pending.extract_if(.., confirmed) {
-            self.sure.add_excusable(p.finding, p.excuses);
+    fn confirm(&mut self, holder: GrantId, until: Stamp) {
+        for certain in self.pending.confirm(holder, until) {
+            self.sure.add_excusable(certain.finding, certain.excuses);
         }
     }
 
@@ -221,7 +203,7 @@ impl OverlappingGrants {
 
     /// All findings, at the end of the history.
     pub(crate) fn finish(mut self, fold: &Fold) -> Findings {
-        for p in std::mem::take(&mut self.pending) {
+        for p in self.pending.into_suspicions() {
             self.sure.add_excusable(p.finding, p.excuses);
         }
         self.sure.settle(fold)

@@ -32,7 +32,7 @@ struct Line {
     f: F,
     fence: u64,
     change: ChangeId,
-    grant: Option<Grant>,
+    grant: Option<Box<Grant>>,
     invoke: Option<Stamp>,
     done: Option<Stamp>,
 }
@@ -46,14 +46,20 @@ struct Pair {
 /// Key and resource.
 type Slot = (Arc<str>, Option<Arc<str>>);
 
+/// The first accepted operation with the highest token.
+#[derive(Default)]
+struct Highest {
+    any: Option<Line>,
+    /// The same among the writes, which give a clearer trace.
+    write: Option<Line>,
+}
+
 #[derive(Default)]
 struct StaleFence {
     /// Why the store's log proves nothing in this run.
     silent: Option<&'static str>,
     exclusive: bool,
-    highest: HashMap<Slot, Line>,
-    /// Like `highest`, but only for writes, which give a clearer trace.
-    written: HashMap<Slot, Line>,
+    highest: HashMap<Slot, Highest>,
     pairs: Vec<Pair>,
     count: u64,
     /// The number of operations with a superseded token that reached the store.
@@ -91,16 +97,14 @@ impl StaleFence {
     }
 
     /// Handles an operation whose token is below the highest accepted one.
-    fn stale(&mut self, op: &StoreOp, slot: Slot, low: Line) {
+    fn stale(&mut self, op: &StoreOp, high: Line, low: Line) {
         self.exercised += 1;
         if !op.accepted {
             return;
         }
         self.count += 1;
-        let write = self.written.get(&slot).filter(|w| w.fence > low.fence);
-        let high = write.or_else(|| self.highest.get(&slot)).cloned();
-        if let Some(high) = high.filter(|_| self.pairs.len() < TOLD) {
-            let key = slot.0;
+        if self.pairs.len() < TOLD {
+            let key = op.key.clone();
             self.pairs.push(Pair { key, high, low });
         }
     }
@@ -121,7 +125,7 @@ impl StaleFence {
                     && g.fence == Some(line.fence)
                     && g.name == pair.key
                 {
-                    line.grant.get_or_insert_with(|| g.clone());
+                    line.grant.get_or_insert_with(|| Box::new(g.clone()));
                 }
                 let Some(op) = done else { continue };
                 let same = match op.f {
@@ -131,7 +135,7 @@ impl StaleFence {
                 if same && op.fence == Some(line.fence) && op.name == pair.key {
                     // The lease may have been renewed or taken over since it was granted.
                     let current = op.grant.and_then(|id| cx.fold.grant(id));
-                    line.grant = current.cloned().or(line.grant.take());
+                    line.grant = current.cloned().map(Box::new).or(line.grant.take());
                     line.invoke = Some(op.invoke);
                     line.done = Some(cx.seen.now);
                 }
@@ -167,7 +171,12 @@ fn story(pair: &Pair, fold: &Fold) -> Finding {
         verb(high.f),
         high.seq
     ));
-    let grant = |line: &Line| line.grant.clone().or_else(|| granted(fold, pair, line));
+    let grant = |line: &Line| {
+        line.grant
+            .as_deref()
+            .cloned()
+            .or_else(|| granted(fold, pair, line))
+    };
     for line in [low, high] {
         if let Some(g) = &grant(line) {
             f = f.granted(g);
@@ -208,18 +217,21 @@ impl Check for StaleFence {
         self.fenced += 1;
         let slot = (op.key.clone(), op.resource.clone());
         let line = Self::line(op, fence);
-        if self.highest.get(&slot).is_some_and(|h| fence < h.fence) {
-            self.stale(op, slot, line);
-            return;
+        let highest = self.highest.entry(slot).or_default();
+        let above = |high: &Option<Line>| high.clone().filter(|high| fence < high.fence);
+        if let Some(high) = above(&highest.write).or_else(|| above(&highest.any)) {
+            return self.stale(op, high, line);
         }
         if !op.accepted {
             return;
         }
-        if op.f != F::Read && self.written.get(&slot).is_none_or(|h| fence > h.fence) {
-            self.written.insert(slot.clone(), line.clone());
+
+        let is_below = |high: &Option<Line>| high.as_ref().is_none_or(|high| high.fence < fence);
+        if op.f != F::Read && is_below(&highest.write) {
+            highest.write = Some(line.clone());
         }
-        if self.highest.get(&slot).is_none_or(|h| fence > h.fence) {
-            self.highest.insert(slot, line);
+        if is_below(&highest.any) {
+            highest.any = Some(line);
         }
     }
 

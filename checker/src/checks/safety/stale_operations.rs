@@ -1,22 +1,16 @@
-//! Remembers recent releases and renewals by clients that may no longer have held the lock, so that
+//! Remembers the releases and renewals by clients that may no longer have held the lock, so that
 //! a double grant can be traced to its cause.
 //!
 //! For example, A's lease expires and B acquires the lock. If the service does not check the owner,
 //! A's late release frees B's lock, and C acquires it too. Such an operation is only evidence, and
 //! never a violation by itself.
 
-use std::collections::VecDeque;
-
 use fencepost_history::EventType;
+use hashbrown::HashMap;
 
 use crate::checks::Cx;
 use crate::fold::{F, Fold, Grant, GrantId, KeyId, Op, Stamp, What};
 use crate::verdict::{Culprit, Role};
-
-/// How many of the latest stale operations are remembered.
-const REMEMBERED: usize = 64;
-/// How many of a lock's ended grants are searched for those that followed a request.
-const LOOK_BACK: usize = 8;
 
 struct Stale {
     key: KeyId,
@@ -24,8 +18,9 @@ struct Stale {
     operation: Culprit,
 }
 
+/// The stale operations of each lock, in the order of their responses.
 #[derive(Default)]
-pub(super) struct StaleOperations(VecDeque<Stale>);
+pub(super) struct StaleOperations(HashMap<KeyId, Vec<Stale>>);
 
 impl StaleOperations {
     pub(super) fn event(&mut self, cx: &Cx<'_>) {
@@ -47,10 +42,7 @@ impl StaleOperations {
             _ => None,
         };
         if let Some(stale) = stale {
-            if self.0.len() == REMEMBERED {
-                self.0.pop_front();
-            }
-            self.0.push_back(stale);
+            self.0.entry(stale.key).or_default().push(stale);
         }
     }
 
@@ -60,13 +52,14 @@ impl StaleOperations {
     pub(super) fn against(&self, fold: &Fold, victim: &Grant, now: Stamp) -> Option<Culprit> {
         let open: Vec<Stale> = fold
             .open_ops()
+            .filter(|op| op.key == victim.key)
             .filter_map(|op| stale(fold, op, now, None))
             .collect();
-        let hits = |s: &&Stale| {
-            let end = s.operation.completion.unwrap_or(now);
-            s.key == victim.key && s.grant != Some(victim.id) && end.index > victim.asked.index
-        };
-        let operations = self.0.iter().chain(&open).filter(hits).map(|s| s.operation);
+        let returned = self.0.get(&victim.key).into_iter().flatten().rev();
+        let operations = (open.iter().chain(returned))
+            .take_while(|s| s.operation.completion.unwrap_or(now).index > victim.asked.index)
+            .filter(|s| s.grant != Some(victim.id))
+            .map(|s| s.operation);
         operations.max_by_key(|op| {
             let is_release = op.role == Role::StaleRelease;
             (is_release, op.completion.is_some(), op.invoke.index)
@@ -110,13 +103,9 @@ fn expired_during_acquire(fold: &Fold, grant: &Grant, now: Stamp) -> bool {
         return false;
     };
 
-    let since_request: Vec<&Grant> = fold
-        .recent_of(grant.key, LOOK_BACK)
-        .filter(|rival| rival.id != grant.id && rival.ok.index > grant.acquire.index)
-        .collect();
+    let is_rival = |other: &Grant| other.id != grant.id && other.ok.index > grant.acquire.index;
+    let first_rival = || (fold.granted_after(grant.key, grant.acquire)).find(|g| is_rival(g));
 
-    // If the search has reached its limit, it may have missed an earlier grant.
-    since_request.len() < LOOK_BACK
-        && since_request.iter().all(|rival| rival.ok.time >= expiry)
-        && since_request.iter().any(|rival| rival.certain_at(now))
+    (fold.live_of(grant.key)).any(|other| is_rival(other) && other.certain_at(now))
+        && first_rival().is_some_and(|rival| rival.ok.time >= expiry)
 }

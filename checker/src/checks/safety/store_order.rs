@@ -52,12 +52,12 @@ struct Suspect {
 /// Collects suspect writes from the history, and then looks for them in the store's log.
 #[derive(Default)]
 pub(crate) struct StoreOrder {
-    suspects: HashMap<(KeyId, ChangeId), Vec<Suspect>>,
+    suspects: HashMap<KeyId, HashMap<ChangeId, Vec<Suspect>>>,
     has_read_log: bool,
     /// The grants whose operations have appeared in the log so far.
     shown: HashSet<GrantId>,
-    /// For each lock, the index at which the last of those grants was returned.
-    last_shown: HashMap<KeyId, u64>,
+    /// For each lock, the one of those grants that was returned last.
+    last_shown: HashMap<KeyId, GrantId>,
 }
 
 impl StoreOrder {
@@ -89,8 +89,8 @@ impl StoreOrder {
         }
 
         let change = (op.f, value_hash(&op.value));
-        let suspects = self.suspects.entry((op.key, change)).or_default();
-        suspects.push(Suspect {
+        let suspects = self.suspects.entry(op.key).or_default();
+        suspects.entry(change).or_default().push(Suspect {
             grant: grant.id,
             deadline,
             op: op.invoke,
@@ -114,7 +114,8 @@ impl StoreOrder {
             return None;
         }
 
-        let key = fold.find_key(&line.key)?;
+        let key = fold.find_key(&line.key);
+        let key = key.filter(|key| self.suspects.contains_key(key))?;
         let late = self.late_write(fold, key, line);
         self.show(fold, key, line);
         late
@@ -122,8 +123,8 @@ impl StoreOrder {
 
     /// The suspect write of this line, if a rival's operation came before it in the log.
     fn late_write(&mut self, fold: &Fold, key: KeyId, line: &StoreOp) -> Option<LateWrite> {
-        let last_shown = *self.last_shown.get(&key)?;
-        let suspects = self.suspects.get_mut(&(key, line.change()))?;
+        let suspects = self.suspects.get_mut(&key)?.get_mut(&line.change())?;
+        let last_shown = fold.any_grant(*self.last_shown.get(&key)?)?.ok.index;
 
         let proof = |(position, suspect): (usize, &Suspect)| {
             let writer = fold.any_grant(suspect.grant)?;
@@ -148,10 +149,9 @@ impl StoreOrder {
         if (line.owner != Value::Null || line.fence.is_some())
             && let Some(id) = fold.known.first(key, &line.owner, line.fence)
             && self.shown.insert(id)
-            && let Some(grant) = fold.any_grant(id)
         {
             let last = self.last_shown.entry(key).or_default();
-            *last = grant.ok.index.max(*last);
+            *last = id.max(*last);
         }
     }
 }

@@ -87,7 +87,7 @@ impl Fold {
                 continue;
             };
             // A worker may still list a grant while its release is in progress.
-            let asked = self.grants.get(&id).and_then(|g| g.release);
+            let asked = self.grants.get(id).and_then(|g| g.release);
             if asked.is_none_or(|r| made.index < r.index) {
                 self.believed(id, made, How::Claimed, seen);
             }
@@ -105,7 +105,7 @@ impl Fold {
         let Some(id) = self.claimed(worker, grant) else {
             return;
         };
-        let Some(g) = self.grants.get_mut(&id) else {
+        let Some(g) = self.grants.get_mut(id) else {
             return;
         };
         // Without a stamp the loss may have been noticed at any time since the grant.
@@ -128,7 +128,7 @@ impl Fold {
             self.believed(id, at, How::Noticed, seen);
         }
         seen.lost = Some((id, at));
-        self.retire(id, seen);
+        self.retire(id, seen.now);
     }
 
     /// The grant that a worker's report refers to.
@@ -189,7 +189,7 @@ impl Fold {
                         op.frozen = false;
                         op.act = seen.now;
                         if op.f == F::Release
-                            && let Some(g) = op.grant.and_then(|id| self.grants.get_mut(&id))
+                            && let Some(g) = op.grant.and_then(|id| self.grants.get_mut(id))
                             && g.depth == 0
                         {
                             g.end_at(seen.now);

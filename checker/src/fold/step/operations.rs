@@ -37,7 +37,7 @@ impl Fold {
         let (f, grant, frozen) = (op.f, op.grant, op.frozen);
         self.pairs.invoke(process, &e.f, e.index, op)?;
         if let (F::Release, Some(id)) = (f, grant)
-            && let Some(g) = self.grants.get_mut(&id)
+            && let Some(g) = self.grants.get_mut(id)
         {
             g.depth = g.depth.saturating_sub(1);
             if g.depth == 0 {
@@ -98,7 +98,7 @@ impl Fold {
     /// renewals are reported needs no such evidence, and a refusal says nothing about its lease.
     fn refused(&mut self, op: &Op) {
         let newest = self.books[op.key as usize].newest();
-        if let Some(grant) = newest.and_then(|id| self.grants.get_mut(&id))
+        if let Some(grant) = newest.and_then(|id| self.grants.get_mut(id))
             && grant.end.is_none()
             && grant.ok.index < op.invoke.index
             && (grant.self_renewing || grant.ttl.is_none())
@@ -133,15 +133,14 @@ impl Fold {
         let length = ttl.or(self.idle_limit).map(|t| t - (self.margin)(t));
         let lease = length.map(|length| LeaseBounds::new(sent, seen.now, length));
         let entered = self.entered_again(op, &owner, fence);
-        let id = entered.unwrap_or(self.next_grant);
+        let id = entered.unwrap_or(self.grants.next_id());
         seen.same_token = self.known.insert(id, op.key, &owner, fence);
         self.last_granted.insert((op.key, op.process), id);
         if entered.is_some() {
             return self.reenter(id, fence, lease);
         }
         self.disordered |= fence.is_some_and(|f| self.goes_back(op.key, asked, f));
-        self.next_grant += 1;
-        let mut grant = Grant {
+        let mut grant = Box::new(Grant {
             id,
             key: op.key,
             name: op.name.clone(),
@@ -170,17 +169,19 @@ impl Fold {
             lost: None,
             believed: seen.now,
             end: None,
-        };
+            retired: None,
+            retired_after: None,
+        });
         grant.lease = self.lease_after_transit(&grant);
-        self.allow_for_session(&mut grant, seen.now.time);
+        grant.lease = self.lease_of_session(&grant, seen.now.time);
         self.end_self_renewed_leases(&mut grant);
         self.taken_over_by(&grant);
-        self.file(grant, seen);
+        self.file(grant);
         seen.granted = Some(id);
     }
 
     fn reenter(&mut self, id: GrantId, fence: Option<u64>, lease: Option<LeaseBounds>) {
-        if let Some(g) = self.grants.get_mut(&id) {
+        if let Some(g) = self.grants.get_mut(id) {
             g.depth += u32::from(self.reentrant);
             g.raised_fence = fence.filter(|_| fence > g.fence);
             self.raises_fences |= g.raised_fence.is_some();
@@ -205,7 +206,7 @@ impl Fold {
     /// holders at their earliest expiry. Other holders keep the benefit of the doubt.
     fn taken_over_by(&mut self, b: &Grant) {
         for id in &self.books[b.key as usize].live {
-            if let Some(a) = self.grants.get_mut(id)
+            if let Some(a) = self.grants.get_mut(*id)
                 && let Some(mut lease) = a.lease.filter(|_| !a.self_renewing)
                 && let earliest = lease.earliest_expiry.time
                 && a.ok.time < earliest
@@ -226,13 +227,13 @@ impl Fold {
     ///
     /// This catches a client that starts its lease timer only when the response arrives.
     fn overtaken_at(&self, a: &Grant) -> Option<Stamp> {
-        let later = || self.grants_of(a.key).filter(|b| a.is_superseded_by(b));
+        let later = || self.successors(a, a.ok.index);
         let overtaken = !a.outlasts(a.ok) && later().any(|b| b.certain_at(a.ok));
         let (from, to) = (a.acquire.time, a.ok.time);
         if !overtaken || self.faults.touch_worker(a.worker, from, to) {
             return None;
         }
-        later().map(|b| b.ok).min_by_key(|ok| ok.time)
+        later().next().map(|b| b.ok)
     }
 
     /// The response to another client's grant, if a proxy delayed the response to `a` past its
@@ -243,7 +244,7 @@ impl Fold {
         let mut faults = self.faults.affecting(scope, a.acquire.time, a.ok.time);
         faults.find(|fault| fault.is_proxy())?;
         let holds = |b: &&Grant| b.conflicts(a) && b.certain_at(a.ok) && !a.outlasts(b.ok);
-        self.grants_of(a.key).find(holds).map(|b| b.ok)
+        self.live_of(a.key).find(holds).map(|b| b.ok)
     }
 
     /// If a lock ends with its connection and a fault may close that at any moment, returns the
@@ -255,11 +256,8 @@ impl Fold {
 
     /// Whether a grant that returned before `asked` has a higher token.
     fn goes_back(&self, key: KeyId, asked: Stamp, fence: u64) -> bool {
-        let higher = |g: &Grant| g.fence.is_some_and(|f| f > fence);
-        let earlier = |g: &Grant| g.ok.index < asked.index && higher(g);
-        // Almost every token exceeds the latest ones, so the older grants rarely need to be
-        // searched.
-        self.recent_of(key, 1).any(higher) && self.grants_of(key).any(earlier)
+        let highest = self.highest_until(key, asked.index.saturating_sub(1));
+        highest.is_some_and(|(highest, _)| highest > fence)
     }
 
     /// The live grant that this acquire re-entered. If locks are not re-entrant, it is the grant
@@ -291,7 +289,7 @@ impl Fold {
 
     fn released(&mut self, op: &Op, seen: &mut Seen) {
         let Some(id) = op.grant else { return };
-        let Some(g) = self.grants.get_mut(&id) else {
+        let Some(g) = self.grants.get_mut(id) else {
             return;
         };
         if g.depth > 0 {
@@ -301,12 +299,12 @@ impl Fold {
         if op.held == Some(true) {
             g.freed.get_or_insert(seen.now);
         }
-        self.retire(id, seen);
+        self.retire(id, seen.now);
     }
 
     pub(super) fn renew(&mut self, id: GrantId, sent: Stamp, ttl: Option<f64>, seen: &mut Seen) {
         let now = seen.now;
-        let Some(g) = self.grants.get_mut(&id) else {
+        let Some(g) = self.grants.get_mut(id) else {
             return;
         };
         let lapsed = !g.certain_at(now);

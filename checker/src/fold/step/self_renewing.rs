@@ -28,7 +28,7 @@ impl Fold {
             take_over(b, at);
         }
         for id in ended {
-            if let Some(a) = self.grants.get_mut(&id) {
+            if let Some(a) = self.grants.get_mut(id) {
                 take_over(a, b.ok);
             }
         }

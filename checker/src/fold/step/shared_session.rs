@@ -6,7 +6,7 @@
 
 use fencepost_history::FaultKind;
 
-use crate::fold::{Fault, Fold, Grant, GrantId, Scope};
+use crate::fold::{Fault, Fold, Grant, GrantId, LeaseBounds, Scope};
 
 /// An undisturbed library renews before this share of its lease has passed. Most do so after a
 /// third or a half.
@@ -18,29 +18,30 @@ fn stops_renewals(fault: &Fault) -> bool {
 }
 
 impl Fold {
-    /// Applies [`Fold::allow_for_session`] to every live grant, after a fault has begun.
+    /// Applies [`Fold::lease_of_session`] to every live grant, after a fault has begun.
     pub(super) fn allow_for_sessions(&mut self, now: i64) {
         if !self.self_renewing {
             return;
         }
         let live: Vec<GrantId> = self.books.iter().flat_map(|b| b.live.clone()).collect();
         for id in live {
-            if let Some(mut grant) = self.grants.remove(&id) {
-                self.allow_for_session(&mut grant, now);
-                self.grants.insert(id, grant);
+            let lease = self.grant(id).and_then(|g| self.lease_of_session(g, now));
+            if let Some(grant) = self.grants.get_mut(id) {
+                grant.lease = lease;
             }
         }
     }
 
-    /// Lowers the earliest expiry of `grant`, if a fault may have stopped its library's renewals.
-    pub(super) fn allow_for_session(&self, grant: &mut Grant, now: i64) {
+    /// The lease of `grant`, with a lower earliest expiry if a fault may have stopped its library's
+    /// renewals.
+    pub(super) fn lease_of_session(&self, grant: &Grant, now: i64) -> Option<LeaseBounds> {
+        let mut lease = grant.lease?;
         if grant.self_renewing
-            && let Some(mut lease) = grant.lease
             && let Some(expiry) = self.earliest_session_expiry(grant, now)
         {
             lease.may_expire_at(expiry);
-            grant.lease = Some(lease);
         }
+        Some(lease)
     }
 
     fn earliest_session_expiry(&self, grant: &Grant, now: i64) -> Option<i64> {

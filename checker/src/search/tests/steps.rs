@@ -57,6 +57,7 @@ fn an_append_that_rules_out_a_read_is_dropped_and_a_text_with_no_read_to_come_fa
 fn touch(call: u64, ret: u64, read: bool) -> Touch {
     let n = u32::from(read);
     Touch {
+        blind: false,
         part: 0,
         call,
         ret,

@@ -18,11 +18,11 @@ fn fold(s: &Script) -> Fold {
 }
 
 fn first(s: &Script) -> Grant {
-    fold(s).grants().next().unwrap().clone()
+    fold(s).grants().next().unwrap()
 }
 
 fn two(s: &Script) -> [Grant; 2] {
-    let all: Vec<Grant> = fold(s).grants().cloned().collect();
+    let all: Vec<Grant> = fold(s).grants().collect();
     all.try_into().unwrap()
 }
 
@@ -188,15 +188,15 @@ fn only_an_open_or_unknown_acquire_of_a_lock_may_have_granted_it_unseen() {
 }
 
 #[test]
-fn the_last_64_grants_that_ended_stay_at_hand() {
-    for (ended, oldest) in [(64, 1), (65, 2)] {
-        let s = (1..=ended).fold(script(), |s, n| s.grant(0, "a", n).gives_back(0, "a", n));
-        let fold = fold(&s.grant(0, "a", 99));
-        assert_eq!(fold.grants().next().unwrap().fence, Some(oldest));
-        assert_eq!(fold.grants_of(0).count(), 65);
-        let recent: Vec<_> = fold.recent_of(0, 1).filter_map(|g| g.fence).collect();
-        assert_eq!(recent, [99, ended]);
-    }
+fn every_grant_is_kept() {
+    let s = (1..=300).fold(script(), |s, n| s.grant(0, "a", n).gives_back(0, "a", n));
+
+    let fold = fold(&s);
+
+    let mut tokens = Vec::from_iter(fold.grants().filter_map(|grant| grant.fence));
+    tokens.sort_unstable();
+    assert_eq!(tokens, Vec::from_iter(1..=300));
+    assert_eq!(fold.any_grant(7).unwrap().fence, Some(8));
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! Inserts correct cycles into histories with a violation. However many there are, the violation
 //! must still be found.
 
+use fencepost_checker::checks::{CHECKS, COVERAGE};
 use fencepost_checker::verdict::Verdict;
+use fencepost_history::EventType;
 use proptest::prelude::*;
 
-use super::script::{Script, script};
+use super::asking::Asking;
+use super::script::{Script, fifo, script, with};
 
 /// The correct cycles between the cause of a violation and its proof.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +25,14 @@ impl Gap {
         };
         let s = (0..self.other_lock).fold(s.on("other"), cycle);
         (0..self.same_lock).fold(s.on("L0"), cycle)
+    }
+
+    /// The same number of cycles, for a history in which the lock is taken.
+    fn elsewhere(self) -> Gap {
+        Gap {
+            same_lock: 0,
+            other_lock: self.same_lock + self.other_lock,
+        }
     }
 }
 
@@ -69,7 +80,15 @@ fn violations(gap: Gap) -> Vec<(&'static [&'static str], Script)> {
             &["unheld-write"],
             released().wr(0, "x", 9, "v", "null").ok(0),
         ),
-        (&["fence-monotonic"], released().grant(1, "b", 1)),
+        (
+            &["fence-monotonic", "linearizable"],
+            released().grant(1, "b", 1),
+        ),
+        (
+            &["stale-fence-accepted"],
+            (gap.insert(taken_over().log("write", "b", 2, "new", true)))
+                .log("write", "a", 1, "old", true),
+        ),
         (
             &["fence-monotonic"],
             (gap.insert(
@@ -95,8 +114,91 @@ fn violations(gap: Gap) -> Vec<(&'static [&'static str], Script)> {
     ]
 }
 
+fn reports(s: Script, process: u64, what: &str) -> Script {
+    s.named(
+        &format!("w{process}"),
+        what,
+        &format!(r#"{{"process":{process}}}"#),
+    )
+}
+
+fn queued(s: Script, process: u64) -> Script {
+    reports(s.acq(process), process, "queued")
+}
+
+/// Histories in which the lock is held or awaited from the cause until the proof.
+fn violations_while_taken(gap: Gap) -> Vec<(&'static [&'static str], Script)> {
+    const HIGH: u64 = 1 << 40;
+    let held = |s: Script| (gap.elsewhere()).insert(gap.insert(s).grant(0, "a", HIGH));
+    let later = |s: Script| gap.elsewhere().insert(s);
+
+    let overtaken = later(queued(held(fifo()), 1)).gives_back(0, "a", HIGH);
+    let overtaken = (overtaken.grant(2, "c", HIGH + 1)).gives_back(2, "c", HIGH + 1);
+    let waiters = queued(queued(later(fifo()).grant(0, "a", HIGH), 1), 2);
+    let herd = (0..4).fold(later(waiters), |s, _| reports(s, 2, "woken"));
+    let circle = held(script()).on("L1").grant(1, "b", 1).t(20).waits(0, 300);
+    let circle = later(circle.on("L0").waits(1, 300));
+    let reentrant = with(r#"{"system":{"lease":true,"reentrant":true}}"#);
+    let down = gap.insert(script()).t(100).fault_on("cut", "node:0");
+    let down = down.fault_off("cut", "node:0").t(1000).phase("healed");
+    let exit = r#"{"node":"node:1","reason":"exit status: 1"}"#;
+    let ping = r#"{"grants":[],"after":{"index":1,"time":8000000000}}"#;
+    let unanswered = later(script().acq(1)).t(9000).named("w1", "claims", ping);
+    let hung = "overdue: no response within 5000 ms";
+
+    vec![
+        (
+            &["revoked-early"],
+            held(script())
+                .t(500)
+                .lost_for(0, "a", HIGH, 500, "not-held"),
+        ),
+        (
+            &["lost-early", "usable"],
+            later(held(script()).t(400).lost(0, "a", HIGH, 400)).gives_back(0, "a", HIGH),
+        ),
+        (
+            &["freed-in-time"],
+            later(held(script()).t(1000).exits(0)).tries(1, 3100, "busy"),
+        ),
+        (&["fair"], overtaken.got(1, "b", HIGH + 2)),
+        (&["herd"], herd),
+        (&["deadlock"], circle.on("L1").t(330).fail(0, "busy")),
+        (&["reentrant"], held(reentrant).tries(0, 10, "busy")),
+        (&["available"], down.tries(1, 12_000, "down").phase("drain")),
+        (
+            &["servers-run-on"],
+            later(with(r#"{"nodes":3}"#).named("n1", "exit", exit)),
+        ),
+        (
+            &["returns-in-time"],
+            unanswered.done(1, EventType::Info, "null", Some(hung)),
+        ),
+    ]
+}
+
+fn all_violations(gap: Gap) -> impl Iterator<Item = (&'static [&'static str], Script)> {
+    violations(gap)
+        .into_iter()
+        .chain(violations_while_taken(gap))
+}
+
+#[test]
+fn every_check_has_a_history() {
+    let gap = Gap {
+        same_lock: 0,
+        other_lock: 0,
+    };
+    let covered = Vec::from_iter(all_violations(gap).flat_map(|(checks, _)| checks));
+
+    for check in CHECKS.iter().filter(|check| check.name != COVERAGE) {
+        let is_covered = covered.iter().any(|name| name.starts_with(check.name));
+        assert!(is_covered, "{}", check.name);
+    }
+}
+
 fn assert_all_found(gap: Gap) {
-    for (number, (checks, history)) in violations(gap).into_iter().enumerate() {
+    for (number, (checks, history)) in all_violations(gap).enumerate() {
         let results = history.judge();
         for check in checks {
             let verdict = results[*check].verdict;
@@ -135,6 +237,16 @@ fn a_rival_is_found_behind_many_grants_that_do_not_conflict() {
     });
 
     s.rel(0, "reader-1", 1).held(0, true).violates("owner-only");
+}
+
+#[test]
+fn a_late_report_of_a_loss_withdraws_any_number_of_suspicions() {
+    let rivals = (2..400).fold(script().grant(0, "a", 1).t(500), |s, fence| {
+        let owner = format!("rival-{fence}");
+        s.grant(1, &owner, fence).gives_back(1, &owner, fence)
+    });
+
+    assert_eq!(rivals.lost(0, "a", 1, 0).found("double-holder.service"), 0);
 }
 
 #[test]

@@ -336,7 +336,7 @@ impl Script {
             r#"{{"seq":{seq},"op":"{op}","key":"L0","fence":{fence},"owner":"{owner}",{member}"accepted":{accepted}}}"#
         );
         self.store
-            .push(StoreOp::from_value(&value(&line)).expect("a log line"));
+            .push(StoreOp::parse(&mut Default::default(), line.as_bytes()).expect("a log line"));
         self
     }
 

@@ -57,7 +57,7 @@ fn fences(run: &Run) -> (Curves, String) {
         names: ["token", "", "", "did not increase:"],
         ..Curves::default()
     };
-    for (time, fence) in key.iter().flat_map(|key| run.scan.whole.fences(*key)) {
+    for (time, fence) in key.iter().flat_map(|key| run.scan.holds().fences(*key)) {
         if fence <= highest {
             curves.marks.push((s(time), fence as f64));
         }
@@ -87,8 +87,7 @@ fn fences(run: &Run) -> (Curves, String) {
 fn waiting(run: &Run) -> (Curves, u64) {
     let mut turns: Vec<(i64, i64)> = run
         .scan
-        .whole
-        .waits(run.scan.last)
+        .waits()
         .flat_map(|(a, b)| [(a, 1), (b, -1)])
         .collect();
     turns.sort_unstable();
@@ -134,7 +133,7 @@ fn overlaps(run: &Run) -> (Curves, String) {
     if run.facts.mode != Mode::Exclusive {
         return (curves, String::new());
     }
-    let found = run.scan.whole.overlaps();
+    let found = run.scan.holds().overlaps(&run.scan.fold);
     let longest = found.iter().map(|o| o.length).max().unwrap_or(0);
     for o in &found {
         let point = (s(o.at), (o.length as f64 / 1e6).max(1e-3));

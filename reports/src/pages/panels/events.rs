@@ -5,8 +5,8 @@ use fencepost_history::{Event, EventType, Process, Value};
 
 use super::Panel;
 use crate::ReportError;
-use crate::read::Run;
 use crate::read::events::plain;
+use crate::read::{Run, evidence};
 use crate::words::{clip, count, seconds};
 
 pub(crate) const PANEL: Panel = Panel {
@@ -51,7 +51,7 @@ struct Row {
 
 fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let pointed = run.scan.shown.values().map(|e| row(e, true));
-    let around = run.context.values().map(|e| row(e, false));
+    let around = evidence::context(run).values().map(|e| row(e, false));
     let mut rows: Vec<Row> = pointed.chain(around).collect();
     if rows.is_empty() {
         return Ok(None);
@@ -60,7 +60,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let body = Body {
         rows,
         pointed: run.scan.shown.len(),
-        around: run.context.len(),
+        around: evidence::context(run).len(),
         total: count(run.scan.events),
     };
     Ok(Some(body.render()?))

@@ -10,7 +10,7 @@ use super::Panel;
 use crate::ReportError;
 use crate::draw::bars::drawn;
 use crate::draw::cycle::{circle, draw, names};
-use crate::read::Run;
+use crate::read::{Run, evidence};
 
 pub(crate) const PANEL: Panel = Panel {
     id: "order",
@@ -42,7 +42,8 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         false => draw(&links, &|index| run.shows(index)),
     };
     let names = names(run);
-    let model = run.contradiction.as_deref();
+    let model = evidence::contradiction(run);
+    let model = model.as_ref();
     let picture =
         model.and_then(|r| Some(drawn(r.picture.as_deref()?, r, &|p| names.get(&p).cloned())));
     if circle.is_empty() && picture.is_none() {

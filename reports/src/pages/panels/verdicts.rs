@@ -7,8 +7,9 @@ use fencepost_checker::verdict::Verdict;
 use super::Panel;
 use crate::ReportError;
 use crate::explain::outcome;
+use crate::read::Run;
+use crate::read::evidence::MAX_EVIDENCE;
 use crate::read::verdict::{Check, expected_word};
-use crate::read::{MAX_EVIDENCE, Run};
 use crate::words::{Tone, clip, count, seconds};
 
 pub(crate) const PANEL: Panel = Panel {

@@ -1,6 +1,6 @@
 //! The panel with an overview of the whole run, and a zoomable view of each lock's operations. For
-//! a very large run, that view has only the operations near the violations, or near the start of
-//! the run if there is no violation. The overview works without JavaScript. `assets/whole.js` draws
+//! a very large run, that view has only the operations near the violations, or near the first
+//! fault if there is no violation. The overview works without JavaScript. `assets/whole.js` draws
 //! the zoomable view.
 
 use askama::Template;
@@ -10,8 +10,9 @@ use super::Panel;
 use crate::ReportError;
 use crate::draw::server_lanes;
 use crate::draw::svg::esc;
-use crate::read::Run;
 use crate::read::scan::receipts::Told;
+use crate::read::timeline::Timeline;
+use crate::read::{Run, evidence};
 use crate::words::{clip, count, rate, seconds, without_padding};
 
 pub(crate) const PANEL: Panel = Panel {
@@ -62,15 +63,20 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     };
     let (strip, most) = strip(run);
     let scan = &run.scan;
-    let kept = scan.whole.kept().map(|kept| {
+    let mut moments = evidence::moments(run);
+    if moments.is_empty() {
+        moments.push(focus.from.midpoint(focus.to));
+    }
+    let timeline = Timeline::select(scan, moments, scan.fold.find_key(&focus.lock));
+    let kept = timeline.kept().map(|kept| {
         let spans: Vec<String> = kept
             .iter()
             .map(|(a, b)| format!("{} to {}", seconds((*a).max(0)), seconds(*b)))
             .collect();
         format!(
-            "This page has individual operations from {}. Another {} are in history.jsonl.",
+            "This page has the operations of all locks from {}, and those of the first lock shown for longer. Another {} are in history.jsonl.",
             clip(&spans.join(", "), 200),
-            count(scan.whole.dropped)
+            count(timeline.dropped)
         )
     });
     let body = Body {
@@ -84,7 +90,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         total: count(scan.events),
         dropped: kept.unwrap_or_default(),
         told: run.lead().is_some(),
-        data: scan.whole.pack(&scan.fold, scan.last),
+        data: timeline.pack(&scan.fold, scan.last),
     };
     Ok(Some(body.render()?))
 }

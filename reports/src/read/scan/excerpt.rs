@@ -2,11 +2,13 @@
 //! operations and grants of the affected lock, between the first and the last event that the checks
 //! cite as evidence.
 
-use std::collections::{BTreeSet, HashMap};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost_checker::fold::{F, Fold, Grant, GrantId, KeyId, Op, Seen, Stamp, What};
-use fencepost_history::{Event, EventType, Refusal};
+use fencepost_checker::fold::{F, Fold, Grant, GrantId, KeyId, Op, Stamp};
+use fencepost_history::{Body, Event, Process, Refusal};
 
+use super::operations::{Operation, Outcome};
 use crate::words::clip;
 
 /// The most operations that are kept, apart from those that the evidence cites.
@@ -48,50 +50,77 @@ impl Act {
     pub fn end(&self) -> u64 {
         self.answered.map_or(u64::MAX, |a| a.index)
     }
-}
 
-fn answer(event: &Event, kind: EventType) -> Answer {
-    match kind {
-        EventType::Ok => Answer::Ok,
-        EventType::Fail => Answer::Refused(clip(event.error.as_deref().unwrap_or("refused"), 120)),
-        _ => Answer::Unknown,
+    /// Joins an operation with its events. Returns `None` if the history has lost its invocation.
+    fn new(logged: &Operation, events: &BTreeMap<u64, Event>, fold: &Fold) -> Option<Act> {
+        let Body::Call(call) = Body::decode(events.get(&logged.invoke.index)?) else {
+            return None;
+        };
+        let response = events.get(&logged.end());
+        let error = response.and_then(|response| response.error.as_deref());
+
+        let op = Op {
+            call,
+            process: logged.who.process,
+            who: logged.who,
+            key: logged.key,
+            name: fold.key_name(logged.key).clone(),
+            invoke: logged.invoke,
+            act: logged.resumed.unwrap_or(logged.invoke),
+            frozen: false,
+            at_point: false,
+            grant: logged.grant,
+            held: None,
+        };
+        let answer = match logged.outcome {
+            Outcome::Ok => Answer::Ok,
+            Outcome::Refused => Answer::Refused(clip(error.unwrap_or("refused"), 120)),
+            Outcome::Unknown => Answer::Unknown,
+        };
+        Some(Act {
+            op,
+            answered: logged.response,
+            answer,
+        })
     }
 }
 
-fn takes_or_frees(op: &Op) -> bool {
-    matches!(op.f, F::Acquire | F::Release)
+fn takes_or_frees(op: &Operation) -> bool {
+    matches!(op.f, F::Acquire | F::Release) && op.outcome != Outcome::Refused
 }
 
 /// The operations and grants of the lock that the trace is about.
 #[derive(Default)]
-pub struct Close {
+pub(crate) struct Close {
     /// The indexes of the cited events. The first and the last bound the excerpt.
     wanted: BTreeSet<u64>,
-    key: Option<KeyId>,
-    made: BTreeSet<GrantId>,
+    /// The lock of the first cited event of a client, and the index of that event.
+    subject: Option<(u64, KeyId)>,
+    selected: Vec<Operation>,
     pub acts: Vec<Act>,
     pub grants: Vec<Grant>,
     /// The number of operations that were dropped because of the limit.
     pub left_out: u64,
-    /// The last acquire or release of each lock before the trace, if the cause is wanted.
-    before: Option<HashMap<KeyId, Act>>,
-    /// The invocation index of that operation, for the lock of the trace.
+    needs_cause: bool,
+    /// The lock's last acquire or release before the trace.
+    before: Option<Operation>,
+    /// The invocation index of the operation that is the cause, if one is needed.
     pub cause: Option<u64>,
 }
 
 impl Close {
-    /// An excerpt around the events with these indexes. With `cause`, it includes the last earlier
-    /// acquire or release of their lock.
-    pub fn new(wanted: BTreeSet<u64>, cause: bool) -> Close {
+    /// An excerpt around the events with these indexes. With `needs_cause`, it includes the last
+    /// earlier acquire or release of their lock.
+    pub(crate) fn new(wanted: BTreeSet<u64>, needs_cause: bool) -> Close {
         Close {
             wanted,
-            before: cause.then(HashMap::new),
+            needs_cause,
             ..Close::default()
         }
     }
 
     /// Whether the trace cites this event.
-    pub fn told(&self, index: u64) -> bool {
+    pub(crate) fn told(&self, index: u64) -> bool {
         self.wanted.contains(&index)
     }
 
@@ -100,113 +129,61 @@ impl Close {
         self.told(act.op.invoke.index) || act.answered.is_some_and(|at| self.told(at.index))
     }
 
-    /// The lock of the trace, once one of its events has been seen.
-    pub fn key(&self) -> Option<KeyId> {
-        self.key
+    /// The lock of the trace, if it cites an operation.
+    pub(crate) fn key(&self) -> Option<KeyId> {
+        self.subject.map(|(_, key)| key)
     }
 
-    /// Adds an event. `seen` is its interpretation, and `fold` is the state after it.
-    pub fn push(&mut self, event: &Event, seen: &Seen, fold: &Fold) {
-        let (Some(&first), Some(&last)) = (self.wanted.first(), self.wanted.last()) else {
+    /// Finds the lock of the trace among the cited `events`.
+    pub(crate) fn find_subject(&mut self, events: &BTreeMap<u64, Event>, fold: &Fold) {
+        let mut cited = self.wanted.iter().filter_map(|index| events.get(index));
+        let first = cited.find(|event| matches!(event.process, Process::Client(_)));
+        self.subject = first.and_then(|event| {
+            let key = fold.find_key(event.key.as_deref().unwrap_or_default())?;
+            Some((event.index, key))
+        });
+    }
+
+    /// Keeps an operation if it belongs to the excerpt. They come in the order of their responses.
+    pub(crate) fn offer(&mut self, op: &Operation, fold: &Fold) {
+        let Some((start, _)) = self.subject.filter(|(_, key)| *key == op.key) else {
             return;
         };
-        self.grants.extend(
-            seen.archived
-                .iter()
-                .filter(|g| self.made.remove(&g.id))
-                .cloned(),
-        );
-        if event.index < first {
-            self.remember(event, seen);
+        if Some(&op.end()) < self.wanted.first() && takes_or_frees(op) {
+            self.before = Some(*op);
+        }
+        if op.end() < start || Some(&op.invoke.index) > self.wanted.last() {
             return;
         }
-        if self.key.is_none() && self.wanted.contains(&event.index) {
-            self.key = match &seen.what {
-                What::Invoked(p) => fold.open(*p).map(|op| op.key),
-                What::Done(op, _) => Some(op.key),
-                _ => None,
-            };
-        }
-        if let Some(g) = seen.granted.and_then(|id| fold.grant(id))
-            && Some(g.key) == self.key
-            && g.acquire.index <= last
-        {
-            self.made.insert(g.id);
-        }
-        if let What::Done(op, kind) = &seen.what
-            && Some(op.key) == self.key
-            && op.invoke.index <= last
-        {
-            self.keep(op, Some(seen.now), answer(event, *kind));
-        }
-    }
 
-    /// Whether a later event can still change an operation or a grant of the excerpt.
-    pub fn goes_on(&self, index: u64, fold: &Fold) -> bool {
-        self.wanted.last().is_some_and(|last| {
-            let open = |op: &Op| op.invoke.index <= *last;
-            index < *last || !self.made.is_empty() || fold.open_ops().any(open)
-        })
-    }
-
-    fn remember(&mut self, event: &Event, seen: &Seen) {
-        if let (Some(before), What::Done(op, kind)) = (&mut self.before, &seen.what)
-            && takes_or_frees(op)
-            && *kind != EventType::Fail
-        {
-            let act = Act {
-                op: op.clone(),
-                answered: Some(seen.now),
-                answer: answer(event, *kind),
-            };
-            before.insert(op.key, act);
-        }
-    }
-
-    fn keep(&mut self, op: &Op, answered: Option<Stamp>, answer: Answer) {
-        let told = self.told(op.invoke.index) || answered.is_some_and(|a| self.told(a.index));
-        if self.acts.len() < MAX || told {
-            let op = op.clone();
-            self.acts.push(Act {
-                op,
-                answered,
-                answer,
-            });
+        if self.selected.len() < MAX || op.indexes().any(|index| self.told(index)) {
+            self.selected.push(*op);
+            let grant = op.granted.and_then(|id| fold.any_grant(id));
+            self.grants.extend(grant.map(Cow::into_owned));
         } else {
             self.left_out += 1;
         }
     }
 
-    /// Completes the excerpt after the last event.
-    pub fn finish(&mut self, fold: &Fold) {
-        let Some(&last) = self.wanted.last() else {
-            return;
-        };
-        let open = fold.open_ops();
-        let open: Vec<Op> = open
-            .filter(|op| Some(op.key) == self.key && op.invoke.index <= last)
-            .cloned()
-            .collect();
-        for op in &open {
-            self.keep(op, None, Answer::Unknown);
-        }
-        if let Some(mut before) = self.before.take() {
+    /// Ends the selection, and returns the indexes of the events that [`Close::finish`] needs.
+    pub(crate) fn end_selection(&mut self) -> impl Iterator<Item = u64> {
+        if self.needs_cause {
             // The trace may begin with the response of the operation that is the cause.
-            let own = self.acts.iter().find(|a| {
-                let first = a.answered.map(|at| at.index) == self.wanted.first().copied();
-                first && takes_or_frees(&a.op) && !matches!(a.answer, Answer::Refused(_))
-            });
-            let own = own.map(|a| a.op.invoke.index);
-            let earlier = self.key.and_then(|key| before.remove(&key));
-            self.cause = own.or(earlier.as_ref().map(|a| a.op.invoke.index));
+            let begins_trace = |op: &&Operation| Some(&op.end()) == self.wanted.first();
+            let own = self.selected.iter().find(begins_trace).copied();
+            let own = own.filter(takes_or_frees);
+
+            self.cause = own.or(self.before).map(|op| op.invoke.index);
             self.wanted.extend(self.cause);
-            self.acts.extend(earlier.filter(|_| own.is_none()));
+            self.selected.extend(self.before.filter(|_| own.is_none()));
         }
-        let made = std::mem::take(&mut self.made);
-        let left = made.iter().filter_map(|id| fold.grant(*id));
-        self.grants.extend(left.cloned());
-        self.grants.sort_by_key(|g| g.ok.index);
-        self.acts.sort_by_key(|a| a.op.invoke.index);
+        self.selected.iter().flat_map(Operation::indexes)
+    }
+
+    pub(crate) fn finish(&mut self, events: &BTreeMap<u64, Event>, fold: &Fold) {
+        let selected = std::mem::take(&mut self.selected);
+        (self.acts).extend(selected.iter().filter_map(|op| Act::new(op, events, fold)));
+        self.acts.sort_by_key(|act| act.op.invoke.index);
     }
 
     /// The response index of the call that was invoked at `index`, unless its client was paused in
@@ -217,7 +194,7 @@ impl Close {
         act.answered.map(|at| at.index)
     }
 
-    pub fn grant(&self, id: Option<GrantId>) -> Option<&Grant> {
+    pub(crate) fn grant(&self, id: Option<GrantId>) -> Option<&Grant> {
         self.grants.iter().find(|g| Some(g.id) == id)
     }
 }

@@ -50,6 +50,15 @@ pub struct Series {
     pub unknown: u64,
 }
 
+impl Series {
+    fn bucket(&mut self, position: usize) -> &mut Bucket {
+        while self.buckets.len() <= position {
+            self.buckets.push(Bucket::new(2));
+        }
+        &mut self.buckets[position]
+    }
+}
+
 /// The series of all operations, whose buckets have the same width.
 #[derive(Clone, Debug)]
 pub struct Latencies {
@@ -69,26 +78,25 @@ impl Default for Latencies {
 
 impl Latencies {
     pub fn invoked(&mut self, f: &str, start: i64) {
-        if let Some(s) = self.series(f) {
-            s.total.invoked += 1;
-        }
-        if let Some(b) = self.bucket(f, start) {
-            b.invoked += 1;
+        let at = self.position(start);
+        if let Some(series) = self.series(f) {
+            series.total.invoked += 1;
+            series.bucket(at).invoked += 1;
         }
     }
 
     /// Records a successful call that was scheduled to start at `start`.
     pub fn ok(&mut self, f: &str, start: i64, end: i64) {
         let micros = u64::try_from((end - start).max(0) / 1_000).unwrap_or(0);
-        if let Some(s) = self.series(f) {
-            s.total.ok += 1;
-            record(&mut s.total.latency, micros);
-        }
-        if let Some(b) = self.bucket(f, start) {
-            record(&mut b.latency, micros);
-        }
-        if let Some(b) = self.bucket(f, end) {
-            b.ok += 1;
+        // The later time decides the width of the buckets.
+        self.position(start.max(end));
+        let (started, ended) = (self.position(start), self.position(end));
+
+        if let Some(series) = self.series(f) {
+            series.total.ok += 1;
+            record(&mut series.total.latency, micros);
+            record(&mut series.bucket(started).latency, micros);
+            series.bucket(ended).ok += 1;
         }
     }
 
@@ -121,21 +129,16 @@ impl Latencies {
         self.series.get_mut(f)
     }
 
-    fn bucket(&mut self, f: &str, time: i64) -> Option<&mut Bucket> {
-        let time = time.max(0);
+    /// The position of the bucket of `time`. The buckets are widened until there is one.
+    fn position(&mut self, time: i64) -> usize {
         while time / self.width >= MAX_BUCKETS as i64 {
-            self.double()?;
+            self.double();
         }
-        let at = (time / self.width) as usize;
-        let series = self.series(f)?;
-        while series.buckets.len() <= at {
-            series.buckets.push(Bucket::new(2));
-        }
-        series.buckets.get_mut(at)
+        (time.max(0) / self.width) as usize
     }
 
-    fn double(&mut self) -> Option<()> {
-        self.width = self.width.checked_mul(2)?;
+    fn double(&mut self) {
+        self.width *= 2;
         for series in self.series.values_mut() {
             let old = std::mem::take(&mut series.buckets);
             series.buckets = old
@@ -149,7 +152,6 @@ impl Latencies {
                 })
                 .collect();
         }
-        Some(())
     }
 }
 

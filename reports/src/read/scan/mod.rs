@@ -1,27 +1,30 @@
 //! Collects what a run's report needs from the history, one event at a time: counts, latencies, the
-//! evidence for each fault, the operations around the violation, and the data of the zoomable
-//! timeline. Each event comes with the lock state that the checker derives from it (`Fold`).
+//! evidence for each fault, and a record of each operation. Each event comes with the lock state
+//! that the checker derives from it (`Fold`).
 
 pub(crate) mod excerpt;
+pub(crate) mod holds;
 pub(crate) mod latency;
+pub(crate) mod operations;
 pub(crate) mod outage;
 pub(crate) mod periods;
 pub(crate) mod receipts;
-pub(crate) mod timeline;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_checker::fold::{F, Fold, KeyId, Op, Seen, Stamp, What};
+use fencepost_checker::packed::Packed;
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::{Event, EventType, Milestone, Process, RunFile, SituationEnd, Value};
 
-use self::excerpt::Close;
+use self::holds::Holds;
 use self::latency::Latencies;
+use self::operations::Operation;
 use self::outage::Outages;
 use self::periods::Parts;
 use self::receipts::{Receipts, Told};
-use self::timeline::Whole;
 use crate::read::store::Store;
 use crate::words::clip;
 
@@ -30,17 +33,6 @@ const MAX_ERRORS: usize = 40;
 const MAX_EXITS: usize = 60;
 const MAX_PHASES: usize = 60;
 const MAX_LEADERS: usize = 2_000;
-
-/// The events that the verdicts cite.
-#[derive(Default)]
-pub struct Asked {
-    /// The events that the report shows.
-    pub shown: BTreeSet<u64>,
-    /// An empty excerpt for each exhibit.
-    pub excerpts: Vec<Close>,
-    /// The times of the violations, in nanoseconds.
-    pub moments: Vec<i64>,
-}
 
 /// The data that one pass over the history collects.
 pub struct Scan {
@@ -72,15 +64,14 @@ pub struct Scan {
     pub locks: Vec<u64>,
     /// A lock that a worker used when the first fault hit that worker.
     pub hit: Option<KeyId>,
-    /// The excerpt of each exhibit, until the exhibit takes it.
-    pub excerpts: Vec<Close>,
-    pub whole: Whole,
-    /// The events that were requested by index.
+    /// All operations in the order of their responses, and then those without one.
+    pub(crate) operations: Packed<Operation>,
+    holds: OnceCell<Holds>,
+    /// The events that the verdicts cite, by index.
     pub shown: BTreeMap<u64, Event>,
-    wanted: BTreeSet<u64>,
     receipts: Receipts,
     /// The lock that each worker used last.
-    using: HashMap<u32, KeyId>,
+    using: BTreeMap<u32, KeyId>,
 }
 
 impl Default for Scan {
@@ -104,50 +95,25 @@ impl Default for Scan {
             exits: Vec::new(),
             locks: Vec::new(),
             hit: None,
-            excerpts: Vec::new(),
-            whole: Whole::default(),
+            operations: Packed::default(),
+            holds: OnceCell::new(),
             shown: BTreeMap::new(),
-            wanted: BTreeSet::new(),
             receipts: Receipts::default(),
-            using: HashMap::new(),
+            using: BTreeMap::new(),
         }
     }
 }
 
 impl Scan {
-    /// Sets which events [`Scan::attend`] keeps.
-    pub fn ask(&mut self, asked: Asked) {
-        self.excerpts = asked.excerpts;
-        self.whole.keep_around(asked.moments);
-        self.wanted = asked.shown;
-    }
-
-    /// Keeps an event if it was requested. Returns false once no later event is needed.
-    pub(crate) fn attend(&mut self, event: Event, seen: &Seen, fold: &Fold) -> bool {
-        for excerpt in &mut self.excerpts {
-            excerpt.push(&event, seen, fold);
-        }
-        let index = event.index;
-        if self.wanted.contains(&index) {
-            self.shown.insert(index, event);
-        }
-        self.wanted.last().is_some_and(|last| index < *last)
-            || self
-                .excerpts
-                .iter()
-                .any(|excerpt| excerpt.goes_on(index, fold))
-    }
-
-    /// Gathers what does not depend on the verdicts. `fold` is the state after the event.
+    /// Adds the next event. `fold` is the state after it.
     pub fn push(&mut self, event: &Event, seen: &Seen, fold: &Fold, store: &Store) {
         self.events += 1;
         self.first.get_or_insert(event.time);
         self.last = self.last.max(event.time);
-        let mut late = None;
         match &seen.what {
             What::Invoked(process) => self.invoked(*process, event, fold),
             What::Done(op, kind) => {
-                late = store.late(op);
+                (self.operations).push(&Operation::done(op, *kind, seen, store.late(op)));
                 self.done(op, *kind, event, fold);
             }
             What::Fault(number) => {
@@ -179,16 +145,15 @@ impl Scan {
         {
             self.situations.push((name, end));
         }
-        self.whole.push(seen, late);
     }
 
     /// Completes the scan after the last event. Operations without a response count as unknown.
     pub fn finish(&mut self, fold: Fold) {
         for op in fold.open_ops() {
             self.latencies.unknown(op.f.name());
+            self.operations.push(&Operation::open(op));
         }
         self.parts.end(self.last);
-        self.whole.finish(&fold);
         let receipts = std::mem::take(&mut self.receipts);
         (self.faults, self.more_faults) = receipts.join(&fold.faults.all);
         self.fold = fold;
@@ -286,6 +251,17 @@ impl Scan {
             .zip(led().skip(1))
             .filter(|(a, b)| a.1 != b.1)
             .map(|(_, new)| new)
+    }
+
+    /// All holds. Call it after the last event.
+    pub(crate) fn holds(&self) -> &Holds {
+        self.holds.get_or_init(|| Holds::of(&self.fold))
+    }
+
+    /// The start and end of each acquire. One without a response ends with the run.
+    pub(crate) fn waits(&self) -> impl Iterator<Item = (i64, i64)> {
+        let acquires = self.operations.iter().filter(|op| op.f == F::Acquire);
+        acquires.map(|op| (op.invoke.time, op.response.map_or(self.last, |at| at.time)))
     }
 
     /// The number of grants of all locks.

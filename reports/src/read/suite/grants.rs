@@ -11,12 +11,8 @@ use crate::read::events::events;
 /// Every grant in the history of a case's folder, in its final state. A case is short, so they all
 /// fit in memory.
 pub(crate) fn read_grants(folder: &Path, run: &RunFile) -> Vec<Grant> {
-    let (mut fold, mut grants) = (Fold::new(run), Vec::new());
+    let mut fold = Fold::new(run);
     // The report of the case lists any damage to its history.
-    let _ = events(&history_of(folder), |event| {
-        grants.extend(fold.step(&event).archived.iter().cloned());
-        true
-    });
-    grants.extend(fold.grants().cloned());
-    grants
+    let _ = events(&history_of(folder), |event| drop(fold.step(&event)));
+    fold.grants().collect()
 }

@@ -1,0 +1,240 @@
+//! Reads JSON text into [`Value`]s, with serde_json.
+//!
+//! serde_json rounds an integer of more than 64 bits, may round a decimal fraction wrongly, and
+//! refuses half of a surrogate pair. Few lines have any of these, so such a line is read a second
+//! time, from the raw text of each value.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::Deserialize;
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::Value;
+use crate::intern::Interner;
+
+/// The maximum nesting, which protects the stack.
+const DEEPEST: u32 = 128;
+/// The most fields in the value of a lock's usual events.
+const USUAL_FIELDS: usize = 5;
+
+/// Parses one JSON value.
+///
+/// # Errors
+/// If the text is not valid JSON. The message gives the column and what was expected there.
+pub fn parse_value(text: &str) -> Result<Value, String> {
+    ValueParser::default().parse(text)
+}
+
+/// A type that is filled from the fields of one JSON object.
+pub trait Fields: Default {
+    /// What the text must be, for an error message.
+    const EXPECTED: &'static str;
+
+    /// Takes the next field.
+    ///
+    /// # Errors
+    /// A lower-case phrase that says what is wrong with the field.
+    fn set(&mut self, name: &str, value: Value) -> Result<(), &'static str>;
+}
+
+/// A parser for many JSON values, which shares their repeated strings.
+#[derive(Default)]
+pub struct ValueParser {
+    interner: Interner,
+    /// Whether this is the second reading of the text, and how deep that reading is.
+    raw_depth: Option<u32>,
+}
+
+impl ValueParser {
+    /// Parses one JSON value.
+    ///
+    /// # Errors
+    /// As [`parse_value`].
+    pub fn parse(&mut self, text: &str) -> Result<Value, String> {
+        self.read(text, |parser, json| parser.deserialize(json))
+    }
+
+    /// Parses one object, without building a map of its fields.
+    ///
+    /// # Errors
+    /// As [`parse_value`], and if `T` refuses a field.
+    pub fn parse_fields<T: Fields>(&mut self, line: &[u8]) -> Result<T, String> {
+        let text = str::from_utf8(line)
+            .map_err(|e| format!("column {}: not UTF-8", e.valid_up_to() + 1))?;
+
+        let mut fields = T::default();
+        self.read(text, |parser, json| {
+            if parser.raw_depth.is_some() {
+                fields = T::default();
+            }
+            json.deserialize_map(Object(parser, &mut fields))
+        })?;
+        Ok(fields)
+    }
+
+    fn read<T>(
+        &mut self,
+        text: &str,
+        mut read: impl FnMut(&mut Self, &mut Json<'_>) -> serde_json::Result<T>,
+    ) -> Result<T, String> {
+        let mut attempt = |raw_depth| {
+            self.raw_depth = raw_depth;
+            let mut json = Json::from_str(text);
+            let value = read(self, &mut json)?;
+            json.end().map(|()| value)
+        };
+
+        let result: serde_json::Result<T> = attempt(None).or_else(|_| attempt(Some(0)));
+        result.map_err(|error| format!("column {}: {}", error.column(), cause(&error)))
+    }
+
+    #[cold]
+    fn parse_raw(&mut self, text: &str, depth: u32) -> serde_json::Result<Value> {
+        if depth > DEEPEST {
+            return Err(Error::custom("nested too deeply"));
+        }
+        if text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
+            return number(text).map_err(Error::custom);
+        }
+        if text.starts_with('"') {
+            return Json::from_str(text).deserialize_bytes(self);
+        }
+
+        self.raw_depth = Some(depth + 1);
+        let value = Json::from_str(text).deserialize_any(&mut *self);
+        self.raw_depth = Some(depth);
+        value
+    }
+}
+
+type Json<'de> = serde_json::Deserializer<serde_json::de::StrRead<'de>>;
+
+/// The message of an error, without the position that serde_json appends.
+fn cause(error: &serde_json::Error) -> String {
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    error.to_string().trim_end_matches(&position).to_owned()
+}
+
+fn number(text: &str) -> Result<Value, &'static str> {
+    if text.contains(['.', 'e', 'E']) {
+        return Value::real(text).ok_or("expected a number that a float can hold");
+    }
+    let integer = text.parse().map(Value::Int);
+    integer.or(Err("an integer does not fit in 128 bits"))
+}
+
+impl<'de> DeserializeSeed<'de> for &mut ValueParser {
+    type Value = Value;
+
+    #[inline]
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Value, D::Error> {
+        let Some(depth) = self.raw_depth else {
+            return json.deserialize_any(self);
+        };
+        let raw = <&RawValue>::deserialize(json)?;
+        let value = self.parse_raw(raw.get(), depth);
+        value.map_err(|error| Error::custom(cause(&error)))
+    }
+}
+
+impl<'de> Visitor<'de> for &mut ValueParser {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, flag: bool) -> Result<Value, E> {
+        Ok(Value::Bool(flag))
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
+        Ok(Value::Int(number.into()))
+    }
+
+    fn visit_i64<E>(self, number: i64) -> Result<Value, E> {
+        Ok(Value::Int(number.into()))
+    }
+
+    fn visit_f64<E: Error>(self, _: f64) -> Result<Value, E> {
+        Err(E::custom("the number may have been rounded"))
+    }
+
+    #[inline]
+    fn visit_str<E>(self, text: &str) -> Result<Value, E> {
+        Ok(Value::Str(self.interner.get(text)))
+    }
+
+    fn visit_bytes<E: Error>(self, text: &[u8]) -> Result<Value, E> {
+        self.visit_str(&String::from_utf8_lossy(text))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = list.next_element_seed(&mut *self)? {
+            items.push(item);
+        }
+        Ok(Value::List(items))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
+        let mut members = Vec::with_capacity(USUAL_FIELDS);
+        while let Some(Name(name)) = map.next_key()? {
+            let name = self.interner.get(&name);
+            members.push((name, map.next_value_seed(&mut *self)?));
+        }
+        Ok(Value::Map(members))
+    }
+}
+
+/// The name of a field. It borrows from the text unless it has an escape.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
+struct Object<'a, T>(&'a mut ValueParser, &'a mut T);
+
+impl<'de, T: Fields> Visitor<'de> for Object<'_, T> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(T::EXPECTED)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        let Object(parser, fields) = self;
+        while let Some(Name(name)) = map.next_key()? {
+            let value = map.next_value_seed(&mut *parser)?;
+            fields.set(&name, value).map_err(Error::custom)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nested_numbers_are_exact() {
+        let text = r#"{"a":[170141183460469231731687303715884105727,9007199254740993.0,0.1]}"#;
+
+        let canonical = parse_value(text).map(|value| value.canonical());
+
+        let want = r#"{"a":[170141183460469231731687303715884105727,9007199254740993,0.1]}"#;
+        assert_eq!(canonical.as_deref(), Ok(want));
+    }
+
+    #[test]
+    fn half_of_a_surrogate_pair_is_replaced() {
+        let value = parse_value(r#""a\ud800""#);
+
+        assert!(matches!(value, Ok(Value::Str(text)) if text.starts_with("a\u{fffd}")));
+    }
+}
