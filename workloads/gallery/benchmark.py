@@ -8,6 +8,7 @@ does not end with its expected verdict, because its time then means nothing.
 
 import argparse
 import json
+import shlex
 import statistics
 import sys
 import tempfile
@@ -19,7 +20,9 @@ from runner import GALLERY, REPOSITORY
 from runner.builds import Build, build
 from runner.catalog import read_libraries
 from runner.environments import InstallError, call, prepare_worker
+from runner.generated_run import Size, write_run
 from runner.memory import with_peak_memory
+from runner.processor import with_own_share
 
 # isort: split
 from markdown_text import table
@@ -28,6 +31,17 @@ from run import read_clients
 from timed_run import FINDING, PASSED, TimedRun, timed_run
 
 EVENTS = 10_000_000
+FAULTS = ["--faults", "partition,pause,clock,failover", "--seed", "1"]
+PYTHON_WORKER = shlex.join([sys.executable, f"{TRACK_RECORD}/redis_clients.py", "correct"])
+# A run that does not reach its rate has a gap.
+GAP = 5
+
+Figures = dict[str, float]
+"""The figures of one workload, by their units."""
+
+
+def cost(timed: TimedRun) -> Figures:
+    return {"s": timed.seconds, "CPU seconds": timed.cpu_seconds, "MB": timed.peak_bytes / 1e6}
 
 
 class WrongVerdict(Exception):
@@ -92,31 +106,52 @@ class Bench:
         commands = [["--fail-fast", "--", *client.command(self.work)] for client in buggy]
         return statistics.median(self.test("redis", command, (FINDING,)) for command in commands)
 
-    def overhead(self) -> float:
-        """Seconds per million requests."""
+    def overhead(self) -> Figures:
         folder = self.new_folder("overhead")
-        self.run(["run", "overhead", "--rate", "100000", "--json", "--out", str(folder / "run")], folder, (PASSED,))
+        command = ["run", "overhead", "--rate", "100000", "--json", "--out", str(folder / "run")]
+        timed = self.run(command, folder, (PASSED, GAP))
+
         output = (folder / "output").read_text()
         report, _ = json.JSONDecoder().raw_decode(output, output.index("{"))
-        return 1e6 / float(report["figures"]["requests_per_second"])
+        return {"requests per second": float(report["figures"]["requests_per_second"])} | cost(timed)
 
-    def faults(self) -> float:
-        """Seconds for the verdict and the page of a run in which raftlock must hold 2,000 cycles per second."""
-        folder = self.new_folder("faults")
-        load = ["--faults", "partition,pause,clock,failover", "--rate", "2000", "--best-effort", "--seed", "1"]
-        timed = self.run(["run", "--system", "raftlock", *load, "--out", str(folder / "run")], folder, (PASSED,))
-        self.peak_bytes = max(self.peak_bytes, timed.peak_bytes)
-        if "Held:" not in (folder / "output").read_text():
-            raise WrongVerdict(f"{self.build.name} did not hold the rate, see {folder / 'output'}")
-        checked = self.run(["check", str(folder / "run")], self.new_folder("check"), (PASSED,))
-        return checked.seconds + self.run(["report", str(folder / "run")], self.new_folder("page"), (PASSED,)).seconds
+    def full_load(self, system: str, *worker: str) -> Figures:
+        """A run under faults at a rate that two cores can hardly reach. Its folder is kept for `saved_run`."""
+        folder = self.new_folder(f"load-{system}")
+        load = [*FAULTS, "--rate", "10000", "--duration", "30s", "--out", str(folder / "run"), *worker]
+        # Some of the services have real bugs under these faults.
+        expected = (PASSED, GAP) if system == "raftlock" else (PASSED, GAP, FINDING)
+        _, share = with_own_share(lambda: self.run(["run", "--system", system, *load], folder, expected))
+
+        between = json.loads((folder / "run/latency.json").read_text())["between_faults"]
+        if not between["seconds"]:
+            raise WrongVerdict(f"{self.build.name} had no period without faults, see {folder / 'output'}")
+        if system == "raftlock" and not (self.out / "saved").exists():
+            (self.out / "saved").symlink_to(folder / "run")
+        return {"cycles per second": between["served"] / between["seconds"], "% of the CPU": 100 * share}
+
+    def saved_run(self) -> Figures:
+        """Both builds check the first run of `load-raftlock`, and write its report."""
+        run = self.out / "saved"
+        if not run.exists():
+            self.full_load("raftlock")
+
+        checked = self.run(["check", str(run)], self.new_folder("check"), (PASSED, GAP))
+        self.run(["report", str(run)], self.new_folder("page"), (PASSED,))
+        return cost(checked) | {"MB of report.html": (run / "report.html").stat().st_size / 1e6}
+
+    def generated_run(self, size: Size) -> Figures:
+        run = self.work / f"run-{size.events}-{size.locks}"
+        if not (run / "run.json").exists():
+            write_run(size, run)
+        return cost(self.run(["check", str(run)], self.new_folder("check"), (PASSED,)))
 
     def run_under_faults(self, duration: str) -> float:
         folder = self.new_folder("run")
-        load = ["--faults", "partition,pause,clock,failover", "--duration", duration, "--seed", "1"]
+        load = [*FAULTS, "--duration", duration]
         return self.run(["run", "--system", "raftlock", *load, "--out", str(folder / "run")], folder, (PASSED,)).seconds
 
-    def check(self) -> float:
+    def check(self) -> Figures:
         history = self.work / "history.jsonl.gz"
         if not history.exists():
             partial = self.work / "partial.jsonl.gz"
@@ -124,10 +159,10 @@ class Bench:
             call("cargo", "run", *example, "--", "write", str(EVENTS), partial, cwd=REPOSITORY)
             partial.rename(history)
         arguments = ["check", str(history), "--model", "fenced-mutex"]
-        return self.run(arguments, self.new_folder("check"), (PASSED,)).seconds
+        return cost(self.run(arguments, self.new_folder("check"), (PASSED,)))
 
 
-WORKLOADS: dict[str, Callable[[Bench], float]] = {
+WORKLOADS: dict[str, Callable[[Bench], float | Figures]] = {
     "redis": lambda bench: bench.correct_client("redis"),
     "postgres": lambda bench: bench.correct_client("postgres"),
     "etcd": lambda bench: bench.correct_client("etcd"),
@@ -142,7 +177,15 @@ WORKLOADS: dict[str, Callable[[Bench], float]] = {
     "etcd-servers": lambda bench: bench.servers("etcd"),
     "crash-points": Bench.search,
     "overhead": Bench.overhead,
-    "faults": Bench.faults,
+    "load-raftlock": lambda bench: bench.full_load("raftlock"),
+    "load-etcd": lambda bench: bench.full_load("etcd"),
+    "load-redis": lambda bench: bench.full_load("redis"),
+    "load-python": lambda bench: bench.full_load("redis", "--worker", PYTHON_WORKER),
+    "saved-run": Bench.saved_run,
+    "1000-events": lambda bench: bench.generated_run(Size(1000, locks=10)),
+    "1m-events": lambda bench: bench.generated_run(Size(EVENTS // 10, locks=1000)),
+    "10m-events": lambda bench: bench.generated_run(Size(EVENTS, locks=1000)),
+    "100000-locks": lambda bench: bench.generated_run(Size(EVENTS // 10, locks=100_000)),
     "run-60s": lambda bench: bench.run_under_faults("60s"),
     "run-20s": lambda bench: bench.run_under_faults("20s"),
     "check": Bench.check,
@@ -164,21 +207,28 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def row(name: str, old: float | None, new: float | None) -> list[str]:
-    figures = ["none" if figure is None else f"{figure:.1f}" for figure in (old, new)]
+    figures = ["none" if figure is None else f"{figure:,.{0 if figure >= 100 else 2}f}" for figure in (old, new)]
     return [name, *figures, f"{new / old:.2f}" if old and new else "none"]
 
 
-def take_turns(name: str, benches: Sequence[Bench], rounds: int) -> list[str]:
-    """The row of one workload. A build with a wrong verdict has no figure."""
-    seconds: list[list[float]] = [[] for _ in benches]
+def take_turns(name: str, benches: Sequence[Bench], rounds: int) -> list[list[str]]:
+    """The rows of one workload. A build with a wrong verdict has no figure."""
+    results: list[list[Figures]] = [[] for _ in benches]
     for _ in range(rounds):
-        for bench, own in zip(benches, seconds, strict=True):
+        for bench, own in zip(benches, results, strict=True):
             try:
-                own.append(WORKLOADS[name](bench))
-                print(f"{name}: {bench.build.name} took {own[-1]:.1f} s", file=sys.stderr, flush=True)
+                result = WORKLOADS[name](bench)
             except (WrongVerdict, InstallError) as error:
                 print(f"error: {name}: {error}", file=sys.stderr, flush=True)
-    return row(f"`{name}`, in s", *(statistics.median(own) if len(own) == rounds else None for own in seconds))
+                continue
+            own.append(result if isinstance(result, dict) else {"s": result})
+            print(f"{name}: {bench.build.name}: {own[-1]}", file=sys.stderr, flush=True)
+
+    def median(own: list[Figures], unit: str) -> float | None:
+        return statistics.median(figures[unit] for figures in own) if len(own) == rounds else None
+
+    units = next((list(own[0]) for own in results if own), ["s"])
+    return [row(f"`{name}`, in {unit}", *(median(own, unit) for own in results)) for unit in units]
 
 
 def main() -> int:
@@ -188,7 +238,7 @@ def main() -> int:
     builds = [build(name, work / "builds") for name in (args.old, args.new)]
     out = Path(tempfile.mkdtemp(prefix="results-", dir=work))
     old, new = benches = [Bench(each, work, out) for each in builds]
-    rows = [take_turns(name, benches, args.rounds) for name in args.only]
+    rows = [each for name in args.only for each in take_turns(name, benches, args.rounds)]
     has_failed = any("none" in each for each in rows)
     rows.append(row("`cargo install`, in CPU seconds", old.build.cpu_seconds, new.build.cpu_seconds))
     rows.append(row("the controller's peak memory, in MB", *(bench.peak_bytes / 1e6 or None for bench in benches)))

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import resource
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
@@ -19,6 +20,8 @@ class TimedRun:
     exit_code: int
     seconds: float
     peak_bytes: int
+    cpu_seconds: float
+    """It includes every child that ended meanwhile, so it is right only if one command runs at a time."""
 
 
 def peak_memory(pid: int) -> int:
@@ -33,10 +36,15 @@ def peak_memory(pid: int) -> int:
     return peak
 
 
+def children_cpu_seconds() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
 def timed_run(command: Sequence[str], log: Path) -> TimedRun:
     """Runs the command with the Python kit on its path, and writes its output to `log`."""
     environment = {**os.environ, "PYTHONPATH": str(KITS / "python")}
-    started, peak = monotonic(), 0
+    started, cpu_before, peak = monotonic(), children_cpu_seconds(), 0
     with (
         log.open("wb") as output,
         subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environment) as process,
@@ -45,7 +53,7 @@ def timed_run(command: Sequence[str], log: Path) -> TimedRun:
             peak = max(peak, peak_memory(process.pid))
             with suppress(subprocess.TimeoutExpired):
                 process.wait(0.05)
-    return TimedRun(process.returncode, monotonic() - started, peak)
+    return TimedRun(process.returncode, monotonic() - started, peak, children_cpu_seconds() - cpu_before)
 
 
 def failed_cases(folder: Path) -> dict[str, str]:

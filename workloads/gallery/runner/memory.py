@@ -4,8 +4,9 @@ import os
 import resource
 import threading
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
@@ -13,22 +14,33 @@ SAMPLE_SECONDS = 0.25
 Outcome = TypeVar("Outcome")
 
 
-def descendants_resident_bytes() -> int:
-    """The sum of the resident sizes of this process's descendants. A shared page counts once for each process."""
-    children: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
+@dataclass(frozen=True)
+class Process:
+    pid: int
+    resident_pages: int
+    ticks: int
+    """Its CPU time so far."""
+
+
+def descendants() -> Iterator[Process]:
+    children: defaultdict[int, list[Process]] = defaultdict(list)
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
             fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
         except (FileNotFoundError, ProcessLookupError):
             continue
-        parent, resident_pages = int(fields[1]), int(fields[21])
-        children[parent].append((int(pid), resident_pages))
-    pages, unvisited = 0, [os.getpid()]
+        children[int(fields[1])].append(Process(int(pid), int(fields[21]), int(fields[11]) + int(fields[12])))
+
+    unvisited = [os.getpid()]
     while unvisited:
-        for child, resident_pages in children.pop(unvisited.pop(), []):
-            pages += resident_pages
-            unvisited.append(child)
-    return pages * resource.getpagesize()
+        for child in children.pop(unvisited.pop(), []):
+            unvisited.append(child.pid)
+            yield child
+
+
+def descendants_resident_bytes() -> int:
+    """The sum of the resident sizes of this process's descendants. A shared page counts once for each process."""
+    return sum(process.resident_pages for process in descendants()) * resource.getpagesize()
 
 
 def with_peak_memory(work: Callable[[], Outcome]) -> tuple[Outcome, int]:

@@ -25,12 +25,12 @@ class Turns(unittest.TestCase):
     def test_the_builds_alternate_and_the_ratio_is_new_over_old(self):
         rate = """echo '{"figures": {"requests_per_second": %d}}'"""
         benches = [self.bench("old", rate % 100_000), self.bench("new", rate % 200_000)]
-        self.assertEqual(benchmark.take_turns("overhead", benches, 2)[1:], ["10.0", "5.0", "0.50"])
+        self.assertEqual(benchmark.take_turns("overhead", benches, 2)[0][1:], ["100,000", "200,000", "2.00"])
         self.assertEqual((self.folder / "turns").read_text().split(), ["old", "new", "old", "new"])
 
     def test_a_correct_client_that_fails_has_no_time(self):
         benches = [self.bench("old", "exit 0"), self.bench("new", "exit 1")]
-        self.assertEqual(benchmark.take_turns("redis", benches, 1)[2:], ["none", "none"])
+        self.assertEqual(benchmark.take_turns("redis", benches, 1)[0][2:], ["none", "none"])
         self.assertIn("exited with 1", self.errors.getvalue())
 
     def test_the_total_memory_includes_every_descendant(self):
