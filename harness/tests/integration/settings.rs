@@ -134,7 +134,7 @@ fn parameters_take_units() {
 
 #[test]
 fn a_parameter_keeps_its_spelling() {
-    let system = "like = 'redis'\nargs = ['--logfile', '<{pw}>']\nparams = { pw = 'x' }";
+    let system = "like = 'redis'\nargs = ['--logfile', '<{tag}>']\nparams = { tag = 'x' }";
     for value in [
         "1.10",
         "1e5",
@@ -144,7 +144,7 @@ fn a_parameter_keeps_its_spelling() {
         "true",
         "123456789012345678901234567890",
     ] {
-        let line = format!("run healthy --system s.toml --plan --param pw={value}");
+        let line = format!("run healthy --system s.toml --plan --param tag={value}");
         assert_prints(
             &with_file("s.toml", system, &line),
             0,

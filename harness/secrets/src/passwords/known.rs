@@ -12,12 +12,15 @@ use std::path::Path;
 use parking_lot::RwLock;
 use serde_json::Value;
 
-use super::patterns::{self, is_secret};
+use super::patterns::{self, is_secret, is_secret_number};
 use super::spelling::{
     self, is_distinctive, looks_generated, may_be_credential, names_code, quoted_forms,
 };
 
 const REFERENCE: &str = "{secret:";
+
+/// A shorter value is more likely a switch, as in `USE_AUTH=1`, than a password.
+const SHORTEST_WORD: usize = 4;
 
 /// The options and keys whose value is a whole command line.
 const COMMAND_LINES: [&str; 4] = ["--worker", "--command", "worker", "workers"];
@@ -50,7 +53,11 @@ pub fn publish(name: &str) {
 }
 
 fn is_masked_anywhere(value: &str) -> bool {
-    is_distinctive(value) && !PUBLIC.read().iter().any(|name| name.contains(value))
+    is_distinctive(value) && !is_public(value)
+}
+
+fn is_public(value: &str) -> bool {
+    PUBLIC.read().iter().any(|name| name.contains(value))
 }
 
 /// Whether a user's setting is a credential. Here, a name such as `lock_token` counts as one too.
@@ -92,7 +99,10 @@ fn add_literal(variable: Option<&str>, value: &str) {
 }
 
 fn learn_patterns(text: &str) {
-    for range in patterns::find(text.as_bytes()) {
+    // In other text, a quote ends a URL. In a setting, it can be part of the password.
+    let unquoted = text.replace('"', "_");
+    let in_urls = patterns::in_urls(unquoted.as_bytes());
+    for range in patterns::find(text.as_bytes()).into_iter().chain(in_urls) {
         add_literal(None, text.get(range).unwrap_or_default());
     }
 }
@@ -104,6 +114,11 @@ pub fn learn_environment() {
         };
         if is_secret_setting(name, value) && !matches!(name, "PWD" | "OLDPWD") {
             add_literal(Some(name), value);
+        }
+        // A variable such as `ETCDCTL_USER` takes what the option takes, which can be
+        // `root:PASSWORD`.
+        if name.ends_with("USER") {
+            learn_patterns(&format!("--user {value}"));
         }
         learn_patterns(value);
     }
@@ -128,6 +143,7 @@ pub fn learn(name: &str, value: &Value) {
                 learn_field(name, inner, &json.unwrap_or_else(|| value.into()));
             }
         }
+        Value::Number(number) if is_secret_number(name) => add(None, &number.to_string()),
         Value::Object(fields) => {
             for (inner, value) in fields {
                 learn_field(name, inner, value);
@@ -231,6 +247,24 @@ pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>
         }
     }
     found
+}
+
+/// Finds the known secrets that could occur by chance, such as `sunshine` or `1234`, wherever they
+/// stand as whole words. Use it only for text from other programs, on which no verdict depends.
+pub(super) fn find_words(text: &[u8]) -> Vec<Range<usize>> {
+    let is_word = |range: &Range<usize>| {
+        let neighbours = [text[..range.start].last(), text.get(range.end)];
+        !neighbours
+            .into_iter()
+            .flatten()
+            .any(u8::is_ascii_alphanumeric)
+    };
+    let secrets = SECRETS.read();
+    let words = secrets.iter().filter(|Secret { value, .. }| {
+        value.len() >= SHORTEST_WORD && !is_distinctive(value) && !is_public(value)
+    });
+    let found = words.flat_map(|secret| spelling::find(text, &secret.forms));
+    found.filter(is_word).collect()
 }
 
 /// Finds the words that [`suspect`] and [`learn_withheld`] have collected.

@@ -47,7 +47,12 @@ fn find_all(text: &[u8]) -> Vec<Range<usize>> {
 }
 
 fn find_in_log(text: &[u8]) -> Vec<Range<usize>> {
-    [find_all(text), known::find_suspects(text)].concat()
+    [
+        find_all(text),
+        known::find_words(text),
+        known::find_suspects(text),
+    ]
+    .concat()
 }
 
 fn hide(text: &[u8], ranges: Vec<Range<usize>>) -> Vec<u8> {
@@ -219,6 +224,7 @@ pub fn mask_settings(value: &mut Value) {
                     Value::String(text) if is_secret(name.as_bytes(), text.as_bytes()) => {
                         *text = HIDDEN.into();
                     }
+                    Value::Number(_) if patterns::is_secret_number(name) => *field = HIDDEN.into(),
                     _ => mask_settings(field),
                 }
             }

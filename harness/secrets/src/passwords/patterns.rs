@@ -56,6 +56,13 @@ pub fn is_secret(name: &[u8], value: &[u8]) -> bool {
     !is_fence && !NO_VALUES.iter().any(is_nothing)
 }
 
+/// Whether a setting of this name is a credential even though its value is a number. A name such as
+/// `token_ttl` or `password_length` only describes one.
+pub(super) fn is_secret_number(name: &str) -> bool {
+    let last_word = name.rsplit(['_', '-', '.']).next().unwrap_or_default();
+    is_secret(last_word.as_bytes(), b"0")
+}
+
 /// Finds the credentials in `text`. A zero byte separates the words of a command.
 pub(super) fn find(text: &[u8]) -> Vec<Range<usize>> {
     let sources = find_iter(text, "@tcp(").filter_map(|at| in_data_source(text, at));
@@ -97,11 +104,11 @@ fn in_url(text: &[u8], start: usize) -> Option<Range<usize>> {
         let length = memchr::memrchr(b'@', until(url, b"/")).filter(|length| *length >= 16)?;
         return Some(start..start + length);
     };
-    // A password may contain `@` and `/`, but a port followed by a path is not one.
+    // A password may contain `@` and `/`, but the port of a host, followed by a path, is not one.
     let first_at = colon + memchr::memchr(b'@', &url[colon..])?;
     let port = url[colon + 1..].iter().take_while(|b| b.is_ascii_digit());
     let port_end = colon + 1 + port.count();
-    let has_port = port_end > colon + 1 && b"/?,".contains(&url[port_end]);
+    let has_port = colon > 0 && port_end > colon + 1 && b"/?,".contains(&url[port_end]);
     let end = first_at + memchr::memrchr(b'@', until(&url[first_at..], b"/"))?;
     (!has_port).then_some(start + colon + 1..start + end)
 }

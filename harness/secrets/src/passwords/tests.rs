@@ -196,3 +196,19 @@ fn a_directive_that_is_named_like_a_password_is_masked_in_logs() {
     let log = "tls-key-file-pass staple-under-window, allkeys-lru";
     assert_eq!(mask(log), "tls-key-file-pass ***, allkeys-lru");
 }
+
+#[test]
+fn a_secret_is_masked_in_a_log_whatever_it_looks_like() {
+    let inputs = json!({"db_password": "moonshine", "pin_secret": 84930175, "token_ttl": 5005,
+        "a": "redis://:Xq7\"MadeUp9@db/0", "b": "redis://:77/Xq8MadeUp@db/0"});
+    learn("", &inputs);
+
+    let log = "moonshine 84930175 Xq7\"MadeUp9 77/Xq8MadeUp, but moonshiner 184930175 5005";
+    assert_eq!(mask(log), "*** *** *** ***, but moonshiner 184930175 5005");
+    assert_eq!(mask_json("[84930175]"), "[84930175]");
+
+    let mut settings = inputs;
+    mask_settings(&mut settings);
+    assert_eq!(settings["pin_secret"], HIDDEN);
+    assert_eq!(settings["token_ttl"], 5005);
+}

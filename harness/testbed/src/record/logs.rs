@@ -29,7 +29,7 @@ impl LogLimiter {
                 let is_last = tokio::time::timeout(INTERVAL, &mut stopped).await.is_ok();
                 warnings.extend(logs_in(&dir).filter_map(|log| trim_log(&log, LIMIT)));
                 if is_last {
-                    fencepost_secrets::passwords::mask_logs(&dir);
+                    logs_in(&dir).for_each(|log| fencepost_secrets::passwords::mask_logs(&log));
                     return warnings;
                 }
             }

@@ -9,7 +9,7 @@ use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
-use fencepost_history::Stamp;
+use fencepost_history::{Refusal, Stamp};
 use fencepost_secrets::passwords;
 use fencepost_workloads::protocol::{
     Answer, Claim, FromWorker, Hello, MAX_LINE, Op, OpName, Reply, Request, ToWorker, WorkerEvent,
@@ -445,8 +445,8 @@ impl Session {
 }
 
 fn mask_passwords(text: &mut Arc<str>) {
-    // Most errors are `busy`, and are read on the path that limits the request rate.
-    if &**text != "busy" {
+    // Verdicts depend on these words, which a password could equal.
+    if !Refusal::ALL.iter().any(|refusal| refusal.name() == &**text) {
         *text = passwords::mask(text).into();
     }
 }
