@@ -54,8 +54,9 @@ pub fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
         }
     }
 
+    let systems = system::all();
     let is_built_in =
-        |name: &String| name == NO_SYSTEM || system::all().iter().any(|(own, _)| own == name);
+        |name: &String| name == NO_SYSTEM || systems.iter().any(|(own, _)| own == name);
     let named = known.entries.iter().filter_map(|e| e.system.clone());
     known.other_systems = named.filter(|name| !is_built_in(name)).collect();
     Ok(known)

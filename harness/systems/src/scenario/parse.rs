@@ -149,9 +149,9 @@ pub fn validate(s: &Scenario) -> Result<(), String> {
     at_most("permits", s.permits.into(), 1_000_000)?;
     at_most("load.locks", s.load.locks.into(), 100_000)?;
     at_most("load.long_names", s.load.long_names.max(1).into(), 1024)?;
-    if !(s.load.rate >= 0.0 && s.load.rate <= 1e6) {
+    if s.load.rate != 0.0 && !(0.001..=1e6).contains(&s.load.rate) {
         return Err(format!(
-            "`load.rate` is {}; it must be from 0 to 1000000 cycles per second",
+            "`load.rate` is {}; it must be 0, or from 0.001 to 1000000 cycles per second",
             s.load.rate
         ));
     }
