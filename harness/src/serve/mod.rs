@@ -171,7 +171,9 @@ fn kind(path: &Path) -> &'static str {
         .and_then(|n| n.to_str())
         .unwrap_or_default()
     {
-        "report.html" | "matrix.html" | "risk.html" => "text/html; charset=utf-8",
+        "report.html" | "matrix.html" | "review.html" | "risk.html" | "selftest.html" => {
+            "text/html; charset=utf-8"
+        }
         name if name.ends_with(".gz") || name.ends_with(".zst") => "application/octet-stream",
         _ => "text/plain; charset=utf-8",
     }
