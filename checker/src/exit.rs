@@ -39,7 +39,7 @@ pub const ALL: &[(u8, &str, &str)] = &[
     (
         HARNESS,
         "harness-failure",
-        "the harness failed; what was recorded is kept",
+        "the harness failed, or a result could not be saved or printed; what was recorded is kept",
     ),
     (
         NOT_APPLIED,

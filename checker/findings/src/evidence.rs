@@ -235,7 +235,7 @@ impl Evidence {
     /// # Errors
     /// If the file cannot be written.
     pub fn write(&self, dir: &Path) -> std::io::Result<()> {
-        std::fs::write(dir.join(EVIDENCE_FILE), serde_json::to_vec_pretty(self)?)
+        crate::file::write_whole(&dir.join(EVIDENCE_FILE), serde_json::to_vec_pretty(self)?)
     }
 
     /// Why the case has not passed. There is no gap only if every action has its proof.

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::ReportError;
+use crate::file::write_whole;
 
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T, ReportError> {
     let text = std::fs::read(path).map_err(|source| ReportError::Read {
@@ -21,7 +22,7 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T, ReportError> {
 
 pub fn write(path: &Path, value: &impl Serialize) -> Result<(), ReportError> {
     let json = serde_json::to_vec_pretty(value).map_err(std::io::Error::from);
-    json.and_then(|json| std::fs::write(path, json))
+    json.and_then(|json| write_whole(path, json))
         .map_err(|source| ReportError::Write {
             path: path.into(),
             source,

@@ -14,6 +14,7 @@ mod crash_points;
 mod error;
 mod evidence;
 mod failure;
+pub mod file;
 pub mod fingerprint;
 pub mod gaps;
 mod grouping;

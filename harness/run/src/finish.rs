@@ -1,16 +1,15 @@
 //! Finishes a run: reads the final state, fetches the store's log, and writes the verdict and the
 //! report.
 
-use std::fs;
-use std::io::Write;
 use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_findings::FINDINGS_FILE;
+use fencepost_findings::file::{write_whole, write_whole_with};
 use fencepost_history::body::{self, Body, Call};
 use fencepost_history::{EventType, F, Refusal, Status, Value};
-use fencepost_reports::Pass;
 use fencepost_reports::terminal::Digest;
+use fencepost_reports::{Pass, row};
 use fencepost_testbed::RunError;
 use fencepost_testbed::record::{RunFolder, events};
 use fencepost_workloads::protocol::Item;
@@ -65,11 +64,9 @@ pub(crate) async fn finish(
     setup.close(status).await;
     let latency =
         serde_json::to_vec_pretty(&figures.to_json(options.scenario.load.rate)).unwrap_or_default();
-    note(
-        &mut warnings,
-        "latency.json",
-        fs::write(setup.folder.file("latency.json"), latency),
-    );
+    let mut unsaved = Vec::new();
+    let written = write_whole(&setup.folder.file("latency.json"), latency);
+    note(&mut unsaved, "latency.json", written);
     fencepost_testbed::record::mask_secrets(&setup.folder.dir);
     let (verdict, mut pass) = judge(&setup.folder)?;
     let mut exit_code = verdict.exit_code;
@@ -77,7 +74,7 @@ pub(crate) async fn finish(
         options.known.apply(findings);
         exit_code = findings.exit_code();
         note(
-            &mut warnings,
+            &mut unsaved,
             FINDINGS_FILE,
             findings.write_run(&setup.folder.dir),
         );
@@ -92,13 +89,14 @@ pub(crate) async fn finish(
     {
         warnings.push(format!("most frequent worker error ({n} times): {error}"));
     }
-    note(
-        &mut warnings,
-        "verdict.json",
-        fs::write(setup.folder.file("verdict.json"), verdict.to_json()),
-    );
+    let written = write_whole(&setup.folder.file("verdict.json"), verdict.to_json());
+    note(&mut unsaved, "verdict.json", written);
     let said = Digest::render(&setup.folder.dir, pass);
-    note(&mut warnings, "report", said.as_ref().map(|_| ()));
+    note(&mut unsaved, "the report", said.as_ref().map(|_| ()));
+    if !unsaved.is_empty() {
+        exit_code = row::first([exit_code, exit::HARNESS].into_iter());
+        setup.file.failure.get_or_insert(unsaved.join("; "));
+    }
     Ok(Report {
         dir: setup.folder.dir.clone(),
         digest: said.unwrap_or_default(),
@@ -113,9 +111,9 @@ pub(crate) async fn finish(
     })
 }
 
-fn note<E: std::fmt::Display>(warnings: &mut Vec<String>, what: &str, result: Result<(), E>) {
-    if let Err(e) = result {
-        warnings.push(format!("{what}: {e}"));
+fn note<E: std::fmt::Display>(unsaved: &mut Vec<String>, what: &str, written: Result<(), E>) {
+    if let Err(e) = written {
+        unsaved.push(format!("{what} could not be saved: {e}"));
     }
 }
 
@@ -181,12 +179,10 @@ async fn export_log(setup: &Setup, admin: &dyn StoreAdmin) -> Result<(), String>
         .map_err(|e| format!("the store's log: {e}"))?;
     let Some(lines) = lines else { return Ok(()) };
     let path = setup.folder.file("store.jsonl");
-    let write = || -> std::io::Result<()> {
-        let mut out = std::io::BufWriter::new(fs::File::create(&path)?);
-        for line in lines {
-            writeln!(out, "{line}")?;
-        }
-        out.flush()
-    };
-    write().map_err(|e| format!("store.jsonl: {e}"))
+    let written = write_whole_with(&path, |file| {
+        lines
+            .into_iter()
+            .try_for_each(|line| writeln!(file, "{line}"))
+    });
+    written.map_err(|e| format!("store.jsonl: {e}"))
 }

@@ -6,20 +6,38 @@
 //! that comes from outside Fencepost may contain them.
 
 use std::fmt::Arguments;
-use std::io::Write;
+use std::io::{self, Write};
+use std::sync::OnceLock;
 
 use fencepost_history::printable;
 
 use crate::passwords::{mask_json, mask_known};
 
+static LOST_OUTPUT: OnceLock<io::Error> = OnceLock::new();
+
+/// The first error that kept a result from reaching standard output, such as a full disk.
+pub fn lost_output() -> Option<&'static io::Error> {
+    LOST_OUTPUT.get()
+}
+
+fn note_loss(written: io::Result<()>) {
+    // A pipe or a terminal that was closed has no reader who could miss the output.
+    if let Err(e) = written
+        && e.kind() != io::ErrorKind::BrokenPipe
+        && e.raw_os_error() != Some(libc::EIO)
+    {
+        LOST_OUTPUT.get_or_init(|| e);
+    }
+}
+
 /// Prints human-readable text on standard output.
 pub fn told(text: Arguments<'_>) {
-    let _ = write(&mut std::io::stdout(), &text.to_string());
+    note_loss(write(&mut io::stdout(), &text.to_string()));
 }
 
 /// Prints warnings and errors on standard error.
 pub fn warned(text: Arguments<'_>) {
-    let _ = write(&mut std::io::stderr(), &text.to_string());
+    let _ = write(&mut io::stderr(), &text.to_string());
 }
 
 /// Prints machine-readable output on standard output, without escaping.
@@ -27,11 +45,11 @@ pub fn raw(text: impl std::fmt::Display) {
     let text = text.to_string();
     let is_json = text.starts_with(['{', '[']);
     let mask = if is_json { mask_json } else { mask_known };
-    let _ = writeln!(std::io::stdout(), "{}", mask(&text));
+    note_loss(writeln!(io::stdout(), "{}", mask(&text)));
 }
 
 /// Writes text with all control characters escaped except newlines.
-fn write(to: &mut dyn Write, text: &str) -> std::io::Result<()> {
+fn write(to: &mut dyn Write, text: &str) -> io::Result<()> {
     for line in mask_known(text).split_inclusive('\n') {
         let (line, end) = match line.strip_suffix('\n') {
             Some(line) => (line, "\n"),

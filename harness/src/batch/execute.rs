@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
+use fencepost_findings::file::write_whole;
 use fencepost_reports::row::{Came, Not, Planned, Row};
 use fencepost_reports::{Pass, render_after};
 use nix::sys::signal::{Signal, kill};
@@ -192,7 +193,7 @@ pub(crate) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
     (verdict.outcome == Outcome::Violated).then(|| {
         // The folder is kept as evidence, so it gets the same reports as a finished run.
         let text = verdict.to_json();
-        let written = std::fs::write(dir.join("verdict.json"), text).map_err(|e| e.to_string());
+        let written = write_whole(&dir.join("verdict.json"), text).map_err(|e| e.to_string());
         let written = written.and_then(|()| render_after(dir, pass).map_err(|e| e.to_string()));
         let mut row = Row::judged(planned, &verdict);
         row.reason += " (its run was killed before its end)";

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fencepost_checker::verdict::Outcome;
+use fencepost_findings::file::write_whole;
 use fencepost_findings::known::KnownFindings;
 use fencepost_reports::review::{PAGES, REVIEW_FILE};
 use fencepost_reports::row::{Came, Not, Planned, Row, exit_code, first};
@@ -212,12 +213,7 @@ impl Results {
             match execute::left_behind(&planned, &run) {
                 Some(row) => self.file.rows.push(row),
                 None => {
-                    let marks = [
-                        "run.json",
-                        "logs/witness.log",
-                        "logs/node-0.log",
-                        ".run.json",
-                    ];
+                    let marks = ["run.json", "logs/witness.log", "logs/node-0.log"];
                     outputs::check_disposable(&run, &marks).map_err(|e| e.to_string())?;
                     fs::remove_dir_all(&run).map_err(|e| format!("{}: {e}", run.display()))?;
                 }
@@ -334,7 +330,14 @@ impl Results {
         if self.name == REVIEW_FILE {
             return Ok(());
         }
-        let File { rows, compared, .. } = &self.file;
+
+        // If the batch is killed, these reports are what remains, and they must not show a pass.
+        let unfinished = self.left().into_iter().map(|planned| {
+            let outcome = Came::Judged(Outcome::Interrupted);
+            Row::new(&planned, outcome, "this run did not finish")
+        });
+        let rows = &Vec::from_iter(self.file.rows.iter().cloned().chain(unfinished));
+        let compared = &self.file.compared;
         self.replace(
             "junit.xml",
             &junit::summed(&self.title, &self.dir, rows, compared)?,
@@ -362,11 +365,9 @@ impl Results {
             .expect("invariant: rows have string keys and finite numbers only")
     }
 
-    /// Replaces a file atomically, so that it is complete even if this process is killed.
     fn replace(&self, name: &str, text: &str) -> Result<(), String> {
-        let (path, new) = (self.dir.join(name), self.dir.join(format!(".{name}")));
-        let written = fs::write(&new, text).and_then(|()| fs::rename(&new, &path));
-        written.map_err(|e| format!("{}: {e}", path.display()))
+        let path = self.dir.join(name);
+        write_whole(&path, text).map_err(|e| format!("{}: {e}", path.display()))
     }
 }
 

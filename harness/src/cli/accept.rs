@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
+use fencepost_findings::file::write_whole;
 use fencepost_findings::known::KnownFindings;
 use fencepost_findings::{CaseResult, GapCause, RUN, Results};
 use fencepost_suite::known_file;
@@ -97,9 +98,7 @@ fn accept(args: &Args) -> Result<(), String> {
     known_file::parse(&name, &text)
         .map_err(|_| format!("cannot append to {name}; write its entries as [[finding]] tables"))?;
     let target = args.known.canonicalize().unwrap_or(args.known.clone());
-    let staged = target.with_extension(format!("{}.new", std::process::id()));
-    let written = std::fs::write(&staged, text).and_then(|()| std::fs::rename(&staged, &target));
-    written.map_err(|e| format!("cannot write {name}: {e}"))?;
+    write_whole(&target, text).map_err(|e| format!("cannot write {name}: {e}"))?;
     show::wrapped(
         "",
         &format!(

@@ -162,7 +162,20 @@ pub fn main() -> ExitCode {
     if let Some(held) = fencepost_testbed::worker::command_lock::hold() {
         return held.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
-    execute().unwrap_or_else(|code| code)
+
+    let code = execute().unwrap_or_else(|code| code);
+    let Some(e) = fencepost_secrets::out::lost_output() else {
+        return code;
+    };
+    let failed = fail(
+        exit::HARNESS,
+        format!("cannot write to standard output: {e}"),
+    );
+    if code == ExitCode::SUCCESS {
+        failed
+    } else {
+        code
+    }
 }
 
 fn execute() -> Exit {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use fencepost_checker::checks::{self};
 use fencepost_checker::exit;
 use fencepost_checker::judge::history_of;
+use fencepost_findings::file::write_whole;
 use fencepost_history::Reader;
 use fencepost_history::body::{Action, Body, FaultStatus};
 use fencepost_reports::riskmap::{Cell, Map};
@@ -188,7 +189,7 @@ fn map(args: &Args, results: &Results) -> Result<u64, String> {
     }
     let write = |name: &str, text: String| {
         let path = results.dir().join(name);
-        std::fs::write(&path, text).map_err(|e| format!("{}: {e}", path.display()))
+        write_whole(&path, text).map_err(|e| format!("{}: {e}", path.display()))
     };
     write(
         "risk.json",

@@ -1,10 +1,10 @@
 //! `fencepost selftest`: verifies that the checks detect known bugs, and pass the correct versions.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
+use fencepost_findings::file::write_whole;
 use fencepost_secrets::out::raw;
 use fencepost_systems::outputs;
 use fencepost_testbed::record;
@@ -104,7 +104,7 @@ pub(crate) fn main(args: &Args) -> Exit {
         ("selftest.html", &page),
     ]
     .into_iter()
-    .try_for_each(|(name, text)| fs::write(results.dir().join(name), text));
+    .try_for_each(|(name, text)| write_whole(&results.dir().join(name), text));
     results
         .write()
         .and(written.map_err(|e| format!("{}: {e}", results.dir().display())))

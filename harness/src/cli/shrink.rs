@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use fencepost_checker::checks::told;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
+use fencepost_findings::file::write_whole;
 use fencepost_systems::outputs::{self, Claim, Occupied};
 use fencepost_systems::scenario::Scenario;
 
@@ -297,7 +298,7 @@ impl Search<'_> {
         }
         std::fs::create_dir_all(&tries).map_err(failed(&tries))?;
         let file = tries.join("try.toml");
-        std::fs::write(&file, to_toml(s)?).map_err(failed(&file))?;
+        write_whole(&file, to_toml(s)?).map_err(failed(&file))?;
         let mut results = Results::create(&tries, "tries.json", "shrink", Vec::new())?;
         let pool = Pool::retrying_once(self.args.jobs.get());
         let mut shown = Shown::default();
@@ -328,7 +329,7 @@ impl Search<'_> {
     /// Saves the smallest scenario so far, and a run of it that violated the check.
     fn keep(&self, s: &Scenario, shown: &Shown) -> Result<(), Stop> {
         let (file, kept) = (self.out.join(SHRUNK), self.out.join("shown"));
-        std::fs::write(&file, to_toml(s)?).map_err(failed(&file))?;
+        write_whole(&file, to_toml(s)?).map_err(failed(&file))?;
         if let Some((run, _)) = &shown.last {
             if kept.exists() {
                 std::fs::remove_dir_all(&kept).map_err(failed(&kept))?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_history::units;
+use fencepost_reports::row;
 use fencepost_reports::row::Planned;
 use fencepost_reports::suite::{self as pages, CaseStatus, Results};
 use fencepost_secrets::out::raw;
@@ -261,7 +262,12 @@ fn conclude(dir: &Path, results: &Results, json: bool) -> ExitCode {
     match written {
         Ok(()) if json => {}
         Ok(()) => println!("Report: {}", show::near(&dir.join("report.html"))),
-        Err(e) => eprintln!("warning: {e}"),
+        Err(e) => {
+            return fail(
+                row::first([results.exit_code(), exit::HARNESS].into_iter()),
+                e,
+            );
+        }
     }
     ExitCode::from(results.exit_code())
 }

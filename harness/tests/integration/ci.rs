@@ -207,6 +207,16 @@ fn a_gate_tells_every_finding_and_hides_none() {
     );
 }
 
+fn assert_unfinished_is_not_green(gate: &Path) {
+    // The gate may have been killed before it wrote anything.
+    let Ok(summary) = std::fs::read_to_string(gate.join("summary.md")) else {
+        return;
+    };
+    assert!(summary.contains(" of 6 runs passed"), "{summary}");
+    let is_green = summary.starts_with("# ✅");
+    assert_eq!(is_green, summary.contains("6 of 6 runs"), "{summary}");
+}
+
 /// After a SIGKILL at any time, finished runs are kept, active ones are repeated, and none keeps
 /// running.
 #[test]
@@ -223,6 +233,7 @@ fn a_gate_that_was_killed_goes_on_where_it_was() {
         std::thread::sleep(std::time::Duration::from_millis(after));
         gate.kill().unwrap();
         gate.wait().unwrap();
+        assert_unfinished_is_not_green(&dir.path().join("runs/ci"));
     }
     let out = fencepost(dir.path(), "ci --resume");
     assert_eq!(code(&out), 0, "{}", told(&out));

@@ -170,6 +170,36 @@ fn one_of_several_runs_gets_the_folder() {
 }
 
 #[test]
+fn a_run_masks_only_its_own_logs() {
+    let dir = folder();
+    let text = "order 17 shipped, token=ab12cd34\n";
+    put(dir.path(), "logs/app.log", text);
+
+    let out = fencepost(dir.path(), "run short.toml --out .");
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let kept = fs::read_to_string(dir.path().join("logs/app.log"));
+    assert_eq!(kept.unwrap(), text);
+}
+
+#[test]
+fn a_result_that_is_lost_is_no_success() {
+    let dir = folder();
+    let mut run = command(dir.path(), "run short.toml --out out --duration 4s");
+    let mut child = run.stdout(Stdio::null()).spawn().unwrap();
+    wait_for_load(&dir.path().join("out"));
+    // A file cannot replace a folder, so the report cannot be saved.
+    fs::create_dir(dir.path().join("out/report.html")).unwrap();
+    assert_eq!(child.wait().unwrap().code(), Some(3));
+
+    let full_disk = fs::File::create("/dev/full").unwrap();
+    let mut check = command(dir.path(), "check out --json");
+    let out = check.stdout(full_disk).output().unwrap();
+    assert_eq!(code(&out), 3, "{}", told(&out));
+    assert!(stderr(&out).contains("standard output"), "{}", told(&out));
+}
+
+#[test]
 fn a_name_is_neither_a_path_nor_a_command() {
     let dir = folder();
     let named = |name: &str| {

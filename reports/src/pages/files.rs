@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use fencepost_findings::file::write_whole;
+
 use super::{junit, report, summary};
 use crate::ReportError;
 use crate::read::Run;
@@ -16,5 +18,5 @@ pub(crate) fn write_run(folder: &Path, run: &Run) -> Result<(), ReportError> {
 
 pub(crate) fn write(folder: &Path, name: &str, text: &str) -> Result<(), ReportError> {
     let path = folder.join(name);
-    std::fs::write(&path, text).map_err(|source| ReportError::Write { path, source })
+    write_whole(&path, text).map_err(|source| ReportError::Write { path, source })
 }

@@ -20,6 +20,7 @@ use fencepost_checker::{
     exit,
 };
 use fencepost_findings::FINDINGS_FILE;
+use fencepost_findings::file::write_whole;
 use fencepost_history::import::{Settings, Unit};
 use fencepost_history::{F, ReadError, Value, Writer, units};
 use fencepost_reports::Pass;
@@ -164,7 +165,7 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
         Err(e) => return fail(exit::MALFORMED, e),
     };
     // A read-only folder can still be checked.
-    let written = std::fs::write(dir.join("verdict.json"), verdict.to_json());
+    let written = write_whole(&dir.join("verdict.json"), verdict.to_json());
     if let Err(e) = &written {
         eprintln!("warning: verdict.json: {e}");
     }

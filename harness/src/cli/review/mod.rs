@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use fencepost_checker::exit;
+use fencepost_findings::file::write_whole;
 use fencepost_reports::review::{self, OVERLOAD_FILE, Overview, PAGES, REVIEW_FILE};
 use fencepost_reports::suite::Delay;
 use fencepost_secrets::out::raw;
@@ -146,7 +147,7 @@ impl Stages<'_> {
         for run in runs {
             let dir = self.results.dir().join(run.run);
             std::fs::create_dir_all(&dir)
-                .and_then(|()| std::fs::write(dir.join(OVERLOAD_FILE), json!(delay).to_string()))
+                .and_then(|()| write_whole(&dir.join(OVERLOAD_FILE), json!(delay).to_string()))
                 .map_err(|e| format!("{}: {e}", dir.display()))?;
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use fencepost_findings::file::write_whole;
 use fencepost_findings::known::KnownFindings;
 use fencepost_reports::suite::{CaseResult, EVIDENCE_FILE, Evidence, Results};
 use serde::de::DeserializeOwned;
@@ -28,7 +29,7 @@ struct Started {
 
 /// Saves `value` as JSON, with passwords masked.
 fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
-    std::fs::write(
+    write_whole(
         path,
         fencepost_secrets::passwords::mask_json(&serde_json::to_string(value)?),
     )

@@ -12,6 +12,7 @@ use std::path::Path;
 use fencepost_checker::checks;
 use fencepost_checker::judge::judge;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
+use fencepost_findings::file::write_whole;
 use fencepost_findings::fingerprint;
 use fencepost_history::Status;
 use fencepost_reports::suite::{
@@ -69,7 +70,7 @@ fn check_history(
     let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", dir.display());
     let verdict = judge(dir).map_err(|e| failed(&e))?;
     // A read-only copy of a folder can still be checked.
-    if let Err(e) = std::fs::write(dir.join("verdict.json"), verdict.to_json()) {
+    if let Err(e) = write_whole(&dir.join("verdict.json"), verdict.to_json()) {
         tracing::warn!("{}", failed(&e));
     }
 

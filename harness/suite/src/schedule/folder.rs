@@ -12,6 +12,7 @@ use std::time::Duration;
 use fencepost_checker::checks;
 use fencepost_checker::judge::judge_events;
 use fencepost_findings::causes::is_safety;
+use fencepost_findings::file::write_whole;
 use fencepost_history::run::CaseKind;
 use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
@@ -301,16 +302,14 @@ impl<'a> Folder<'a> {
         for event in &recorded.events {
             fencepost_history::json::write_event(&mut lines, event);
         }
-        // Replace the journal atomically, so that a crash never leaves a partial history.
-        std::fs::write(dir.join(".history.jsonl"), lines)?;
-        std::fs::rename(dir.join(".history.jsonl"), dir.join("history.jsonl"))?;
+        write_whole(&dir.join("history.jsonl"), lines)?;
 
         let mut lines = Vec::new();
         for line in trace {
             serde_json::to_writer(&mut lines, line)?;
             lines.push(b'\n');
         }
-        std::fs::write(dir.join(TRACE_FILE), lines)?;
+        write_whole(&dir.join(TRACE_FILE), lines)?;
         recorded.evidence.write(dir)?;
 
         // All cases share one reference store, so only the lines about this case's locks are kept.
@@ -318,7 +317,7 @@ impl<'a> Folder<'a> {
             let log = std::fs::read_to_string(&self.cluster.store_log)?;
             let lines = log.split_inclusive('\n');
             let own = lines.filter(|line| line.contains(&*recorded.prefix));
-            std::fs::write(dir.join("store.jsonl"), own.collect::<String>())?;
+            write_whole(&dir.join("store.jsonl"), own.collect::<String>())?;
         }
         record::write(dir, &run, &self.scenario)
     }

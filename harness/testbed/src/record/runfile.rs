@@ -1,9 +1,10 @@
 //! Builds and writes `run.json`, which has the settings that are needed to check or repeat a run.
 
+use std::io;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
-use std::{fs, io};
 
+use fencepost_findings::file::write_whole;
 use fencepost_history::run::{
     Allow, Excuse, Facts, LeaseFacts, Rules, RunFile, Status, StoreFacts,
 };
@@ -100,9 +101,7 @@ pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
     let file = File { run, scenario };
     let mut text = passwords::mask_json(&serde_json::to_string_pretty(&file)?);
     text.push('\n');
-    let staged = dir.join(".run.json");
-    fs::write(&staged, text)?;
-    fs::rename(staged, dir.join("run.json"))
+    write_whole(&dir.join("run.json"), text)
 }
 
 /// The current time in RFC 3339 format, in UTC and whole seconds.
@@ -133,7 +132,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         write(dir.path(), &run, &scenario).unwrap();
         let json: serde_json::Value =
-            serde_json::from_str(&fs::read_to_string(dir.path().join("run.json")).unwrap())
+            serde_json::from_str(&std::fs::read_to_string(dir.path().join("run.json")).unwrap())
                 .unwrap();
         assert_eq!(json["status"], "running");
         assert_eq!(json["expect"]["stale-fence-accepted"], "violated");
