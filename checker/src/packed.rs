@@ -2,25 +2,28 @@
 //! and compresses them in blocks, so a record takes a few dozen bytes.
 
 use std::cell::RefCell;
+use std::marker::PhantomData;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use zstd::bulk::{Compressor, decompress};
+use zstd::bulk::{Compressor, Decompressor};
 
-/// The size from which a block is compressed, in bytes. Reading one record decodes its whole block.
-const BLOCK: usize = 16 << 10;
+/// The size from which a block is compressed, in bytes. Reading one record decompresses its whole
+/// block.
+const BLOCK: usize = 8 << 10;
 const LEVEL: i32 = 1;
 
 const SYMMETRIC: &str = "invariant: a record decodes as it was encoded";
 
 pub struct Packed<T> {
     blocks: Vec<Block>,
-    /// The encoded records that follow the last block.
+    /// The records that follow the last block. Each begins with its length, so that it can be
+    /// skipped.
     tail: Vec<u8>,
     len: usize,
     compressor: Option<Compressor<'static>>,
-    /// The position of the first record of the block that was read last, and its records.
-    decoded: RefCell<(usize, Vec<T>)>,
+    last_read: RefCell<Option<Unpacked>>,
+    records: PhantomData<T>,
 }
 
 struct Block {
@@ -30,6 +33,14 @@ struct Block {
     compressed: Box<[u8]>,
 }
 
+/// The decompressed bytes of one block.
+#[derive(Default)]
+struct Unpacked {
+    decompressor: Decompressor<'static>,
+    block: Option<usize>,
+    bytes: Vec<u8>,
+}
+
 impl<T> Default for Packed<T> {
     fn default() -> Self {
         Packed {
@@ -37,60 +48,81 @@ impl<T> Default for Packed<T> {
             tail: Vec::new(),
             len: 0,
             compressor: None,
-            decoded: RefCell::default(),
+            last_read: RefCell::default(),
+            records: PhantomData,
         }
     }
 }
 
-impl<T: Clone + Serialize + DeserializeOwned> Packed<T> {
+impl<T: Serialize + DeserializeOwned> Packed<T> {
     /// Appends a record, and returns its position.
     pub fn push(&mut self, record: &T) -> usize {
+        let start = self.tail.len();
+        self.tail.extend(0u32.to_le_bytes());
         let encoded = postcard::to_extend(record, std::mem::take(&mut self.tail));
         self.tail = encoded.expect(SYMMETRIC);
+        let (length, record) = self.tail[start..].split_at_mut(size_of::<u32>());
+        length.copy_from_slice(&(record.len() as u32).to_le_bytes());
         self.len += 1;
 
         if self.tail.len() >= BLOCK {
-            let compressor = (self.compressor)
-                .get_or_insert_with(|| Compressor::new(LEVEL).expect("invariant: a valid level"));
-            let compressed = compressor.compress(&self.tail).expect(SYMMETRIC);
-            self.blocks.push(Block {
-                end: self.len,
-                size: self.tail.len(),
-                compressed: compressed.as_slice().into(),
-            });
-            self.tail.clear();
+            self.compress_tail();
         }
         self.len - 1
     }
 
+    fn compress_tail(&mut self) {
+        let compressor = (self.compressor)
+            .get_or_insert_with(|| Compressor::new(LEVEL).expect("invariant: a valid level"));
+        let compressed = compressor.compress(&self.tail).expect(SYMMETRIC);
+        self.blocks.push(Block {
+            end: self.len,
+            size: self.tail.len(),
+            compressed: compressed.as_slice().into(),
+        });
+        self.tail.clear();
+    }
+
     pub fn get(&self, position: usize) -> Option<T> {
-        let (start, records) = &mut *self.decoded.borrow_mut();
-        if !(*start..*start + records.len()).contains(&position) {
-            let block = self.blocks.partition_point(|block| block.end <= position);
-            *start = block.checked_sub(1).map_or(0, |last| self.blocks[last].end);
-            *records = self.decode(block);
-        }
-        records.get(position - *start).cloned()
+        let block = self.blocks.partition_point(|block| block.end <= position);
+        let start = block.checked_sub(1).map_or(0, |last| self.blocks[last].end);
+        self.read(block, |bytes| {
+            encoded_records(bytes).nth(position - start).map(decode)
+        })
     }
 
     pub fn iter(&self) -> impl Iterator<Item = T> {
-        (0..=self.blocks.len()).flat_map(|block| self.decode(block))
+        let decode_all = |bytes: &[u8]| Vec::from_iter(encoded_records(bytes).map(decode));
+        (0..=self.blocks.len()).flat_map(move |block| self.read(block, decode_all))
     }
 
-    /// The records of a block. The tail counts as the last one.
-    fn decode(&self, block: usize) -> Vec<T> {
-        let block = self.blocks.get(block);
-        let bytes = block.map(|block| decompress(&block.compressed, block.size).expect(SYMMETRIC));
-        let mut rest = bytes.as_deref().unwrap_or(&self.tail);
+    /// Gives `read` the bytes of a block. The tail counts as the last one.
+    fn read<R>(&self, number: usize, read: impl FnOnce(&[u8]) -> R) -> R {
+        let Some(block) = self.blocks.get(number) else {
+            return read(&self.tail);
+        };
 
-        let mut records = Vec::new();
-        while !rest.is_empty() {
-            let record;
-            (record, rest) = postcard::take_from_bytes(rest).expect(SYMMETRIC);
-            records.push(record);
+        let mut last_read = self.last_read.borrow_mut();
+        let unpacked = last_read.get_or_insert_default();
+        if unpacked.block != Some(number) {
+            let bytes = (unpacked.decompressor).decompress(&block.compressed, block.size);
+            (unpacked.block, unpacked.bytes) = (Some(number), bytes.expect(SYMMETRIC));
         }
-        records
+        read(&unpacked.bytes)
     }
+}
+
+fn encoded_records(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (length, rest) = bytes.split_first_chunk()?;
+        let record;
+        (record, bytes) = rest.split_at(u32::from_le_bytes(*length) as usize);
+        Some(record)
+    })
+}
+
+fn decode<T: DeserializeOwned>(record: &[u8]) -> T {
+    postcard::from_bytes(record).expect(SYMMETRIC)
 }
 
 #[cfg(test)]

@@ -342,6 +342,10 @@ fn gone(name: &str, u: &Update, at: Stamp) -> Finding {
 
 impl Check for LostUpdate {
     fn event(&mut self, cx: &Cx<'_>) {
+        if self.silent || self.inapplicable.is_some() {
+            return;
+        }
+
         if let What::Done(op, kind @ (EventType::Ok | EventType::Info)) = &cx.seen.what
             && op.f.changes()
         {
