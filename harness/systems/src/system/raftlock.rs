@@ -138,8 +138,9 @@ impl System for Raftlock {
 
     fn server_info(&self, _node: usize) -> super::ServerInfo {
         super::ServerInfo {
-            // This is `keep_entries` in raftlock/src/serve.rs.
-            retained_writes: 200,
+            // A server keeps 200 entries (`keep_entries` in raftlock/src/serve.rs). One entry holds
+            // all writes that arrive together, and a test makes about eight at once.
+            retained_writes: 200 * 8,
             snapshot_message: Some("received a snapshot".into()),
             ..Default::default()
         }
