@@ -3,9 +3,10 @@
 import secrets
 import sys
 
+from fencepost_worker import Acquire, Held, Lock, run
+
 import etcd_clients
 import zookeeper_clients
-from fencepost_worker import Acquire, Held, Lock, run
 
 
 class EtcdErrorAsGrant(etcd_clients.Correct):

@@ -38,7 +38,7 @@ fn a_known_finding_survives_another_request_and_hides_no_other_bug() {
     fs::write(dir.join("known-findings.toml"), &file).unwrap();
     let again = fencepost(dir, "accept first");
     assert_eq!(code(&again), 0);
-    assert!(unwrapped(&again).contains("every finding of first"));
+    assert!(unwrapped(&again).contains("no new finding or gap in first"));
 
     let shifted = run("--out shifted --known known-findings.toml", "EXTRA_REQUEST");
     assert_eq!(code(&shifted), 0, "{}", told(&shifted));
