@@ -32,6 +32,8 @@ from timed_run import FINDING, PASSED, TimedRun, timed_run
 
 EVENTS = 10_000_000
 FAULTS = ["--faults", "partition,pause,clock,failover", "--seed", "1"]
+# A single Redis server has no failover.
+REDIS_FAULTS = ["--faults", "partition,pause,clock", "--seed", "1"]
 PYTHON_WORKER = shlex.join([sys.executable, f"{TRACK_RECORD}/redis_clients.py", "correct"])
 # A run that does not reach its rate has a gap.
 GAP = 5
@@ -118,7 +120,8 @@ class Bench:
     def full_load(self, system: str, *worker: str) -> Figures:
         """A run under faults at a rate that two cores can hardly reach. Its folder is kept for `saved_run`."""
         folder = self.new_folder(f"load-{system}")
-        load = [*FAULTS, "--rate", "10000", "--duration", "30s", "--out", str(folder / "run"), *worker]
+        faults = REDIS_FAULTS if system == "redis" else FAULTS
+        load = [*faults, "--rate", "10000", "--duration", "30s", "--out", str(folder / "run"), *worker]
         # Some of the services have real bugs under these faults.
         expected = (PASSED, GAP) if system == "raftlock" else (PASSED, GAP, FINDING)
         _, share = with_own_share(lambda: self.run(["run", "--system", system, *load], folder, expected))
