@@ -31,12 +31,15 @@ def path_of(scenario: str) -> Path:
 @dataclass(frozen=True)
 class Seeded:
     scenario: str
-    check: str
+    check: str | list[str]
     options: str = ""
     correct: str = ""
     bug: str = ""
     flaw: str = ""
     edit: Sequence[str] = ()
+
+    def checks(self) -> tuple[str, ...]:
+        return (self.check,) if isinstance(self.check, str) else tuple(self.check)
 
     def words(self, options: str) -> list[str]:
         return [word.replace("{here}", str(HERE)) for word in shlex.split(options)]
@@ -68,7 +71,7 @@ def is_caught(seeded: Seeded, seed: int, fencepost: str, out: Path) -> bool:
         return False
 
     checks = json.loads((folder / "verdict.json").read_text())["checks"]
-    return any(name.startswith(seeded.check) and check["verdict"] == "violated" for name, check in checks.items())
+    return any(name.startswith(seeded.checks()) and check["verdict"] == "violated" for name, check in checks.items())
 
 
 def expects_violation(scenario: Path) -> bool:
@@ -127,7 +130,7 @@ def main() -> int:
         results = list(pool.map(measure, selected))
 
     rows = [
-        (f"`{seeded.scenario}`", f"`{seeded.check}`", f"{caught} of {args.seeds}")
+        (f"`{seeded.scenario}`", " or ".join(f"`{check}`" for check in seeded.checks()), f"{caught} of {args.seeds}")
         for seeded, (caught, _) in zip(selected, results, strict=True)
     ]
     print(table(["Scenario", "Violated check", "Seeds that caught the bug"], rows))
