@@ -1,16 +1,11 @@
 """Measures how the processes of a run share the processors during its load."""
 
 import os
-import threading
 from collections import Counter
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
-from .memory import SAMPLE_SECONDS, descendants
-
-Outcome = TypeVar("Outcome")
+from .sampling import Outcome, Process, with_samples
 
 
 def role(pid: int) -> str:
@@ -20,32 +15,25 @@ def role(pid: int) -> str:
     return "service" if is_server else "fencepost"
 
 
+def own_share(samples: Iterator[list[Process]]) -> float:
+    roles: dict[int, str] = {}
+    before: dict[int, int] = {}
+    ticks: Counter[str] = Counter()
+    for sample in samples:
+        now = {process.pid: process.ticks for process in sample}
+        for pid in now:
+            try:
+                roles[pid] = role(pid)
+            except (FileNotFoundError, ProcessLookupError):
+                roles.setdefault(pid, "fencepost")
+
+        if any(roles[pid] == "service" for pid in now):
+            for pid, total in now.items():
+                ticks[roles[pid]] += total - before.get(pid, 0)
+        before = now
+    return ticks["fencepost"] / max(ticks.total(), 1)
+
+
 def with_own_share(work: Callable[[], Outcome]) -> tuple[Outcome, float]:
     """Calls `work`, and also returns the share of its CPU time that the servers did not use while they ran."""
-    finished = threading.Event()
-
-    def sample() -> float:
-        roles: dict[int, str] = {}
-        before: dict[int, int] = {}
-        ticks: Counter[str] = Counter()
-        while not finished.wait(SAMPLE_SECONDS):
-            now = {process.pid: process.ticks for process in descendants()}
-            for pid in now:
-                try:
-                    roles[pid] = role(pid)
-                except (FileNotFoundError, ProcessLookupError):
-                    roles.setdefault(pid, "fencepost")
-
-            if any(roles[pid] == "service" for pid in now):
-                for pid, total in now.items():
-                    ticks[roles[pid]] += total - before.get(pid, 0)
-            before = now
-        return ticks["fencepost"] / max(ticks.total(), 1)
-
-    with ThreadPoolExecutor(1) as pool:
-        sampling = pool.submit(sample)
-        try:
-            outcome = work()
-        finally:
-            finished.set()
-        return outcome, sampling.result()
+    return with_samples(work, own_share)
