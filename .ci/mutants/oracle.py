@@ -184,8 +184,17 @@ def without_a_grant(h, calls, grants):
 
 
 def stale(h, calls, grants):
-    fences = [s["fence"] for s in h["store"] if s["accepted"] and s.get("fence") is not None]
-    return fences != sorted(fences)
+    """An operation with a lower token provably took effect after one with a higher token had been acknowledged."""
+    fenced = [c for c in calls if c["f"] in ("read", "write", "add") and c["said"].get("fence") is not None]
+    reads = [c for c in calls if ok(c, "read")]
+    for high in [c for c in fenced if ok(c, c["f"])]:
+        for low in [c for c in fenced if c["said"]["fence"] < high["said"]["fence"] and (not c["done"] or c["ok"])]:
+            shown = [r for r in reads if low["f"] == "write" and r["value"].get("value") == low["said"]["value"]]
+            if left(low, h["events"]) > high["done"] and (low["done"] or shown):
+                return True
+            if high["f"] != "read" and any(r["at"] > high["done"] for r in shown):
+                return True
+    return False
 
 
 def lost(h, calls, grants):

@@ -5,7 +5,7 @@ use fencepost_checker::checks;
 use crate::failure::Failure;
 
 /// The checks whose violations no delay can cause.
-const SAFETY: [&str; 9] = [
+const SAFETY: [&str; 11] = [
     checks::REVOKED_EARLY,
     checks::DOUBLE_HOLDER,
     checks::LINEARIZABLE,
@@ -15,6 +15,8 @@ const SAFETY: [&str; 9] = [
     checks::REENTRANT,
     checks::LOST_UPDATE,
     checks::STALE_FENCE_ACCEPTED,
+    checks::REJECTED_WRITE,
+    checks::HOLDER_REJECTED,
 ];
 
 pub fn is_safety(check: &str) -> bool {

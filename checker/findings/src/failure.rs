@@ -18,6 +18,8 @@ pub const STALE_RESPONSE: &str = "stale-response";
 /// The `method` of the cases of `fencepost test --servers`, and of their failures.
 pub const SERVICE: &str = "service";
 
+/// The `method` of the cases that test a worker's own store, and the name of the simplest one.
+pub const STORE: &str = "store";
 /// The [`Failure::fault`] of a violation that needs no fault.
 pub const NO_FAULT: &str = "none";
 

@@ -33,7 +33,8 @@ pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Link, Proof, ProofKind, Step, Tally, Trigger,
 };
 pub use self::failure::{
-    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, STALE_RESPONSE, name_servers,
+    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, STALE_RESPONSE, STORE,
+    name_servers,
 };
 pub use self::noise::{ClockStep, Delay, Noise};
 pub use self::results::{

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
-use fencepost_history::run::Facts;
+use fencepost_history::run::{Facts, OwnStore};
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
@@ -133,6 +133,9 @@ pub struct Results {
     pub command: Vec<String>,
     /// What the lock was found to offer.
     pub lock: Facts,
+    /// Present if the worker's own store was tested. Otherwise the store was Fencepost's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<OwnStore>,
     /// The name that the worker gave itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<String>,

@@ -8,7 +8,7 @@ use fencepost_checker::verdict::Symptom;
 use crate::results::RUN;
 use crate::{
     ALL_FAULTS, CLIENT_CRASH, CaseResult, Failure, Frame, Hang, MANY_CALLS, NO_FAULT, SERVICE,
-    STALE_RESPONSE, Source,
+    STALE_RESPONSE, STORE, Source,
 };
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
@@ -160,6 +160,10 @@ impl Failure {
     }
 
     fn named(&self) -> Option<Named> {
+        // In a case about the store, these checks say nothing about the lock.
+        if self.method == STORE && checks::OF_THE_STORE.contains(&&*self.check) {
+            return None;
+        }
         if self.assumes_token_order {
             let headline = "The holder's fencing token was lower than another client's.";
             return Some(("token-order", headline));
@@ -224,6 +228,11 @@ impl CaseResult {
             && own.incident_of_run().is_some()
         {
             return own.explains_in_run(later) && self.known == other.known;
+        }
+        // One bug of a store has several symptoms, so its cases are told apart by their fix.
+        if own_key.method == Some(STORE) || other_key.method == Some(STORE) {
+            let is_alike = self.fix.is_some() || own_key == other_key;
+            return is_alike && self.fix == other.fix && self.known == other.known;
         }
         // A server's bug also fails the cases that have further faults.
         if let (Some(own), Some(larger)) = (&self.failure, &other.failure)
@@ -408,6 +417,10 @@ fn unnamed(check: &str) -> &'static str {
     match check {
         checks::AVAILABLE => "The lock was unavailable when it should have been available.",
         checks::UNHELD_WRITE => "A client wrote without holding the lock.",
+        checks::STALE_FENCE_ACCEPTED => "The store accepted a write with a lower token.",
+        checks::LOST_UPDATE => "The store lost an acknowledged update.",
+        checks::REJECTED_WRITE => "A write that the store rejected took effect.",
+        checks::HOLDER_REJECTED => "The store rejected the current holder.",
         checks::LEASE_OVERRUN => "A client wrote after its lock had passed to another client.",
         checks::REENTRANT => "A client was refused a lock that it held itself.",
         checks::DEADLOCK => "Clients deadlocked: each held a lock that another was waiting for.",

@@ -37,8 +37,7 @@ pub trait Check: Send {
     /// Returns the results, after the last event.
     fn finish(self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers;
 
-    /// Processes the next line of the store's log. In a saved run, all lines come before the first
-    /// event. During a run, they come as they are written.
+    /// Processes the next line of the store's log. All lines come before the first event.
     fn store(&mut self, _: &StoreOp) {}
 
     /// Whether the check needs a second pass over the store's log. If no check does, that pass is

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use fencepost_history::{Event, RunFile};
 
-use super::registry::CHECKS;
+use super::registry::{CHECKS, OF_THE_STORE};
 use super::{Answers, Check, Cx, Entry, Finding, New};
 use crate::fold::{Fold, Seen};
 use crate::store::StoreOp;
@@ -25,6 +25,9 @@ pub struct Lineup {
 
 impl Lineup {
     pub fn new(run: &RunFile) -> Lineup {
+        if run.store.own.as_ref().is_some_and(|own| own.without_lock) {
+            return Lineup::only(run, &OF_THE_STORE);
+        }
         Lineup::of(run, |check| Some(check.new))
     }
 
@@ -69,7 +72,7 @@ impl Lineup {
         seen
     }
 
-    /// Passes on the next line of the store's log, before the first event or during a run.
+    /// Passes on the next line of the store's log, before the first event.
     pub fn store(&mut self, op: &StoreOp) {
         for (_, check) in &mut self.checks {
             check.store(op);

@@ -43,6 +43,8 @@ checks! {
     STALE_FENCE_ACCEPTED => safety::stale_fence,
     FENCE_MONOTONIC => safety::fence_monotonic,
     LOST_UPDATE => safety::lost_update,
+    REJECTED_WRITE => safety::rejected_write,
+    HOLDER_REJECTED => safety::holder_rejected,
     UNHELD_WRITE => safety::unheld_write,
     OWNER_ONLY => safety::owner_only,
     LINEARIZABLE => safety::linearizable,
@@ -65,6 +67,14 @@ pub const DOUBLE_HOLDER_LIMIT: &str = double_holder::LIMIT;
 pub const FREED_IN_TIME_ORPHAN: &str = freed_in_time::ORPHAN;
 pub const FREED_IN_TIME_LEAK: &str = freed_in_time::LEAK;
 pub const FREED_IN_TIME_WAKEUP: &str = freed_in_time::WAKEUP;
+
+/// The checks that are about the store, and not about the lock.
+pub const OF_THE_STORE: [&str; 4] = [
+    REJECTED_WRITE,
+    HOLDER_REJECTED,
+    STALE_FENCE_ACCEPTED,
+    LOST_UPDATE,
+];
 
 /// Whether the check finds only what no lease can prevent: a holder that acts too late because a
 /// fault hid the end of its lease.

@@ -46,24 +46,28 @@ pub(super) struct Excuses {
     weaknesses: Vec<Excuse>,
     /// The store relies on a fencing token, but nobody has promised that the lock has one.
     token_is_optional: bool,
+    /// The store is the worker's own, and keeps its data on the lock's servers.
+    pub(super) store_shares_servers: bool,
     /// The number of servers, if it is known.
     nodes: Option<u64>,
 }
 
 impl Excuses {
     pub(super) fn new(run: &RunFile) -> Excuses {
+        let own_store = run.store.own.as_ref();
         let fits = |excuse: &Excuse| match excuse {
             Excuse::Crash => !run.system.durable,
             Excuse::Failover => run.system.asynchronous,
             Excuse::Clock => true,
             Excuse::HealthCheck => Some(run.system.lock_delay_ms) > run.lease.ttl_ms,
-            Excuse::LateWrite => !run.store.fenced || !run.system.fence,
+            Excuse::LateWrite => own_store.is_none() && (!run.store.fenced || !run.system.fence),
         };
         let listed = run.rules.excuses.iter().chain(&run.rules.weaknesses);
         Excuses {
             allowed: listed.copied().filter(fits).collect(),
             weaknesses: run.rules.weaknesses.clone(),
-            token_is_optional: run.store.fenced && !run.fence_declared,
+            token_is_optional: run.store.fenced && !run.fence_declared && own_store.is_none(),
+            store_shares_servers: own_store.is_some_and(|own| own.service.is_none()),
             nodes: run.nodes,
         }
     }

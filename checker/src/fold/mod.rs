@@ -238,6 +238,14 @@ impl Fold {
         self.excuses.candidates(history, harm, since, at)
     }
 
+    /// The faults that may excuse a user's store for forgetting what it was sent at `since`.
+    pub(crate) fn excuses_of_store(&self, since: Stamp, at: Stamp) -> Vec<Candidate> {
+        if !self.excuses.store_shares_servers {
+            return Vec::new();
+        }
+        self.excuses(Harm::Forgotten, since, at)
+    }
+
     /// Whether a declared weakness allows this excuse.
     pub(crate) fn is_declared(&self, excuse: Excuse) -> bool {
         self.excuses.is_declared(excuse)

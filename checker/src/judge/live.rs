@@ -7,7 +7,6 @@ use fencepost_history::{Event, RunFile};
 
 use super::outcome;
 use crate::checks::{Finding, Lineup};
-use crate::store::StoreOp;
 use crate::verdict::Expected;
 
 /// A violation that no later event can refute.
@@ -30,11 +29,11 @@ impl Certain {
 
 /// Checks a run while it is in progress, for `--fail-fast`.
 ///
-/// Pass it the events as they are recorded, and the lines of the store's log as they arrive. It
-/// reports each check or class once, as soon as a violation is proven. It holds back anything that
-/// a later event could explain. For example, a double grant is reported only after both workers
-/// have shown that they noticed no loss. The absence of a report therefore proves nothing, and
-/// [`super::judge`] gives the verdict after the run.
+/// Pass it the events as they are recorded. It reports each check or class once, as soon as a
+/// violation is proven. It holds back anything that a later event could explain. For example, a
+/// double grant is reported only after both workers have shown that they noticed no loss. The
+/// absence of a report therefore proves nothing, and [`super::judge`] gives the verdict after the
+/// run.
 ///
 /// It keeps a compact record of every grant and update, so its memory grows with the history.
 ///
@@ -86,13 +85,6 @@ impl Live {
     /// Processes the next event, in recorded order.
     pub fn push(&mut self, event: &Event) -> Option<Certain> {
         self.lineup.event(event);
-        self.next()
-    }
-
-    /// Processes the next line of the store's log. It may be passed at any time after it was
-    /// written.
-    pub fn push_store(&mut self, op: &StoreOp) -> Option<Certain> {
-        self.lineup.store(op);
         self.next()
     }
 

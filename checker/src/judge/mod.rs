@@ -141,8 +141,6 @@ pub fn judge_in_full(folder: &Path, observer: &mut dyn Observer) -> Result<Judge
 
 /// Applies the checks of a run to events in memory, which have the format of `history.jsonl` and
 /// rising indexes. `run` states what the lock promises and what is expected of each check.
-///
-/// No log of the store is available here, so the checks that need one have an unknown verdict.
 pub fn judge_events<I>(run: &RunFile, events: I) -> VerdictFile
 where
     I: IntoIterator,
@@ -415,13 +413,7 @@ impl Judging {
             useless: self.asked.useless(),
         };
         let (mut checks, fold) = self.lineup.into_parts();
-        if let Some(why) = lacks {
-            let rests_on_it = checks.get_mut(checks::STALE_FENCE_ACCEPTED);
-            if let Some(check) = rests_on_it.filter(|c| c.verdict == Verdict::Holds) {
-                *check = unknown(why.clone());
-            }
-            self.warnings.push(why);
-        }
+        self.warnings.extend(lacks);
         if run.known_until.is_some() {
             for check in checks.values_mut().filter(|c| c.verdict == Verdict::Holds) {
                 *check = unknown("it held until a machine was lost");

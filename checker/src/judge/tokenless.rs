@@ -36,7 +36,8 @@ impl Tokens {
 
     /// What the user must know about this run, if the lock has no token.
     pub(super) fn note(&self, run: &RunFile) -> Option<String> {
-        if self.absent(run) && run.store.fenced && run.faults_planned > 0 {
+        let relies_on_token = run.store.fenced && run.store.own.is_none();
+        if self.absent(run) && relies_on_token && run.faults_planned > 0 {
             return Some(format!(
                 "{NO_TOKEN}, so the store cannot reject a late write; the token checks do not apply and {LOST_UPDATE} is waived during a fault"
             ));

@@ -37,6 +37,8 @@ pub(super) struct Gate {
     pub unreachable: Vec<usize>,
     /// How many times the proxy has reset all of its connections.
     pub resets: u64,
+    /// The one connection that the last of those resets has left open.
+    pub spared: Option<u64>,
     /// The number of the one connection whose traffic is held in both directions.
     pub held_connection: Option<u64>,
     /// Whether the proxy closes the client's side of `held_connection`.
@@ -167,7 +169,8 @@ impl Connection<'_> {
     }
 
     fn is_reset(&self, gate: &Gate) -> bool {
-        gate.resets != self.resets || gate.unreachable.contains(&self.server)
+        (gate.resets != self.resets && gate.spared != Some(self.id))
+            || gate.unreachable.contains(&self.server)
     }
 
     async fn until(&self, condition: impl Fn(&Gate) -> bool) {

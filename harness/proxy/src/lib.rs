@@ -166,6 +166,7 @@ impl Proxy {
         self.shared.gate.send_modify(|gate| {
             *gate = Gate {
                 resets: gate.resets,
+                spared: gate.spared,
                 ..Gate::default()
             };
             except(gate);
@@ -187,7 +188,17 @@ impl Proxy {
     /// Discards what was held and resets every connection. New connections work, except to the
     /// `unreachable` servers.
     pub fn reset(&self, unreachable: Vec<usize>) {
-        self.open_gate(|gate| (gate.resets, gate.unreachable) = (gate.resets + 1, unreachable));
+        self.open_gate(|gate| {
+            (gate.resets, gate.spared) = (gate.resets + 1, None);
+            gate.unreachable = unreachable;
+        });
+    }
+
+    /// Resets every connection except that of this exchange. Held traffic stays held.
+    pub fn reset_others(&self, exchange: usize) {
+        let spared = Some(self.capture().exchanges[exchange].connection);
+        let gate = &self.shared.gate;
+        gate.send_modify(|gate| (gate.resets, gate.spared) = (gate.resets + 1, spared));
     }
 
     /// Resets the connections to these servers, including new ones, until [`Proxy::resume`].

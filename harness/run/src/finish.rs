@@ -130,7 +130,7 @@ fn judge(folder: &RunFolder) -> Result<(fencepost_checker::verdict::VerdictFile,
 
 /// Records what every register and set holds at the end, and fetches the store's log.
 async fn final_state(setup: &Setup, options: &Options, ending: &mut Ending) -> Result<(), String> {
-    if setup.store_kind.home == Home::Nowhere {
+    if setup.store_kind.home == Home::Nowhere || setup.promised.has_own_store() {
         return Ok(());
     }
     let admin = setup.store_admin(READ).map_err(|e| e.to_string())?;

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::Expected;
-use fencepost_systems::host::Running;
+use fencepost_systems::host::{Running, Site};
 use fencepost_systems::scenario::{Mode, Scenario};
-use fencepost_systems::system::Facts;
+use fencepost_systems::system::{Facts, System};
 use fencepost_testbed::RunError;
+use fencepost_testbed::store_service::StoreService;
 use fencepost_workloads::stores::store::Home;
 use fencepost_workloads::stores::witness::SEQUENCER;
 use fencepost_workloads::stores::{self};
@@ -20,6 +21,29 @@ pub(super) fn may_touch(s: &Scenario, running: Option<&Running>) -> Result<(), R
     let hook = |deed| reach::has_hook(&s.system, deed);
     reach::allowed(&s.all_plans(), running, &hook)
         .map_err(|why| RunError::Unfit(format!("system `{}` {why}", s.system)))
+}
+
+/// Rejects a store that cannot be used with the scenario's system.
+pub(super) fn store_fits(s: &Scenario, system: &dyn System) -> Result<(), RunError> {
+    let kind = stores::find(&s.store.kind).map_err(|e| RunError::Wrong(e.to_string()))?;
+    let client = system.client(&Site::planned(s.host));
+    let shares_servers = matches!(kind.home, Home::Server | Home::Cluster);
+    if shares_servers && !client.name.starts_with(kind.name) {
+        return Err(RunError::Unfit(format!(
+            "store `{}` keeps its data in a system of the same kind, but the system is `{}`; change `store.kind` or --system",
+            kind.name, s.system
+        )));
+    }
+
+    let Some(service) = &s.store.system else {
+        return Ok(());
+    };
+    if let Some(why) = s.why_not_own_store() {
+        return Err(RunError::Unfit(format!(
+            "--store {service} is for the worker's own store, but {why}; remove --store"
+        )));
+    }
+    StoreService::check(service, s.host).map(drop)
 }
 
 /// Rejects a scenario that needs a feature which the lock lacks.

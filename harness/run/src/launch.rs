@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fencepost_nemesis::Proc;
 use fencepost_systems::host::{Host, HostKind, Process, ProcessSpec, Unit, UnitId};
 use fencepost_testbed::worker::Link;
-use fencepost_workloads::protocol::Init;
+use fencepost_workloads::protocol::{Init, StoreConf};
 use parking_lot::Mutex;
 
 use super::core::{Command, CoreHandle};
@@ -14,8 +14,9 @@ use super::core::{Command, CoreHandle};
 pub(crate) struct Launcher {
     host: Arc<dyn Host>,
     program: Vec<String>,
-    /// The template of the `init` request. Each worker gets its own `worker` and `seed`.
+    /// The template of the `init` request. Each worker gets its own `worker`, `seed` and `store`.
     init: Init,
+    stores: Vec<StoreConf>,
     units: Mutex<Vec<Option<Arc<Unit>>>>,
 }
 
@@ -24,13 +25,14 @@ impl Launcher {
         host: Arc<dyn Host>,
         program: Vec<String>,
         init: Init,
-        workers: usize,
+        stores: Vec<StoreConf>,
     ) -> Self {
         Launcher {
             host,
             program,
             init,
-            units: Mutex::new(vec![None; workers]),
+            units: Mutex::new(vec![None; stores.len()]),
+            stores,
         }
     }
 
@@ -62,6 +64,7 @@ impl Launcher {
         }
         let mut init = self.init.clone();
         init.worker = u32::try_from(worker).unwrap_or(u32::MAX);
+        init.store = self.stores[worker].clone();
         init.seed = self.init.seed.wrapping_add(worker as u64);
         core.tell(Command::Attach {
             worker,

@@ -29,6 +29,7 @@ mod releases;
 mod replay;
 mod settings;
 mod setup;
+mod store_relay;
 mod watch;
 
 use std::sync::Arc;
@@ -107,7 +108,7 @@ async fn drive(
     if options.scenario.fail_fast {
         wiring.core.show_to(setup.observer(handle.clone())?);
     }
-    let workers = setup.launcher(options)?;
+    let workers = setup.launcher(options, &handle).await?;
     let core = wiring.core;
     let thread = std::thread::Builder::new()
         .name("core".into())

@@ -7,9 +7,12 @@ use fencepost_checker::verdict::VerdictFile;
 use fencepost_findings::known::KnownFindings;
 use fencepost_reports::terminal::Digest;
 use fencepost_systems::scenario::Scenario;
-use fencepost_systems::system::{System, SystemError, Usage};
+use fencepost_systems::system::{System, Usage};
+use fencepost_testbed::RunError;
+use fencepost_testbed::store_service::NO_OWN_STORE;
 
 use super::core::Figures;
+use super::fits::store_fits;
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -50,13 +53,23 @@ pub struct Report {
 }
 
 impl Options {
-    pub fn check_settings(&self, system: &dyn System) -> Result<(), SystemError> {
+    /// Refuses a setting that would have no effect, and a store that does not fit `system`.
+    pub fn check_settings(&self, system: &dyn System) -> Result<(), RunError> {
+        if self.scenario.store.system.is_some() && !self.has_foreign_worker() {
+            return Err(RunError::Wrong(NO_OWN_STORE.into()));
+        }
+        store_fits(&self.scenario, system)?;
+
         let usage = Usage {
             params: &self.scenario.params,
             host: self.scenario.host,
             has_image: self.image.is_some(),
             has_worker: self.worker.is_some(),
         };
-        usage.check(&self.scenario.system, system)
+        Ok(usage.check(&self.scenario.system, system)?)
+    }
+
+    fn has_foreign_worker(&self) -> bool {
+        self.worker.is_some() || self.scenario.system.has_worker()
     }
 }

@@ -94,6 +94,12 @@ pub fn outline(options: &Options) -> Result<Outline, RunError> {
     if stores::find(&s.store.kind).is_ok_and(|store| store.home == Home::Witness) {
         outline.add("start", "the store: fencepost witness");
     }
+    if let Some(service) = &s.store.system {
+        outline.add(
+            "start",
+            &format!("the service of the worker's own store: {service}"),
+        );
+    }
     if !s.store.fenced {
         outline.add("note", "the store ignores fencing tokens");
     }

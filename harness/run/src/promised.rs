@@ -3,17 +3,21 @@
 //! It is an error if two workers disagree, or if the scenario needs a guarantee that the lock
 //! lacks.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use fencepost_checker::verdict::Excuse;
+use fencepost_checker::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED};
+use fencepost_checker::verdict::{Excuse, Expected};
 use fencepost_history::RunFile;
+use fencepost_history::run::{OwnStore, StoreFacts};
 use fencepost_systems::scenario::{Mode, Scenario};
 use fencepost_systems::system::Facts;
 use fencepost_systems::system::promises::merged;
-use fencepost_workloads::protocol::Promises;
+use fencepost_testbed::store_service::NO_OWN_STORE;
+use fencepost_workloads::protocol::{DeclaredStore, Promises};
 use parking_lot::Mutex;
 
 use super::fits::fits;
+use super::store_relay::Watch;
 
 #[derive(Debug)]
 pub(crate) struct Promised {
@@ -24,6 +28,10 @@ pub(crate) struct Promised {
     told: OnceLock<Facts>,
     /// What the first worker has declared.
     of_worker: OnceLock<Promises>,
+    /// The workers' own store, if they have declared one and the run uses it.
+    own_store: OnceLock<OwnStore>,
+    /// Follows the requests of a write to that store.
+    pub store_watch: Arc<Watch>,
     refused: Mutex<Option<String>>,
 }
 
@@ -35,6 +43,8 @@ impl Promised {
             service,
             told: OnceLock::new(),
             of_worker: OnceLock::new(),
+            own_store: OnceLock::new(),
+            store_watch: Arc::default(),
             refused: Mutex::default(),
         }
     }
@@ -63,12 +73,36 @@ impl Promised {
             return Err("its `init` response declares different promises from another worker's; all workers must declare the same".into());
         }
         self.of_worker.get_or_init(|| said.clone());
-        fits(&self.scenario, &facts).map_err(|e| {
-            let why = e.to_string();
-            let mut refused = self.refused.lock();
-            refused.get_or_insert_with(|| why.clone());
-            why
-        })
+        fits(&self.scenario, &facts).map_err(|e| self.refuse(e.to_string()))
+    }
+
+    /// Records the store that a worker declares, if it has one.
+    ///
+    /// # Errors
+    /// If the worker has no lock, or lacks the store whose service the run has started.
+    pub(crate) fn hear_store(&self, declared: Option<&DeclaredStore>) -> Result<(), String> {
+        let service = self.scenario.store.system.as_ref();
+        match declared {
+            None if service.is_some() => Err(self.refuse(NO_OWN_STORE.into())),
+            Some(store) if store.without_lock => Err(self.refuse(
+                "the worker has a store but no lock; add your lock to it, or use `fencepost test`"
+                    .into(),
+            )),
+            Some(store) if self.scenario.why_not_own_store().is_none() => {
+                (self.own_store).get_or_init(|| store.recorded(service.map(ToString::to_string)));
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn has_own_store(&self) -> bool {
+        self.own_store.get().is_some()
+    }
+
+    fn refuse(&self, why: String) -> String {
+        self.refused.lock().get_or_insert_with(|| why.clone());
+        why
     }
 
     /// Why the scenario does not fit the promises that a worker declared, if it does not.
@@ -88,6 +122,16 @@ impl Promised {
             ..self.facts().clone()
         };
         file.lease.ttl_ms = self.lease(self.scenario.ttl().as_millis() as u64);
+
+        if let Some(own) = self.own_store.get() {
+            // A scenario may weaken Fencepost's store to show the harm, but a user's must prevent
+            // it.
+            if !self.scenario.store.fenced || !self.scenario.store.raise_on_read {
+                file.expect.remove(STALE_FENCE_ACCEPTED);
+                file.expect.insert(LOST_UPDATE.into(), Expected::Holds);
+            }
+            file.store = StoreFacts::of_own(own.clone());
+        }
 
         let declared = |is_so: fn(&Promises) -> bool| self.declarations().any(is_so);
         file.fence_declared = file.system.fence && declared(|own| own.fence == Some(true));

@@ -1,6 +1,7 @@
 //! Prepares a run before its load begins: creates the run folder, starts the lock service and the
 //! store, and builds the event loop. It also stops those processes when the run ends.
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
@@ -8,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::{RunFile, Status};
 use fencepost_nemesis::schedule::{Plan, Scheduler};
-use fencepost_systems::host::{Host, HostOptions, Process, Running};
+use fencepost_systems::host::{Host, HostOptions, NetMode, Process, Running};
 use fencepost_systems::images::Say;
 use fencepost_systems::outputs;
 use fencepost_systems::scenario::Scenario;
@@ -16,7 +17,7 @@ use fencepost_systems::system::System;
 use fencepost_testbed::env::FaultEnv;
 use fencepost_testbed::record::{self, Recorder, RunFolder};
 use fencepost_testbed::{RunError, Testbed, programs};
-use fencepost_workloads::protocol::{self, Init, StoreConf};
+use fencepost_workloads::protocol::{self, Init, StoreConf, Tokens};
 use fencepost_workloads::stores;
 use fencepost_workloads::stores::store::{Home, StoreKind};
 use parking_lot::Mutex;
@@ -28,6 +29,7 @@ use super::machine::ProcessorTime;
 use super::options::Options;
 use super::promised::Promised;
 use super::settings::settings;
+use super::store_relay::{Relays, WATCHED_WORKER};
 use super::{fail_fast, fits, reach, releases};
 
 /// The folder, processes and addresses of one run.
@@ -44,6 +46,7 @@ pub(crate) struct Setup {
     system: Box<dyn System>,
     testbed: Option<Testbed>,
     witness: Option<Process>,
+    relays: Relays,
     /// The instant from which the history's times count.
     origin: Instant,
     /// The time of the machine's processors while the load was behind its rate.
@@ -117,6 +120,7 @@ impl Setup {
             system,
             testbed: None,
             witness: None,
+            relays: Relays::default(),
             origin: Instant::now(),
             processor_time: Arc::default(),
         })
@@ -147,6 +151,9 @@ impl Setup {
             .testbed
             .insert(Testbed::open(s.host, host_options).await?);
         testbed.start_servers(&*self.system).await?;
+        if let Some(service) = &s.store.system {
+            testbed.start_store_service(service, s.host).await?;
+        }
         fencepost_testbed::disks::persist_first_start(&testbed.nodes)?;
         let (host, service) = (testbed.host.clone(), &mut testbed.service);
         self.file.machines = host.machines().await?;
@@ -218,18 +225,12 @@ impl Setup {
             Home::Server | Home::Cluster => {
                 let client = self.system.client(host.site());
                 let addrs: Vec<String> = client.endpoints.into_iter().map(|e| e.addr).collect();
-                if addrs.is_empty() || !client.name.starts_with(kind.name) {
-                    return Err(RunError::Unfit(format!(
-                        "store `{}` keeps its data in a system of the same kind, but the system is `{}`; change `store.kind` or --system",
-                        kind.name, s.system
-                    )));
-                }
                 if let Some((name, value)) = client.params.get_key_value("password") {
                     self.store.params.entry(name).or_insert(value.clone());
                 }
                 self.store.addr = match kind.home {
                     Home::Cluster => addrs.join(","),
-                    _ => addrs[0].clone(),
+                    _ => addrs.first().cloned().unwrap_or_default(),
                 };
                 Ok(())
             }
@@ -291,19 +292,60 @@ impl Setup {
         &self,
         core: CoreHandle,
     ) -> Result<Sender<fencepost_history::Event>, RunError> {
-        let own_log = self.store_kind.home == Home::Witness;
-        let log = own_log.then(|| self.folder.file("store.jsonl"));
-        fail_fast::observe(self.file.clone(), self.promised.clone(), log, core).map_err(
-            RunError::io("starting the thread for the `fail_fast` checks"),
-        )
+        fail_fast::observe(self.file.clone(), self.promised.clone(), core).map_err(RunError::io(
+            "starting the thread for the `fail_fast` checks",
+        ))
+    }
+
+    /// What each worker is told about the store. Whether a user's worker has a store of its own is
+    /// known only once it runs, so every such worker is prepared for that.
+    async fn stores_of_workers(&mut self, core: &CoreHandle) -> Result<Vec<StoreConf>, RunError> {
+        let mut stores = vec![self.store.clone(); self.scenario.workers as usize];
+        if self.worker.is_none() || self.scenario.why_not_own_store().is_some() {
+            return Ok(stores);
+        }
+        for store in &mut stores {
+            store.use_own(Tokens::Granted);
+        }
+
+        let testbed = self.testbed()?;
+        let ip = match testbed.host.site().net {
+            NetMode::Bridge { gateway, .. } => gateway,
+            NetMode::Loopback { .. } => Ipv4Addr::LOCALHOST,
+            NetMode::Overlay => return Ok(stores),
+        };
+
+        // On the lock's servers, a relay would lead around partitions, so only one worker gets one.
+        // None does if the servers' certificates would not match its address.
+        let has_tls = (0..testbed.nodes.len()).any(|node| self.system.server_info(node).tls);
+        let (service, relayed) = match &testbed.store_service {
+            Some(service) => (service.client(), stores.len()),
+            None if has_tls => return Ok(stores),
+            None => (self.system.client(testbed.host.site()), WATCHED_WORKER + 1),
+        };
+        for (worker, store) in stores.iter_mut().enumerate().take(relayed) {
+            let watch = (worker == WATCHED_WORKER).then(|| self.promised.store_watch.clone());
+            let opening = (self.relays).open(ip, &service, watch.unwrap_or_default(), core);
+            store.set_service(
+                &opening
+                    .await
+                    .map_err(RunError::io("the relay to the store"))?,
+            );
+        }
+        Ok(stores)
     }
 
     /// Creates the launcher of the workers.
     ///
     /// # Errors
     /// If the workers' program cannot be found.
-    pub(crate) fn launcher(&self, options: &Options) -> Result<Arc<Launcher>, RunError> {
+    pub(crate) async fn launcher(
+        &mut self,
+        options: &Options,
+        core: &CoreHandle,
+    ) -> Result<Arc<Launcher>, RunError> {
         let s = &options.scenario;
+        let stores = self.stores_of_workers(core).await?;
         let host = &self.testbed()?.host;
         let mut system = self.system.client(host.site());
         let program = programs::worker(self.worker.as_deref())?;
@@ -320,12 +362,7 @@ impl Setup {
             ttl_ms: self.file.lease.ttl_ms.or(offered),
             timeout_ms: s.timeout().as_millis() as u64,
         };
-        Ok(Arc::new(Launcher::new(
-            host.clone(),
-            program,
-            init,
-            s.workers as usize,
-        )))
+        Ok(Arc::new(Launcher::new(host.clone(), program, init, stores)))
     }
 
     /// Builds the `FaultEnv` through which faults reach the run's servers and workers.
@@ -367,10 +404,11 @@ impl Setup {
     /// Stops everything that was started, and writes the final `run.json`.
     pub(crate) async fn close(&mut self, status: Status) {
         self.witness = None;
-        if let Some(Testbed { host, .. }) = self.testbed.take() {
-            let stopped = host.stop().await;
+        self.relays = Relays::default();
+        if let Some(testbed) = self.testbed.take() {
+            let stopped = testbed.stop().await;
             // A lost machine may have caused any other failure, so it is reported instead.
-            if let Some(lost) = host.lost() {
+            if let Some(lost) = testbed.host.lost() {
                 self.file.known_until =
                     Some(lost.heard.saturating_duration_since(self.origin).as_nanos() as i64);
                 self.file.failure = Some(lost.what);

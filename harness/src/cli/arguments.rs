@@ -36,6 +36,10 @@ pub(crate) struct ServiceArgs {
     /// The servers' image, instead of one built from Debian's packages (with --on docker)
     #[arg(long, value_name = "IMAGE")]
     pub image: Option<String>,
+    /// A second service for the worker's own store: a name from `fencepost list systems`, or the
+    /// path of a system file [default: the lock's service]
+    #[arg(long, value_name = "SYSTEM")]
+    pub store: Option<String>,
     /// A parameter of the system or its client; may be repeated
     #[arg(long = "param", value_name = "NAME=VALUE")]
     pub params: Vec<String>,
@@ -58,16 +62,39 @@ impl ServiceArgs {
         match system.running() {
             Some(Running::Containers(_)) => HostKind::Docker,
             Some(Running::Endpoints(_)) => HostKind::Local,
-            None if system.prefers_docker() => self.on().unwrap_or(HostKind::Docker),
+            None if system.prefers_docker() || self.store_prefers_docker() => {
+                self.on().unwrap_or(HostKind::Docker)
+            }
             None => self.on().unwrap_or(HostKind::Local),
         }
+    }
+
+    /// The system that `--store` names.
+    pub(super) fn store(&self) -> Result<Option<Which>, String> {
+        let found = (self.store.as_ref()).map(|word| Which::find(word, Path::new("")));
+        found.transpose().map_err(|e| format!("--store: {e}"))
+    }
+
+    pub(super) fn store_prefers_docker(&self) -> bool {
+        let which = self.store().ok().flatten();
+        let system = which.and_then(|which| which.open(Params::new()).ok());
+        system.is_some_and(|system| system.prefers_docker())
+    }
+
+    pub(super) fn refuse_store(&self) -> Result<(), String> {
+        if self.store.is_some() {
+            return Err("this command does not use the worker's own store; remove --store".into());
+        }
+        Ok(())
     }
 
     /// The name of the host for the runs of a batch on `system`.
     pub(super) fn host_of(&self, system: &str) -> String {
         let found = Which::find(system, Path::new("")).ok();
         let opened = found.and_then(|which| which.open(Params::new()).ok());
-        let usual = if opened.is_some_and(|system| system.prefers_docker()) {
+        let usual = if opened.is_some_and(|system| system.prefers_docker())
+            || self.store_prefers_docker()
+        {
             "docker"
         } else {
             "local"
@@ -111,6 +138,7 @@ impl ServiceArgs {
         Planned {
             host: self.on().map(|host| host.to_string()),
             image: self.image.clone(),
+            store: self.store.clone(),
             params: self.params.clone(),
             ..planned
         }
@@ -119,6 +147,11 @@ impl ServiceArgs {
     /// The lines of a plan that name the servers, the parameters and the user's `worker`.
     pub(super) fn describe(&self, system: Option<&dyn System>, worker: &[String]) -> Vec<String> {
         let mut lines = vec![self.describe_servers(system)];
+        lines.extend(
+            self.store
+                .iter()
+                .map(|store| format!("Store's service: {store}")),
+        );
         for (label, words) in [("Parameters", &self.params[..]), ("Worker", worker)] {
             if !words.is_empty() {
                 lines.push(format!("{label}: {}", shell(&passwords::mask_words(words))));

@@ -20,6 +20,7 @@ pages! {
     "guides" / "install",
     "guides" / "running-under-faults",
     "guides" / "testing-a-lock",
+    "guides" / "testing-a-store",
     "guides" / "testing-a-service",
     "guides" / "design-review",
     "guides" / "kits",

@@ -39,7 +39,7 @@ pub(crate) struct Args {
     /// running-under-faults`)
     #[arg(long, value_name = "LIST")]
     faults: Option<FaultList>,
-    /// Make the store ignore fencing tokens, and fail if that does harm
+    /// Make Fencepost's store ignore fencing tokens, and fail if that does harm
     #[arg(long)]
     unfenced: bool,
     /// The lock service to test, instead of the scenario's: a name from `fencepost list systems`,
@@ -156,6 +156,7 @@ impl Args {
         };
         repeat("--faults", self.faults.as_ref().map(ToString::to_string));
         repeat("--system", self.system.clone());
+        repeat("--store", self.service.store.clone());
         repeat("--on", self.service.on().map(|host| host.to_string()));
         repeat("--rate", self.rate.map(|rate| rate.to_string()));
         repeat(
@@ -207,10 +208,13 @@ impl Args {
         {
             super::arguments::refuse_misspellings(&s.params, &s.system, &**system)?;
         }
-        let prefers_docker = system.is_some_and(|system| system.prefers_docker());
+        let prefers_docker = system.is_some_and(|system| system.prefers_docker())
+            || self.service.store_prefers_docker();
         if self.service.on().is_none() && s.host == HostKind::Local && prefers_docker {
             s.host = HostKind::Docker;
         }
+        s.store.system = self.service.store()?.or(s.store.system.take());
+        s.store.own &= !self.unfenced;
         s.store.fenced &= !self.unfenced;
         s.fail_fast |= self.fail_fast;
         valid(s, self.worker.is_given())?;

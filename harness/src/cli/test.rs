@@ -20,6 +20,7 @@ use fencepost_systems::host::HostKind;
 use fencepost_systems::outputs;
 use fencepost_systems::system::{Params, System, SystemError, Which};
 use fencepost_testbed::network;
+use fencepost_testbed::store_service::{NO_OWN_STORE, StoreService};
 use fencepost_testbed::worker::launch;
 use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -33,7 +34,7 @@ use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 const LEASES: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(600);
 
-/// Find bugs in a lock client, or with --servers in a lock service
+/// Find bugs in a lock client or a fenced write, or with --servers in a lock service
 ///
 /// The worker runs behind a proxy that delays, drops or interrupts every request of acquire, renew
 /// and release, while two rivals compete for the lock. The client is then used again, to expose
@@ -137,6 +138,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if has_scenarios && !args.first_stage && !args.list_cases {
         let request = thorough::Request {
             system: &args.system,
+            store: args.service.store.as_deref(),
             on: args.service.on().map(HostKind::name),
             params: &passwords::refer_in_words(&args.service.params),
             progress_bar: &|| progress_bar(args.json),
@@ -312,6 +314,7 @@ fn flags(args: &Args) -> Vec<String> {
     let on = args.service.on().map(|host| host.to_string());
     let given = [
         ("--system", Some(&args.system)),
+        ("--store", args.service.store.as_ref()),
         ("--on", on.as_ref()),
         ("--image", args.service.image.as_ref()),
         ("--ttl", ttl.as_ref()),
@@ -331,6 +334,11 @@ fn flags(args: &Args) -> Vec<String> {
 fn check_flags(args: &Args) -> Result<(), String> {
     if args.ttl.is_some_and(|ttl| !LEASES.contains(&ttl)) {
         return Err("--ttl must be between 100ms and 10min".into());
+    }
+    if args.servers && args.service.store.is_some() {
+        return Err(
+            "the server cases write to Fencepost's store; remove --store or --servers".into(),
+        );
     }
     if args.seed.is_some() && !args.servers {
         return Err("the client cases take no seed; remove --seed, or add --servers".into());
@@ -371,12 +379,28 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         &params,
         !worker.is_empty(),
     )?;
+    let host = system
+        .as_deref()
+        .map_or(HostKind::Local, |system| args.service.host(system));
+
+    let store = args.service.store()?;
+    if let Some(store) = &store {
+        let Some(which) = &which else {
+            return Err(format!(
+                "--system none takes no --store; to test a store alone, use --system {store}"
+            ));
+        };
+        if worker.is_empty() && !which.has_worker() {
+            return Err(NO_OWN_STORE.into());
+        }
+        StoreService::check(store, host).map_err(|e| e.to_string())?;
+    }
+
     let options = Options {
         system: which,
+        store,
         params,
-        host: system
-            .as_deref()
-            .map_or(HostKind::Local, |system| args.service.host(system)),
+        host,
         image: args.service.image.clone(),
         worker: passwords::refer_in_words(&worker),
         ttl: args.ttl,

@@ -78,6 +78,7 @@ pub(crate) fn main(args: &Args) -> Exit {
 
 fn opened(args: &Args) -> Result<Option<Box<dyn System>>, String> {
     let has_worker = !args.worker.words()?.is_empty();
+    args.service.refuse_store()?;
     let params = parameters(&args.service.params)?;
     if args.system == NO_SYSTEM {
         if !has_worker {

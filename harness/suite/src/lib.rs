@@ -131,7 +131,7 @@ async fn test_client(
 
     let results = schedule::test(options, system, &mut testbed, run_id, &folder.dir, bar).await;
 
-    let stopped = testbed.host.stop().await;
+    let stopped = testbed.stop().await;
     for warning in logs.stop().await {
         eprintln!("warning: {warning}");
     }

@@ -16,6 +16,8 @@ use super::rendezvous::Rendezvous;
 pub struct Options {
     /// The lock service, or `None` for a lock that needs no server.
     pub system: Option<Which>,
+    /// The service of the worker's own store, if that is not the lock's.
+    pub store: Option<Which>,
     /// The parameters of the lock service and its client.
     pub params: Params,
     /// Where the servers run.

@@ -15,28 +15,32 @@ pub mod record;
 pub mod server_logs;
 pub mod signals;
 pub mod store;
+pub mod store_service;
 pub mod worker;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_systems::host::{self, Host, HostError, HostKind, HostOptions, Unit};
-use fencepost_systems::images::Say;
 use fencepost_systems::system::{START_PROGRESS, Service, System, requirements};
 
 use self::env::FaultEnv;
 pub use self::error::RunError;
+use self::record::LogLimiter;
 use self::server_logs::ServerLogs;
+use self::store_service::StoreService;
 
 /// How long a service may take to become ready.
 const READY: Duration = Duration::from_secs(60);
 
-/// A host and its servers. The caller must shut it down with [`Host::stop`].
+/// A host and its servers. The caller must shut it down with [`Testbed::stop`].
 pub struct Testbed {
     pub host: Arc<dyn Host>,
     pub nodes: Vec<Arc<Unit>>,
     pub service: Service,
-    say: Say,
+    /// The service of the worker's own store, if that has been started.
+    pub store_service: Option<Box<StoreService>>,
+    options: HostOptions,
 }
 
 pub fn new_run_id() -> String {
@@ -68,8 +72,9 @@ impl Testbed {
             Err(e) => tracing::warn!("cleaning up: {e}"),
         }
         Ok(Testbed {
-            say: options.say.clone(),
-            host: host::open(kind, options).await?,
+            host: host::open(kind, options.clone()).await?,
+            store_service: None,
+            options,
             nodes: Vec::new(),
             service: Service::default(),
         })
@@ -81,7 +86,9 @@ impl Testbed {
         let specs = system.nodes(self.host.site());
         let has_images = specs.iter().all(|spec| spec.image.is_some());
         let starting = system.start_servers(&self.host, specs);
-        let mut started = START_PROGRESS.scope(self.say.clone(), starting).await;
+        let mut started = START_PROGRESS
+            .scope(self.options.say.clone(), starting)
+            .await;
         if let Err(HostError::Unavailable { hint, .. }) = &mut started
             && self.host.site().kind == HostKind::Local
             && let Some(first) = requirements(system).iter().find(|r| r.missing.is_some())
@@ -92,8 +99,22 @@ impl Testbed {
         }
         self.nodes = started?;
         let joining = system.join(&self.host, READY);
-        self.service = START_PROGRESS.scope(self.say.clone(), joining).await?;
+        self.service = START_PROGRESS
+            .scope(self.options.say.clone(), joining)
+            .await?;
         Ok(())
+    }
+
+    /// Stops the servers of the lock and of the store, and removes their networks.
+    pub async fn stop(&self) -> Result<(), HostError> {
+        let stopped = self.host.stop().await;
+        let Some(store) = &self.store_service else {
+            return stopped;
+        };
+
+        let store_stopped = store.testbed.host.stop().await;
+        LogLimiter::start(store.testbed.host.logs()).stop().await;
+        stopped.and(store_stopped)
     }
 
     /// Gives faults access to the running servers, but not yet to any workers.

@@ -8,6 +8,7 @@ use fencepost_checker::verdict::{CheckResult, Verdict};
 use fencepost_history::run::RATE_HELD;
 use fencepost_history::{FaultKind, SituationEnd};
 
+use super::whose_store;
 use crate::read::Run;
 use crate::read::rate::Rate;
 use crate::words::{clip, count, of, rate, times};
@@ -136,6 +137,15 @@ fn fencing(run: &Run) -> String {
             "were MISSING or negative"
         };
         answer += &format!(" The lock's tokens {flaw} {}.", times(order.count));
+    }
+    if let Some(holder) = violation(run, checks::HOLDER_REJECTED) {
+        answer += &format!(" It REJECTED the current holder {}.", times(holder.count));
+    }
+    if let Some(write) = violation(run, checks::REJECTED_WRITE) {
+        answer += &format!(" A rejected write TOOK EFFECT {}.", times(write.count));
+    }
+    if let Some(whose) = whose_store::of_run(&run.facts.store) {
+        answer += &format!(" {whose}");
     }
     answer
 }

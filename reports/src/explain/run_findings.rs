@@ -157,6 +157,8 @@ fn effects(failures: &[&Failure]) -> Option<String> {
         let phrase = match check.split('.').next().unwrap_or(check) {
             checks::LOST_UPDATE => "lost updates",
             checks::STALE_FENCE_ACCEPTED => "old tokens that the store accepted",
+            checks::REJECTED_WRITE => "rejected writes that took effect",
+            checks::HOLDER_REJECTED => "holders that the store rejected",
             checks::FENCE_MONOTONIC => "tokens that did not increase",
             checks::LINEARIZABLE => "responses that contradict each other",
             checks::DOUBLE_HOLDER => "two holders",

@@ -6,7 +6,7 @@ use crate::ReportError;
 use crate::explain::headline::remedy::Remedy;
 use crate::explain::outcome::{finding, outcome, verdict};
 use crate::explain::questions::{self, Question};
-use crate::explain::{headline, run_findings};
+use crate::explain::{headline, run_findings, whose_store};
 use crate::pages::panels;
 use crate::read::Run;
 use crate::words::{Tone, clip, count, span};
@@ -156,10 +156,12 @@ pub(crate) fn subject(run: &Run) -> String {
     let mut parts = Vec::new();
     parts.extend(run.system().map(|s| format!("on {s}")));
     parts.extend(run.worker().map(|w| format!("worker {}", clip(&w, 120))));
-    if !run.facts.store.kind.is_empty() {
+    if let Some(own) = &run.facts.store.own {
+        parts.push(format!("{} as the store", whose_store::name(own)));
+    } else if !run.facts.store.kind.is_empty() {
         let store = match run.facts.store.kind.as_str() {
-            "witness" => "store".to_owned(),
-            kind => format!("{kind} store"),
+            "witness" => "Fencepost's store".to_owned(),
+            kind => format!("Fencepost's {kind} store"),
         };
         let tokens = match run.facts.store.fenced {
             true if run.facts.system.fence => " that checks fencing tokens",

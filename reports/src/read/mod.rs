@@ -209,6 +209,9 @@ impl Run {
 
     fn note_store(&mut self, folder: &Path) {
         let log = &self.store.log;
+        if self.facts.store.own.is_some() {
+            return;
+        }
         if !folder.join("store.jsonl").exists() {
             // Most cases of a test use no store.
             if self.is_case {

@@ -29,6 +29,7 @@ impl Observer for Gathered {
     }
 
     fn event(&mut self, event: &Event, seen: &Seen, fold: &Fold) {
+        self.store.push_event(event, seen);
         self.scan.push(event, seen, fold, &self.store);
     }
 }
@@ -81,6 +82,7 @@ impl Pass {
         let mut fold = Fold::new(&run.facts);
         let odd = events(&history_of(folder), |event| {
             let seen = fold.step(&event);
+            run.store.push_event(&event, &seen);
             run.scan.push(&event, &seen, &fold, &run.store);
         });
         run.scan.finish(fold);

@@ -1,11 +1,13 @@
 //! Reads the store's log (`store.jsonl`) to find late writes, and whether the store accepted them.
-//! A write is late if the store had already accepted a higher fencing token.
+//! A write is late if the store had already accepted a higher fencing token. A user's store has no
+//! log, so the history shows its late writes.
 
 use std::collections::HashMap;
 use std::path::Path;
 
-use fencepost_checker::fold::{Op, value_hash};
+use fencepost_checker::fold::{KeyId, Op, Seen, What, value_hash};
 use fencepost_checker::store::{ChangeId, LogEnd, StoreOp, read_store};
+use fencepost_history::{Event, EventType, F, Refusal};
 
 /// The most late writes that are kept individually. All are counted.
 const MAX: usize = 100_000;
@@ -27,6 +29,9 @@ pub struct Store {
     /// How many of the rejected operations were writes.
     pub(crate) refused_writes: u64,
     late: HashMap<ChangeId, Late>,
+    has_log: bool,
+    /// Without a log, the highest token of each lock and the event that first acknowledged it.
+    acknowledged: HashMap<KeyId, (u64, u64)>,
 }
 
 impl Store {
@@ -40,22 +45,49 @@ impl Store {
 
     /// Adds the next line of the log.
     pub fn push(&mut self, op: &StoreOp) {
-        let (Some(fence), Some(highest)) = (op.fence, op.highest) else {
+        self.has_log = true;
+        if let Some(highest) = op
+            .highest
+            .filter(|_| op.fence.is_some() && op.fence < op.highest)
+        {
+            let accepted = op.accepted;
+            self.add(op.change(), Late { accepted, highest });
+        }
+    }
+
+    /// Adds the next event of the history, which matters only if there is no log.
+    pub fn push_event(&mut self, event: &Event, seen: &Seen) {
+        let What::Done(op, kind) = &seen.what else {
             return;
         };
-        if fence >= highest {
+        let is_needed = !self.has_log && matches!(op.f, F::Read | F::Write);
+        let Some(fence) = op.fence.filter(|_| is_needed) else {
             return;
+        };
+
+        let accepted = *kind == EventType::Ok;
+        let (highest, since) = self.acknowledged.get(&op.key).copied().unwrap_or_default();
+        if accepted && fence > highest {
+            self.acknowledged.insert(op.key, (fence, event.index));
         }
-        match op.accepted {
-            true => self.accepted += 1,
-            false => self.refused += 1,
+
+        // A write that was sent earlier may also have been accepted earlier.
+        let is_late = event.says(Refusal::StaleFence) || (accepted && since < op.act.index);
+        if is_late && fence < highest {
+            self.add((op.f, value_hash(&op.value)), Late { accepted, highest });
         }
-        self.refused_writes += u64::from(!op.accepted && op.f.changes());
+    }
+
+    fn add(&mut self, change: ChangeId, late: Late) {
+        let is_write = change.0.changes();
+        self.accepted += u64::from(late.accepted);
+        self.refused += u64::from(!late.accepted);
+        self.refused_writes += u64::from(!late.accepted && is_write);
+
         // Only writes are kept, because a value that several clients may read identifies no
         // operation.
-        if op.f.changes() && self.late.len() < MAX {
-            let accepted = op.accepted;
-            self.late.insert(op.change(), Late { accepted, highest });
+        if is_write && self.late.len() < MAX {
+            self.late.insert(change, late);
         }
     }
 

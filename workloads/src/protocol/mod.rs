@@ -5,6 +5,7 @@
 mod error;
 mod event;
 mod lines;
+mod own_store;
 mod promises;
 mod reply;
 mod request;
@@ -14,6 +15,7 @@ pub(crate) use self::error::put;
 pub use self::error::{MAX_LINE, ProtocolError};
 pub use self::event::WorkerEvent;
 pub use self::lines::{FromWorker, ToWorker};
+pub use self::own_store::{DeclaredStore, Tokens};
 pub use self::promises::{Misplaced, Promiser, Promises};
 pub use self::reply::{Answer, Claim, Granted, Hello, Reply};
 pub use self::request::{

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{ProtocolError, object, put};
 use super::event::none_given;
+use super::own_store::DeclaredStore;
 use super::promises::Promises;
 use super::request::OpName;
 use super::scalar::{Fence, Item};
@@ -28,6 +29,9 @@ pub struct Hello {
     /// The guarantees in which its lock differs from the service's.
     #[serde(default, skip_serializing_if = "Promises::is_empty")]
     pub promises: Promises,
+    /// Present if it has a store of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<DeclaredStore>,
 }
 
 /// A lock was acquired.

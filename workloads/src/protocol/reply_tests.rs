@@ -13,6 +13,7 @@ fn every_answer_survives_a_round_trip() {
         (
             OpName::Init,
             Answer::Hello(Hello {
+                store: None,
                 protocol: 1,
                 name: "redis".into(),
                 clients: 64,

@@ -132,6 +132,7 @@ impl Session {
             .collect::<Result<_, ConfError>>()?;
         self.running = Some(Running { state, clients });
         Ok(Answer::Hello(Hello {
+            store: None,
             protocol: VERSION,
             name: kind.name.into(),
             clients: MAX_CLIENTS,

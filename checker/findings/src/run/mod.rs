@@ -47,6 +47,7 @@ pub fn examine(
     let failures = attribution::by_fault(occurrences, &judged);
 
     let mut results = Results::new(judged.run.command.clone(), judged.run.system.clone());
+    results.store.clone_from(&judged.run.store.own);
     let mut passed = CaseResult::new(RUN, judged.run.name.clone(), RUN);
     passed.status = CaseStatus::Passed;
     passed.repeat.clone_from(&results.command);

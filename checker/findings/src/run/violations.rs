@@ -130,7 +130,7 @@ impl Occurrence {
 
 /// Whether the check finds damage to the data that the lock protects.
 fn is_damage(check: &str) -> bool {
-    [checks::LOST_UPDATE, checks::STALE_FENCE_ACCEPTED].contains(&check)
+    checks::OF_THE_STORE.contains(&check)
 }
 
 /// Takes the occurrences of every violated check, with the likely causes first.

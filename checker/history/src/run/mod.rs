@@ -194,13 +194,45 @@ pub struct StoreFacts {
     pub kind: String,
     pub fenced: bool,
     pub raise_on_read: bool,
-    /// A fault targets the store itself, so its log proves nothing.
+    /// A fault targets the store itself, so it may lose data.
     pub faulted: bool,
+    /// Present if the store is the worker's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub own: Option<OwnStore>,
+}
+
+/// A store that the user has written: the code of a worker that reads and writes the protected
+/// data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwnStore {
+    /// The name that the worker gave it.
+    pub name: String,
+    /// The service that keeps its data, unless that is the lock's service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// Its writes do not depend on what the writer has read.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub blind_writes: bool,
+    /// No lock took part, and Fencepost chose the tokens.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub without_lock: bool,
 }
 
 impl StoreFacts {
     /// The `kind` of the store that keeps nothing.
     pub const NONE: &str = "none";
+
+    /// The facts of a worker's own store, which must reject a lower token on a write.
+    pub fn of_own(own: OwnStore) -> StoreFacts {
+        StoreFacts {
+            kind: "own".into(),
+            fenced: true,
+            raise_on_read: false,
+            faulted: false,
+            own: Some(own),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,6 +9,8 @@
 //! A tip is an acknowledged value that is not the `prev` of a later write that was acknowledged or
 //! provably applied. Every branch of lost updates ends in a tip, so it is enough to check that each
 //! tip is in the chain that leads to the final value.
+//!
+//! A user's store has no final read. There, each read must show the last acknowledged write.
 
 use std::hash::BuildHasher;
 
@@ -18,6 +20,7 @@ use fencepost_history::{EventType, RunFile, Value};
 use hashbrown::{HashMap, hash_map};
 use serde::{Deserialize, Serialize};
 
+use super::readable_values::ReadableValues;
 use crate::checks::finding::{Findings, Otherwise, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{
@@ -108,6 +111,7 @@ impl LateWrites {
         let late = self.0.get(&key).into_iter().flatten().filter(overlaps);
         let mut excuses: Vec<Candidate> = late.flat_map(|late| late.excuses.clone()).collect();
 
+        excuses.extend(fold.excuses_of_store(since, done));
         if fold.store_is_defenceless(has_token) {
             excuses.extend(fold.excuses(Harm::EndedEarly, since, done));
         }
@@ -126,6 +130,13 @@ struct Afloat {
 struct Register {
     tips: HashMap<u64, Update>,
     afloat: HashMap<u64, Afloat>,
+}
+
+/// The register of one lock in a user's store.
+#[derive(Default)]
+struct OwnRegister {
+    readable: ReadableValues,
+    last_acknowledged: Option<Update>,
 }
 
 struct Last {
@@ -169,6 +180,9 @@ struct LostUpdate {
     gone: Findings,
     late: LateWrites,
     registers: HashMap<u32, Register>,
+    own_registers: HashMap<KeyId, OwnRegister>,
+    /// The writes do not depend on the reads, so two of them may have the same `prev`.
+    has_blind_writes: bool,
     consumed: Consumed,
     /// For each set, the hash, invocation and response of every acknowledged element.
     elements: HashMap<u32, Vec<(u64, Stamp, Stamp)>>,
@@ -183,7 +197,8 @@ impl LostUpdate {
         LostUpdate {
             silent: run.store.faulted,
             inapplicable: inapplicable(run),
-            to_the_end,
+            to_the_end: to_the_end && run.store.own.is_none(),
+            has_blind_writes: run.store.own.as_ref().is_some_and(|own| own.blind_writes),
             ..LostUpdate::default()
         }
     }
@@ -192,7 +207,9 @@ impl LostUpdate {
         self.updates += 1;
         let update = Update::new(fold, op, done);
         let (value, prev) = (value_hash(&op.value), value_hash(&op.prev));
-        if let Some(first) = self.consumed.first_or_insert(op.key, prev, &update) {
+        if !self.has_blind_writes
+            && let Some(first) = self.consumed.first_or_insert(op.key, prev, &update)
+        {
             let finding = with_grants(shared(op, &first, &update), fold, &first, op, done);
             let since = std::cmp::min_by_key(first.since, update.since, |at| at.index);
             let excuses = (self.late).excuses(fold, op.key, op.fence.is_some(), since, done);
@@ -207,6 +224,47 @@ impl LostUpdate {
         if !covered {
             register.tips.insert(value, update);
         }
+    }
+
+    /// Follows the writes to a user's store, and compares each read with them.
+    fn use_own_store(&mut self, fold: &Fold, seen: &Seen) {
+        match (&seen.what, &seen.said) {
+            (What::Invoked(process), _) => {
+                if let Some(op) = fold.open(*process).filter(|op| op.f == F::Write) {
+                    let register = self.own_registers.entry(op.key).or_default();
+                    register.readable.send(value_hash(&op.value));
+                }
+            }
+            (What::Done(op, EventType::Ok), _) if op.f == F::Write => {
+                let register = self.own_registers.entry(op.key).or_default();
+                (register.readable).acknowledge(value_hash(&op.value), op.invoke, seen.now);
+                register.last_acknowledged = Some(Update::new(fold, op, seen.now));
+            }
+            (What::Done(op, _), Body::Values { value, .. }) => {
+                self.check_read(fold, op, value_hash(value), seen.now);
+            }
+            _ => {}
+        }
+    }
+
+    fn check_read(&mut self, fold: &Fold, read: &Op, value: u64, done: Stamp) {
+        let Some(register) = self.own_registers.get_mut(&read.key) else {
+            return;
+        };
+
+        // An old value does no harm to an old holder, whose write must be rejected anyway.
+        let is_missed = |write: &mut Update| {
+            write.done.index < read.invoke.index
+                && write.fence <= read.fence
+                && !register.readable.contains(value)
+        };
+        let Some(write) = register.last_acknowledged.take_if(is_missed) else {
+            return;
+        };
+
+        let finding = unread(read, &write, done);
+        let finding = with_grants(finding, fold, &write, read, done);
+        (self.gone).add_excusable(finding, fold.excuses_of_store(write.invoke, done));
     }
 
     fn final_read(&mut self, key: u32, seen: &Seen) {
@@ -318,7 +376,7 @@ fn with_grants(mut f: Finding, fold: &Fold, first: &Update, op: &Op, done: Stamp
     let mut grants: Vec<_> = rival.into_iter().chain(held).collect();
     grants.sort_by_key(|g| g.ok.index);
     f = grants.into_iter().fold(f, Finding::involving);
-    if held.is_some_and(|held| held.late_write(op.act, rival).is_some()) {
+    if op.f.changes() && held.is_some_and(|held| held.late_write(op.act, rival).is_some()) {
         f = f.caused_by(Culprit::new(Role::LateWrite, op, Some(done)));
     }
     f = f.at(done, &fold.faults);
@@ -340,12 +398,28 @@ fn gone(name: &str, u: &Update, at: Stamp) -> Finding {
     .tell(at, "the final value does not derive from that write")
 }
 
+fn unread(read: &Op, write: &Update, done: Stamp) -> Finding {
+    let (writer, reader) = (write.naming.name(write.who), write.naming.name(read.who));
+    let token = with_token(write.fence);
+    Finding::new(format!(
+        "the store acknowledged a write{token} under lock {:?}, but a later read did not return its value, so that update was lost",
+        read.name
+    ))
+    .tell(write.invoke, format!("{writer} writes{token}"))
+    .tell(write.done, "the write is acknowledged")
+    .cite(read.invoke)
+    .tell(done, format!("{reader} reads another value"))
+}
+
 impl Check for LostUpdate {
     fn event(&mut self, cx: &Cx<'_>) {
         if self.silent || self.inapplicable.is_some() {
             return;
         }
 
+        if cx.run.store.own.is_some() {
+            self.use_own_store(cx.fold, cx.seen);
+        }
         if let What::Done(op, kind @ (EventType::Ok | EventType::Info)) = &cx.seen.what
             && op.f.changes()
         {

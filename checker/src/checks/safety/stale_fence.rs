@@ -1,19 +1,23 @@
 //! `stale-fence-accepted`: the store accepted an operation with a lower fencing token than one that
-//! it had accepted before. The check applies to exclusive grants, for each lock and resource.
+//! it had accepted before. The check applies to exclusive grants, and to each lock separately.
 //!
-//! It needs the store's own serial order. Without that the verdict is unknown, because real-time
-//! order cannot place a write that was in flight.
+//! A user's store has no log, so the order of two operations must follow from the history. There
+//! are two proofs that the operation with the lower token came second:
+//!
+//! - It was sent after the other had been acknowledged. It was acknowledged too, or its value was
+//!   read.
+//! - It is a write, and a read returned its value although that read was sent after the other write
+//!   had been acknowledged.
 
-use std::sync::Arc;
-
-use fencepost_history::{RunFile, Value};
+use fencepost_history::body::Body;
+use fencepost_history::run::StoreFacts;
+use fencepost_history::{EventType, Refusal, RunFile};
 use hashbrown::HashMap;
 
-use crate::checks::finding::{Findings, holds_if, not_applicable, plural};
+use crate::checks::finding::{Findings, holds_if, not_applicable, plural, unknown};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Grant, Mode, Stamp, What, value_hash};
-use crate::store::{ChangeId, StoreOp};
-use crate::verdict::{CheckResult, Culprit, Role};
+use crate::fold::{F, Fold, GrantId, KeyId, Mode, Op, Stamp, What, value_hash};
+use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "stale-fence-accepted",
@@ -22,268 +26,329 @@ pub(crate) const ENTRY: Entry = Entry {
     live: Some(|run| Box::new(StaleFence::new(run))),
 };
 
-/// The maximum number of violations that are looked up in the history. The rest are only counted.
-const TOLD: usize = 32;
-
-/// An operation in the store's log, with the matching events of the history.
-#[derive(Clone)]
-struct Line {
-    seq: u64,
+/// An operation on the store that has a token.
+#[derive(Clone, Copy)]
+struct Access {
     f: F,
     fence: u64,
-    change: ChangeId,
-    grant: Option<Box<Grant>>,
-    invoke: Option<Stamp>,
+    grant: Option<GrantId>,
+    invoke: Stamp,
+    /// Its acknowledgement, if there has been one.
     done: Option<Stamp>,
 }
 
-struct Pair {
-    key: Arc<str>,
-    high: Line,
-    low: Line,
+impl Access {
+    fn of(op: &Op, done: Option<Stamp>) -> Option<Access> {
+        Some(Access {
+            f: op.f,
+            fence: op.fence?,
+            grant: op.grant,
+            invoke: op.invoke,
+            done,
+        })
+    }
 }
 
-/// Key and resource.
-type Slot = (Arc<str>, Option<Arc<str>>);
+/// One acknowledged write, and one acknowledged operation of any kind. The write gives the clearer
+/// trace.
+#[derive(Clone, Copy, Default)]
+struct Acknowledged {
+    write: Option<Access>,
+    any: Option<Access>,
+}
 
-/// The first accepted operation with the highest token.
+impl Acknowledged {
+    /// Keeps only the operations whose token is higher than `fence`.
+    fn above(self, fence: u64) -> Acknowledged {
+        Acknowledged {
+            write: self.write.filter(|high| high.fence > fence),
+            any: self.any.filter(|high| high.fence > fence),
+        }
+    }
+
+    /// The one that was acknowledged before the event `sent`.
+    fn before(self, sent: Stamp) -> Option<Access> {
+        let mut both = self.write.into_iter().chain(self.any);
+        both.find(|high| high.done.is_some_and(|done| done.index < sent.index))
+    }
+}
+
+/// An operation on the store that has not returned.
+struct Open {
+    process: u64,
+    fence: Option<u64>,
+    /// The first operations with a higher token that were acknowledged.
+    overtaken_by: Acknowledged,
+    /// The write with the highest token that had been acknowledged at the invocation.
+    newest_write: Option<Access>,
+    is_reported: bool,
+}
+
 #[derive(Default)]
-struct Highest {
-    any: Option<Line>,
-    /// The same among the writes, which give a clearer trace.
-    write: Option<Line>,
+struct Lock {
+    /// The first operations with the highest token.
+    highest: Acknowledged,
+    /// The highest token with which a write was invoked.
+    highest_sent: u64,
+    open: Vec<Open>,
+}
+
+/// A write that may have taken effect after one with a higher token.
+#[derive(Clone, Copy)]
+struct Suspect {
+    write: Access,
+    /// The operation with a higher token that had been acknowledged when the write was sent.
+    overtaken_by: Option<Access>,
 }
 
 #[derive(Default)]
 struct StaleFence {
-    /// Why the store's log proves nothing in this run.
-    silent: Option<&'static str>,
-    exclusive: bool,
-    highest: HashMap<Slot, Highest>,
-    pairs: Vec<Pair>,
-    count: u64,
-    /// The number of operations with a superseded token that reached the store.
-    exercised: u64,
-    lines: u64,
-    /// The number of log lines that have a token.
-    fenced: u64,
+    is_exclusive: bool,
+    is_faulted: bool,
+    /// Whether a read counts like a write. A user's store need not check the token of a read, and
+    /// `lost-update` finds the harm if that does any.
+    checks_reads: bool,
+    locks: Vec<Lock>,
+    /// The suspects that have returned, by their lock and the hash of their value.
+    suspects: HashMap<(KeyId, u64), Suspect>,
+    stale_writes: Findings,
+    stale_reads: Findings,
+    /// The number of operations with a superseded token that the store rejected.
+    rejected: u64,
+    has_accesses: bool,
+    has_tokens: bool,
 }
 
 impl StaleFence {
     fn new(run: &RunFile) -> StaleFence {
-        let mode = run.mode;
-        let silent = match (mode, run.store.faulted) {
-            (Mode::Exclusive, false) => None,
-            (Mode::Exclusive, true) => Some("a fault affected the store itself"),
-            _ => Some("locks are not exclusive"),
-        };
         StaleFence {
-            exclusive: mode == Mode::Exclusive,
-            silent,
+            is_exclusive: run.mode == Mode::Exclusive,
+            is_faulted: run.store.faulted,
+            checks_reads: run.store.own.is_none(),
             ..StaleFence::default()
         }
     }
 
-    fn line(op: &StoreOp, fence: u64) -> Line {
-        Line {
-            seq: op.seq,
-            f: op.f,
-            fence,
-            change: op.change(),
-            grant: None,
-            invoke: None,
-            done: None,
+    fn lock(&mut self, key: KeyId) -> &mut Lock {
+        let position = key as usize;
+        if self.locks.len() <= position {
+            self.locks.resize_with(position + 1, Lock::default);
         }
+        &mut self.locks[position]
     }
 
-    /// Handles an operation whose token is below the highest accepted one.
-    fn stale(&mut self, op: &StoreOp, high: Line, low: Line) {
-        self.exercised += 1;
-        if !op.accepted {
+    fn invoked(&mut self, op: &Op) {
+        self.has_accesses |= !op.last;
+        self.has_tokens |= op.fence.is_some();
+
+        let lock = self.lock(op.key);
+        if op.f.changes() {
+            lock.highest_sent = lock.highest_sent.max(op.fence.unwrap_or(0));
+        }
+        lock.open.push(Open {
+            process: op.process,
+            fence: op.fence,
+            overtaken_by: lock.highest.above(op.fence.unwrap_or(u64::MAX)),
+            newest_write: lock.highest.write,
+            is_reported: false,
+        });
+    }
+
+    fn completed(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
+        let (now, lock) = (cx.seen.now, self.lock(op.key));
+        let Some(position) = lock.open.iter().position(|o| o.process == op.process) else {
             return;
-        }
-        self.count += 1;
-        if self.pairs.len() < TOLD {
-            let key = op.key.clone();
-            self.pairs.push(Pair { key, high, low });
-        }
-    }
-
-    /// Matches this event with the log lines of the violations.
-    fn look_up(&mut self, cx: &Cx<'_>) {
-        let granted = cx.seen.granted.and_then(|id| cx.fold.grant(id));
-        let done = match &cx.seen.what {
-            What::Done(op, _) if matches!(op.f, F::Write | F::Add | F::Read) => Some(op),
-            _ => None,
         };
-        if granted.is_none() && done.is_none() {
+        let (open, highest_sent) = (lock.open.swap_remove(position), lock.highest_sent);
+
+        if let Body::Values { value, .. } = &cx.seen.said {
+            self.value_was_read(cx, op, value_hash(value), open.newest_write);
+        }
+
+        let is_acknowledged = kind == EventType::Ok;
+        let Some(access) = Access::of(op, is_acknowledged.then_some(now)) else {
+            return;
+        };
+        if cx.event.says(Refusal::StaleFence) {
+            let granted = cx.fold.highest_until(op.key, now.index);
+            let is_old = granted.is_some_and(|(highest, _)| highest > access.fence);
+            self.rejected += u64::from(is_old);
+        }
+        if kind == EventType::Fail || open.is_reported || (op.f == F::Read && !self.checks_reads) {
             return;
         }
-        for pair in &mut self.pairs {
-            for line in [&mut pair.high, &mut pair.low] {
-                if let Some(g) = granted
-                    && g.fence == Some(line.fence)
-                    && g.name == pair.key
-                {
-                    line.grant.get_or_insert_with(|| Box::new(g.clone()));
-                }
-                let Some(op) = done else { continue };
-                let same = match op.f {
-                    F::Read => line.f == F::Read && line.invoke.is_none(),
-                    f => (f, value_hash(&op.value)) == line.change,
-                };
-                if same && op.fence == Some(line.fence) && op.name == pair.key {
-                    // The lease may have been renewed or taken over since it was granted.
-                    let current = op.grant.and_then(|id| cx.fold.grant(id));
-                    line.grant = current.cloned().map(Box::new).or(line.grant.take());
-                    line.invoke = Some(op.invoke);
-                    line.done = Some(cx.seen.now);
+
+        let overtaken_by = open.overtaken_by.before(op.act);
+        if let Some(high) = overtaken_by.filter(|_| is_acknowledged) {
+            return self.report(cx, op.key, (access, high), None);
+        }
+        if op.f == F::Write && (!is_acknowledged || highest_sent > access.fence) {
+            let suspect = Suspect {
+                write: access,
+                overtaken_by,
+            };
+            (self.suspects).insert((op.key, value_hash(&op.value)), suspect);
+        }
+        if is_acknowledged {
+            self.lock(op.key).acknowledge(access);
+        }
+    }
+
+    /// Checks whether the value that `read` has returned is that of a stale write. `newest` is the
+    /// write with the highest token that had been acknowledged when the read was invoked.
+    fn value_was_read(&mut self, cx: &Cx<'_>, read: &Op, value: u64, newest: Option<Access>) {
+        let proof = |suspect: &Suspect| {
+            let overwritten = newest.filter(|high| high.fence > suspect.write.fence);
+            Some((suspect.write, overwritten.or(suspect.overtaken_by)?))
+        };
+
+        let mut pair = self.suspects.get(&(read.key, value)).and_then(proof);
+        if pair.is_some() {
+            self.suspects.remove(&(read.key, value));
+        }
+
+        // A write can take effect long before it returns.
+        for open in &mut self.lock(read.key).open {
+            if let Some(op) = cx.fold.open(open.process).filter(|_| !open.is_reported)
+                && op.f == F::Write
+                && value_hash(&op.value) == value
+                && let Some(write) = Access::of(op, None)
+            {
+                pair = proof(&Suspect {
+                    write,
+                    overtaken_by: open.overtaken_by.before(op.act),
+                });
+                open.is_reported = pair.is_some();
+            }
+        }
+
+        if let Some(pair) = pair {
+            self.report(cx, read.key, pair, Some(read));
+        }
+    }
+
+    /// Records that `low` was accepted after `high`. `read` is the read that proves it, if one
+    /// does.
+    fn report(&mut self, cx: &Cx<'_>, key: KeyId, pair: (Access, Access), read: Option<&Op>) {
+        let ((low, high), fold, now) = (pair, cx.fold, cx.seen.now);
+        let mut finding = Finding::new(format!(
+            "for lock {:?}, the store accepted a {} with the lower token {} after a {} with token {}",
+            fold.key_name(key),
+            noun(low.f),
+            low.fence,
+            noun(high.f),
+            high.fence,
+        ));
+
+        let [old, new] = [low, high].map(|access| fold.any_grant(access.grant?));
+        for grant in old.iter().chain(&new) {
+            finding = finding.granted(grant);
+        }
+        for (access, words) in [(high, "is accepted"), (low, "is accepted after it")] {
+            let name = format!("the {} with token {}", noun(access.f), access.fence);
+            finding = match access.done {
+                Some(done) => (finding.cite(access.invoke)).tell(done, format!("{name} {words}")),
+                None => finding.tell(access.invoke, format!("{name} is sent")),
+            };
+        }
+        if let Some(read) = read {
+            let words = format!("a later read returns what token {} wrote", low.fence);
+            finding = finding.cite(read.invoke).tell(now, words);
+        }
+
+        if let Some(old) = &old {
+            // If the tokens went backwards, the lower one belongs to the newer holder.
+            if low.f.changes() && new.is_some_and(|new| old.is_superseded_by(&new)) {
+                let write = Culprit::under(Role::LateWrite, old, low.invoke, low.done);
+                finding = finding.caused_by(write);
+            }
+            finding = finding.outlived(old, now, &fold.faults);
+        }
+
+        let findings = if low.f.changes() {
+            &mut self.stale_writes
+        } else {
+            &mut self.stale_reads
+        };
+        findings.add_excusable(finding, fold.excuses_of_store(high.invoke, now));
+    }
+}
+
+impl Lock {
+    fn acknowledge(&mut self, access: Access) {
+        let is_below = |high: Option<Access>| high.is_none_or(|high| high.fence < access.fence);
+        if is_below(self.highest.any) {
+            self.highest.any = Some(access);
+        }
+        if access.f.changes() && is_below(self.highest.write) {
+            self.highest.write = Some(access);
+        }
+
+        for open in &mut self.open {
+            if open.fence.is_some_and(|fence| fence < access.fence) {
+                open.overtaken_by.any.get_or_insert(access);
+                if access.f.changes() {
+                    open.overtaken_by.write.get_or_insert(access);
                 }
             }
         }
     }
 }
 
-fn verb(f: F) -> &'static str {
-    match f {
-        F::Read => "read",
-        F::Add => "add",
-        _ => "write",
-    }
+fn noun(f: F) -> &'static str {
+    if f.changes() { "write" } else { "read" }
 }
 
-/// Finds a log line's grant in the fold. During a run, the grant's event precedes the line.
-fn granted(fold: &Fold, pair: &Pair, line: &Line) -> Option<Grant> {
-    let key = fold.find_key(&pair.key)?;
-    let id = fold.known.last(key, &Value::Null, Some(line.fence))?;
-    Some(fold.any_grant(id)?.into_owned())
-}
-
-fn story(pair: &Pair, fold: &Fold) -> Finding {
-    let (high, low) = (&pair.high, &pair.low);
-    let mut f = Finding::new(format!(
-        "for lock {:?}, the store accepted token {} ({}, log entry {}) after token {} ({}, log entry {})",
-        pair.key,
-        low.fence,
-        verb(low.f),
-        low.seq,
-        high.fence,
-        verb(high.f),
-        high.seq
-    ));
-    let grant = |line: &Line| {
-        line.grant
-            .as_deref()
-            .cloned()
-            .or_else(|| granted(fold, pair, line))
-    };
-    for line in [low, high] {
-        if let Some(g) = &grant(line) {
-            f = f.granted(g);
-        }
-        if let Some(invoke) = line.invoke {
-            f = f.cite(invoke);
-        }
-    }
-    let at = low
-        .done
-        .into_iter()
-        .chain(high.done)
-        .max_by_key(|s| s.index);
-    if let Some((a, at)) = grant(low).zip(at) {
-        // If the tokens went backwards, the lower one belongs to the newer holder.
-        let superseded = grant(high).is_some_and(|b| a.is_superseded_by(&b));
-        if let Some(invoke) = low.invoke.filter(|_| superseded && low.f.changes()) {
-            f = f.caused_by(Culprit::under(Role::LateWrite, &a, invoke, low.done));
-        }
-        f = f.outlived(&a, at, &fold.faults);
-    }
-    // List them in the store's order, which may differ from the order of the responses.
-    for (line, words) in [(high, "is accepted"), (low, "is accepted after it")] {
-        if let Some(done) = line.done {
-            f = f.tell(
-                done,
-                format!("the {} with token {} {words}", verb(line.f), line.fence),
-            );
-        }
-    }
-    f
+fn uses_store(op: &Op) -> bool {
+    op.f == F::Read || op.f.changes()
 }
 
 impl Check for StaleFence {
-    fn store(&mut self, op: &StoreOp) {
-        self.lines += 1;
-        let Some(fence) = op.fence else { return };
-        self.fenced += 1;
-        let slot = (op.key.clone(), op.resource.clone());
-        let line = Self::line(op, fence);
-        let highest = self.highest.entry(slot).or_default();
-        let above = |high: &Option<Line>| high.clone().filter(|high| fence < high.fence);
-        if let Some(high) = above(&highest.write).or_else(|| above(&highest.any)) {
-            return self.stale(op, high, line);
-        }
-        if !op.accepted {
+    fn event(&mut self, cx: &Cx<'_>) {
+        if !self.is_exclusive || self.is_faulted || cx.run.store.kind == StoreFacts::NONE {
             return;
         }
-
-        let is_below = |high: &Option<Line>| high.as_ref().is_none_or(|high| high.fence < fence);
-        if op.f != F::Read && is_below(&highest.write) {
-            highest.write = Some(line.clone());
-        }
-        if is_below(&highest.any) {
-            highest.any = Some(line);
-        }
-    }
-
-    fn event(&mut self, cx: &Cx<'_>) {
-        if !self.pairs.is_empty() {
-            self.look_up(cx);
+        match &cx.seen.what {
+            What::Invoked(process) => {
+                if let Some(op) = cx.fold.open(*process).filter(|op| uses_store(op)) {
+                    self.invoked(op);
+                }
+            }
+            What::Done(op, kind) if uses_store(op) => self.completed(cx, op, *kind),
+            _ => {}
         }
     }
 
-    fn certain(&self) -> u64 {
-        if self.silent.is_some() { 0 } else { self.count }
+    fn found(&self) -> Option<(&'static str, &Findings)> {
+        let mut both = [&self.stale_writes, &self.stale_reads].into_iter();
+        Some((ENTRY.name, both.find(|findings| findings.count > 0)?))
     }
 
-    fn tell(&self, fold: &Fold) -> Vec<(&'static str, Finding)> {
-        let pair = self.pairs.last();
-        pair.map(|p| (ENTRY.name, story(p, fold).sorted()))
-            .into_iter()
-            .collect()
-    }
-
-    fn finish(self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
-        self.conclude(fold).into()
-    }
-}
-
-impl StaleFence {
-    /// The clearest violation. It takes the high token of the first violation, and the last stale
-    /// operation after it. That is usually the write of an update rather than its read.
-    fn plainest(&self) -> Option<&Pair> {
-        let first = self.pairs.first()?;
-        self.pairs.iter().rfind(|p| p.high.seq == first.high.seq)
-    }
-
-    fn conclude(self, fold: &Fold) -> CheckResult {
-        match self.silent {
-            Some(why) if self.exclusive => return crate::checks::finding::unknown(why),
-            Some(why) => return not_applicable(why),
-            None => {}
+    fn finish(self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers {
+        if !self.is_exclusive {
+            return not_applicable("locks are not exclusive").into();
         }
-        if self.lines > 0 && self.fenced == 0 {
-            return not_applicable("no store operation has a fencing token");
+        if self.is_faulted {
+            return unknown("a fault affected the store itself").into();
         }
-        let mut findings = Findings::default();
-        if let Some(pair) = self.plainest() {
-            findings.add(story(pair, fold));
+        if run.store.kind == StoreFacts::NONE {
+            return not_applicable("the store keeps no values").into();
         }
-        findings.count = self.count;
-        let unmet = match self.lines {
-            0 => "the store has no log of its operations",
-            _ => "no operation with an old token reached the store",
-        };
-        let why = plural(self.exercised, "operation") + " with an old token, all rejected";
-        findings.conclude(self.exercised, holds_if(self.exercised, why, unmet))
+        if self.has_accesses && !self.has_tokens {
+            return not_applicable("no store operation has a fencing token").into();
+        }
+
+        let (writes, reads) = (
+            self.stale_writes.settle(fold),
+            self.stale_reads.settle(fold),
+        );
+        let count = writes.count + reads.count;
+        let mut findings = if writes.is_empty() { reads } else { writes };
+        findings.count = count;
+
+        let why = plural(self.rejected, "operation") + " with an old token, all rejected";
+        let unmet = "no operation with an old token reached the store";
+        let exercised = self.rejected + count;
+        (findings.conclude(exercised, holds_if(exercised, why, unmet))).into()
     }
 }

@@ -17,14 +17,11 @@ pub fn tells(r: &CheckResult, words: &str) -> bool {
     r.story.iter().any(|step| step.text.contains(words))
 }
 
-/// The first finding that a check reports during the run. The store's log is fed last.
+/// The first finding that a check reports during the run.
 pub fn told_live(s: &Script, check: &str) -> Option<Finding> {
     let mut live = Live::new(&s.facts);
-    let mut told: Vec<_> = s.events.iter().filter_map(|e| live.push(e)).collect();
-    told.extend(s.store.iter().filter_map(|op| live.push_store(op)));
-    told.into_iter()
-        .find(|c| c.check == check)
-        .map(|c| c.finding)
+    let mut told = s.events.iter().filter_map(|e| live.push(e));
+    told.find(|c| c.check == check).map(|c| c.finding)
 }
 
 #[test]

@@ -86,8 +86,7 @@ fn violations(gap: Gap) -> Vec<(&'static [&'static str], Script)> {
         ),
         (
             &["stale-fence-accepted"],
-            (gap.insert(taken_over().log("write", "b", 2, "new", true)))
-                .log("write", "a", 1, "old", true),
+            (gap.insert(taken_over().writes(1, 2, "new"))).writes(0, 1, "old"),
         ),
         (
             &["fence-monotonic"],

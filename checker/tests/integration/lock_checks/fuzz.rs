@@ -112,7 +112,6 @@ fn feed(base: &Script, events: &[Event]) {
         lineup.event(e);
     }
     for op in base.store.iter().rev() {
-        live.push_store(op);
         lineup.store_again(op);
     }
     for (name, r) in lineup.finish() {

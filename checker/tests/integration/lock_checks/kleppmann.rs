@@ -56,7 +56,7 @@ fn without_the_stores_log_the_history_alone_shows_the_limits() {
         .ok(0)
         .violates("lease-overrun")
         .violates("double-holder.limit")
-        .unknown("stale-fence-accepted");
+        .violates("stale-fence-accepted");
 }
 
 #[test]

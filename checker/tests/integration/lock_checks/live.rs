@@ -6,15 +6,12 @@ use fencepost_checker::verdict::Verdict;
 use super::script::{Script, script, with};
 use super::simulation::{Bug, facts, history, verdicts};
 
-/// Every live finding, with the number of events before it. The store's log is fed last.
+/// Every live finding, with the number of events before it.
 fn told(s: &Script) -> Vec<(usize, Certain)> {
     let mut live = Live::new(&s.facts);
     let mut told = Vec::new();
     for (n, event) in s.events.iter().enumerate() {
         told.extend(live.push(event).map(|c| (n + 1, c)));
-    }
-    for op in &s.store {
-        told.extend(live.push_store(op).map(|c| (s.events.len(), c)));
     }
     told
 }
@@ -51,28 +48,13 @@ fn a_loss_noticed_before_takes_a_double_grant_back() {
 }
 
 #[test]
-fn the_stores_log_may_come_after_the_events() {
-    let s = script()
-        .grant(0, "a", 33)
-        .t(1100)
-        .grant(1, "b", 34)
-        .log("write", "b", 34, "v2", true)
-        .log("write", "a", 33, "v1", true);
-    let told = told(&s);
-    assert_eq!(names(&told), ["stale-fence-accepted"]);
-    assert_eq!(told[0].1.finding.evidence, [0, 1, 2, 3]);
-}
-
-#[test]
 fn what_the_facts_silence_is_not_told() {
     let store = r#"{"system":{"fence":true},"store":{"faulted":true}}"#;
-    let log = |s: Script| {
-        s.log("write", "b", 34, "v2", true)
-            .log("write", "a", 33, "v1", true)
-    };
-    assert!(told(&log(with(store))).is_empty());
-    assert!(told(&log(with(r#"{"mode":"shared"}"#))).is_empty());
-    assert_eq!(names(&told(&log(with("{}")))), ["stale-fence-accepted"]);
+    let stale = |s: Script| s.writes(1, 34, "v2").writes(0, 33, "v1");
+    let is_told = |s: Script| names(&told(&stale(s))).contains(&"stale-fence-accepted");
+    assert!(!is_told(with(store)));
+    assert!(!is_told(with(r#"{"mode":"shared"}"#)));
+    assert!(is_told(with("{}")));
 }
 
 #[test]

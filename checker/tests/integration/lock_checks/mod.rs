@@ -30,6 +30,7 @@ mod lost_early;
 mod lost_update;
 mod never_flagged;
 mod others;
+mod own_store;
 mod owner_only;
 mod owners;
 mod proxy_faults;

@@ -1,6 +1,6 @@
-//! Tests the basic cases of the checks on fencing tokens (`fence-monotonic`,
-//! `stale-fence-accepted`), on writes to the store (`lost-update`, `unheld-write`), on who may
-//! release a lock (`owner-only`), and on whether a run's faults took effect (`coverage`).
+//! Tests the basic cases of the checks on fencing tokens (`fence-monotonic`), on writes to the
+//! store (`lost-update`, `unheld-write`), on who may release a lock (`owner-only`), and on whether
+//! a run's faults took effect (`coverage`).
 
 use fencepost_checker::verdict::Verdict;
 
@@ -53,40 +53,6 @@ fn one_fence_for_two_owners_is_violated_even_when_they_overlap() {
 #[test]
 fn no_fences_no_answer() {
     with(r#"{"system":{"lease":true}}"#).unknown("fence-monotonic");
-}
-
-#[test]
-fn stale_fences_are_judged_by_the_stores_own_order_only() {
-    let base = || {
-        script()
-            .grant(0, "a", 1)
-            .wr(0, "a", 1, "v1", "null")
-            .ok(0)
-            .rel(0, "a", 1)
-            .held(0, true)
-            .grant(1, "b", 2)
-            .wr(1, "b", 2, "v2", "v1")
-            .ok(1)
-    };
-    base().unknown("stale-fence-accepted");
-    let one = || base().log("write", "a", 1, "v1", true);
-    // The writes are in order, so the store never saw a stale token.
-    one()
-        .log("write", "b", 2, "v2", true)
-        .unknown("stale-fence-accepted");
-    base()
-        .log("write", "b", 2, "v2", true)
-        .log("write", "a", 1, "v1", false)
-        .holds("stale-fence-accepted");
-    base()
-        .log("read", "b", 2, "", true)
-        .log("write", "a", 1, "v1", true)
-        .violates("stale-fence-accepted");
-    let mut faulted = base()
-        .log("write", "b", 2, "v2", true)
-        .log("write", "a", 1, "v1", true);
-    faulted.facts.store.faulted = true;
-    faulted.unknown("stale-fence-accepted");
 }
 
 #[test]

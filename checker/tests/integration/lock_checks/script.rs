@@ -43,6 +43,12 @@ pub trait Carried {
     fn value(self) -> Value;
 }
 
+impl Carried for Value {
+    fn value(self) -> Value {
+        self
+    }
+}
+
 impl Carried for Body {
     fn value(self) -> Value {
         self.encode()
@@ -70,6 +76,10 @@ fn text(v: &str) -> Value {
         "null" => Value::Null,
         _ => Value::Str(v.into()),
     }
+}
+
+fn owner_of(p: u64) -> String {
+    char::from(b'a' + p as u8).to_string()
 }
 
 /// A call that a client makes under a grant.
@@ -206,6 +216,19 @@ impl Script {
             prev: text(prev),
             ..under(F::Write, p, owner, fence)
         })
+    }
+
+    /// An acknowledged write. The owner is named after the process: "a" for 0, and so on.
+    pub fn writes(self, p: u64, fence: u64, v: &str) -> Self {
+        self.wr(p, &owner_of(p), fence, v, &format!("before {v}"))
+            .ok(p)
+    }
+
+    /// A read that returns `v`.
+    pub fn reads(self, p: u64, fence: u64, v: &str) -> Self {
+        let read = Value::Map(vec![("value".into(), text(v))]);
+        let call = under(F::Read, p, &owner_of(p), fence);
+        self.call(call).done(p, EventType::Ok, read, None)
     }
 
     pub fn add(self, p: u64, owner: &str, fence: u64, e: u64) -> Self {

@@ -135,6 +135,8 @@ pub(crate) enum Command {
     NothingToHeal {
         id: String,
     },
+    /// The relay holds back a response to a write, so that its worker can be paused there.
+    StoreResponseHeld,
     /// This worker is about to be killed by a fault.
     ExpectExit {
         worker: usize,

@@ -198,7 +198,11 @@ impl Clients {
         let cfg = self.cfg.clone();
         let kind = self.kind(&cfg.kinds);
         let coin = self.rng.random();
-        let job = Job::of(cfg.workload, kind.mode, coin);
+        let job = match Job::of(cfg.workload, kind.mode, coin) {
+            // A user's store keeps no sets.
+            Job::Add if cfg.promised.has_own_store() => Job::Update,
+            job => job,
+        };
         let work = kind.work.draw(cfg.ttl, &mut self.rng).as_nanos() as i64;
         let offered = match job {
             Job::Once => self.jobs.offer(locks),

@@ -22,6 +22,7 @@ mod figures;
 mod holders;
 mod jobs;
 mod load;
+mod mid_write;
 mod phases;
 mod poll;
 mod recording;
@@ -55,6 +56,7 @@ pub(crate) use self::clients::clients_of_each;
 pub use self::figures::{Figures, Progress};
 pub(crate) use self::holders::Holders;
 use self::load::Load;
+use self::mid_write::MidWrite;
 use self::phases::{Phase, Phases, Turn};
 use self::poll::Wakes;
 use self::recording::Recording;
@@ -128,6 +130,7 @@ impl Core {
                 warm_up: WarmUp::new(&cfg),
                 situations: Situations::new(cfg.clone()),
                 audit: Audit::new(cfg.clone()),
+                mid_write: MidWrite::new(cfg.promised.store_watch.clone()),
                 load,
                 schedule: Schedule::new(scheduler, schedule, nemesis),
                 phases: Phases::new(&cfg),
@@ -214,6 +217,7 @@ impl Core {
                 router.situations.healed(&id);
                 router.schedule.nothing_to_heal(&id, router.since_load())
             }
+            Command::StoreResponseHeld => router.store_response_held(),
             Command::ExpectExit { worker } => router.workers.expect_exit(worker),
             Command::Exited { worker, how } => router.exited(worker, &how),
             Command::NodeEnded(ended) => {

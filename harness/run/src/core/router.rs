@@ -22,6 +22,7 @@ use super::api::Early;
 use super::audit::Audit;
 use super::figures::Progress;
 use super::load::Load;
+use super::mid_write::MidWrite;
 use super::phases::{Phase, Phases, Standing};
 use super::recording::Recording;
 use super::schedule::Schedule;
@@ -30,6 +31,7 @@ use super::situations::{Effect, Situations};
 use super::slot::Role;
 use super::warm_up::{Change, WarmUp};
 use super::workers::{Silent, Workers};
+use crate::store_relay::WATCHED_WORKER;
 
 /// A run ends if this many acquires fail before any fault, and none is granted or found busy.
 const ENOUGH: u64 = 5;
@@ -43,6 +45,7 @@ pub(crate) struct Router {
     pub warm_up: WarmUp,
     pub situations: Situations,
     pub audit: Audit,
+    pub mid_write: MidWrite,
     pub phases: Phases,
     pub early: Early,
     pub progress: Arc<Progress>,
@@ -130,6 +133,9 @@ impl Router {
             self.schedule
                 .stop_at_point(worker as u32, &s.key, &mut op, self.since_load());
         }
+        if name == OpName::Write && s.role == Role::Story && worker == WATCHED_WORKER {
+            self.mid_write.sample(slot, &s.key);
+        }
         let Some(invocation) = events::invocation(worker, s.process, &op, s.due(&op)) else {
             return;
         };
@@ -155,6 +161,9 @@ impl Router {
         self.workers.answered(s.worker, op, answer);
         self.scripted.answered(slot, &s.key, op, answer);
         self.audit.answered(s, op, answer, stamp.time);
+        if op == OpName::Write {
+            self.mid_write.answered(slot, answer);
+        }
         if op == OpName::Acquire && self.phases.now() == Phase::WarmUp {
             self.warm_up.answered(s.worker, answer);
         }
@@ -198,20 +207,51 @@ impl Router {
                 Heard::Of { event, slot } => {
                     let s = &self.load.clients[slot];
                     let told = events::call_event(name, &s.key, s.process, &event);
-                    if let WorkerEvent::Point { id, .. } = &event
-                        && self.scripted.stopped(slot, *id)
-                    {
-                        // Its situation lets it continue, so the fault schedule must not see it.
+                    let cue = self.load.client_event(slot, event.clone());
+                    if let WorkerEvent::Point { id, .. } = event {
                         self.record(told, None);
-                        continue;
+                        self.stopped_at_point(slot, id, cue);
+                    } else {
+                        self.record(told, cue);
                     }
-                    self.record(told, self.load.client_event(slot, event));
                 }
             }
         }
         if let Some(e) = wrong {
             self.worker_failed(worker, &e);
             self.gone(worker, "its worker broke the protocol");
+        }
+    }
+
+    /// Decides who lets the write with the request id `id` continue, which has stopped just before
+    /// the store. `cue` reports that stop to the fault schedule.
+    fn stopped_at_point(&mut self, slot: usize, id: u64, cue: Option<Cue>) {
+        let later_stop = self.mid_write.next_stop();
+        // Its situation lets it continue, so the fault schedule must not see it.
+        if self.scripted.stopped(slot, id) {
+            return;
+        }
+
+        let client = &self.load.clients[slot];
+        match (later_stop, cue) {
+            (Some(requests), Some(cue)) if client.worker == WATCHED_WORKER => {
+                (self.mid_write).stop_after(requests, (slot, id), &client.key, cue);
+                self.let_go(WATCHED_WORKER, id);
+            }
+            (_, cue) => self.cue(cue),
+        }
+    }
+
+    pub(crate) fn store_response_held(&mut self) {
+        let cue = self.mid_write.held();
+        self.cue(cue);
+    }
+
+    /// Lets a write continue that has stopped just before the store.
+    fn let_go(&mut self, worker: usize, id: u64) {
+        if let Some(slot) = self.workers.go(worker, id, self.recording.now()) {
+            let name = self.workers.process(worker);
+            self.recording.record(self.load.let_go(name, slot));
         }
     }
 
@@ -329,9 +369,9 @@ impl Router {
                 self.schedule.order(action);
                 continue;
             };
-            if let Some(slot) = self.workers.go(worker as usize, op, self.recording.now()) {
-                let name = self.workers.process(worker as usize);
-                self.recording.record(self.load.let_go(name, slot));
+            let worker = worker as usize;
+            if worker != WATCHED_WORKER || !self.mid_write.go(op) {
+                self.let_go(worker, op);
             }
         }
     }

@@ -313,6 +313,18 @@ impl Rival {
             return None;
         }
 
+        // Only a holder can read a user's store, so each new holder looks for a lost write.
+        let is_new_holder = matches!(actor.response, Some(Answer::Granted(_)));
+        if let Some(Call::Release(hold)) = &release
+            && is_new_holder
+            && scripted.cfg.promised.has_own_store()
+        {
+            return Some(Request {
+                actor: self.actor,
+                call: Call::Read(hold.clone()),
+            });
+        }
+
         let call = release.or_else(acquire)?;
         self.due = None;
         Some(Request {

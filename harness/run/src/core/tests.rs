@@ -49,6 +49,7 @@ fn play(
         }
         let answer = match &op {
             Op::Init(i) => Answer::Hello(Hello {
+                store: None,
                 protocol: VERSION,
                 name: "thread".into(),
                 clients: i.clients,

@@ -265,7 +265,9 @@ impl Workers {
         hello: &Hello,
         now: i64,
     ) -> Result<(), WorkerError> {
-        let promised = self.cfg.promised.hear(&hello.promises);
+        let promised = &self.cfg.promised;
+        let promised = (promised.hear_store(hello.store.as_ref()))
+            .and_then(|()| promised.hear(&hello.promises));
         let known = &mut self.known[worker];
         known.name = hello.name.to_string();
         known.ready = true;
@@ -296,11 +298,23 @@ impl Workers {
         // A lock operation that is overdue is the worker's failure only if its pings stop too.
         let since = session.responsive_at.max(known.resumed);
         if now.saturating_sub(since) <= self.cfg.patience() {
-            session.overdue(now, known.resumed, |op| !calls_lock(op))?;
+            let unblocked = self.store_unblocked(known)?;
+            session.overdue(now, unblocked, |op| !calls_lock(op))?;
         }
         let (id, asked) = session.overdue(now, known.resumed, |_| true)?;
         let (op, ms) = (asked.op.name(), asked.budget.unsigned_abs() / 1_000_000);
         Some(Silent::Hangs(WorkerError::Hung { worker, id, op, ms }))
+    }
+
+    /// Since when nothing can have kept a worker from using the store, or `None` if something still
+    /// can. In a user's store, a call may wait for a row that any paused worker has locked.
+    fn store_unblocked(&self, worker: &Known) -> Option<i64> {
+        if !self.cfg.promised.has_own_store() {
+            return Some(worker.resumed);
+        }
+        let is_any_paused = self.known.iter().any(|known| !known.pauses.is_empty());
+        let last_resumed = self.known.iter().map(|known| known.resumed).max();
+        last_resumed.filter(|_| !is_any_paused)
     }
 
     /// Stops waiting for a lock operation that was overdue when the worker last answered a ping.

@@ -105,6 +105,7 @@ type Systems = Vec<(String, Box<dyn System>)>;
 
 fn systems(args: &Args) -> Result<Systems, String> {
     args.service.refuse_swarm()?;
+    args.service.refuse_store()?;
     if args.duration > LONGEST_ROUND {
         return Err("--duration must be at most 1h; use --repeat to measure for longer".into());
     }

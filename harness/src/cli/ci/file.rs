@@ -49,6 +49,8 @@ pub(crate) struct Runs {
     /// The systems to run on. If empty, each scenario runs on its own system.
     #[serde(default)]
     systems: Vec<String>,
+    /// The service of the workers' own store, as in `--store`.
+    store: Option<String>,
     /// Worker command lines. If empty, the built-in client is used.
     #[serde(default)]
     workers: Vec<String>,
@@ -171,6 +173,7 @@ impl Runs {
             }
             for run in &mut runs {
                 run.host = self.on.map(|host| host.name().to_owned());
+                run.store.clone_from(&self.store);
                 run.params = self.params.iter().map(param).collect();
             }
             for system in &self.systems {

@@ -43,6 +43,7 @@ struct Candidate {
     #[serde(default)]
     params: BTreeMap<String, Value>,
     worker: Option<String>,
+    store: Option<String>,
     on: Option<HostKind>,
     image: Option<String>,
     ttl: Option<String>,
@@ -154,6 +155,7 @@ impl Candidate {
                 |host| host.name().into(),
             ));
             run.image = self.image.clone();
+            run.store = self.store.clone().or_else(|| args.service.store.clone());
             run.params = params.clone();
             check_planned(run)?;
         }

@@ -59,6 +59,7 @@ const FAULT_LIST_RATE: f64 = 40.0;
 /// The command-line settings that the scenarios need in addition to [`Options`].
 pub(super) struct Request<'a> {
     pub system: &'a str,
+    pub store: Option<&'a str>,
     pub on: Option<&'a str>,
     pub params: &'a [String],
     pub progress_bar: &'a dyn Fn() -> ProgressBar,
@@ -340,6 +341,10 @@ fn plan(
         run: s.name.clone(),
         system: request.system.into(),
         worker: (!options.worker.is_empty()).then(|| summary::shell(&options.worker)),
+        store: request
+            .store
+            .filter(|_| s.why_not_own_store().is_none())
+            .map(Into::into),
         host: request.on.map(Into::into),
         image: options.image.clone(),
         params,

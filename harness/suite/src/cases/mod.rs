@@ -11,7 +11,8 @@
 //! works. The [`plan`] derives the cases from what a lock promises and from the requests that it
 //! sends.
 //!
-//! The cases of `fencepost test --servers` are in [`servers`].
+//! The cases of `fencepost test --servers` are in [`servers`], and those of a worker's own store in
+//! [`store`].
 
 mod action;
 mod actor;
@@ -30,6 +31,7 @@ mod polling;
 pub(crate) mod selection;
 mod sequences;
 pub(super) mod servers;
+pub(super) mod store;
 pub(super) mod walk;
 
 pub(super) use self::action::{

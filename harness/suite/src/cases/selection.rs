@@ -3,6 +3,7 @@
 //!
 //! The code calls each value a word, and each step of a list a move.
 
+use fencepost_reports::suite::STORE;
 use glob::Pattern;
 
 use super::list::List;
@@ -91,6 +92,18 @@ impl Selection {
     /// Whether the case with the name `id` is selected.
     pub(crate) fn has(&self, id: &str) -> bool {
         self.0.is_empty() || self.0.iter().any(|word| matches(word, id))
+    }
+
+    /// Whether it can select a case of the worker's own store.
+    pub(crate) fn may_have_store(&self) -> bool {
+        let may_match =
+            |word: &String| word.starts_with(STORE) || word.starts_with(['*', '?', '[']);
+        self.0.is_empty() || self.0.iter().any(may_match)
+    }
+
+    /// Whether it selects nothing but cases of the worker's own store.
+    pub(crate) fn has_only_store(&self) -> bool {
+        !self.0.is_empty() && self.0.iter().all(|word| word.starts_with(STORE))
     }
 
     /// Whether the selection is exactly one case name. That case then runs alone.

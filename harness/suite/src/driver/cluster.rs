@@ -19,7 +19,7 @@ use fencepost_systems::system::{Facts, Params, System};
 use fencepost_testbed::env::FaultEnv;
 use fencepost_testbed::worker::command_lock::RENEWS;
 use fencepost_testbed::{RunError, Testbed, programs};
-use fencepost_workloads::protocol::{self, Hello, Init, StoreConf, SystemConf};
+use fencepost_workloads::protocol::{self, Hello, Init, StoreConf, SystemConf, Tokens};
 use serde_json::Value;
 use tokio::process::Child;
 use tokio::sync::{Notify, Semaphore};
@@ -49,6 +49,16 @@ pub(crate) struct WorkerSpec {
     pub params: Params,
     /// The nodes to which the worker's proxy refuses connections.
     pub closed_nodes: Vec<usize>,
+    /// Present if the worker writes to its own store, and not to the reference store.
+    pub own_store: Option<Tokens>,
+}
+
+/// The second service, in which the worker's own store keeps its data.
+#[derive(Clone)]
+struct StoreServers {
+    client: SystemConf,
+    servers: Vec<Server>,
+    env: Arc<FaultEnv>,
 }
 
 /// The running servers and store, and all that is needed to start a worker for them.
@@ -73,6 +83,7 @@ pub(crate) struct Cluster {
     /// The endpoints, followed by the other servers that a client may be sent to.
     servers: Vec<Server>,
     store: StoreConf,
+    store_servers: Option<StoreServers>,
     /// The worker's command line.
     worker: Vec<String>,
     dir: PathBuf,
@@ -116,6 +127,7 @@ impl Cluster {
             },
             servers: Vec::new(),
             store,
+            store_servers: None,
             worker: options.worker.clone(),
             dir: dir.into(),
             start_timeout: options.start_timeout,
@@ -128,6 +140,17 @@ impl Cluster {
             return cluster.checked();
         };
         cluster.start_servers(system, testbed).await?;
+        if let Some(which) = &options.store {
+            testbed.start_store_service(which, options.host).await?;
+        }
+        if let Some(store) = &testbed.store_service {
+            let client = store.client();
+            cluster.store_servers = Some(StoreServers {
+                servers: servers(&client, &store.testbed.nodes, &*store.system)?,
+                env: Arc::new(store.testbed.env(&*store.system, run_id, SLACK)),
+                client,
+            });
+        }
 
         // If the user has named no worker, use the system's own, or else the built-in one.
         if cluster.worker.is_empty() {
@@ -186,6 +209,15 @@ impl Cluster {
         (0..self.own_nodes).find_map(|node| service.server_info(node).login)
     }
 
+    /// The handle through which faults reach the servers of the worker's own store, if the test has
+    /// started them.
+    pub(super) fn store_env(&self) -> Option<&FaultEnv> {
+        match &self.store_servers {
+            Some(store) => Some(&store.env),
+            None => self.env.as_deref().filter(|_| self.own_nodes > 0),
+        }
+    }
+
     /// How many servers a client is told about.
     pub(crate) fn endpoints(&self) -> usize {
         self.system.endpoints.len()
@@ -215,19 +247,23 @@ impl Cluster {
                 .node_of(index)
                 .is_some_and(|node| spec.closed_nodes.contains(&node));
         }
+        let of_store = self
+            .store_servers
+            .as_ref()
+            .filter(|_| spec.own_store.is_some());
+        servers.extend(of_store.iter().flat_map(|store| &store.servers));
         let proxy = Proxy::start(&servers, spec.activity)
             .map_err(|e| format!("the proxy cannot listen on loopback: {e}"))?;
 
         // Give the worker the proxy's addresses instead of the real ones.
-        let mut system = self.system.clone();
-        for (endpoint, address) in system.endpoints.iter_mut().zip(proxy.addresses()) {
-            let real = std::mem::replace(&mut endpoint.addr, address.to_string());
-            // A parameter such as a kubeconfig must lead to the proxy too.
-            for value in system.params.values_mut() {
-                if let Value::String(text) = value {
-                    replace_address(text, &real, &endpoint.addr);
-                }
-            }
+        let (of_lock, of_store) = proxy.addresses().split_at(self.servers.len());
+        let mut system = behind_proxy(&self.system, of_lock);
+        let mut store = self.store.clone();
+        if let Some(service) = &self.store_servers {
+            store.set_service(&behind_proxy(&service.client, of_store));
+        }
+        if let Some(tokens) = spec.own_store {
+            store.use_own(tokens);
         }
 
         system.params.extend(spec.params);
@@ -243,7 +279,7 @@ impl Cluster {
             clients: spec.clients,
             seed: rand::random::<u32>().into(),
             system,
-            store: self.store.clone(),
+            store,
             ttl_ms: spec.ttl.map(|ttl| ttl.as_millis() as u64),
             timeout_ms: spec.timeout.as_millis() as u64,
         };
@@ -266,6 +302,21 @@ impl Cluster {
         )
         .await
     }
+}
+
+/// A copy of `real` whose endpoints have the addresses of a proxy, as far as there are any.
+fn behind_proxy(real: &SystemConf, addresses: &[SocketAddr]) -> SystemConf {
+    let mut system = real.clone();
+    for (endpoint, address) in system.endpoints.iter_mut().zip(addresses) {
+        let real = std::mem::replace(&mut endpoint.addr, address.to_string());
+        // A parameter such as a kubeconfig must lead to the proxy too.
+        for value in system.params.values_mut() {
+            if let Value::String(text) = value {
+                replace_address(text, &real, &endpoint.addr);
+            }
+        }
+    }
+    system
 }
 
 /// The servers for which a worker's proxy listens. The client's endpoints come first, in their

@@ -5,7 +5,8 @@
 //! |---|---|
 //! | [`client`] | Performs a client case, one call at a time. |
 //! | [`servers`] | Performs a server case, in which many clients act at once. |
-//! | [`recorder`] | Owns the clients of a case, their calls and the history. Both kinds of case stand on it. |
+//! | [`store`] | Performs a case of a worker's own store, in which two holders interleave. |
+//! | [`recorder`] | Owns the clients of a case, their calls and the history. All kinds of case stand on it. |
 //! | [`workers`] | Runs a worker process behind its proxy. |
 //! | [`cluster`] | Starts the servers and the workers. |
 //! | [`overload`] | Measures how a busy machine delays a case. |
@@ -16,6 +17,7 @@ mod overload;
 mod proof;
 mod recorder;
 mod servers;
+mod store;
 mod trace;
 mod workers;
 
@@ -26,4 +28,5 @@ pub use self::overload::probe_overload;
 pub(super) use self::proof::{Round, Stop};
 pub(super) use self::recorder::{Outcome, Record, Recorder};
 pub(super) use self::servers::{ServerCase, Unhealthy};
+pub(super) use self::store::{Holders, StoreDriver};
 pub(super) use self::workers::{Process, Worker, now};

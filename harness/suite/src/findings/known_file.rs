@@ -11,7 +11,7 @@ use std::path::Path;
 use fencepost_checker::checks::result_names;
 use fencepost_findings::incident::RUN_KINDS;
 use fencepost_findings::known::{Entry, KnownFindings, NOT_REACHED};
-use fencepost_findings::{Failure, NO_FAULT, RUN};
+use fencepost_findings::{Failure, NO_FAULT, RUN, STORE};
 use fencepost_systems::{refusal, system};
 
 use super::gaps::{REMAINING, SEARCH};
@@ -78,10 +78,11 @@ fn mistake(entry: &Entry) -> Option<String> {
         ));
     }
 
-    let is_method = |name: &str| Operation::of(name).is_some_and(|op| op.method() == name);
+    let is_method =
+        |name: &str| name == STORE || Operation::of(name).is_some_and(|op| op.method() == name);
     if let Some(name) = entry.operation.as_deref().filter(|name| !is_method(name)) {
         return Some(format!(
-            "has the unknown operation {name:?}; use acquire, renew or release"
+            "has the unknown operation {name:?}; use acquire, renew, release or store"
         ));
     }
 

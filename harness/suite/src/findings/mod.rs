@@ -9,6 +9,7 @@
 //! - `violations` separates the checker's results into distinct failures.
 //! - `diagnosis` and `fixes` explain the failure of a client case, and `server_failure` describes
 //!   that of a server case.
+//! - `store_failure` does all of that for a case of the worker's own store.
 //! - `excuses` decides whether noise, such as an overloaded machine, can explain a failure.
 //! - `ledger` collects the attempts, and derives the case's result from all of them.
 
@@ -30,6 +31,7 @@ pub(super) mod salvage;
 mod server_failure;
 pub(super) mod source;
 mod stale_response;
+pub(super) mod store_failure;
 pub(super) mod verdict;
 pub(crate) mod violations;
 mod waste;

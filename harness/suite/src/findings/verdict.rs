@@ -16,12 +16,13 @@ use fencepost_findings::file::write_whole;
 use fencepost_findings::fingerprint;
 use fencepost_history::Status;
 use fencepost_reports::suite::{
-    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapCause, GapKind, SERVICE, read_trace,
+    CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapCause, GapKind, SERVICE, STORE,
+    read_trace,
 };
 
 use super::diagnosis::run_file;
 use super::ledger::{Attempt, Violation};
-use super::{excuses, stale_response, violations, waste};
+use super::{excuses, stale_response, store_failure, violations, waste};
 use crate::cases::Waiver;
 
 /// Checks the folder of an attempt. `planned` is the result to complete, which names and describes
@@ -83,6 +84,15 @@ fn check_history(
     );
     if is_broken && (has_failed(dir) || outcome.status == CaseStatus::Passed) {
         (outcome.status, outcome.reason) = (CaseStatus::Error, verdict.reason.clone());
+    }
+
+    if outcome.method == STORE {
+        let violation = store_failure::find(dir, &verdict, evidence, &outcome);
+        outcome.source = None;
+        return Ok(Attempt {
+            violations: Vec::from_iter(violation),
+            ..Attempt::of(outcome)
+        });
     }
 
     let is_server_case = outcome.method == SERVICE;

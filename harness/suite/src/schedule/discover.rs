@@ -173,6 +173,14 @@ impl Setting<'_> {
 
         // The worker's promises can change the lease to request, in which case it starts again.
         let mut probe = self.open(&service, number).await?;
+        if probe
+            .hello
+            .store
+            .as_ref()
+            .is_some_and(|store| store.without_lock)
+        {
+            return Ok(probe);
+        }
         let mut lock = service.declared(&probe.hello, ttl);
         if lock.ttl != service.ttl {
             probe = self.open(&lock, number).await?;

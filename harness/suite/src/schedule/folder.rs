@@ -13,7 +13,7 @@ use fencepost_checker::checks;
 use fencepost_checker::judge::judge_events;
 use fencepost_findings::causes::is_safety;
 use fencepost_findings::file::write_whole;
-use fencepost_history::run::CaseKind;
+use fencepost_history::run::{CaseKind, OwnStore, StoreFacts};
 use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Frame, TRACE_FILE, TraceLine};
@@ -115,6 +115,8 @@ pub(super) struct Folder<'a> {
     /// The further checks that do not fail this particular case.
     waiver: Option<Waiver>,
     dir: PathBuf,
+    /// The worker's own store, if the case is about that.
+    store: Option<OwnStore>,
     /// The case's result before it has run, which has its name and description.
     planned: CaseResult,
 }
@@ -141,6 +143,7 @@ impl<'a> Folder<'a> {
             lock: lock.clone(),
             scenario,
             waiver: None,
+            store: None,
             dir: dir.into(),
             planned,
         }
@@ -196,6 +199,21 @@ impl<'a> Folder<'a> {
         self
     }
 
+    /// Adapts the settings to a case of the worker's own store. Its holders ignore their deadlines,
+    /// so of the lock's checks only those count whose violation would defeat any store.
+    pub(super) fn for_store(mut self, store: OwnStore) -> Folder<'a> {
+        let counts = |name: &str| {
+            checks::OF_THE_STORE.contains(&name)
+                || name == checks::FENCE_MONOTONIC
+                || (name == checks::DOUBLE_HOLDER_SERVICE && self.lock.facts.lease)
+        };
+        let waived = checks::result_names().filter(|name| !counts(name) && !store.without_lock);
+        self.scenario.expect = waived.map(|name| (name.into(), Expected::Any)).collect();
+        self.scenario.load.workload = Workload::Register;
+        self.store = Some(store);
+        self
+    }
+
     /// The contents of `run.json` for what has been recorded so far.
     fn run_file(&self, recorded: &Record) -> RunFile {
         let Folder {
@@ -214,6 +232,9 @@ impl<'a> Folder<'a> {
         } else {
             CaseKind::Client
         });
+        if let Some(own) = &self.store {
+            run.store = StoreFacts::of_own(own.clone());
+        }
         run.slots = recorded.slots.clone();
         run.workers = run.slots.len() as u32;
         run.faults_planned = recorded.faults as u64;
@@ -313,7 +334,7 @@ impl<'a> Folder<'a> {
         recorded.evidence.write(dir)?;
 
         // All cases share one reference store, so only the lines about this case's locks are kept.
-        if self.scenario.load.workload != Workload::Lock {
+        if self.scenario.load.workload != Workload::Lock && self.store.is_none() {
             let log = std::fs::read_to_string(&self.cluster.store_log)?;
             let lines = log.split_inclusive('\n');
             let own = lines.filter(|line| line.contains(&*recorded.prefix));

@@ -7,7 +7,8 @@
 //! own. Each [`attempt`] at a case is saved as a [`folder`]. It is then appended to the
 //! [ledger](super::findings::ledger), which decides whether the case runs again.
 //!
-//! A server case needs a cluster of its own, so [`servers`] schedules those.
+//! A server case needs a cluster of its own, so [`servers`] schedules those. [`store`] schedules
+//! the cases of a worker's own store.
 
 mod attempt;
 mod calibrate;
@@ -26,6 +27,7 @@ mod seating;
 mod servers;
 mod session;
 mod spare;
+mod store;
 mod waiting;
 
 pub use self::folder::SURVEY;

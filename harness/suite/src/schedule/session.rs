@@ -9,18 +9,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus, Results};
+use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus, Results, STORE};
 use fencepost_systems::system::{System, Which, provenance};
+use fencepost_testbed::store_service::NO_OWN_STORE;
 use fencepost_testbed::{RunError, Testbed, signals};
 use indicatif::ProgressBar;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::capacity::{Capacity, Usage};
 use super::context::Context;
+use super::discover::Probe;
 use super::progress::Progress;
 use super::queue::Schedule;
 use super::rivals::Rivals;
 use super::spare::SpareServers;
+use super::store::{Bench, StoreTest};
 use super::{calibrate, diagnose, discover, folder};
 use crate::cases::selection::{self, Selection};
 use crate::cases::{Lock, plan};
@@ -73,33 +76,104 @@ pub(crate) async fn test(
     results.library = stated.or_else(|| source::library(&probe.driver.seen.sent_from));
     results.worker = Some(probe.hello.name.to_string());
 
-    // A lock-delay keeps a lock taken after its lease. If the service has one and the worker has
-    // not declared its own, the calibration must allow for a longer one.
-    let may_be_delayed = lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
-
-    let mut capacity = Capacity::new(jobs(&options, &lock, system), &probe.worker, lock.lease);
-    if options.jobs.is_none() {
-        capacity.limit_memory();
+    let own_store = (probe.hello.store.as_ref())
+        .map(|store| store.recorded(options.store.as_ref().map(ToString::to_string)));
+    if own_store.is_none() && options.store.is_some() {
+        return Err(RunError::Wrong(NO_OWN_STORE.into()));
     }
-    let own_lists = options.cases.lists(&lock).map_err(RunError::Wrong)?;
+    let has_lock = own_store.as_ref().is_none_or(|store| !store.without_lock);
+    if !has_lock {
+        (results.lock.fence, results.lease_ms) = (true, None);
+    }
+
     let (recorded, recordings) = tokio::sync::mpsc::unbounded_channel();
     let spare = SpareServers::new(&options, servers.is_affordable(lock.lease));
-    let cx = Context::new(options, cluster, lock, rivals, spare, dir, recorded);
-    let cx = Arc::new(cx);
-    bar.set_message("cases");
-    let progress = Progress::new(bar);
-    let mut schedule = Schedule::new(cx.clone(), capacity, recordings, progress, own_lists);
+    let cx = Arc::new(Context::new(
+        options, cluster, lock, rivals, spare, dir, recorded,
+    ));
+    let selection = &cx.options.cases;
 
+    let mut store_test = None;
+    if let Some(store) = own_store.filter(|_| selection.may_have_store() || !has_lock) {
+        let bench = Bench::new(&cx.options, &cx.cluster, cx.lock.clone(), store, dir);
+        let prepared = store_test.insert(StoreTest::prepare(bench, bar).await?);
+        results.store = Some(prepared.store().clone());
+    } else if let Some(gap) = missing_store(selection) {
+        results.cases.push(gap);
+    }
     salvage::begin_test(dir, &results, &cx.options.known)
         .map_err(RunError::io(dir.display().to_string()))?;
-    let ended = supervise(&cx, &mut schedule, probe.driver, may_be_delayed, interrupts).await;
-    cx.spare.stop().await;
 
-    results.failure = exited_server(testbed).await.or(schedule.failure.take());
-    add_cases(&mut results, &mut schedule, &cx, ended)?;
+    // The store's cases are the quicker ones, so they come first.
+    if let Some(store_test) = &mut store_test {
+        store_test.run_first_cases().await;
+    }
+    if has_lock
+        && !selection.has_only_store()
+        && !store_test.as_ref().is_some_and(StoreTest::must_stop)
+    {
+        let mut capacity = Capacity::new(
+            jobs(&cx.options, &cx.lock, system),
+            &probe.worker,
+            cx.lock.lease,
+        );
+        if cx.options.jobs.is_none() {
+            capacity.limit_memory();
+        }
+        let own_lists = selection.lists(&cx.lock).map_err(RunError::Wrong)?;
+        bar.set_message("cases");
+        let schedule = Schedule::new(
+            cx.clone(),
+            capacity,
+            recordings,
+            Progress::new(bar),
+            own_lists,
+        );
+        test_lock(&cx, schedule, probe, interrupts, &mut results).await?;
+    }
+    if let Some(store_test) = &mut store_test {
+        if !results.interrupted && !results.stopped_early {
+            store_test.run_last_cases().await;
+        }
+        store_test.add_to(&mut results);
+    }
+
+    results.failure = exited_server(testbed).await.or(results.failure);
+    keep_selected(&mut results, selection)?;
     source::attach(&mut results.cases);
     results.seconds = started.elapsed().as_secs_f64();
     Ok(results)
+}
+
+/// The result of the case `store`, if `--case` selects it although the worker has no store.
+fn missing_store(selection: &Selection) -> Option<CaseResult> {
+    let mut case = CaseResult::new(STORE, "Holders use the worker's own store.".into(), STORE);
+    case.status = CaseStatus::NotApplicable;
+    case.reason = "the worker has no store of its own".into();
+    selection
+        .0
+        .iter()
+        .any(|word| word.starts_with(STORE) && selection::matches(word, STORE))
+        .then_some(case)
+}
+
+/// Runs the cases of the lock, and adds them to `results`.
+async fn test_lock(
+    cx: &Context,
+    mut schedule: Schedule,
+    probe: Probe,
+    interrupts: UnboundedReceiver<()>,
+    results: &mut Results,
+) -> Result<(), RunError> {
+    // A lock-delay keeps a lock taken after its lease. If the service has one and the worker has
+    // not declared its own, the calibration must allow for a longer one.
+    let may_be_delayed =
+        cx.lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
+
+    let ended = supervise(cx, &mut schedule, probe.driver, may_be_delayed, interrupts).await;
+    cx.spare.stop().await;
+    results.failure = schedule.failure.take();
+    add_cases(results, &mut schedule, cx, ended)
 }
 
 /// Adds the cases to `results`. `ended` is the return value of [`supervise`].
@@ -111,7 +185,7 @@ fn add_cases(
 ) -> Result<(), RunError> {
     results.skipped_larger = schedule.has_skipped;
     results.operations = schedule.recorded.operations();
-    results.cases = schedule.results();
+    results.cases.splice(..0, schedule.results());
     // The survey repeats what the basic cases do, so it is listed only if it shows something new.
     let is_new = |survey: &CaseResult| match survey.status {
         CaseStatus::Error => !results.cases.iter().any(has_lost_worker),
@@ -133,7 +207,6 @@ fn add_cases(
         Err(why) => return Err(RunError::Wrong(why)),
     }
 
-    keep_selected(results, &cx.options.cases)?;
     schedule.ledger.guard(results);
     Ok(())
 }

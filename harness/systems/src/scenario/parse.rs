@@ -80,6 +80,9 @@ fn suggestion(word: &str) -> String {
 pub fn parse(path: &str, text: &str) -> Result<Scenario, ScenarioError> {
     let mut s: Scenario = refusal::read(path, text)?;
     s.system.settle(path, text)?;
+    if let Some(store) = &mut s.store.system {
+        store.settle(path, text)?;
+    }
     // Nobody asked for the default rate.
     let written: toml::Table = refusal::read(path, text)?;
     s.load.best_effort |= written

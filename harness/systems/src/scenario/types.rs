@@ -97,6 +97,11 @@ pub struct Store {
     pub raise_on_read: bool,
     pub sequencer: bool,
     pub faulted: bool,
+    /// Whether a worker that has a store of its own uses it.
+    pub own: bool,
+    /// The service of that store, unless it is the lock's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub system: Option<Which>,
     pub params: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -219,6 +224,21 @@ impl Default for Load {
     }
 }
 
+impl Scenario {
+    /// Why the workers must write to one of Fencepost's stores, even if they have their own.
+    pub fn why_not_own_store(&self) -> Option<&'static str> {
+        if !self.store.own {
+            Some("--unfenced or `store.own = false` selects Fencepost's store")
+        } else if self.store.kind != witness::KIND.name || self.store.sequencer {
+            Some("the scenario is about one of Fencepost's stores")
+        } else if self.modes() != [Mode::Exclusive] {
+            Some("the scenario's locks are not exclusive")
+        } else {
+            None
+        }
+    }
+}
+
 impl Default for Store {
     fn default() -> Self {
         Store {
@@ -227,6 +247,8 @@ impl Default for Store {
             raise_on_read: true,
             sequencer: false,
             faulted: false,
+            own: true,
+            system: None,
             params: serde_json::Map::new(),
         }
     }

@@ -40,6 +40,7 @@ pub fn describe(
             fenced: s.store.fenced,
             raise_on_read: s.store.raise_on_read,
             faulted: s.store.faulted,
+            own: None,
         },
         lease: LeaseFacts { ttl_ms },
         workers: s.workers,
@@ -91,10 +92,13 @@ pub fn write(dir: &Path, run: &RunFile, scenario: &Scenario) -> io::Result<()> {
         run: &'a RunFile,
         scenario: serde_json::Value,
     }
-    let system = &scenario.system;
+    let (system, store) = (&scenario.system, &scenario.store.system);
     let mut scenario = serde_json::to_value(scenario)?;
     if let Which::Described(definition) = system {
         scenario["system"] = saved::summary(definition);
+    }
+    if let Some(Which::Described(definition)) = store {
+        scenario["store"]["system"] = saved::summary(definition);
     }
     passwords::mask_settings(&mut scenario["params"]);
     passwords::mask_settings(&mut scenario["store"]["params"]);

@@ -299,6 +299,8 @@ fn broken(run: &Run, check: &Check) -> String {
         checks::UNHELD_WRITE => "A client wrote without holding the lock.".into(),
         checks::STALE_FENCE_ACCEPTED => "The store accepted a write with an old fencing token after it had seen a newer one.".into(),
         checks::LOST_UPDATE => "Acknowledged updates were lost.".into(),
+        checks::REJECTED_WRITE => "A write that the store rejected took effect.".into(),
+        checks::HOLDER_REJECTED => "The store rejected the current holder of a lock.".into(),
         checks::LEASE_OVERRUN => "A client wrote after its lock had passed to another client.".into(),
         checks::LINEARIZABLE => format!("The responses of {service} contradict each other: no order of the calls explains them."),
         checks::SERVERS_RUN_ON => "A server exited although no fault had killed it.".into(),

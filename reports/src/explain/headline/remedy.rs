@@ -156,6 +156,9 @@ const UNDER_LOCK: Remedy = advised(
 );
 const STORE: Remedy =
     advised("Make the store compare the token and write the value in one atomic step.");
+const TEST_OWN_STORE: Remedy = advised(
+    "Run `fencepost test` with the same worker. It stops a holder at each request of your store, and names the statement at fault.",
+);
 const FREE: Remedy = advised(
     "Find what should have freed the lock after its last holder in the trace: a release, the expiry of its lease or the \
      end of its session. Every grant needs a lease that is set in the same step, and that survives a change of leader.",
@@ -211,6 +214,9 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
 /// in looking for its cause. If its suspects point to different causes, there is none, unless the
 /// trace shows the request that is to blame.
 pub(super) fn of_exhibit(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
+    if run.facts.store.own.is_some() && checks::OF_THE_STORE.contains(&&*exhibit.check.name) {
+        return Some(TEST_OWN_STORE).filter(|_| !run.facts.is_test_case());
+    }
     let role = exhibit.details().operation.map(|op| op.role);
     if exhibit.is_unclear() && !matches!(role, Some(Role::StaleRelease | Role::StaleRenewal)) {
         return None;

@@ -7,7 +7,7 @@ use fencepost_history::printable;
 
 use super::aliases::{self, Aliases};
 use super::loops;
-use crate::read::suite::{Effect, Failure, LineKind, TraceLine};
+use crate::read::suite::{Effect, Failure, LineKind, STORE, TraceLine};
 use crate::words::{fold, of};
 
 /// An excerpt is cut to about this many rows. Milestones and disturbed requests are kept too.
@@ -100,6 +100,11 @@ fn same_process(a: &TraceLine, b: &TraceLine) -> bool {
 
 /// The rows up to a failure: all that the client under test did, and what changed for its rivals.
 pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
+    // The trace of a store case has only the statements of its two holders, which all matter.
+    if failure.method == STORE {
+        return with_aliases(fold_loops(rows(trace.iter())));
+    }
+
     let end = failure.time;
     let clean_ups = clean_ups(trace, failure);
     let trace = &trace[..trace.partition_point(|line| line.time <= end)];
@@ -151,10 +156,12 @@ pub(crate) fn excerpt(trace: &[TraceLine], failure: &Failure) -> Vec<Row> {
         LineKind::Renewal => under_test(line),
         LineKind::Result | LineKind::Event | LineKind::Server | LineKind::Log => true,
     };
-    let (mut rows, mut aliases) = (
-        shorten(fold_loops(rows(trace.iter().filter(relevant)))),
-        Aliases::default(),
-    );
+    with_aliases(shorten(fold_loops(rows(trace.iter().filter(relevant)))))
+}
+
+/// Shortens the names of locks and the random ids in `rows`.
+fn with_aliases(mut rows: Vec<Row>) -> Vec<Row> {
+    let mut aliases = Aliases::default();
     for row in &mut rows {
         if !row.is_request() {
             row.line.text = aliases::with_lock_alias(&row.line.text);

@@ -11,10 +11,11 @@ pub(crate) use fencepost_findings::gaps::{group, some_of};
 use super::aliases::with_lock_alias;
 use super::excerpt::{self, Row, excerpt};
 use super::{crash, gaps, server_logs, server_story, servers};
+use crate::explain::whose_store;
 use crate::read::metadata::shell_line;
 use crate::read::suite::{
-    CLIENT_CRASH, CaseResult, CaseStatus, Failure, GapCause, MANY_CALLS, Recorded, Results, Tally,
-    TraceLine, Trigger, read_trace,
+    CLIENT_CRASH, CaseResult, CaseStatus, Failure, GapCause, MANY_CALLS, Recorded, Results, STORE,
+    Tally, TraceLine, Trigger, read_trace,
 };
 use crate::words::{Tone, fold, of};
 
@@ -323,8 +324,13 @@ pub(crate) fn notes(results: &Results) -> Vec<(&str, Vec<&str>)> {
     group(cases.flat_map(|case| case.notes.iter().map(|note| (&**note, &*case.id))))
 }
 
-/// Describes the lock's lease and fencing token, as the test observed them.
+/// Describes the lock's lease and fencing token as the test observed them, and names the store.
 pub(crate) fn lock(results: &Results) -> String {
+    let store = whose_store::of_test(results.store.as_ref());
+    if results.store.as_ref().is_some_and(|own| own.without_lock) {
+        return format!("{store} The worker has no lock, so Fencepost chose the tokens.");
+    }
+
     let lease = match (results.lease_ms, results.renews) {
         (None, _) => "no lease".to_owned(),
         (Some(ms), _) if results.lock.self_renewing => {
@@ -335,7 +341,7 @@ pub(crate) fn lock(results: &Results) -> String {
     };
     let token = if results.lock.fence { "a" } else { "no" };
     format!(
-        "The lock has {lease} and {token} fencing token.{}",
+        "The lock has {lease} and {token} fencing token.{} {store}",
         servers::service(results)
     )
 }
@@ -366,6 +372,9 @@ pub(crate) fn verdict(results: &Results) -> String {
         (exit::OK, _) => format!("No bug was found in {}.", count(CaseStatus::Passed)),
         (exit::VIOLATED, [only]) => only.headline().into(),
         (exit::VIOLATED, []) => format!("The lock failed {}.", count(CaseStatus::Failed)),
+        (exit::VIOLATED, all) if all.iter().all(|finding| finding.failure.method == STORE) => {
+            format!("The store failed in {} different ways.", all.len())
+        }
         (exit::VIOLATED, all) => format!("The lock failed in {} different ways.", all.len()),
         (exit::INTERRUPTED, _) => "The test was interrupted.".into(),
         (exit::HARNESS, _) => "The test could not be completed.".into(),
@@ -410,6 +419,12 @@ pub(crate) fn basis(results: &Results) -> Option<String> {
     let passed = results.with_status(CaseStatus::Passed);
     let tallies: Vec<Tally> = passed.filter_map(|case| case.evidence).collect();
     let sum = |count: fn(&Tally) -> usize| tallies.iter().map(count).sum();
+    if results.store.as_ref().is_some_and(|own| own.without_lock) {
+        let cases = of(tallies.len(), "passed case");
+        return (!tallies.is_empty())
+            .then(|| format!("Every action of {cases} has recorded evidence."));
+    }
+
     (!tallies.is_empty()).then(|| {
         format!(
             "Every action of {} has recorded evidence. That includes {} that took effect, and {} answered while the holder provably held the lock.",

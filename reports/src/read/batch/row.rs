@@ -59,6 +59,9 @@ pub struct Planned {
     /// The servers' image, instead of the default one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
+    /// The service of the worker's own store, if that is not the lock's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store: Option<String>,
     /// Present if this is a `fencepost test` rather than a scenario.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub test: Option<PlannedTest>,
@@ -97,6 +100,14 @@ impl Planned {
         };
         let mut say = |flag: &str, value: &str| all.extend([flag.to_owned(), value.to_owned()]);
         say("--system", &self.system);
+        // The server cases write to the reference store.
+        if let Some(store) = self
+            .store
+            .as_ref()
+            .filter(|_| self.scenario != Self::SERVER_TEST)
+        {
+            say("--store", store);
+        }
         if let Some(host) = &self.host {
             say("--on", host);
         }
@@ -147,6 +158,7 @@ impl Planned {
         let ttl = self.test.iter().flat_map(|test| &test.ttl);
         let settings = host
             .map(|host| format!("on {host}"))
+            .chain(self.store.iter().map(|store| format!("store {store}")))
             .chain(self.params.iter().cloned())
             .chain(self.rate.map(|rate| format!("{rate}/s")))
             .chain(self.duration.iter().map(|time| format!("for {time}")))

@@ -5,6 +5,7 @@ Watchdog, own deadline, stamps, points and the fenced store come with the kit; `
 
 from .adapters import CallbackLock, Campaign, Elector, Work
 from .lock import Acquire, AsyncLock, Held, Lock, NoEffect, Setup, choose
+from .store import Rejected, Store
 from .worker import run
 
-__all__ = ["Acquire", "AsyncLock", "CallbackLock", "Campaign", "Elector", "Held", "Lock", "NoEffect", "Setup", "Work", "choose", "run"]
+__all__ = ["Acquire", "AsyncLock", "CallbackLock", "Campaign", "Elector", "Held", "Lock", "NoEffect", "Rejected", "Setup", "Store", "Work", "choose", "run"]

@@ -16,6 +16,7 @@ from .grants import Grant, Grants, Rules, millis
 from .holder import HolderThread
 from .lock import Acquire, AsyncLock, Held, Lock, NoEffect
 from .settle import settled
+from .store import OwnStore
 from .witness import Witness
 
 Request = dict[str, Any]
@@ -50,7 +51,7 @@ class Client:
         make: Callable[[Client], Union[Lock, AsyncLock]],
         grants: Grants,
         rules: Rules,
-        store: Witness,
+        store: Union[Witness, OwnStore],
         stop: Callable[[int], None],
     ) -> None:
         self.number, self.make, self.grants, self.rules, self.store, self.stop = number, make, grants, rules, store, stop
@@ -253,6 +254,14 @@ class Client:
         sleep(r.get("work_ms", 0) / 1000)
         self.ask(r, "add", element=r["element"], set=[*elements, r["element"]])
 
+    def held(self, r: Request) -> Held:
+        """The grant under which the store is used. If the controller has chosen its token, no lock has made it."""
+        if r["key"] in self.granted:
+            return self.of(r).held
+        held = Held(owner=r["owner"], fence=r["fence"])
+        held.key = r["key"]
+        return held
+
     def ask(self, r: Request, op: str, **more: Any) -> dict[str, Any]:
         """Does nothing under a grant that is known to be over."""
         self.store.open()
@@ -264,4 +273,6 @@ class Client:
             raise NoEffect("deadline")
         if r.get("stop_at") and op != "read-set":
             self.stop(r["id"])
+        if isinstance(self.store, OwnStore):
+            return self.store.ask(self.held(r), op, more.get("value"))
         return self.store.ask(id=r["id"], op=op, key=r["key"], owner=r["owner"], fence=r.get("fence"), **more)

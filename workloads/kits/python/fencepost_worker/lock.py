@@ -37,11 +37,17 @@ class Setup:
     lose: Callable[[str], None] = field(repr=False)
     """To be called, from any thread, once the service told that what this client holds is over: with the reason.
     This ends every grant of the client. To end only one, call `Acquire.lose`."""
+    store_endpoints: tuple[str, ...] = ()
+    """The servers of the worker's own store, each as host:port. Without `--store`, they are those of the lock."""
+    store_params: Mapping[str, Any] = field(default_factory=dict)
+    """What a client of those servers needs, such as a password."""
     _objects: dict[str, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def address(self, server: int = 0) -> tuple[str, int]:
-        host, port = self.endpoints[server].rsplit(":", 1)
-        return host.strip("[]"), int(port)
+        return _split(self.endpoints[server])
+
+    def store_address(self, server: int = 0) -> tuple[str, int]:
+        return _split(self.store_endpoints[server])
 
     def once(self, name: str, make: Callable[[], Shared]) -> Shared:
         """Calls `make` once in this process, such as for a pool or a schema, and gives every client its result."""
@@ -61,6 +67,11 @@ class Setup:
             self._objects[key] = make()
         kept: Shared = self._objects[key]
         return kept
+
+
+def _split(endpoint: str) -> tuple[str, int]:
+    host, port = endpoint.rsplit(":", 1)
+    return host.strip("[]"), int(port)
 
 
 def _nothing(*_: object) -> None:

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 import os
 import sys
 import traceback
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import wait
 from threading import Event, RLock, Thread
-from typing import Any, NoReturn, Union
+from typing import Any, NoReturn, Optional, TypeVar, Union
 
 from .adapters import CallbackLock
 from .client import Client
@@ -19,20 +20,27 @@ from .lock import AsyncLock, Lock, Setup
 from .monitor import refresh
 from .settle import settled
 from .stack import stacks
+from .store import OwnStore, Store
 from .witness import Witness
 
 Request = dict[str, Any]
+Made = TypeVar("Made")
 POINT = "before-store-write"
 
 
-def run(make: type[Union[Lock, AsyncLock]]) -> NoReturn:
-    """Carries clients of this class until the controller is done. What anybody prints goes to the worker's log."""
+def run(make: Optional[type[Union[Lock, AsyncLock]]] = None, store: Optional[type[Store]] = None) -> NoReturn:
+    """Carries clients of a lock, of a store or of both until the controller is done. What anybody prints goes to the
+    worker's log."""
+    if make is None and store is None:
+        raise TypeError("run() needs a lock, a store or both")
+    if isinstance(make, type) and issubclass(make, Store):
+        raise TypeError(f"{make.__name__} is a store, so write run(None, store={make.__name__})")
     out = os.dup(1)
     os.dup2(2, 1)
     sys.stdout.flush()
     sys.stdout = sys.stderr  # which is not buffered, so a killed worker loses nothing
     try:
-        Worker(make, Lines(out)).read(sys.stdin.buffer)
+        Worker(make or Lock, Lines(out), store).read(sys.stdin.buffer)
     except Exception:
         traceback.print_exc()
         sys.stderr.flush()
@@ -41,8 +49,9 @@ def run(make: type[Union[Lock, AsyncLock]]) -> NoReturn:
 
 
 class Worker:
-    def __init__(self, make: type[Union[Lock, AsyncLock]], lines: Lines) -> None:
+    def __init__(self, make: type[Union[Lock, AsyncLock]], lines: Lines, store: Optional[type[Store]] = None) -> None:
         self.make, self.lines, self.grants = make, lines, Grants(lines)
+        self.store = store
         self.clients: list[Client] = []
         self.stopped: dict[int, Event] = {}
         self.making = RLock()  # clients are made one at a time
@@ -103,7 +112,8 @@ class Worker:
             self.clients = [self.client(r, rules, n) for n in range(r["clients"])]
             # Many clients are seldom all used, so each is made for its first acquire.
             for client in self.clients[: 1 if len(self.clients) > 2 else 2]:
-                client.open()
+                if r["store"].get("params", {}).get("own") != "chosen":
+                    client.open()
         except Exception as e:
             traceback.print_exc()
             return {"type": "fail", "error": f"{self.make.__name__}: {type(e).__name__}: {e}"}
@@ -112,14 +122,23 @@ class Worker:
         if issubclass(self.make, CallbackLock):
             points.append("throw")
         hello = {"protocol": 1, "name": name, "clients": 256, "points": points, "deadline": rules.deadline_check}
+        if self.store is not None:
+            store = getattr(self.store, "name", self.store.__name__)
+            hello["store"] = {"name": store, "blind_writes": self.store.blind_writes, "without_lock": self.make is Lock}
+            hello["name"] = store if self.make is Lock else name
         return {"type": "ok", "value": {**hello, "promises": dict(self.make.promises)}}
 
     def client(self, r: Request, rules: Rules, number: int) -> Client:
-        store = Witness(r["store"]["addr"], r["timeout_ms"] / 1000)
-        return Client(number, lambda client: self.open(r, client), self.grants, rules, store, self.stop)
+        store: Union[Witness, OwnStore] = Witness(r["store"]["addr"], r["timeout_ms"] / 1000)
+        own = self.store
+        if own is not None and r["store"].get("params", {}).get("own"):
+            store = OwnStore(lambda: self.open(r, self.clients[number], own, inspect.iscoroutinefunction(own.write)))
+        is_async = issubclass(self.make, AsyncLock)
+        return Client(number, lambda client: self.open(r, client, self.make, is_async), self.grants, rules, store, self.stop)
 
-    def open(self, r: Request, client: Client) -> Union[Lock, AsyncLock]:
+    def open(self, r: Request, client: Client, make: Callable[[Setup], Made], is_async: bool) -> Made:
         system = r["system"]
+        service = r["store"].get("params", {}).get("service", system)
         setup = Setup(
             system=system["name"],
             endpoints=tuple(e["addr"] for e in system["endpoints"]),
@@ -130,14 +149,16 @@ class Worker:
             client=client.number,
             seed=r["seed"],
             lose=client.lose,
+            store_endpoints=tuple(e["addr"] for e in service["endpoints"]),
+            store_params=service["params"],
         )
 
-        async def inside_the_loop() -> Union[Lock, AsyncLock]:
-            return self.make(setup)
+        async def inside_the_loop() -> Made:
+            return make(setup)
 
         with self.making:
-            lock: Union[Lock, AsyncLock] = settled(inside_the_loop()) if issubclass(self.make, AsyncLock) else self.make(setup)
-        return lock
+            made: Made = settled(inside_the_loop()) if is_async else make(setup)
+        return made
 
     def stop(self, id: int) -> None:
         """Until the controller says `go`."""

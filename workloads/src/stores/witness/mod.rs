@@ -5,6 +5,8 @@
 //! which is a run's second source of evidence.
 
 mod client;
+#[cfg(test)]
+mod history_tests;
 mod server;
 mod state;
 mod wire;

@@ -64,7 +64,7 @@ pub(super) fn is_driver(frame: &Frame) -> bool {
 /// The frames of the thread that is waiting for a response, without those of drivers. A thread in
 /// network code is more likely to be that one than a thread in the lock's `method`, which may be
 /// waiting for a pool. If equally likely threads are in different places, there is no result.
-fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
+pub(in crate::driver) fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
     let mut frames = stacks.iter().flat_map(|stack| &stack.frames);
     if let Some(frame) = frames.find(|frame| method == "renew" && frame.function == STREAM_SENDER) {
         return vec![frame.clone()];
@@ -110,7 +110,7 @@ fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
 /// Gives the innermost of `frames` the line that it has in `other`, if it is the same named
 /// function with other callers. Such a helper may still be sending its request, or already be
 /// waiting for the response, so its line depends on timing.
-fn align_helper(frames: &mut [Frame], other: &[Frame]) {
+pub(crate) fn align_helper(frames: &mut [Frame], other: &[Frame]) {
     if let ([frame, callers @ ..], [helper, other_callers @ ..]) = (frames, other)
         && (&frame.file, &frame.function) == (&helper.file, &helper.function)
         && !frame.function.starts_with('<')

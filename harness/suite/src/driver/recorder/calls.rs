@@ -1,7 +1,7 @@
 //! Defines what a case can request of a client, and keeps the record of each such call.
 //!
-//! A *call* is one acquire, renewal, release or write by one client. An *actor* is the name of a
-//! client in its case, such as A or B, and its *slot* is its index among the case's actors. An
+//! A *call* is one acquire, renewal, release, read or write by one client. An *actor* is the name
+//! of a client in its case, such as A or B, and its *slot* is its index among the case's actors. An
 //! actor has at most one open call.
 
 use std::fmt;
@@ -28,7 +28,8 @@ pub(crate) enum Request {
         ttl: Option<Duration>,
     },
     Release,
-    /// Replaces `prev` by `value` in the reference store.
+    Read,
+    /// Replaces `prev` by `value` in the store.
     Write {
         value: Item,
         prev: Option<Item>,

@@ -17,6 +17,7 @@
 //! - Each worker is pinged regularly, and responds with the locks that it *claims* to hold.
 
 mod calls;
+mod chosen_tokens;
 mod grants;
 mod history;
 mod journal;
@@ -287,6 +288,7 @@ impl Recorder {
                 ttl_ms: ttl.map(|ttl| ttl.as_millis() as u64),
             }),
             Request::Release => Op::Release(hold()?),
+            Request::Read => Op::Read(hold()?),
             Request::Write {
                 value,
                 prev,

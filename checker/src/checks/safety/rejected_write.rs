@@ -1,0 +1,118 @@
+//! The `rejected-write` check: a write that a user's store has rejected must have no effect. Every
+//! written value is unique, so the check is violated if any read returns the value of such a write.
+
+use fencepost_history::body::Body;
+use fencepost_history::{EventType, Refusal, RunFile};
+use hashbrown::HashMap;
+
+use super::holder_rejected::NOT_OWN;
+use crate::checks::finding::{Findings, holds_if, not_applicable, plural, with_token};
+use crate::checks::{Answers, Check, Cx, Entry, Finding};
+use crate::fold::{F, Fold, GrantId, KeyId, Op, Stamp, What, value_hash};
+
+pub(crate) const ENTRY: Entry = Entry {
+    name: "rejected-write",
+    about: "your own store rejected a write, which took effect all the same",
+    new: |_| Box::new(RejectedWrite::default()),
+    live: Some(|_| Box::new(RejectedWrite::default())),
+};
+
+/// A write that has not returned, or was rejected. Its value can be read before or after that.
+struct Write {
+    fence: Option<u64>,
+    grant: Option<GrantId>,
+    invoke: Stamp,
+    rejected: Option<Stamp>,
+    read: Option<Stamp>,
+}
+
+#[derive(Default)]
+struct RejectedWrite {
+    /// The writes by their lock and the hash of their value.
+    writes: HashMap<(KeyId, u64), Write>,
+    findings: Findings,
+    rejections: u64,
+}
+
+impl RejectedWrite {
+    fn invoked(&mut self, op: &Op) {
+        let write = Write {
+            fence: op.fence,
+            grant: op.grant,
+            invoke: op.invoke,
+            rejected: None,
+            read: None,
+        };
+        self.writes.insert((op.key, value_hash(&op.value)), write);
+    }
+
+    fn completed(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
+        let (value, now) = match (&cx.seen.said, op.f) {
+            (Body::Values { value, .. }, _) => (value, cx.seen.now),
+            (_, F::Write) => (&op.value, cx.seen.now),
+            _ => return,
+        };
+        let id = (op.key, value_hash(value));
+        let Some(write) = self.writes.get_mut(&id) else {
+            return;
+        };
+
+        if op.f == F::Read {
+            write.read.get_or_insert(now);
+        } else if kind == EventType::Fail && cx.event.says(Refusal::StaleFence) {
+            write.rejected = Some(now);
+            self.rejections += 1;
+        } else {
+            self.writes.remove(&id);
+            return;
+        }
+
+        if let Some((rejected, read)) = write.rejected.zip(write.read) {
+            let token = with_token(write.fence);
+            let mut finding = Finding::new(format!(
+                "the store rejected a write{token} under lock {:?}, but a read returned its value",
+                op.name
+            ));
+            if let Some(grant) = write.grant.and_then(|id| cx.fold.any_grant(id)) {
+                finding = finding.granted(&grant);
+            }
+            finding = finding
+                .tell(write.invoke, format!("a write{token} is sent"))
+                .tell(rejected, "the store rejects the write")
+                .tell(read, "a read returns the value of that write");
+            self.findings.add(finding.at(now, &cx.fold.faults));
+            self.writes.remove(&id);
+        }
+    }
+}
+
+impl Check for RejectedWrite {
+    fn event(&mut self, cx: &Cx<'_>) {
+        if cx.run.store.own.is_none() {
+            return;
+        }
+        match &cx.seen.what {
+            What::Invoked(process) => {
+                if let Some(op) = cx.fold.open(*process).filter(|op| op.f == F::Write) {
+                    self.invoked(op);
+                }
+            }
+            What::Done(op, kind) => self.completed(cx, op, *kind),
+            _ => {}
+        }
+    }
+
+    fn found(&self) -> Option<(&'static str, &Findings)> {
+        Some((ENTRY.name, &self.findings))
+    }
+
+    fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
+        if run.store.own.is_none() {
+            return not_applicable(NOT_OWN).into();
+        }
+
+        let why = plural(self.rejections, "rejected write") + ", and no read returned one";
+        let otherwise = holds_if(self.rejections, why, "the store rejected no write");
+        self.findings.conclude(self.rejections, otherwise).into()
+    }
+}

@@ -1,0 +1,120 @@
+//! Builds the `trace.jsonl` of a store case: the statements of both holders, and the result of each
+//! of their calls. The requests of the lock are left out.
+
+use std::collections::HashMap;
+
+use fencepost_history::body::{Body, Call};
+use fencepost_history::json::write_value;
+use fencepost_history::{Event, EventType, F, Process, Refusal, Value};
+use fencepost_proxy::{Exchange, Purpose};
+use fencepost_reports::suite::{Effect, LineKind, TraceLine};
+
+use super::driver::StoreDriver;
+use crate::cases::Actor;
+use crate::driver::trace::{of_exchange, result};
+use crate::driver::workers::Process as _;
+
+impl StoreDriver<'_> {
+    /// All lines of the trace, in the order of their times.
+    pub(crate) fn trace(&self) -> Vec<TraceLine> {
+        let mut lines = of_calls(&self.recorder.history.events);
+        lines.extend(self.statements());
+
+        for fault in self
+            .recorder
+            .faults
+            .iter()
+            .filter(|fault| fault.report.fault == "pause")
+        {
+            let began = Some((fault.began, "is paused", Effect::Stops));
+            let ended = fault.ended.map(|at| (at, "is resumed", Effect::Resumes));
+            for (at, text, effect) in began.into_iter().chain(ended) {
+                let time = self.recorder.history.time(at);
+                let mut line =
+                    TraceLine::new(time, Actor::A.to_string(), LineKind::Event, text.into());
+                line.effect = Some(effect);
+                lines.push(line);
+            }
+        }
+        lines.sort_by_key(|line| line.time);
+        lines
+    }
+
+    /// The requests that the holders sent during their reads and writes.
+    fn statements(&self) -> Vec<TraceLine> {
+        let mut lines = Vec::new();
+        for call in (self.recorder.calls.iter()).filter(|call| matches!(call.f, F::Read | F::Write))
+        {
+            let capture = self.processes.of(call.actor).proxy().capture();
+            let is_in_call = |exchange: &&Exchange| {
+                (call.result.as_ref()).is_none_or(|(returned, _)| exchange.seen <= *returned)
+            };
+            for exchange in capture.exchanges[call.first_exchange..]
+                .iter()
+                .take_while(is_in_call)
+            {
+                let is_statement = exchange.request.as_ref().is_some_and(|request| {
+                    request.purpose == Purpose::Operation
+                        && !capture.scope.polls.contains(&request.signature)
+                });
+                if is_statement {
+                    lines.extend(of_exchange(&self.recorder, call.actor, exchange, false));
+                }
+            }
+        }
+        lines
+    }
+}
+
+/// A line for the result of each call. The old holder's release says nothing about the store.
+fn of_calls(events: &[Event]) -> Vec<TraceLine> {
+    let mut open: HashMap<u64, (i64, Call)> = HashMap::new();
+    let mut lines = Vec::new();
+    for event in events {
+        let Process::Client(process) = event.process else {
+            continue;
+        };
+        let body = match Body::decode(event) {
+            Body::Call(call) => {
+                open.insert(process, (event.time, call));
+                continue;
+            }
+            body => body,
+        };
+        let Some((invoked, call)) = open.remove(&process) else {
+            continue;
+        };
+
+        let token = call
+            .fence
+            .map(|token| format!(" with token {token}"))
+            .unwrap_or_default();
+        let is_rejected = event.says(Refusal::StaleFence);
+        let text = match (&body, call.f) {
+            (_, F::Release) => continue,
+            (Body::Values { value, .. }, _) => format!("reads {}{token}", shown(value)),
+            (_, F::Read) if is_rejected => format!("reads{token}, and is rejected"),
+            (_, F::Write) if is_rejected => {
+                format!("writes {}{token}, and is rejected", shown(&call.value))
+            }
+            (_, F::Write) if event.kind == EventType::Ok => {
+                format!("writes {}{token}", shown(&call.value))
+            }
+            _ => result(event, &body).1,
+        };
+        let actor = Actor::of_process(process).to_string();
+        let mut line = TraceLine::new(event.time, actor, LineKind::Result, text);
+        line.invoked = Some(invoked);
+        lines.push(line);
+    }
+    lines
+}
+
+fn shown(value: &Value) -> String {
+    if *value == Value::Null {
+        return "nothing".into();
+    }
+    let mut text = Vec::new();
+    write_value(&mut text, value);
+    String::from_utf8_lossy(&text).into_owned()
+}

@@ -1,0 +1,287 @@
+//! Makes one attempt at a store case: gets two processes, performs the actions, saves the folder,
+//! and finds the line of code that a failure points to.
+
+use std::cell::{Cell, RefCell};
+use std::path::Path;
+
+use fencepost_checker::checks;
+use fencepost_history::F;
+use fencepost_history::run::OwnStore;
+use fencepost_proxy::RequestId;
+use fencepost_reports::suite::{CaseResult, Frame, STORE};
+use fencepost_workloads::protocol::{Answer, Tokens};
+
+use crate::cases::Lock;
+use crate::cases::store::{
+    Access, Kind, Point, Requests, Resumption, StoreAction, StoreCase, rehearsal,
+};
+use crate::driver::client::call_site::align_helper;
+use crate::driver::{Cluster, Holders, StoreDriver};
+use crate::findings::ledger::{Attempt, Setting};
+use crate::findings::store_failure::FENCE_THE_READ;
+use crate::options::Options;
+use crate::schedule::folder::{self, Folder};
+
+/// The numbers in the names of the store's locks begin here, beyond those of the lock's cases.
+const FIRST_LOCK: u64 = 90_000;
+
+/// The first words of commands that only frame a transaction, and of those that usually only read.
+const FRAMING: [&str; 7] = [
+    "BEGIN", "START", "COMMIT", "ROLLBACK", "MULTI", "EXEC", "UNWATCH",
+];
+const READING: [&str; 5] = ["SELECT", "GET", "HEAD", "HMGET", "FIND"];
+
+/// What all attempts at the cases of one store share.
+pub(in crate::schedule) struct Bench<'a> {
+    pub options: &'a Options,
+    pub lock: Lock,
+    pub store: OwnStore,
+    /// The requests of each access. The survey records them.
+    pub requests: Requests,
+    cluster: &'a Cluster,
+    dir: &'a Path,
+    idle: RefCell<Vec<Holders>>,
+    /// How many pairs of processes have been started, and how many locks have been used.
+    pairs: Cell<usize>,
+    locks: Cell<u64>,
+}
+
+impl<'a> Bench<'a> {
+    pub(in crate::schedule) fn new(
+        options: &'a Options,
+        cluster: &'a Cluster,
+        lock: Lock,
+        store: OwnStore,
+        dir: &'a Path,
+    ) -> Bench<'a> {
+        Bench {
+            options,
+            lock,
+            store,
+            requests: Requests::new(),
+            cluster,
+            dir,
+            idle: RefCell::default(),
+            pairs: Cell::new(0),
+            locks: Cell::new(0),
+        }
+    }
+
+    /// The result of a case that has not run.
+    pub(super) fn planned(&self, case: &StoreCase) -> CaseResult {
+        let mut planned = CaseResult::new(&case.id(), case.describe(), STORE);
+        planned.repeat = self.options.command(&[case.id()]);
+        let stop = case.kind.interleaving().map(|own| own.stop);
+        let request = stop.and_then(|stop| stop.id_in(&self.requests));
+        planned.request = request.map(|request| request.command.clone());
+        planned
+    }
+
+    pub(super) async fn start_holders(&self, tokens: Tokens) -> Result<Holders, String> {
+        let pair = self.pairs.replace(self.pairs.get() + 1);
+        let logs =
+            ["a", "b"].map(|holder| self.dir.join(format!("logs/holder-{pair}{holder}.log")));
+        Holders::start(self.cluster, &self.lock, tokens, logs).await
+    }
+
+    /// Idle processes, or new ones that have used the store once.
+    async fn take_holders(&self, tokens: Tokens) -> Result<Holders, String> {
+        let position = self
+            .idle
+            .borrow()
+            .iter()
+            .position(|idle| idle.tokens == tokens);
+        if let Some(position) = position {
+            return Ok(self.idle.borrow_mut().remove(position));
+        }
+        let holders = self.start_holders(tokens).await?;
+        self.driver(&holders, None).try_out(&rehearsal()).await;
+        Ok(holders)
+    }
+
+    pub(super) fn put_back(&self, holders: Holders) {
+        if holders.can_serve_again() {
+            self.idle.borrow_mut().push(holders);
+        }
+    }
+
+    pub(super) fn end_processes(&self) {
+        self.idle.borrow_mut().clear();
+    }
+
+    /// A driver for a new lock. If `boundary` is given, A gets that token and B the next.
+    ///
+    /// Otherwise the tokens of one lock have the same number of digits, and are higher than those
+    /// of earlier locks. A store that compares them as text or across locks then fails only the
+    /// cases that are about that.
+    pub(super) fn driver<'d>(
+        &'d self,
+        holders: &'d Holders,
+        boundary: Option<u64>,
+    ) -> StoreDriver<'d> {
+        let number = self.locks.replace(self.locks.get() + 1);
+        let name = format!("fp{}-{}", self.cluster.run_id, FIRST_LOCK + number);
+        let tokens = match boundary {
+            // Beyond 2^53, a 64-bit float has only the even numbers.
+            Some(token) => [token - 1, token, token + 1, token + 3].into(),
+            None => (1..10).map(|nth| 100 + 10 * number + nth).collect(),
+        };
+        StoreDriver::new(
+            (self.cluster, &self.lock),
+            holders,
+            &self.requests,
+            &name,
+            tokens,
+        )
+    }
+
+    pub(super) async fn attempt(&self, case: StoreCase) -> Attempt {
+        let holders = match self.take_holders(case.tokens).await {
+            Ok(holders) => holders,
+            Err(why) => return Attempt::not_started(self.planned(&case), why),
+        };
+
+        let boundary = match case.kind {
+            Kind::Across(boundary) => Some(boundary),
+            _ => None,
+        };
+        let mut driver = self.driver(&holders, boundary.map(|boundary| boundary.token));
+        driver.has_huge_tokens = boundary.is_some_and(|boundary| boundary.is_huge());
+        let is_complete = driver.run(&case.actions()).await;
+
+        let mut attempt = tokio::task::block_in_place(|| self.save(&case, &mut driver));
+        let has_rejected_read =
+            (driver.responses(F::Read).iter()).any(|read| matches!(read, Answer::Fail(_)));
+        drop(driver);
+
+        // A reset leaves broken connections in a pool, and an unfinished case may leave anything.
+        let was_reset = (case.kind.interleaving()).is_some_and(|own| {
+            own.resumption == Resumption::ConnectionError
+                || (case.tokens == Tokens::Granted && !self.lock.facts.lease)
+        });
+        if is_complete {
+            if was_reset {
+                self.driver(&holders, None).try_out(&rehearsal()).await;
+            }
+            self.put_back(holders);
+        }
+
+        for violation in &mut attempt.violations {
+            let result = &mut violation.result;
+            if let Some(suspect) = self.suspect(&case, result, has_rejected_read) {
+                let frames = self.call_site(suspect, case.tokens).await;
+                result.source.get_or_insert_default().frames = frames;
+                result.source.take_if(|source| source.frames.is_empty());
+            }
+        }
+        attempt
+    }
+
+    fn save(&self, case: &StoreCase, driver: &mut StoreDriver<'_>) -> Attempt {
+        let (mut lock, mut store) = (self.lock.clone(), self.store.clone());
+        if case.tokens == Tokens::Chosen {
+            (lock.facts.lease, lock.facts.fence, store.without_lock) = (false, true, true);
+        }
+
+        let mut planned = self.planned(case);
+        let dir = folder::assign(self.dir, &mut planned);
+        let folder = Folder::new(self.options, self.cluster, &lock, planned, &dir).for_store(store);
+        folder.begin(&mut driver.recorder);
+
+        // The case had its processes and its lock to itself, so repeating it alone would add
+        // nothing.
+        let trace = driver.trace();
+        Attempt {
+            setting: Setting::Alone,
+            ..folder.finish(driver.recorder.finish(), &trace, true)
+        }
+    }
+
+    /// The request that a failure points to, unless the lock is to blame.
+    fn suspect(
+        &self,
+        case: &StoreCase,
+        result: &CaseResult,
+        has_rejected_read: bool,
+    ) -> Option<Point> {
+        let failure = result
+            .failure
+            .as_ref()
+            .filter(|failure| failure.method == STORE)?;
+        let is_in_read = result.fix.as_deref() == Some(FENCE_THE_READ.name)
+            || (failure.check == checks::HOLDER_REJECTED && has_rejected_read);
+        if is_in_read {
+            let requests = self.requests.get(&Access::Read)?;
+            let last = requests
+                .iter()
+                .rposition(|request| !begins_with(request, &FRAMING))?;
+            return Some(Point {
+                access: Access::Read,
+                request: last + 1,
+            });
+        }
+
+        let stops = case.kind.interleaving().into_iter();
+        let mut stops = stops.flat_map(|own| [Some(own.stop), own.rival]).flatten();
+        let from = stops
+            .find(|stop| stop.request > 1)
+            .unwrap_or(Point::BEFORE_WRITE);
+        self.first_change(from)
+    }
+
+    /// The first request from this point on that changes something, or else the last that reads.
+    fn first_change(&self, from: Point) -> Option<Point> {
+        let numbered = (1..).zip(self.requests.get(&from.access)?);
+        let statements =
+            Vec::from_iter(numbered.filter(|(_, request)| !begins_with(request, &FRAMING)));
+        let change = statements.iter().find(|(number, request)| {
+            *number >= from.request && !request.is_read() && !begins_with(request, &READING)
+        });
+        let (request, _) = *change.or(statements.last())?;
+        Some(Point { request, ..from })
+    }
+
+    /// The stack that sends a request, without the helpers that the other method shares with it.
+    async fn call_site(&self, suspect: Point, tokens: Tokens) -> Vec<Frame> {
+        let Ok(holders) = self.take_holders(tokens).await else {
+            return Vec::new();
+        };
+        let mut frames = self.stack_at(&holders, suspect).await;
+
+        let access = if suspect.access.method() == Access::Read {
+            Access::Write
+        } else {
+            Access::Read
+        };
+        if let Some(point) = self.first_change(Point { access, request: 1 }) {
+            let other = self.stack_at(&holders, point).await;
+            align_helper(&mut frames, &other);
+            let shared = frames
+                .iter()
+                .zip(&other)
+                .take_while(|(own, other)| own == other)
+                .count();
+            frames.drain(..shared.min(frames.len().saturating_sub(1)));
+        }
+        self.put_back(holders);
+        frames
+    }
+
+    async fn stack_at(&self, holders: &Holders, point: Point) -> Vec<Frame> {
+        let (mut actions, _) = point.approach(true);
+        actions.push(StoreAction::Resume {
+            then: Vec::new(),
+            after_error: false,
+        });
+
+        let mut driver = self.driver(holders, None);
+        driver.stack = Some(Vec::new());
+        driver.try_out(&actions).await;
+        driver.stack.unwrap_or_default()
+    }
+}
+
+fn begins_with(request: &RequestId, words: &[&str]) -> bool {
+    let first = request.command.split(' ').next().unwrap_or_default();
+    words.iter().any(|word| word.eq_ignore_ascii_case(first))
+}

@@ -1,0 +1,214 @@
+//! Schedules the cases of a worker's own store.
+//!
+//! A case runs once all simpler cases that it contains have passed, and is left out if one of them
+//! has failed. One bug therefore fails only the simplest cases that can show it.
+
+mod bench;
+mod survey;
+
+use fencepost_history::run::OwnStore;
+use fencepost_reports::suite::{CaseResult, CaseStatus, Recorded, Results, STORE};
+use fencepost_testbed::{RunError, signals};
+use fencepost_workloads::protocol::Tokens;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use indicatif::ProgressBar;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+pub(super) use self::bench::Bench;
+use super::progress::Progress;
+use crate::cases::store::{StoreCase, generate};
+use crate::findings::ledger::Ledger;
+
+/// How many cases run at once. Each has two processes. With a real lock, they mostly wait for
+/// leases.
+const JOBS: usize = 4;
+const JOBS_WITH_LOCK: usize = 8;
+/// How often a case is attempted if one of its actions lacks evidence.
+const ATTEMPTS: usize = 3;
+
+const NEEDS_LOCK: &str = "without its lock, the store did not reject an old token";
+const UNSEEN: &str = "the store sent no request through the proxy, so no holder was stopped in the middle of a call; if it has a server, connect to the store's address";
+
+pub(super) struct StoreTest<'a> {
+    bench: Bench<'a>,
+    /// Where the tokens of most cases come from.
+    tokens: Tokens,
+    cases: Vec<StoreCase>,
+    /// The selected cases that have not begun.
+    waiting: Vec<StoreCase>,
+    failed: Vec<StoreCase>,
+    ledger: Ledger,
+    progress: Progress,
+    interrupts: UnboundedReceiver<()>,
+    has_skipped: bool,
+    is_interrupted: bool,
+}
+
+impl<'a> StoreTest<'a> {
+    /// Tries the store out, and generates its cases.
+    pub(super) async fn prepare(
+        mut bench: Bench<'a>,
+        bar: &ProgressBar,
+    ) -> Result<StoreTest<'a>, RunError> {
+        let mut interrupts = signals::listen();
+        bar.set_message("trying the store");
+        let tokens = tokio::select! {
+            surveyed = survey::survey(&mut bench) => surveyed?,
+            Some(()) = interrupts.recv() => return Err(RunError::Interrupted),
+        };
+
+        let options = bench.options;
+        let cases = generate(&bench.requests, tokens, !bench.store.without_lock);
+        let runs = |case: &&StoreCase| {
+            options.cases.has(&case.id())
+                && !needs_other_tokens(case, tokens)
+                && !options.only_lists
+        };
+        Ok(StoreTest {
+            waiting: Vec::from_iter(cases.iter().filter(runs).copied()),
+            ledger: Ledger::new(&options.known, &bench.lock.facts.name),
+            bench,
+            tokens,
+            cases,
+            failed: Vec::new(),
+            progress: Progress::new(bar),
+            interrupts,
+            has_skipped: false,
+            is_interrupted: false,
+        })
+    }
+
+    pub(super) fn store(&self) -> &OwnStore {
+        &self.bench.store
+    }
+
+    /// Whether the whole test must end, because of an interrupt or of `--fail-fast`.
+    pub(super) fn must_stop(&self) -> bool {
+        self.is_interrupted || (self.bench.options.fail_fast && self.progress.has_finding())
+    }
+
+    /// Runs the cases that disturb no others, and ends their processes.
+    pub(super) async fn run_first_cases(&mut self) {
+        self.run(|case| !case.must_run_last()).await;
+    }
+
+    /// Runs the remaining cases. No other case may be running.
+    pub(super) async fn run_last_cases(&mut self) {
+        self.run(|_| true).await;
+    }
+
+    async fn run(&mut self, is_due: impl Fn(&StoreCase) -> bool) {
+        if self.must_stop() {
+            return;
+        }
+        let (bench, options) = (&self.bench, self.bench.options);
+        let usual_jobs = if self.tokens == Tokens::Granted {
+            JOBS_WITH_LOCK
+        } else {
+            JOBS
+        };
+        let jobs = if options.repeat.is_some() {
+            1
+        } else {
+            options.jobs.unwrap_or(usual_jobs)
+        };
+
+        let mut attempts = FuturesUnordered::new();
+        let mut running: Vec<StoreCase> = Vec::new();
+        let attempt_at = async |case: StoreCase| (case, bench.attempt(case).await);
+        loop {
+            // Start the cases whose simpler cases have all ended.
+            while running.len() < jobs {
+                let unfinished = self.waiting.iter().chain(&running);
+                let is_ready = |case: &StoreCase| {
+                    is_due(case) && !unfinished.clone().any(|other| case.contains(other))
+                };
+                let Some(position) = self.waiting.iter().position(is_ready) else {
+                    break;
+                };
+                let case = self.waiting.remove(position);
+                running.push(case);
+                attempts.push(attempt_at(case));
+            }
+            let done = self.cases.len() - self.waiting.len() - running.len();
+            (self.progress).update(
+                done,
+                done,
+                running.iter().map(StoreCase::id),
+                self.waiting.len(),
+            );
+
+            let (case, mut attempt) = tokio::select! {
+                ended = attempts.next() => match ended {
+                    Some(ended) => ended,
+                    None => break,
+                },
+                Some(()) = self.interrupts.recv() => {
+                    self.is_interrupted = true;
+                    break;
+                }
+            };
+
+            // Record the attempt, and make another if the ledger asks for one.
+            let id = case.id();
+            attempt.can_retry = self.ledger.of(&id).len() + 1 < ATTEMPTS;
+            self.ledger.append(attempt);
+            if self.ledger.next(&id, options.repeat).is_some() {
+                attempts.push(attempt_at(case));
+                continue;
+            }
+            running.retain(|other| *other != case);
+
+            let result = self.ledger.result(&id, options.repeat);
+            if let Some(result) = result.filter(|result| result.status == CaseStatus::Failed) {
+                self.progress.confirmed(&result);
+                self.failed.push(case);
+                let before = self.waiting.len();
+                self.waiting.retain(|larger| !larger.contains(&case));
+                self.has_skipped |= self.waiting.len() < before;
+            }
+            if options.fail_fast && self.progress.has_finding() {
+                break;
+            }
+        }
+        drop(attempts);
+        bench.end_processes();
+    }
+
+    /// Adds the store's requests and cases to the results of the test.
+    pub(super) fn add_to(&self, results: &mut Results) {
+        let options = self.bench.options;
+        for (access, requests) in &self.bench.requests {
+            let commands = Vec::from_iter(requests.iter().map(|request| request.command.clone()));
+            (results.operations).push(Recorded::new(&format!("{STORE}/{access}"), commands));
+        }
+
+        for case in &self.cases {
+            let mut planned = self.bench.planned(case);
+            if !needs_other_tokens(case, self.tokens) {
+                let listed = options.only_lists.then_some(planned);
+                (results.cases).extend(self.ledger.result(&case.id(), options.repeat).or(listed));
+            } else if !self.failed.iter().any(|failed| case.contains(failed)) {
+                (planned.status, planned.reason) = (CaseStatus::NotApplicable, NEEDS_LOCK.into());
+                results.cases.push(planned);
+            }
+        }
+
+        if self.bench.requests.values().all(Vec::is_empty) {
+            let about = "The holders stop at each request of the store.";
+            let mut gap = CaseResult::new(&format!("{STORE}/requests"), about.into(), STORE);
+            gap.reason = UNSEEN.into();
+            results.cases.push(gap);
+        }
+
+        results.skipped_larger |= self.has_skipped;
+        results.interrupted |= self.is_interrupted;
+        results.stopped_early |= self.must_stop() && !self.is_interrupted;
+    }
+}
+
+/// Whether a case needs chosen tokens, although the store works only with those of its lock.
+fn needs_other_tokens(case: &StoreCase, usual: Tokens) -> bool {
+    case.tokens == Tokens::Chosen && usual == Tokens::Granted
+}

@@ -1,0 +1,93 @@
+//! Tries a worker's own store out before its cases, to learn whether it needs the worker's lock,
+//! and which requests it sends.
+//!
+//! Chosen tokens make a case fast, because no lease has to expire. They are used if the worker has
+//! no lock, or if the store rejects a late write without that lock's help.
+
+use fencepost_history::{F, Refusal};
+use fencepost_testbed::RunError;
+use fencepost_workloads::protocol::{Answer, Tokens};
+
+use super::Bench;
+use crate::cases::store::{Access, Requests, rehearsal, trial};
+use crate::driver::{Holders, StoreDriver};
+
+const NEEDS_LOCK: &str = "the store rejected every write, although each holder had a new and higher token. If it checks the lease itself, it needs the real lock: give the worker your lock too (see `fencepost explain testing-a-store`)";
+
+/// Records the store's requests in `bench`, and returns where the tokens of its cases come from.
+pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
+    let mut holders = bench
+        .start_holders(Tokens::Chosen)
+        .await
+        .map_err(RunError::Setup)?;
+    if needs_lock(bench, &holders).await? {
+        holders = bench
+            .start_holders(Tokens::Granted)
+            .await
+            .map_err(RunError::Setup)?;
+    }
+
+    // Only a request that is sent both times can be stopped reliably.
+    let first = rehearse(bench, &holders).await?;
+    let mut requests = rehearse(bench, &holders).await?;
+    for (access, sent) in &mut requests {
+        sent.retain(|request| {
+            first
+                .get(access)
+                .is_some_and(|earlier| earlier.contains(request))
+        });
+    }
+    bench.requests = requests;
+
+    let tokens = holders.tokens;
+    bench.put_back(holders);
+    Ok(tokens)
+}
+
+/// Whether the cases must use the worker's lock. It is an error if they must and there is none.
+async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunError> {
+    let mut driver = bench.driver(holders, None);
+    driver.try_out(&trial()).await;
+    let writes = driver.responses(F::Write);
+
+    if !bench.store.without_lock {
+        let fences_alone = matches!(&writes[..], [_, Answer::Done, Answer::Fail(why), _] if Refusal::StaleFence.is(why));
+        return Ok(!fences_alone || !bench.lock.facts.fence);
+    }
+    if writes.contains(&Answer::Done) {
+        return Ok(false);
+    }
+    require_no_error(&driver, holders)?;
+    Err(RunError::Wrong(NEEDS_LOCK.into()))
+}
+
+async fn rehearse(bench: &Bench<'_>, holders: &Holders) -> Result<Requests, RunError> {
+    let mut driver = bench.driver(holders, None);
+    driver.try_out(&rehearsal()).await;
+    require_no_error(&driver, holders)?;
+    Ok(Access::REHEARSED.into_iter().zip(driver.sent).collect())
+}
+
+/// A rejection may be a bug that the cases report, but after an error they could show nothing.
+fn require_no_error(driver: &StoreDriver<'_>, holders: &Holders) -> Result<(), RunError> {
+    if let Some(failure) = &driver.recorder.failure {
+        return Err(RunError::Setup(failure.clone()));
+    }
+    for call in driver
+        .recorder
+        .calls
+        .iter()
+        .filter(|call| call.f != F::Release)
+    {
+        if let Some((_, Answer::Fail(why) | Answer::Info(why))) = &call.result
+            && !Refusal::StaleFence.is(why)
+        {
+            let what = format!(
+                "got an error from {}() although nothing disturbed it: {why}",
+                call.f
+            );
+            return Err(RunError::Setup(holders.of(call.actor).explain(&what)));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,72 @@
+"""The fenced store that the author of a worker writes, and how the kit calls it."""
+
+from __future__ import annotations
+
+import traceback
+from typing import Any, Callable, ClassVar, Optional
+
+from .lock import Held, NoEffect, Setup
+from .settle import settled
+
+
+class Rejected(Exception):
+    """The store has refused the holder, and nothing was changed."""
+
+
+class Store:
+    """One client of the data that the lock protects. That is one integer for each `held.key`, and `held.fence` is the
+    holder's token. Any exception other than `Rejected` or `NoEffect` leaves the outcome of a call unknown.
+
+    The methods may be coroutines, which run in the worker's one event loop.
+    """
+
+    blind_writes: ClassVar[bool] = False
+    """Set this if no write depends on what its holder has read. The read then need not save its token."""
+
+    def __init__(self, setup: Setup) -> None:
+        self.setup = setup
+
+    def read(self, held: Held) -> Any:
+        """Returns the value, or None if there is none yet. It raises `Rejected` if it refuses the holder."""
+        raise NotImplementedError(f"{type(self).__name__} needs a method read(self, held)")
+
+    def write(self, held: Held, value: int) -> Any:
+        """Returns if the write was accepted, and raises `Rejected` if it was not."""
+        raise NotImplementedError(f"{type(self).__name__} needs a method write(self, held, value)")
+
+
+class OwnStore:
+    """Creates a client's store when it is first needed, and translates its results into the worker protocol."""
+
+    def __init__(self, make: Callable[[], Store]) -> None:
+        self.make = make
+        self.store: Optional[Store] = None
+
+    def open(self) -> Store:
+        if self.store is None:
+            try:
+                self.store = self.make()
+            except Exception as e:
+                traceback.print_exc()
+                raise NoEffect(f"the worker cannot create its store: {type(e).__name__}: {e}"[:500]) from e
+        return self.store
+
+    def ask(self, held: Held, op: str, value: Any) -> dict[str, Any]:
+        try:
+            if op == "read":
+                return {"value": as_integer(settled(self.open().read(held)))}
+            if op != "write":
+                raise NoEffect(f"{op}: this store keeps no sets")
+            if settled(self.open().write(held, value)) is False:
+                raise TypeError("write() returned False; raise Rejected if the store has refused the write")
+        except Rejected as e:
+            raise NoEffect(f"stale-fence: {e}"[:500] if str(e) else "stale-fence") from e
+        return {}
+
+
+def as_integer(value: Any) -> Optional[int]:
+    """A driver may return the number as text, as bytes or as a decimal."""
+    try:
+        return None if value is None else int(value)
+    except (TypeError, ValueError) as e:
+        raise TypeError(f"read() returned {value!r}; return the integer that was written, or None") from e
