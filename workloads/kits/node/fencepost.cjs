@@ -1,4 +1,4 @@
-// A Fencepost worker for a lock in Node.js. fencepost.d.cts documents its interface.
+// A Fencepost worker for a lock or a fenced store in Node.js. fencepost.d.cts documents its interface.
 "use strict";
 const { randomUUID } = require("node:crypto");
 const { once } = require("node:events");
@@ -6,12 +6,16 @@ const net = require("node:net");
 const path = require("node:path");
 const readline = require("node:readline");
 const { setTimeout: sleep } = require("node:timers/promises");
+const { inspect } = require("node:util");
 
 /**
  * @typedef {Record<string, any>} Json
  * @typedef {import("./fencepost.cjs").Lock<Json>} Lock
  * @typedef {import("./fencepost.cjs").Held<Json>} Held
  * @typedef {import("./fencepost.cjs").Acquire} Acquire
+ * @typedef {import("./fencepost.cjs").Setup} Setup
+ * @typedef {import("./fencepost.cjs").StoreSpec<Json>} StoreSpec
+ * @typedef {{ openLock?: ((setup: Setup) => Lock | Promise<Lock>) | null, store?: StoreSpec }} Subject What the worker tests.
  * @typedef {{ held: Held, name: string, enclosing?: Granted }} Granted `name` is the owner as the controller knows it.
  * @typedef {Granted & { client: Client, depth: number, deadline: number, outerDeadline?: number, confirmed: number, probing: boolean }} Hold
  */
@@ -23,6 +27,10 @@ const CLOSING = 5000; // how long `close` waits for the releases
 const SETTLING = 30; // after a refusal, an elector may still follow it with a takeover
 
 class NoEffect extends Error {}
+class Rejected extends Error {}
+
+/** @type {Lock} Takes the place of the lock if the worker has none, or if the controller chooses the tokens. */
+const NO_LOCK = { acquire: () => Promise.reject(new NoEffect("this worker has no lock")), release() {} };
 
 const write = process.stdout.write.bind(process.stdout);
 /** @type {Map<string, Hold>} The holds that the worker believes in, by `holdId`. */
@@ -103,6 +111,58 @@ async function ping(id) {
   say({ id, type: "ok", value: { claims: claimed.map(claim) } });
 }
 
+// A driver may return the number as text, as bytes or as a decimal.
+/** @param {unknown} value */
+function asInteger(value) {
+  if (value === null || value === undefined) return null;
+  const digits = String(value).match(/^(-?\d+)(\.0*)?$/)?.[1];
+  if (digits === undefined) throw new TypeError(`read() returned ${inspect(value)}; return the integer that was written, or null`);
+  return BigInt(digits);
+}
+
+/** Creates a client's store when it is first needed, and translates its results into the worker protocol. */
+class OwnStore {
+  /** @type {import("./fencepost.cjs").Store<Json> | undefined} */
+  store;
+
+  /** @param {StoreSpec} spec @param {Setup} setup @param {boolean} hasChosenTokens */
+  constructor(spec, setup, hasChosenTokens) {
+    this.spec = spec;
+    this.setup = setup;
+    this.hasChosenTokens = hasChosenTokens;
+  }
+
+  async open() {
+    if (this.store) return this.store;
+    try {
+      const store = await makeInTurn(async () => this.spec.open(this.setup));
+      if (typeof store?.read !== "function" || typeof store.write !== "function") {
+        throw new TypeError("open() must return an object with the methods read and write");
+      }
+      return (this.store = store);
+    } catch (error) {
+      throw new NoEffect(`the worker cannot create its store: ${error}`);
+    }
+  }
+
+  /** @param {Held} held @param {Json} operation @returns {Promise<Json>} */
+  async send(held, { op, value }) {
+    const store = await this.open();
+    try {
+      if (op === "read") return { value: asInteger(await store.read(held)) };
+      if (op !== "write" || typeof value !== "number") throw new NoEffect("this store keeps only integers");
+
+      /** @type {unknown} */
+      const result = await store.write(held, value);
+      if (result === false) throw new TypeError("write() returned false; throw Rejected if the store has refused the write");
+      return {};
+    } catch (error) {
+      if (!(error instanceof Rejected)) throw error;
+      throw new NoEffect(error.message ? `stale-fence: ${error.message}` : "stale-fence");
+    }
+  }
+}
+
 /** The operations of one client: on its lock, and on the store under a grant. */
 class Client {
   /** @type {Map<string, Granted>} The last grant of each key, because even a lost one is released. */
@@ -110,13 +170,18 @@ class Client {
   /** @type {{ socket: net.Socket, lines: AsyncIterator<string> } | undefined} */
   store;
 
-  /** @param {Lock} lock @param {Json} init @param {number} number */
-  constructor(lock, init, number) {
+  /**
+   * @param {Lock} lock @param {Json} init @param {number} number
+   * @param {OwnStore} [ownStore] If it is missing, reads and writes go to the reference store.
+   */
+  constructor(lock, init, number, ownStore) {
     this.lock = lock;
+    this.ownStore = ownStore;
     this.number = number;
     this.init = init;
     this.params = init.system.params;
     this.selfRenewing = lock.promises?.self_renewing === true;
+    this.checksDeadline = this.params.deadline_check !== false && !ownStore?.hasChosenTokens;
   }
 
   // The lease counts from the sending of the request, and is given up shortly before its end.
@@ -266,8 +331,9 @@ class Client {
   // Sends nothing under a grant that is known to have ended.
   /** @param {Json} request @param {Json} operation @returns {Promise<Json>} */
   async useStore({ id, key, owner, fence, stop_at }, operation) {
-    if (this.init.store.addr && !this.store?.socket.writable) this.store = await this.connect();
-    if (this.params.deadline_check !== false) {
+    if (this.ownStore) await this.ownStore.open();
+    else if (this.init.store.addr && !this.store?.socket.writable) this.store = await this.connect();
+    if (this.checksDeadline) {
       const hold = live.get(holdId({ key, owner }));
       if (hold && this.selfRenewing) await probe(hold);
       sweep();
@@ -276,6 +342,12 @@ class Client {
     if (stop_at && operation.op !== "read-set") {
       await new Promise((resume) => signals.set(id, () => resume(null)) && say({ event: "point", name: POINT, id }));
     }
+
+    if (this.ownStore) {
+      const held = this.ownStore.hasChosenTokens ? { key, owner, fence, ttl: 0 } : this.grantOf({ key, owner }).held;
+      return this.ownStore.send(held, operation);
+    }
+
     if (!this.store) return {};
     const { socket, lines } = this.store;
     socket.write(`${stringify({ id, key, owner, fence, ...operation })}\n`);
@@ -294,16 +366,21 @@ class Client {
 const clients = [];
 /** @type {(() => Promise<void>)[]} What makes each client. */
 const makers = [];
-/** @type {Promise<unknown>} Clients are made one at a time. */
+/** @type {Promise<unknown>} Locks and stores are made one at a time. */
 let making = Promise.resolve();
 
 /** @template T @param {string} name @param {() => T} make @returns {T} */
 function onlyOnce(name, make) {
-  if (!shared.has(name)) shared.set(name, make());
+  if (!shared.has(name)) {
+    const made = make();
+    shared.set(name, made);
+    // A store may be created during a fault, so a later call must be able to try again.
+    if (made instanceof Promise) made.catch(() => shared.delete(name));
+  }
   return shared.get(name);
 }
 
-/** @param {boolean} keeps @returns {import("./fencepost.cjs").Setup["lockObject"]} */
+/** @param {boolean} keeps @returns {Setup["lockObject"]} */
 function objectKeeper(keeps) {
   const objects = new Map();
   return (key, make) => {
@@ -313,37 +390,57 @@ function objectKeeper(keeps) {
   };
 }
 
+/** @template T @param {() => Promise<T>} make */
+function makeInTurn(make) {
+  const made = making.then(make);
+  making = made.catch(console.error);
+  return made;
+}
+
 /** @param {number} number */
 function openLate(number) {
-  const made = making.then(makers[number]);
-  making = made.catch(console.error);
+  const made = makeInTurn(makers[number]);
   const advice = "if each client opens connections, share one pool with setup.once";
   return made.catch((error) => Promise.reject(new NoEffect(`the worker cannot create client ${number} (${advice}): ${error}`)));
 }
 
-/** @param {Json} request @param {(setup: import("./fencepost.cjs").Setup) => Lock | Promise<Lock>} open */
-async function init(request, open) {
+/** @param {Json} service The servers of a lock or a store. @returns {string[]} */
+const endpointsOf = (service) => service.endpoints.map((/** @type {Json} */ endpoint) => endpoint.addr);
+
+/** @param {Json} request @param {Subject} subject */
+async function init(request, { openLock, store: spec }) {
   const { system, protocol, store } = request;
   if (protocol !== 1 || !["witness", "none"].includes(store.kind)) {
     throw new NoEffect("this worker speaks protocol 1, and writes to the store witness or none");
   }
-  const endpoints = system.endpoints.map((/** @type {Json} */ endpoint) => endpoint.addr);
+
+  const { own: tokens, service = system } = store.params ?? {};
+  const hasChosenTokens = Boolean(spec) && tokens === "chosen";
+  const open = hasChosenTokens ? null : openLock;
+  const servers = { endpoints: endpointsOf(system), params: system.params, storeEndpoints: endpointsOf(service), storeParams: service.params };
   for (let number = 0; number < request.clients; number++) {
     const loseAll = (/** @type {string} */ reason) => live.forEach((hold) => hold.client === clients[number] && lose(hold, reason));
-    const setup = { endpoints, params: system.params, ttl: request.ttl_ms, timeout: request.timeout_ms, lose: loseAll, once: onlyOnce };
     const lockObject = objectKeeper(Boolean(system.params.keep_objects));
-    makers.push(async () => void (clients[number] = new Client(await open({ ...setup, lockObject }), request, number)));
+    const setup = { ...servers, ttl: request.ttl_ms, timeout: request.timeout_ms, lose: loseAll, once: onlyOnce, lockObject };
+    const ownStore = spec && tokens ? new OwnStore(spec, setup, hasChosenTokens) : undefined;
+    makers.push(async () => void (clients[number] = new Client(open ? await open(setup) : NO_LOCK, request, number, ownStore)));
     // Many clients are seldom all used, so each is made for its first acquire.
-    if (number === 0 || request.clients <= 2) await makers[number]();
+    if (number === 0 || request.clients <= 2 || !open) await makers[number]();
   }
-  const deadline = system.params.deadline_check !== false;
-  const points = throwers.has(clients[0].lock.release) ? [POINT, "throw"] : [POINT];
-  return { protocol: 1, name: path.basename(process.argv[1] ?? "node"), clients: 256, points, deadline, promises: clients[0].lock.promises ?? {} };
+
+  const { lock, checksDeadline } = clients[0];
+  const name = path.basename(process.argv[1] ?? "node");
+  const points = throwers.has(lock.release) ? [POINT, "throw"] : [POINT];
+  const hello = { protocol: 1, name, clients: 256, points, deadline: checksDeadline, promises: lock.promises ?? {} };
+  if (!spec) return hello;
+
+  const declared = { name: spec.name, blind_writes: Boolean(spec.blindWrites), without_lock: !openLock };
+  return { ...hello, name: openLock ? name : spec.name, store: declared };
 }
 
 // Returns the value of the response, or undefined if it has been written already.
-/** @param {Json} request @param {Parameters<typeof init>[1]} open */
-async function perform(request, open) {
+/** @param {Json} request @param {Subject} subject */
+async function perform(request, subject) {
   if (request.op === "acquire" && !clients[request.client] && makers[request.client]) {
     let isCancelled = false;
     signals.set(request.id, () => void (isCancelled = true));
@@ -352,7 +449,7 @@ async function perform(request, open) {
   }
   const [op, client] = [request.op, clients[request.client]];
   if (op === "ping") return ping(request.id);
-  if (op === "init") return init(request, open);
+  if (op === "init") return init(request, subject);
   if (op === "close") {
     const releases = [...live.values()].map((hold) => hold.client.release(claim(hold)));
     return Promise.race([Promise.allSettled(releases), sleep(CLOSING)]).then(() => null);
@@ -362,8 +459,15 @@ async function perform(request, open) {
   return client[known](request);
 }
 
-/** @param {Parameters<typeof init>[1]} open */
-function run(open) {
+/** @param {Subject["openLock"]} openLock @param {StoreSpec} [store] */
+function run(openLock, store) {
+  if (openLock ? typeof openLock !== "function" : !store) {
+    throw new TypeError("call run(openLock), run(openLock, store) or run(null, store)");
+  }
+  if (store && (typeof store.name !== "string" || typeof store.open !== "function")) {
+    throw new TypeError("describe the store as { name, open(setup) }");
+  }
+
   process.stdout.write = process.stderr.write.bind(process.stderr);
   // Without `close`, nothing is released, as in a crash. Exit handlers could release a lock.
   const input = readline.createInterface(process.stdin).on("close", () => process.removeAllListeners("exit").exit(0));
@@ -374,7 +478,7 @@ function run(open) {
     if (id === undefined) return signals.get(request.go ?? request.cancel)?.();
     lastRead = id;
     try {
-      const value = await perform(request, open);
+      const value = await perform(request, { openLock, store });
       if (value !== undefined) say({ id, type: "ok", value });
     } catch (error) {
       if (!(error instanceof NoEffect)) console.error(error);
@@ -460,4 +564,4 @@ function elector({ timeout }, { start, promises }) {
   return { promises: { self_renewing: true, ...promises }, acquire, release: async ({ key }) => void (await terms.get(key)?.pop()?.()) };
 }
 
-module.exports = { run, callbackLock, elector, NoEffect };
+module.exports = { run, callbackLock, elector, NoEffect, Rejected };

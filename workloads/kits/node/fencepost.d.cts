@@ -1,4 +1,4 @@
-/** A Fencepost worker for a lock in Node.js. All times are in milliseconds. */
+/** A Fencepost worker for a lock or a fenced store in Node.js. All times are in milliseconds. */
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -7,6 +7,10 @@ export interface Setup {
   /** The servers, each as `host:port`. */
   endpoints: string[];
   params: Record<string, unknown>;
+  /** The servers of the worker's own store, each as `host:port`. Without `--store`, they are those of the lock. */
+  storeEndpoints: string[];
+  /** What a client of those servers needs, such as a password. */
+  storeParams: Record<string, unknown>;
   /** The lease that will be requested, if the service or the lock promises one. */
   ttl: number | null;
   /** The longest that one call to the service may take. */
@@ -122,8 +126,41 @@ export interface Elector {
 /** Adapts a leader elector, which reports by callbacks when it starts and stops leading. */
 export function elector(setup: Setup, elector: Elector): Lock<object>;
 
+/**
+ * The grant under which a store is read or written. It is what the lock's `acquire` returned, unless Fencepost has
+ * chosen the token. A chosen token is a number, or a BigInt from 2^53 on, and comes without the lock's own fields.
+ */
+export type Holder<G = object> = Held<Partial<G> & Pick<Grant, "fence">>;
+
+/**
+ * One client of the data that the lock protects. That data is one integer for each `held.key`, and `held.fence` is the
+ * holder's token. After any error other than `Rejected` or `NoEffect`, the outcome is unknown.
+ */
+export interface Store<G extends object = object> {
+  /** Returns the value, or null if there is none yet. It throws `Rejected` if the store refuses the holder. */
+  read(held: Holder<G>): Awaitable<number | bigint | string | null | undefined>;
+  /** Returns if the write was accepted, and throws `Rejected` if it was not. */
+  write(held: Holder<G>, value: number): Awaitable<void>;
+}
+
+/** Describes a worker's own store. */
+export interface StoreSpec<G extends object = object> {
+  /** The name under which results show the store. */
+  name: string;
+  /** Set this if no write depends on what its holder has read. `read` then need not save its token. */
+  blindWrites?: boolean;
+  /** Creates the store of one client, at that client's first read or write. */
+  open(setup: Setup): Awaitable<Store<G>>;
+}
+
+/** A store has refused the holder, and nothing was changed. */
+export class Rejected extends Error {}
+
 /** The operation certainly had no effect, and never will. */
 export class NoEffect extends Error {}
 
-/** Runs clients that `open` makes, until the controller is done. Whatever the program prints goes to the worker's log. */
-export function run<G extends object>(open: (setup: Setup) => Awaitable<Lock<G>>): void;
+/**
+ * Runs clients that `open` makes, until the controller is done. Whatever the program prints goes to the worker's log.
+ * A store receives the grants of the lock. If `open` is null, the worker has only a store, and Fencepost chooses the tokens.
+ */
+export function run<G extends object>(open: ((setup: Setup) => Awaitable<Lock<G>>) | null, store?: StoreSpec<G>): void;

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 
 use crate::grants::{Grant, Grants, HoldId, Loss, Probe, locked};
 use crate::lock::{Acquire, Call, Held, Lock, NO_RENEWAL, NoEffect, Result, no_effect};
-use crate::store::Store;
+use crate::reference_store::ReferenceStore;
+use crate::store::{Holder, OwnStore};
 use crate::thread::spawn;
 
 pub(crate) const POINT: &str = "before-store-write";
@@ -40,10 +41,18 @@ pub(crate) struct Shared<L> {
     pub waits: bool,
 }
 
+/// Where a client's reads and writes go.
+pub(crate) enum Target {
+    Reference(ReferenceStore),
+    Own(OwnStore),
+}
+
 pub(crate) struct Client<L: Lock> {
     pub shared: Arc<Shared<L>>,
     pub loss: Loss,
-    pub store: Store,
+    pub store: Target,
+    /// Whether the controller chooses the tokens, so that no request belongs to a grant.
+    pub has_chosen_tokens: bool,
     /// The last grant of each key, because even a lost one is released.
     pub held: HashMap<String, Arc<Held<L::Guard>>>,
     /// Receives the line `go`.
@@ -267,10 +276,14 @@ impl<L: Lock> Client<L> {
 
     /// Sends nothing under a grant that is known to have ended.
     fn use_store(&mut self, request: &Value, mut operation: Value) -> Result<Value> {
-        self.store.open()?;
+        match &mut self.store {
+            Target::Reference(store) => store.open()?,
+            Target::Own(store) => store.open()?,
+        }
+
         let grants = &self.shared.grants;
         let id = (text(&request["key"]), text(&request["owner"]));
-        if self.shared.params["deadline_check"] != false {
+        if self.shared.params["deadline_check"] != false && !self.has_chosen_tokens {
             let probe =
                 (grants.state().live.get(&id)).and_then(|g| Some((g.hold, g.probe.clone()?)));
             probe.inspect(|(hold, probe)| grants.check(*hold, probe));
@@ -284,9 +297,31 @@ impl<L: Lock> Client<L> {
                 .write(&json!({"event": "point", "name": POINT, "id": request["id"]}));
             self.go.recv()?;
         }
-        for field in ["id", "key", "owner", "fence"] {
-            operation[field] = request[field].clone();
+
+        // Only the worker's own store needs the grant.
+        let holder = self.holder_of(request);
+        match &mut self.store {
+            Target::Own(store) => store.send(&holder?, &operation),
+            Target::Reference(store) => {
+                for field in ["id", "key", "owner", "fence"] {
+                    operation[field] = request[field].clone();
+                }
+                store.send(&operation)
+            }
         }
-        self.store.send(&operation)
+    }
+
+    fn holder_of(&self, request: &Value) -> Result<Holder> {
+        if !self.has_chosen_tokens {
+            return self.grant_of(request).map(Holder::granted);
+        }
+        let Some(fence) = request["fence"].as_u64() else {
+            return no_effect("the request has no token");
+        };
+        Ok(Holder::chosen(
+            text(&request["key"]),
+            text(&request["owner"]),
+            fence,
+        ))
     }
 }

@@ -16,7 +16,7 @@ pub(crate) type Probe = Arc<dyn Fn() -> Option<bool> + Send + Sync>;
 /// A key, and the owner as the controller knows it.
 pub(crate) type HoldId = (String, String);
 
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

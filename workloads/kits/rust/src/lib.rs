@@ -34,6 +34,10 @@
 //!
 //! run(|_setup| Ok(FileLock));
 //! ```
+//!
+//! To test your own fenced write, implement [`Store`] and pass it to [`run_store`], or to
+//! [`run_with_store`] together with your lock. `examples/redis_store.rs` does both. The async
+//! versions are `AsyncStore`, `run_store_async` and `run_with_store_async`.
 
 mod adapters;
 #[cfg(feature = "tokio")]
@@ -41,6 +45,7 @@ mod asynchronous;
 mod client;
 mod grants;
 mod lock;
+mod reference_store;
 mod store;
 mod thread;
 mod worker;
@@ -49,7 +54,10 @@ pub use serde_json::{Value, json};
 
 pub use self::adapters::{Campaign, callback_lock, elector};
 #[cfg(feature = "tokio")]
-pub use self::asynchronous::{AsyncLock, run_async};
+pub use self::asynchronous::{
+    AsyncLock, AsyncStore, run_async, run_store_async, run_with_store_async,
+};
 pub use self::grants::Loss;
 pub use self::lock::{Acquire, Error, Held, Lock, NoEffect, Result, Setup};
-pub use self::worker::run;
+pub use self::store::{Holder, Rejected, Store};
+pub use self::worker::{run, run_store, run_with_store};

@@ -70,6 +70,21 @@ pub trait Lock: Send + Sync + 'static {
     }
 }
 
+/// Takes the place of the lock if a worker has none, or if Fencepost chooses the tokens.
+pub(crate) struct NoLock;
+
+impl Lock for NoLock {
+    type Guard = ();
+
+    fn acquire(&self, _ask: &Acquire) -> Result<Option<Held<()>>> {
+        no_effect("this worker has no lock")
+    }
+
+    fn release(&self, _held: &Held<()>) -> Result<Option<bool>> {
+        no_effect("this worker has no lock")
+    }
+}
+
 /// The settings from which a worker creates one client.
 #[derive(Clone)]
 #[non_exhaustive]
@@ -77,6 +92,11 @@ pub struct Setup {
     /// The servers, each as `host:port`.
     pub endpoints: Vec<String>,
     pub params: Value,
+    /// The servers of the worker's own store, each as `host:port`. Without `--store`, they are
+    /// those of the lock.
+    pub store_endpoints: Vec<String>,
+    /// What a client of those servers needs, such as a password.
+    pub store_params: Value,
     /// The lease that will be requested, if the service or the lock promises one.
     pub ttl: Option<Duration>,
     /// The longest that one call to the service may take.
@@ -94,15 +114,18 @@ impl Setup {
         name: &str,
         make: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        static SHARED: Mutex<BTreeMap<String, Box<dyn Any + Send>>> = Mutex::new(BTreeMap::new());
-        if let Some(known) = locked(&SHARED)
-            .get(name)
-            .and_then(|any| any.downcast_ref::<T>())
-        {
+        // Each name has its own mutex, because a lock and a store can be created at the same time,
+        // and `make` may call `once` for another name.
+        type Slot = Arc<Mutex<Option<Box<dyn Any + Send>>>>;
+        static SHARED: Mutex<BTreeMap<String, Slot>> = Mutex::new(BTreeMap::new());
+        let slot = locked(&SHARED).entry(name.into()).or_default().clone();
+        let mut slot = locked(&slot);
+
+        if let Some(known) = slot.as_ref().and_then(|any| any.downcast_ref::<T>()) {
             return Ok(known.clone());
         }
         let value = make()?;
-        locked(&SHARED).insert(name.into(), Box::new(value.clone()));
+        *slot = Some(Box::new(value.clone()));
         Ok(value)
     }
 }

@@ -1,6 +1,7 @@
 //! The worker's main loop, `run`. It reads the controller's requests from standard input, and
 //! passes each operation to the thread of the client that must perform it.
 
+use std::any::TypeId;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::os::fd::AsFd;
@@ -13,10 +14,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::client::{Client, POINT, Shared, millis, text};
+use crate::client::{Client, POINT, Shared, Target, millis, text};
 use crate::grants::{Grants, Loss, State, locked};
-use crate::lock::{Call, Lock, NoEffect, Result, Setup, no_effect};
-use crate::store::Store;
+use crate::lock::{Call, Lock, NoEffect, NoLock, Result, Setup, no_effect};
+use crate::reference_store::ReferenceStore;
+use crate::store::{OwnStore, Store, StoreSpec};
 use crate::thread::spawn;
 
 /// How long a ping waits for `is_held`, and `close` for the releases.
@@ -42,17 +44,39 @@ struct Worker {
     /// The open requests by id, each with its client.
     calls: HashMap<u64, (Weak<Call>, usize)>,
     is_cancellable: bool,
+    store: Option<StoreSpec>,
 }
 
 /// Runs the worker: calls `open` to create each client, serves Fencepost's requests until they end,
 /// and exits the process. Whatever the program prints goes to the worker's log.
 pub fn run<L: Lock>(open: impl Fn(Setup) -> Result<L>) -> ! {
-    let served = serve(&open).inspect_err(|e| eprintln!("{e}"));
+    run_worker(open, None)
+}
+
+/// Runs a worker that has only a [`Store`], as [`run`] does for a lock. Fencepost chooses the
+/// tokens. `open` creates each client's store, at that client's first read or write.
+pub fn run_store<S: Store>(open: impl Fn(Setup) -> Result<S> + Send + 'static) -> ! {
+    run_with_store(|_| Ok(NoLock), open)
+}
+
+/// Runs a worker that has both a [`Lock`] and a [`Store`]. The store receives the lock's grants.
+pub fn run_with_store<L: Lock, S: Store>(
+    open_lock: impl Fn(Setup) -> Result<L>,
+    open_store: impl Fn(Setup) -> Result<S> + Send + 'static,
+) -> ! {
+    run_worker(open_lock, Some(StoreSpec::new(open_store)))
+}
+
+pub(crate) fn run_worker<L: Lock>(
+    open: impl Fn(Setup) -> Result<L>,
+    store: Option<StoreSpec>,
+) -> ! {
+    let served = serve(&open, store).inspect_err(|e| eprintln!("{e}"));
     // Without `close`, nothing is released, as in a crash.
     std::process::exit(if served.is_ok() { 0 } else { 3 })
 }
 
-fn serve<L: Lock>(open: &impl Fn(Setup) -> Result<L>) -> Result<()> {
+fn serve<L: Lock>(open: &impl Fn(Setup) -> Result<L>, store: Option<StoreSpec>) -> Result<()> {
     let out = std::io::stdout().as_fd().try_clone_to_owned()?.into();
     dup2(2, 1);
     let state = Mutex::new(State {
@@ -68,6 +92,7 @@ fn serve<L: Lock>(open: &impl Fn(Setup) -> Result<L>) -> Result<()> {
         clients: HashMap::new(),
         calls: HashMap::new(),
         is_cancellable: false,
+        store,
     };
     for line in std::io::stdin().lines() {
         let request: Value = serde_json::from_str(&line?)?;
@@ -146,6 +171,12 @@ fn work<L: Lock>(mut client: Client<L>, jobs: Receiver<Job>) {
     }
 }
 
+/// The addresses of the servers of a lock or a store.
+fn endpoints_of(service: &Value) -> Vec<String> {
+    let endpoints = service["endpoints"].as_array().into_iter().flatten();
+    endpoints.map(|endpoint| text(&endpoint["addr"])).collect()
+}
+
 impl Worker {
     fn init<L: Lock>(
         &mut self,
@@ -169,19 +200,41 @@ impl Worker {
             .rsplit("::")
             .next()
             .map(|name| name.trim_end_matches('>'));
-        let deadline = request["system"]["params"]["deadline_check"] != false;
-        Ok(
-            json!({"protocol": 1, "name": name, "clients": 256, "points": [POINT], "deadline": deadline, "promises": promises}),
-        )
+        let deadline =
+            request["system"]["params"]["deadline_check"] != false && !self.has_chosen_tokens();
+        let mut hello = json!({"protocol": 1, "name": name, "clients": 256, "points": [POINT], "deadline": deadline, "promises": promises});
+
+        if let Some(store) = &self.store {
+            let without_lock = TypeId::of::<L>() == TypeId::of::<NoLock>();
+            hello["store"] = json!({"name": store.name, "blind_writes": store.blind_writes, "without_lock": without_lock});
+            if without_lock {
+                hello["name"] = store.name.into();
+            }
+        }
+        Ok(hello)
+    }
+
+    fn has_chosen_tokens(&self) -> bool {
+        self.store.is_some() && self.init["store"]["params"]["own"] == "chosen"
     }
 
     /// Makes a client, and returns its promises.
     fn open<L: Lock>(&mut self, number: usize, open: impl Fn(Setup) -> Result<L>) -> Result<Value> {
+        if self.has_chosen_tokens() {
+            self.start_client(number, |_| Ok(NoLock))
+        } else {
+            self.start_client(number, open)
+        }
+    }
+
+    fn start_client<L: Lock>(
+        &mut self,
+        number: usize,
+        open: impl Fn(Setup) -> Result<L>,
+    ) -> Result<Value> {
         let (grants, params) = (self.grants.clone(), self.init["system"]["params"].clone());
-        let endpoints = self.init["system"]["endpoints"]
-            .as_array()
-            .into_iter()
-            .flatten();
+        let store_options = &self.init["store"]["params"];
+        let store_service = store_options.get("service").unwrap_or(&self.init["system"]);
         let timeout = millis(&self.init["timeout_ms"]).unwrap_or_default();
         let loss = Loss {
             grants: grants.clone(),
@@ -189,13 +242,17 @@ impl Worker {
             hold: None,
             reason: Arc::default(),
         };
-        let lock = open(Setup {
-            endpoints: endpoints.map(|endpoint| text(&endpoint["addr"])).collect(),
+        let setup = Setup {
+            endpoints: endpoints_of(&self.init["system"]),
             params: params.clone(),
+            store_endpoints: endpoints_of(store_service),
+            store_params: store_service["params"].clone(),
             ttl: millis(&self.init["ttl_ms"]),
             timeout,
             loss: loss.clone(),
-        })?;
+        };
+
+        let lock = open(setup.clone())?;
         let promises = lock.promises();
         let shared = Arc::new(Shared {
             lock,
@@ -205,16 +262,23 @@ impl Worker {
             is_reentrant: promises["reentrant"] == true,
             waits: promises["waits"] == true || promises["self_renewing"] == true,
         });
-        let store = Store {
-            address: text(&self.init["store"]["addr"]),
-            timeout,
-            connection: None,
+        let store = match &self.store {
+            Some(spec) if store_options["own"].is_string() => {
+                Target::Own(OwnStore::new(spec.clone(), setup))
+            }
+            _ => Target::Reference(ReferenceStore {
+                address: text(&self.init["store"]["addr"]),
+                timeout,
+                connection: None,
+            }),
         };
+
         let ((submit, jobs), (resume, go)) = (channel(), channel());
         let client = Client {
             shared,
             loss,
             store,
+            has_chosen_tokens: self.has_chosen_tokens(),
             held: HashMap::new(),
             go,
         };
