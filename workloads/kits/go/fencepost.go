@@ -1,5 +1,7 @@
 // Package fencepost is a worker for Fencepost: write a Lock and hand it to Run. Watchdog, own deadline, stamps,
 // points and the fenced store come with it; `fencepost explain worker-protocol` says what they are.
+//
+// To test your own fenced write, write a Store and pass it to RunStore or RunWithStore.
 package fencepost
 
 import (
@@ -55,6 +57,29 @@ type Leaser interface {
 	LeaseLeft(held *Held) time.Duration
 }
 
+// A Store is one client of the data that the lock protects. That is one integer for each held.Key, and held.Fence is the holder's
+// token. The kit makes one call at a time, but the methods of the client's Lock may run meanwhile.
+//
+// Any error other than ErrRejected or NoEffect leaves the outcome of a call unknown.
+type Store interface {
+	// Read returns the value, or false if there is none yet. It returns ErrRejected if it refuses the holder.
+	Read(held *Held) (value int64, found bool, err error)
+	// Write returns nil if the write was accepted, and ErrRejected if it was not.
+	Write(held *Held, value int64) error
+}
+
+// ErrRejected means that a Store has refused the holder, and that nothing was changed. It may be wrapped.
+var ErrRejected = errors.New("the store has rejected the holder")
+
+// A StoreSpec describes a worker's Store.
+type StoreSpec struct {
+	Name string
+	// Open creates the Store of one client, at that client's first read or write.
+	Open func(Setup) (Store, error)
+	// BlindWrites declares that no write depends on what its holder has read. Read then need not save its token.
+	BlindWrites bool
+}
+
 // NoEffect is an error after which there surely was no effect and never will be. After any other the outcome is unknown.
 type NoEffect string
 
@@ -73,6 +98,17 @@ type Setup struct {
 	Worker    int
 	Client    int
 	Lose      func(reason string) // to be called once the service told that what this client holds is over
+
+	StoreEndpoints []string       // the servers of the worker's Store, as host:port; without --store, those of the lock
+	StoreParams    map[string]any // what a client of those servers needs, such as a password
+}
+
+// StoreAddress returns the first of StoreEndpoints, or "" if there is none.
+func (s Setup) StoreAddress() string {
+	if len(s.StoreEndpoints) == 0 {
+		return ""
+	}
+	return s.StoreEndpoints[0]
 }
 
 var shared sync.Map
@@ -131,12 +167,28 @@ type request struct {
 	Timeout                     int    `json:"timeout_ms"`
 	WithClients                 bool   `json:"with_clients"`
 	Protocol, Worker, Clients   int
-	Store                       struct{ Kind, Addr string }
-	System                      struct {
-		Name      string
-		Endpoints []struct{ Addr string }
-		Params    object
+	System                      service
+	Store                       struct {
+		Kind, Addr string
+		Params     struct {
+			Own     string   // "granted" or "chosen", if reads and writes go to the worker's Store
+			Service *service // nil if the Store uses the lock's servers
+		}
 	}
+}
+
+// A service is the servers of a lock or of a Store.
+type service struct {
+	Name      string
+	Endpoints []struct{ Addr string }
+	Params    object
+}
+
+func (s *service) addresses() (addresses []string) {
+	for _, e := range s.Endpoints {
+		addresses = append(addresses, e.Addr)
+	}
+	return addresses
 }
 
 const point = "before-store-write"
@@ -161,11 +213,28 @@ type worker struct {
 	stopped    map[int]chan bool
 	promises   object
 	cancels    map[int]func() // of the open acquires, by request id
+
+	storeSpec    *StoreSpec // nil if the worker has no Store
+	chosenTokens bool       // the controller chooses the tokens, so no lock is used
 }
 
 // Run carries clients until the controller is done. What anybody prints goes to the worker's log.
-func Run(name string, open func(Setup) (Lock, error)) {
+func Run(name string, open func(Setup) (Lock, error)) { serve(name, open, nil) }
+
+// RunWithStore is Run for a worker that has both a Lock and a Store. The Store receives the grants of the Lock.
+func RunWithStore(name string, open func(Setup) (Lock, error), store StoreSpec) {
+	if store.Name == "" || store.Open == nil {
+		log.Fatal("fencepost: a StoreSpec needs a Name and an Open function")
+	}
+	serve(name, open, &store)
+}
+
+// RunStore is Run for a worker that has only a Store. Fencepost then chooses the tokens.
+func RunStore(store StoreSpec) { RunWithStore(store.Name, nil, store) }
+
+func serve(name string, open func(Setup) (Lock, error), store *StoreSpec) {
 	w := &worker{out: os.Stdout, live: map[holdID]*grant{}, lastOwners: map[string]string{}, stopped: map[int]chan bool{}, cancels: map[int]func(){}}
+	w.storeSpec = store
 	os.Stdout = os.Stderr
 	lines := json.NewDecoder(bufio.NewReader(os.Stdin))
 	lines.UseNumber()
@@ -237,7 +306,10 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 	case r.Op == "ping":
 	case r.Op == "init":
 		err := w.init(r, open)
-		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point, "stack", "client-stacks"}, "deadline": w.on("deadline_check")}
+		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point, "stack", "client-stacks"}, "deadline": w.checksDeadline()}
+		if store := w.storeSpec; store != nil {
+			hello["store"] = object{"name": store.Name, "blind_writes": store.BlindWrites, "without_lock": open == nil}
+		}
 		if len(w.clients) > 0 {
 			if lock, ok := w.clients[0].lock.(Promiser); ok {
 				w.promises = lock.Promises()
@@ -251,6 +323,8 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 		go w.close(r.ID)
 	case r.Client >= len(w.clients):
 		w.answer(r.ID, nil, NoEffect(fmt.Sprintf("there is no client %d", r.Client)))
+	case w.clients[r.Client].own != nil && (r.Op == "read" || r.Op == "write"):
+		w.clients[r.Client].own.todo <- r
 	default:
 		w.clients[r.Client].todo <- r
 	}
@@ -344,6 +418,8 @@ func (w *worker) selfRenewing() bool { return w.promises["self_renewing"] == tru
 
 func (w *worker) on(name string) bool { return w.params[name] != false }
 
+func (w *worker) checksDeadline() bool { return w.on("deadline_check") && !w.chosenTokens }
+
 func (w *worker) millis(name string, otherwise time.Duration) time.Duration {
 	if n, ok := w.params[name].(json.Number); ok {
 		ms, _ := n.Float64()
@@ -360,22 +436,34 @@ func (w *worker) init(r *request, open func(Setup) (Lock, error)) error {
 	}
 	w.params = r.System.Params
 	setup := Setup{System: r.System.Name, Params: r.System.Params, TTL: millis(r.TTL), Timeout: millis(r.Timeout), Worker: r.Worker}
-	for _, e := range r.System.Endpoints {
-		setup.Endpoints = append(setup.Endpoints, e.Addr)
+	storeService := r.Store.Params.Service
+	if storeService == nil {
+		storeService = &r.System
 	}
+	setup.Endpoints, setup.StoreEndpoints, setup.StoreParams = r.System.addresses(), storeService.addresses(), storeService.Params
+	usesOwnStore := w.storeSpec != nil && r.Store.Params.Own != ""
+	w.chosenTokens = usesOwnStore && r.Store.Params.Own == "chosen"
+	usesLock := open != nil && !w.chosenTokens
 	for n := 0; n < r.Clients; n++ {
 		c := &client{w: w, todo: make(chan *request, 64), granted: map[string]*grant{}, store: store{addr: r.Store.Addr, timeout: setup.Timeout}}
 		setup.Client, setup.Lose = n, c.lose
 		own := setup
-		c.number, c.create = n, func() (Lock, error) { return open(own) }
+		c.number = n
+		if usesLock {
+			c.create = func() (Lock, error) { return open(own) }
+		}
 		// Many clients are seldom all used, so each is made for its first acquire.
-		if n == 0 || r.Clients <= 2 {
+		if usesLock && (n == 0 || r.Clients <= 2) {
 			if err := c.open(); err != nil {
 				return NoEffect(err.Error())
 			}
 		}
 		w.clients = append(w.clients, c)
-		go c.run()
+		if usesOwnStore {
+			c.own = &ownStore{w: w, setup: own, todo: make(chan *request, 64)}
+			go c.run(c.own.todo)
+		}
+		go c.run(c.todo)
 	}
 	return nil
 }
@@ -594,10 +682,11 @@ func (g *grant) watch(sent time.Time) {
 type client struct {
 	w       *worker
 	number  int
-	create  func() (Lock, error)
-	lock    Lock // nil until it is needed
+	create  func() (Lock, error) // nil if no lock is used
+	lock    Lock                 // nil until it is needed
 	todo    chan *request
 	store   store
+	own     *ownStore         // nil if reads and writes go to the reference store
 	granted map[string]*grant // the last of each key: it is released once more after its loss
 }
 
@@ -641,10 +730,10 @@ func (c *client) identify(held *Held) holdID {
 	return id
 }
 
-func (c *client) run() {
+func (c *client) run(todo <-chan *request) {
 	trace := make([]byte, 64)
 	clientOf.Store(goroutineName(string(trace[:runtime.Stack(trace, false)])), c.number)
-	for r := range c.todo {
+	for r := range todo {
 		value, err := c.operation(r)
 		if r.Op != "acquire" || err != nil { // a grant was told as it began
 			c.w.answer(r.ID, value, err)
@@ -667,6 +756,9 @@ func (c *client) operation(r *request) (any, error) {
 		_, err := c.ask(r, "write", object{"value": r.Value, "prev": r.Prev})
 		return nil, err
 	case "add":
+		if c.own != nil {
+			return nil, NoEffect("add: this store keeps no sets")
+		}
 		told, err := c.ask(r, "read-set", object{})
 		if err != nil {
 			return nil, NoEffect(err.Error()) // nothing was added
@@ -686,6 +778,9 @@ func (c *client) acquire(r *request) error {
 		defer c.w.Unlock()
 		delete(c.w.cancels, r.ID)
 	}()
+	if c.create == nil {
+		return NoEffect("this worker has no lock")
+	}
 	if err := c.open(); err != nil {
 		advice := "if each client opens connections, share one pool with fencepost.Once"
 		return NoEffect(fmt.Sprintf("the worker cannot create client %d (%s): %v", c.number, advice, err))
@@ -822,20 +917,27 @@ func (c *client) lose(reason string) {
 
 // ask does nothing under a grant that is known to be over.
 func (c *client) ask(r *request, op string, more object) (object, error) {
-	if err := c.store.open(); err != nil {
+	var held *Held
+	var err error
+	if c.own == nil {
+		err = c.store.open()
+	} else if err = c.own.open(); err == nil {
+		held, err = c.held(r)
+	}
+	if err != nil {
 		return nil, err
 	}
 	c.w.Lock()
 	g := c.w.live[holdID{r.Key, r.Owner}]
 	c.w.Unlock()
-	if g != nil && g.monitor != nil && c.w.on("deadline_check") {
+	if g != nil && g.monitor != nil && c.w.checksDeadline() {
 		if err := g.check(); err != nil {
 			return nil, err
 		}
 	}
 	c.w.Lock()
 	g, proceed := c.w.live[holdID{r.Key, r.Owner}], make(chan bool)
-	late := (g == nil || !g.sweep()) && c.w.on("deadline_check")
+	late := (g == nil || !g.sweep()) && c.w.checksDeadline()
 	stops := !late && r.StopAt != "" && op != "read-set"
 	if stops {
 		c.w.stopped[r.ID] = proceed
@@ -847,7 +949,82 @@ func (c *client) ask(r *request, op string, more object) (object, error) {
 	} else if stops {
 		<-proceed
 	}
+	if c.own != nil {
+		return c.own.ask(r, held)
+	}
 	return c.store.ask(r, op, more)
+}
+
+// held returns the grant under which a request uses the worker's Store, even if that grant was lost or released.
+func (c *client) held(r *request) (*Held, error) {
+	if c.w.chosenTokens {
+		fence, err := strconv.ParseUint(fmt.Sprint(r.Fence), 10, 64)
+		if err != nil {
+			return nil, NoEffect(fmt.Sprintf("the token %v is not an unsigned integer", r.Fence))
+		}
+		return &Held{Key: r.Key, Owner: r.Owner, Fence: fence}, nil
+	}
+
+	c.w.Lock()
+	defer c.w.Unlock()
+	g := c.granted[r.Key]
+	if g == nil || g.id.name != r.Owner {
+		return nil, NoEffect("this client was not granted " + r.Key + " as " + r.Owner)
+	}
+	return g.held, nil
+}
+
+// An ownStore creates a client's Store when it is first needed, and translates its results into the worker protocol.
+type ownStore struct {
+	w     *worker
+	setup Setup
+	store Store         // nil until it is needed
+	todo  chan *request // separate from the client's queue, so that a call that waits delays no renew or release
+}
+
+func (s *ownStore) open() error {
+	if s.store != nil {
+		return nil
+	}
+
+	s.w.opening.Lock()
+	defer s.w.opening.Unlock()
+	store, err := s.w.storeSpec.Open(s.setup)
+	if err == nil && store == nil {
+		err = errors.New("Open returned nil")
+	}
+	if err != nil {
+		return NoEffect("the worker cannot create its store: " + err.Error())
+	}
+	s.store = store
+	return nil
+}
+
+func (s *ownStore) ask(r *request, held *Held) (object, error) {
+	if r.Op == "read" {
+		value, found, err := s.store.Read(held)
+		if err != nil || !found {
+			return nil, translateRejection(err)
+		}
+		return object{"value": value}, nil
+	}
+
+	number, _ := r.Value.(json.Number)
+	value, err := number.Int64()
+	if err != nil {
+		return nil, NoEffect(fmt.Sprintf("this store keeps only integers, not %v", r.Value))
+	}
+	return nil, translateRejection(s.store.Write(held, value))
+}
+
+// translateRejection gives ErrRejected its name in the protocol, and keeps the text of an error that wraps it.
+func translateRejection(err error) error {
+	if err == ErrRejected {
+		return NoEffect("stale-fence")
+	} else if errors.Is(err, ErrRejected) {
+		return NoEffect("stale-fence: " + err.Error())
+	}
+	return err
 }
 
 // A store is the one that Fencepost serves; without an address none, which keeps nothing.

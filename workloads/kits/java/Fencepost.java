@@ -12,6 +12,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
  * A worker for Fencepost in one file: write a {@link Lock} and hand it to {@link #run}. Watchdog, own deadline, stamps, points
  * and the fenced store come with it; `fencepost explain worker-protocol` says what they are. Times are in milliseconds.
  * For common shapes of library, extend {@link JavaLock}, {@link CallbackLock} or {@link Elector}.
+ * To test your own fenced write, implement {@link Store} and pass a {@link StoreSpec} to {@code run}.
  */
 public final class Fencepost {
     /** One caller of a lock service: acquire and release one after another on a thread of its own, renew on another. */
@@ -67,6 +68,53 @@ public final class Fencepost {
         }
     }
 
+    /**
+     * One client of the data that the lock protects. That is one integer for each held.key(), and held.fence() is the holder's token.
+     * The kit makes one call at a time, on a thread that is not the lock's. Any exception other than {@link Rejected} or
+     * {@link NoEffect} leaves the outcome of a call unknown.
+     */
+    public interface Store {
+        /** Returns the value, or null if there is none yet. It throws Rejected if it refuses the holder. */
+        Long read(Held held) throws Exception;
+
+        /** Returns if the write was accepted, and throws Rejected if it was not. */
+        void write(Held held, long value) throws Exception;
+    }
+
+    /** The store has refused the holder, and nothing was changed. It is unchecked, so that a transaction's callback can throw it. */
+    public static final class Rejected extends RuntimeException {
+        private static final long serialVersionUID = 1;
+
+        public Rejected() {}
+
+        public Rejected(String why) {
+            super(why);
+        }
+    }
+
+    /** Creates the store of one client, at that client's first read or write. */
+    @FunctionalInterface
+    public interface StoreFactory {
+        Store open(Setup setup) throws Exception;
+    }
+
+    /** Describes a worker's store. */
+    public record StoreSpec(String name, StoreFactory factory, boolean blindWrites) {
+        public StoreSpec {
+            Objects.requireNonNull(name, "a store needs a name");
+            Objects.requireNonNull(factory, "a store needs a factory");
+        }
+
+        public StoreSpec(String name, StoreFactory factory) {
+            this(name, factory, false);
+        }
+
+        /** Declares that no write depends on what its holder has read. The read then need not save its token. */
+        public StoreSpec withBlindWrites() {
+            return new StoreSpec(name, factory, true);
+        }
+    }
+
     /** It surely had no effect and never will. After any other exception the outcome is unknown. */
     public static final class NoEffect extends Exception {
         public NoEffect(String why) {
@@ -75,10 +123,23 @@ public final class Fencepost {
     }
 
     /** What a client is made from. Endpoints are host:port; ttl is null without a lease; lose is to be called, from any thread and
-     * with the reason, once the service told that what this client holds is over. */
+     * with the reason, once the service told that what this client holds is over. storeEndpoints and storeParams describe the
+     * servers of the worker's own store. Without --store, they are those of the lock. */
     public record Setup(String system, List<String> endpoints, Map<String, Object> params, Long ttl, long timeout, int worker,
-            int client, Consumer<String> lose) {
+            int client, Consumer<String> lose, List<String> storeEndpoints, Map<String, Object> storeParams) {
         private static final Map<String, Object> SHARED = new HashMap<>();
+
+        public Setup(String system, List<String> endpoints, Map<String, Object> params, Long ttl, long timeout, int worker,
+                int client, Consumer<String> lose) {
+            this(system, endpoints, params, ttl, timeout, worker, client, lose, endpoints, params);
+        }
+
+        /** The first of storeEndpoints. */
+        public InetSocketAddress storeAddress() {
+            String endpoint = storeEndpoints.get(0);
+            int colon = endpoint.lastIndexOf(':');
+            return new InetSocketAddress(endpoint.substring(0, colon), Integer.parseInt(endpoint.substring(colon + 1)));
+        }
 
         /** Calls make once in this process, such as for a pool or a schema, and gives every client its result. */
         @SuppressWarnings("unchecked")
@@ -323,7 +384,21 @@ public final class Fencepost {
 
     /** Carries clients until the controller is done. What anybody prints goes to the worker's log. */
     public static void run(String name, Function<Setup, Lock> make) {
+        run(name, make, null);
+    }
+
+    /** Runs a worker that has only a store. Fencepost then chooses the tokens. */
+    public static void run(StoreSpec store) {
+        run(store.name(), null, store);
+    }
+
+    /** Runs a worker that has both a lock and a store. The store receives the grants of the lock. */
+    public static void run(String name, Function<Setup, Lock> make, StoreSpec store) {
+        if (make == null && store == null) {
+            throw new IllegalArgumentException("a worker needs a lock, a store or both");
+        }
         var worker = new Fencepost();
+        worker.storeSpec = store;
         System.setOut(System.err);
         int status = 0; // without a `close` before it, as a crash would: nothing is freed
         try (var in = new BufferedReader(new InputStreamReader(System.in, UTF_8))) {
@@ -351,6 +426,8 @@ public final class Fencepost {
     private Map<String, Object> params = Map.of();
     private boolean selfRenewing, cancellable, reentrant, waits;
     private long lastPing; // guarded by this
+    private StoreSpec storeSpec; // null if the worker has no store of its own
+    private boolean chosenTokens; // the controller chooses the tokens, so no lock is used
 
     /** A key, and the owner as the controller knows it. It is no record, because a record's first hashCode takes a JVM long. */
     private static final class HoldId extends AbstractMap.SimpleImmutableEntry<Object, Object> {
@@ -409,7 +486,8 @@ public final class Fencepost {
                 }
                 // A write that waits must not keep the holder's thread from renewing.
                 boolean usesStore = List.of("read", "write", "add").contains(r.get("op"));
-                (usesStore ? renewals : client.calls).execute(() -> client.answer(id, r));
+                var storeCalls = client.own == null ? renewals : client.own.calls;
+                (usesStore ? storeCalls : client.calls).execute(() -> client.answer(id, r));
             }
         }
     }
@@ -457,7 +535,7 @@ public final class Fencepost {
             if (!frames.isEmpty()) {
                 var stack = Json.map("io", io, "frames", frames);
                 for (var client : clients) {
-                    if (withClients && client.thread == thread.getKey()) {
+                    if (withClients && client.runsOn(thread.getKey())) {
                         stack.put("client", client.setup.client());
                     }
                 }
@@ -480,25 +558,33 @@ public final class Fencepost {
         var system = (Map<String, Object>) r.get("system");
         var store = (Map<String, Object>) r.get("store");
         params = (Map<String, Object>) system.get("params");
-        var endpoints = ((List<Map<String, Object>>) system.get("endpoints")).stream().map(e -> (String) e.get("addr")).toList();
+        var endpoints = addresses(system);
         if (number(r, "protocol") != 1 || !List.of("witness", "none").contains(store.get("kind"))) {
             say("id", id, "type", "fail", "error", "this worker speaks protocol 1 and writes to the store witness or none");
             return;
         }
+        var storeOptions = (Map<String, Object>) store.getOrDefault("params", Map.of());
+        var storeService = (Map<String, Object>) storeOptions.getOrDefault("service", system);
+        var storeEndpoints = addresses(storeService);
+        var storeParams = (Map<String, Object>) storeService.get("params");
+        boolean usesOwnStore = storeSpec != null && storeOptions.get("own") != null;
+        chosenTokens = usesOwnStore && storeOptions.get("own").equals("chosen");
+        boolean usesLock = make != null && !chosenTokens;
         for (int n = 0; n < number(r, "clients"); n++) {
             var client = new Client();
             client.store.addr = (String) store.get("addr");
             client.store.timeout = (int) number(r, "timeout_ms");
-            client.make = make;
+            client.make = usesLock ? make : null;
             client.setup = new Setup((String) system.get("name"), endpoints, params, (Long) r.get("ttl_ms"),
-                    number(r, "timeout_ms"), (int) number(r, "worker"), n, client::lose);
+                    number(r, "timeout_ms"), (int) number(r, "worker"), n, client::lose, storeEndpoints, storeParams);
+            client.own = usesOwnStore ? new OwnStore(client.setup) : null;
             // Many clients are seldom all used, so each is made for its first acquire.
-            if (n == 0 || number(r, "clients") <= 2) {
+            if (usesLock && (n == 0 || number(r, "clients") <= 2)) {
                 client.open();
             }
             clients.add(client);
         }
-        var promises = clients.get(0).lock.promises();
+        Map<String, Object> promises = usesLock ? clients.get(0).lock.promises() : Map.of();
         selfRenewing = Boolean.TRUE.equals(promises.get("self_renewing"));
         cancellable = Boolean.TRUE.equals(promises.get("cancellable"));
         reentrant = Boolean.TRUE.equals(promises.get("reentrant"));
@@ -507,8 +593,21 @@ public final class Fencepost {
         if (clients.get(0).lock instanceof CallbackLock) {
             points.add("throw");
         }
-        say("id", id, "type", "ok", "value", Json.map("protocol", 1, "name", name, "clients", 256, "points", points,
-                "deadline", params.getOrDefault("deadline_check", true), "promises", promises));
+        var hello = Json.map("protocol", 1, "name", name, "clients", 256, "points", points,
+                "deadline", checksDeadline(), "promises", promises);
+        if (storeSpec != null) {
+            hello.put("store", Json.map("name", storeSpec.name(), "blind_writes", storeSpec.blindWrites(), "without_lock", make == null));
+        }
+        say("id", id, "type", "ok", "value", hello);
+    }
+
+    @SuppressWarnings("unchecked")
+    private static List<String> addresses(Map<String, Object> service) {
+        return ((List<Map<String, Object>>) service.get("endpoints")).stream().map(e -> (String) e.get("addr")).toList();
+    }
+
+    private boolean checksDeadline() {
+        return !chosenTokens && !Boolean.FALSE.equals(params.get("deadline_check"));
     }
 
     /** A client that hangs in a call keeps nobody waiting: its locks run out. */
@@ -725,9 +824,10 @@ public final class Fencepost {
         volatile Thread thread; // which runs its calls
         final ExecutorService calls = Executors.newSingleThreadExecutor(task -> thread = Executors.defaultThreadFactory().newThread(task));
         final Map<String, Grant> granted = new ConcurrentHashMap<>(); // the last of each key: released once more after its loss
-        final Store store = new Store();
+        final ReferenceStore store = new ReferenceStore();
+        OwnStore own; // null if reads and writes go to the reference store
         final Queue<Runnable> handedOver = new ConcurrentLinkedQueue<>();
-        Function<Setup, Lock> make;
+        Function<Setup, Lock> make; // null if no lock is used
         Setup setup;
         volatile Lock lock; // null until it is needed
         volatile Boolean threadBound; // null until it is known
@@ -741,6 +841,10 @@ public final class Fencepost {
                 lock = make.apply(setup);
             }
             threadBound = lock.threadBound() ? Boolean.TRUE : null;
+        }
+
+        boolean runsOn(Thread other) {
+            return thread == other || own != null && own.thread == other;
         }
 
         /** Calls a method of the lock on the thread that acquires and releases. */
@@ -896,6 +1000,9 @@ public final class Fencepost {
 
         Grant acquire(long id, Map<String, Object> r) throws Exception {
             long until = now() + number(r, "wait_ms"), retry = params.get("retry_ms") instanceof Long ms ? ms : 20;
+            if (make == null) {
+                throw new NoEffect("this worker has no lock");
+            }
             try {
                 if (lock == null) {
                     open();
@@ -1010,6 +1117,9 @@ public final class Fencepost {
         }
 
         Object add(long id, Map<String, Object> r) throws Exception {
+            if (own != null) {
+                throw new NoEffect("add: this store keeps no sets");
+            }
             var set = new ArrayList<Object>();
             try {
                 if (ask(id, r, "read-set").get("set") instanceof List<?> have) {
@@ -1025,8 +1135,14 @@ public final class Fencepost {
 
         /** Does nothing under a grant that is known to be over. */
         Map<String, Object> ask(long id, Map<String, Object> r, String op, Object... more) throws Exception {
-            store.open();
-            if (selfRenewing && !Boolean.FALSE.equals(params.get("deadline_check"))) {
+            Held held = null;
+            if (own == null) {
+                store.open();
+            } else {
+                own.open();
+                held = heldOf(r);
+            }
+            if (selfRenewing && checksDeadline()) {
                 Grant grant;
                 synchronized (Fencepost.this) {
                     grant = live.get(new HoldId(r.get("key"), r.get("owner")));
@@ -1037,7 +1153,7 @@ public final class Fencepost {
             }
             synchronized (Fencepost.this) {
                 var grant = live.get(new HoldId(r.get("key"), r.get("owner")));
-                if ((grant == null || now() >= grant.deadline) && !Boolean.FALSE.equals(params.get("deadline_check"))) {
+                if ((grant == null || now() >= grant.deadline) && checksDeadline()) {
                     throw new NoEffect("deadline");
                 }
             }
@@ -1047,12 +1163,63 @@ public final class Fencepost {
                 say("event", "point", "name", POINT, "id", id);
                 go.await();
             }
-            return store.ask(r, op, more);
+            return own == null ? store.ask(r, op, more) : own.ask(r, held);
+        }
+
+        /** The grant under which a request uses the worker's own store, even if that grant was lost or released. */
+        Held heldOf(Map<String, Object> r) throws NoEffect {
+            if (chosenTokens) {
+                return new Held((String) r.get("key"), (String) r.get("owner"), (Number) r.get("fence"), null, null);
+            }
+            return grantOf(r).held;
+        }
+    }
+
+    /** Creates a client's store when it is first needed, and translates its results into the worker protocol. */
+    private final class OwnStore {
+        volatile Thread thread; // which runs its calls
+        final ExecutorService calls = Executors.newSingleThreadExecutor(task -> thread = Executors.defaultThreadFactory().newThread(task));
+        final Setup setup;
+        Store store; // null until it is needed
+
+        OwnStore(Setup setup) {
+            this.setup = setup;
+        }
+
+        void open() throws NoEffect {
+            if (store != null) {
+                return;
+            }
+            try {
+                synchronized (clients) { // locks and stores are created one at a time
+                    store = Objects.requireNonNull(storeSpec.factory().open(setup), "the factory returned null");
+                }
+            } catch (Exception | Error e) { // a driver that is not on the class path causes an Error
+                e.printStackTrace();
+                throw new NoEffect("the worker cannot create its store: " + e);
+            }
+        }
+
+        Map<String, Object> ask(Map<String, Object> r, Held held) throws Exception {
+            try {
+                if (r.get("op").equals("read")) {
+                    return Json.map("value", store.read(held));
+                }
+                if (!(r.get("value") instanceof Long value)) {
+                    throw new NoEffect("this store keeps only integers, not " + r.get("value"));
+                }
+                store.write(held, value);
+                return Map.of();
+            } catch (Rejected e) {
+                throw new NoEffect(e.getMessage() == null ? "stale-fence" : "stale-fence: " + e.getMessage());
+            } catch (Error e) { // it would end the thread, and the request would get no response
+                throw new ExecutionException(e);
+            }
         }
     }
 
     /** The store that Fencepost serves; without an address `none`, which keeps nothing. */
-    private static final class Store {
+    private static final class ReferenceStore {
         String addr;
         int timeout;
         Socket socket;
