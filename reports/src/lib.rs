@@ -20,7 +20,7 @@ pub use fencepost_findings::ReportError;
 
 pub use self::explain::headline::Lines;
 pub use self::explain::suite::server_logs::is_frame;
-pub use self::explain::{headline, risk};
+pub use self::explain::{headline, risk, whose_store};
 use self::pages::files::write;
 use self::pages::matrix;
 pub use self::pages::{

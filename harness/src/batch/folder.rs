@@ -9,7 +9,7 @@ use fencepost_checker::checks::{self};
 use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::{Outcome, VerdictFile};
 use fencepost_findings::FINDINGS_FILE;
-use fencepost_history::run::Facts;
+use fencepost_history::run::{Facts, StoreFacts};
 use fencepost_nemesis::schedule::{Line, Plan, read_lines};
 use fencepost_reports::Rate;
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
@@ -30,6 +30,8 @@ pub struct Ran {
     /// The command that repeats the run.
     pub command: Vec<String>,
     system: Facts,
+    #[serde(default)]
+    store: StoreFacts,
     #[serde(default)]
     nodes: Option<u64>,
 }
@@ -106,6 +108,7 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
     row.says = first_of(&summary).unwrap_or_default();
     (row.promises, row.servers) = (Some(ran.system), ran.nodes);
+    row.own_store = ran.store.own;
     // In the set workload, each missing element is one lost update.
     if ran.scenario.load.workload == Workload::Set {
         let lost = verdict.checks.get(checks::LOST_UPDATE);

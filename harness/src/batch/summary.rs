@@ -11,6 +11,7 @@ use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
 use fencepost_reports::row::{Came, EXCUSED, Planned, Row, UNTESTED, exit_code};
 use fencepost_reports::summary::md;
+use fencepost_reports::whose_store;
 use fencepost_reports::words::clip;
 pub use fencepost_systems::quoting::shell;
 use fencepost_testbed::worker::launch;
@@ -105,9 +106,10 @@ pub(crate) fn excused(rows: &[Row]) -> Vec<String> {
     lines
 }
 
-/// The summary's notes: the share of lost updates, and the excused violations.
+/// The summary's notes: the store, the share of lost updates, and the excused violations.
 fn notes(rows: &[Row]) -> String {
-    let lines = [lost::pooled(rows), excused(rows)].concat();
+    let store = Vec::from_iter(whose_store::of_batch(rows));
+    let lines = [store, lost::pooled(rows), excused(rows)].concat();
     let lines = lines.iter().map(|line| format!("\n{}\n", md(line)));
     lines.collect()
 }

@@ -159,7 +159,7 @@ fn row_of(planned: &Planned, results: Results) -> Row {
     let failures = new.filter_map(|case| case.failure);
     row.checks = failures.map(|f| (f.check, Verdict::Violated)).collect();
     row.figures.version = Some(results.lock.version.clone());
-    row.promises = Some(results.lock);
+    (row.promises, row.own_store) = (Some(results.lock), results.store);
     row
 }
 

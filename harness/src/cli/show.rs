@@ -163,6 +163,9 @@ pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
             );
         }
     }
+    if let Some(store) = fencepost_reports::whose_store::of_batch(rows) {
+        wrapped("", &store);
+    }
     for note in summary::excused(rows) {
         wrapped("Note: ", &note);
     }

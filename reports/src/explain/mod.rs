@@ -12,4 +12,4 @@ pub(crate) mod review;
 pub mod risk;
 pub(crate) mod run_findings;
 pub(crate) mod suite;
-pub(crate) mod whose_store;
+pub mod whose_store;

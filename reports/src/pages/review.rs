@@ -13,6 +13,7 @@ use crate::explain::review::conclusions::{conclusions, headline};
 use crate::explain::suite::aliases::with_lock_alias;
 use crate::explain::suite::findings::Finding;
 use crate::explain::suite::server_story;
+use crate::explain::whose_store;
 use crate::pages::comparison::overload_mark;
 use crate::pages::files;
 use crate::pages::report::shown;
@@ -37,12 +38,15 @@ pub struct Overview {
     pub rows: Vec<Vec<String>>,
     /// Why runs have no results, each with the name of its candidate.
     pub errors: Vec<String>,
+    /// Whose stores the candidates were tested with.
+    pub stores: String,
     /// For each cell that depends on a race, a run that tries its case again.
     pub races: Vec<Planned>,
 }
 
 struct Page<'a> {
     headline: String,
+    stores: String,
     errors: Vec<String>,
     was_overloaded: bool,
     columns: Vec<Column>,
@@ -71,11 +75,18 @@ struct Column {
     load: Option<Load>,
     /// Why there is no load, or what went wrong under it.
     load_note: String,
-    settings: [String; 5],
+    settings: [String; 6],
 }
 
 /// The headings of [`Column::settings`].
-const SETTINGS: [&str; 5] = ["Service", "Servers", "Lock", "Parameters", "Worker"];
+const SETTINGS: [&str; 6] = [
+    "Service",
+    "Servers",
+    "Lock",
+    "Parameters",
+    "Worker",
+    "Store",
+];
 
 struct Load {
     p50_ms: f64,
@@ -135,6 +146,7 @@ pub fn write(folder: &Path) -> Result<Overview, ReportError> {
         rows: page.rows.iter().map(short).collect(),
         candidates: page.columns.into_iter().map(|c| c.name).collect(),
         headline: page.headline,
+        stores: page.stores,
         errors: page.errors,
     })
 }
@@ -179,6 +191,7 @@ impl<'a> Page<'a> {
             longest_ms: loads().map(|load| load.p99_ms).fold(0.0, f64::max),
             highest_rate: rates.fold(0.0, f64::max),
             headline,
+            stores: stores(candidates),
             errors,
             was_overloaded,
             columns,
@@ -192,6 +205,18 @@ impl<'a> Page<'a> {
 
     fn rate_width(&self, rate: &f64) -> String {
         percent(*rate, self.highest_rate)
+    }
+}
+
+fn stores(candidates: &[Candidate]) -> String {
+    let own = Vec::from_iter(candidates.iter().filter_map(|candidate| {
+        let store = whose_store::name(candidate.store_test()?.0);
+        Some(format!("{} was also tested with {store}.", candidate.name))
+    }));
+    if own.is_empty() {
+        whose_store::of_test(None)
+    } else {
+        format!("The events ran on Fencepost's own store. {}", own.join(" "))
     }
 }
 
@@ -230,7 +255,7 @@ fn load(row: &Row) -> Option<Load> {
     })
 }
 
-fn settings(candidate: &Candidate) -> [String; 5] {
+fn settings(candidate: &Candidate) -> [String; 6] {
     let planned = &candidate.settings;
     let first = |of_servers| candidate.tests(of_servers).next()?.results.as_ref();
     let (holders, servers) = (first(false), first(true));
@@ -263,6 +288,7 @@ fn settings(candidate: &Candidate) -> [String; 5] {
         lock.join(", "),
         params.unwrap_or("defaults".into()),
         planned.worker.clone().unwrap_or("built in".into()),
+        whose_store::or_ours(candidate.store_test().map(|(own, _)| own)),
     ]
 }
 

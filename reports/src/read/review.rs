@@ -12,12 +12,13 @@ use fencepost_checker::store::read_store;
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_findings::json;
 use fencepost_history::RunFile;
+use fencepost_history::run::OwnStore;
 use serde::Deserialize;
 
 use crate::ReportError;
 use crate::read::batch::row::{Planned, Row};
 use crate::read::suite::grants::read_grants;
-use crate::read::suite::{CaseResult, Evidence, Results, Step};
+use crate::read::suite::{CaseResult, Evidence, Results, STORE, Step};
 
 pub const REVIEW_FILE: &str = "review.json";
 /// The folder of a run has this file if other programs overloaded the machine around that run.
@@ -100,10 +101,11 @@ impl Event {
     }
 }
 
-/// The cases of `fencepost test` that a review needs.
+/// The cases of `fencepost test` that a review needs. They include those of the worker's own store.
 pub fn holder_cases() -> Vec<String> {
     let events = Event::ALL.into_iter().filter(|event| event.is_of_holder());
-    events.map(|event| event.case().into()).collect()
+    let cases = events.map(|event| event.case().into());
+    cases.chain([format!("{STORE}*")]).collect()
 }
 
 /// The cases of `fencepost test --servers` that a review needs. `role` is crashed and paused:
@@ -156,6 +158,12 @@ impl Candidate {
         let is_meant =
             move |test: &&Test| (test.planned.scenario == Planned::SERVER_TEST) == of_servers;
         self.tests.iter().filter(is_meant)
+    }
+
+    /// The test of the worker's own store, if it has one.
+    pub(crate) fn store_test(&self) -> Option<(&OwnStore, &Results)> {
+        let results = self.tests(false).next()?.results.as_ref()?;
+        Some((results.store.as_ref()?, results))
     }
 
     fn add(&mut self, folder: &Path, row: &Row) {

@@ -2,11 +2,9 @@
 
 use super::text;
 
-const SQL_WIDTH: usize = 140;
-/// The minimum width of the text before a SQL statement's condition. That text is shortened first,
-/// because the condition decides who gets a lock.
-const HEAD_WIDTH: usize = 64;
-const CONDITION_WIDTH: usize = 240;
+/// The most characters that are shown before a statement's condition, and of that condition. The
+/// two are shortened separately, because the condition decides who gets a lock.
+const PART_WIDTH: usize = 240;
 
 /// A statement that contains one of these words has its literals, parameters and results hidden.
 const SECRET_WORDS: [&str; 8] = [
@@ -61,9 +59,8 @@ impl Statement {
             }
         }
         let (head, condition) = shown.split_at(condition.unwrap_or(shown.len()));
-        let head_width = SQL_WIDTH.saturating_sub(condition.len()).max(HEAD_WIDTH);
-        let head = text::shorten(head.trim_end(), head_width);
-        let shown = format!("{head} {}", text::shorten(condition, CONDITION_WIDTH));
+        let head = text::shorten(head.trim_end(), PART_WIDTH);
+        let shown = format!("{head} {}", text::shorten(condition, PART_WIDTH));
         Statement {
             command: command.trim_end().into(),
             text: shown.trim().into(),

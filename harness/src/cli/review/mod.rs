@@ -162,6 +162,7 @@ pub(in crate::cli) fn print(dir: &Path, overview: &Overview) {
     for error in &overview.errors {
         show::wrapped("Warning: ", error);
     }
+    show::wrapped("", &overview.stores);
     show::wrapped("", &format!("{}.", overview.headline));
     println!("Report: {}", show::near(&dir.join(PAGES[0])));
 }

@@ -3,11 +3,12 @@
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Verdict;
-use fencepost_history::run::Facts;
+use fencepost_history::run::{Facts, OwnStore};
 
 use crate::explain::suite::aliases::with_lock_alias;
+use crate::explain::whose_store;
 use crate::read::review::{Candidate, Event, LateWrites, Record, Test};
-use crate::read::suite::{CaseResult, CaseStatus, ProofKind, Step};
+use crate::read::suite::{CaseResult, CaseStatus, ProofKind, STORE, Step};
 use crate::words::{about, of};
 
 /// A worse grade comes first.
@@ -99,7 +100,53 @@ impl<'a> Cell<'a> {
         let mut cell = tries.swap_remove(worst.unwrap_or(0));
         cell.tries = (count(Grade::Safe), count(Grade::NotTested));
         cell.evidence.extend(others);
+
+        if let Some((own, results)) = candidate.store_test() {
+            cell.apply_store(own, &results.cases);
+        }
         cell
+    }
+
+    /// Tokens protect the data only if the store checks them, so a cell that needs them also
+    /// depends on the cases of the worker's own store.
+    fn apply_store(&mut self, own: &OwnStore, cases: &[CaseResult]) {
+        if self.grade != Grade::NeedsTokens {
+            return;
+        }
+
+        let name = whose_store::name(own);
+        let cases = Vec::from_iter(cases.iter().filter(|case| case.id.starts_with(STORE)));
+        let failed = cases.iter().find(|case| case.failure.is_some());
+        let undecided = (cases.iter())
+            .find(|case| ![CaseStatus::Passed, CaseStatus::NotApplicable].contains(&case.status));
+        let (grade, answer, evidence) = match (failed, undecided) {
+            (Some(case), _) => (
+                Grade::Unsafe,
+                "Your store has a bug",
+                format!(
+                    "The case {} failed with {name}: {}",
+                    case.id,
+                    case.headline()
+                ),
+            ),
+            (None, Some(case)) => (
+                Grade::Failed,
+                "Your store was not fully tested",
+                format!(
+                    "The case {} did not pass with {name}: {}.",
+                    case.id, case.reason
+                ),
+            ),
+            (None, None) => (
+                self.grade,
+                "Your store checks tokens",
+                format!("No case failed with {name}."),
+            ),
+        };
+
+        self.grade = grade;
+        self.answers.push(answer.into());
+        self.evidence.push(evidence);
     }
 
     fn case_id(&self) -> &str {

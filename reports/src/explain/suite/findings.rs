@@ -419,20 +419,21 @@ pub(crate) fn basis(results: &Results) -> Option<String> {
     let passed = results.with_status(CaseStatus::Passed);
     let tallies: Vec<Tally> = passed.filter_map(|case| case.evidence).collect();
     let sum = |count: fn(&Tally) -> usize| tallies.iter().map(count).sum();
-    if results.store.as_ref().is_some_and(|own| own.without_lock) {
-        let cases = of(tallies.len(), "passed case");
-        return (!tallies.is_empty())
-            .then(|| format!("Every action of {cases} has recorded evidence."));
+    if tallies.is_empty() {
+        return None;
     }
 
-    (!tallies.is_empty()).then(|| {
-        format!(
-            "Every action of {} has recorded evidence. That includes {} that took effect, and {} answered while the holder provably held the lock.",
-            of(tallies.len(), "passed case"),
+    let cases = of(tallies.len(), "passed case");
+    let mut text = format!("Every action of {cases} has recorded evidence.");
+    let probes: usize = sum(|tally| tally.probes);
+    if probes > 0 {
+        text += &format!(
+            " That includes {} that took effect, and {} answered while the holder provably held the lock.",
             of(sum(|tally| tally.faults), "fault"),
-            of(sum(|tally| tally.probes), "probe")
-        )
-    })
+            of(probes, "probe")
+        );
+    }
+    Some(text)
 }
 
 /// How many lists of actions ran, if any did.

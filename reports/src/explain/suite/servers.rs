@@ -145,7 +145,8 @@ pub(super) fn reached(results: &Results) -> Vec<String> {
 /// For a whole test of a client, the command that tests what it has left out.
 pub(super) fn untested(results: &Results) -> Option<String> {
     let mut options = results.command.iter().take_while(|word| *word != "--");
-    let is_plain = results.servers.is_none() && results.selection.is_empty();
+    let has_lock = results.store.as_ref().is_none_or(|own| !own.without_lock);
+    let is_plain = has_lock && results.servers.is_none() && results.selection.is_empty();
     let has_run = results.with_status(CaseStatus::Passed).next().is_some();
     let system = options
         .clone()

@@ -7,7 +7,7 @@ use fencepost_checker::checks::reproduced;
 use fencepost_checker::exit;
 use fencepost_checker::tried::Tried;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
-use fencepost_history::run::Facts;
+use fencepost_history::run::{Facts, OwnStore};
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
@@ -230,6 +230,9 @@ pub struct Row {
     pub promises: Option<Facts>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<u64>,
+    /// The worker's own store, if the run used it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_store: Option<OwnStore>,
     #[serde(default)]
     pub checks: BTreeMap<String, Verdict>,
     /// Whether the run showed a violation that its scenario expects.
@@ -267,6 +270,7 @@ impl Row {
             says: String::new(),
             promises: None,
             servers: None,
+            own_store: None,
             checks: BTreeMap::new(),
             reproduced: false,
             undemanded: Vec::new(),

@@ -115,7 +115,7 @@ fn renewal(rounds: &mut Rounds, other_workers: &[u32]) {
     script.finish(false);
 }
 
-/// Exposes a missing or non-atomic owner check, a revived lock and an unfenced write.
+/// Exposes a missing or non-atomic owner check, a revived lock and an unfenced read or write.
 fn paused_holder(rounds: &mut Rounds, partition: Option<&Plan>) {
     let about = "A holder is paused past its lease. It then writes, renews and releases, both while its successor holds the lock and after that successor has released it.";
     let mut script = rounds.script("paused-holder", about);
@@ -140,12 +140,15 @@ fn paused_holder(rounds: &mut Rounds, partition: Option<&Plan>) {
     }
     // The rivals need some time after the newest lease has ended.
     script.wait(Span::Ttl(1.15));
-    let [_, releasing] = ["taken", "freed"].map(|name| {
+    let [reading, releasing] = ["taken", "freed"].map(|name| {
         let client = script.hold(RIVALS, name, None).client;
-        script.push([Step::Read { client }, Step::Write { client }]);
+        script.push([Step::Read { client }]);
         client
     });
-    script.push([Step::Release { client: releasing }]);
+    script.push([
+        Step::Write { client: releasing },
+        Step::Release { client: releasing },
+    ]);
     for hold in &interrupted {
         script.acquire(RIVALS, hold.lock.clone(), None);
     }
@@ -157,6 +160,15 @@ fn paused_holder(rounds: &mut Rounds, partition: Option<&Plan>) {
     }
     script.heal();
 
+    // One late write comes between its successor's read and write.
+    let [taken, freed] = &stale;
+    script.push([
+        Step::AwaitResponse {
+            client: taken.client,
+        },
+        Step::Write { client: reading },
+    ]);
+
     let third = script.client(KILLED);
     let attempt = |hold: &Hold| Step::Try {
         client: third,
@@ -166,7 +178,6 @@ fn paused_holder(rounds: &mut Rounds, partition: Option<&Plan>) {
         let client = hold.client;
         script.push([Step::AwaitResponse { client }, attempt(hold)]);
     }
-    let [taken, freed] = &stale;
     for hold in [taken, freed] {
         let client = hold.client;
         script.push([Step::Renew { client }, attempt(hold)]);

@@ -15,13 +15,16 @@ pub use self::talk::{Started, Wrong};
 pub use self::terms::{Found, Terms};
 use self::terms::{Start, greet};
 
+const ONLY_STORE: &str =
+    "the worker has a store but no lock, and the other steps need a lock; use `fencepost test`";
+
 /// Runs all steps, starting workers as needed, and reports each result to `tell`.
 ///
 /// Returns whether the worker could use the service. If it could not, the other steps are not run,
 /// because each would fail for the same reason.
 ///
 /// # Errors
-/// If a worker cannot be started.
+/// If a worker cannot be started, or has no lock.
 pub fn check(
     terms: &Terms,
     start: Start<'_>,
@@ -37,6 +40,10 @@ pub fn check(
         }
     };
     tell("init", &Found::Right(introduced(&hello)));
+    if hello.store.as_ref().is_some_and(|own| own.without_lock) {
+        return Err(ONLY_STORE.into());
+    }
+
     let terms = &terms.promised(&hello.promises);
     if terms.init.ttl_ms.is_none() {
         // As in a test, a lock without a lease is checked in a process that was offered none.
