@@ -6,6 +6,8 @@
 //! the worker for one lock service, and `LANG/skeleton.EXT` is that for all others.
 //! `toolchains.toml` says how each kind of project is recognised and built.
 
+mod store;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -16,6 +18,7 @@ use fencepost_checker::exit;
 use fencepost_systems::system::{Proposal, compose_files, propose};
 use serde::Deserialize;
 
+use self::store::Store;
 use super::process::fail;
 
 /// The path below `templates/init/` and the text of each template.
@@ -35,6 +38,9 @@ const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 /// your own lock. In a Python, Maven, Gradle, Go or Node project, the worker can import your
 /// code.
 ///
+/// With --store, this also writes lock-test/fenced_store.py, a store that rejects old fencing
+/// tokens. Replace its read and write with calls to your own store.
+///
 /// For a Compose file, this also writes the system file service.toml, and the gate tests the
 /// servers. If they are Redis, Sentinel, etcd, ZooKeeper, Consul or PostgreSQL, it finds their
 /// roles and settings, and uses a built-in client unless --lang is given.
@@ -47,6 +53,10 @@ pub(crate) struct Args {
     /// file in this folder]
     #[arg(long, value_name = "NAME")]
     system: Option<String>,
+    /// Also write a fenced store for this system, in Python: postgres, pgbouncer, mysql, mariadb,
+    /// mongodb, redis or valkey. Without --system, it is the lock service too
+    #[arg(long, value_name = "SYSTEM")]
+    store: Option<String>,
     /// Test the service in this Compose file, with the built-in client of --system if that is
     /// given. Repeat it to merge several files
     #[arg(long, value_name = "FILE")]
@@ -127,6 +137,18 @@ enum InitError {
     )]
     UnknownSystem(String, String),
     #[error(
+        "there is no example store for `{0}`; use one of {1}, or leave out --store and write the store yourself (see `fencepost explain testing-a-store`)"
+    )]
+    UnknownStore(String, String),
+    #[error(
+        "--store writes its example only in Python; pass --lang python, or leave out --store and add a store to the worker yourself (see `fencepost explain testing-a-store`)"
+    )]
+    StoreLanguage,
+    #[error(
+        "--store tests a client's store, but --compose-file tests servers; leave out one of them"
+    )]
+    StoreWithCompose,
+    #[error(
         "{} already exists, so nothing was written; move it away, or run this in another folder",
         .0.display()
     )]
@@ -137,8 +159,19 @@ enum InitError {
 
 pub(crate) fn main(args: &Args) -> ExitCode {
     let toolchain = Toolchain::detect(args.lang);
+    let store = match &args.store {
+        Some(_) if !args.compose_file.is_empty() => Err(InitError::StoreWithCompose),
+        Some(system) => Store::find(system, &toolchain).map(Some),
+        None => Ok(None),
+    };
+    let store = match store {
+        Ok(store) => store,
+        Err(e) => return fail(exit::USAGE, e),
+    };
+
+    let system = args.system.as_deref().or(args.store.as_deref());
     let mut compose = Vec::new();
-    if args.system.is_none() || !args.compose_file.is_empty() {
+    if system.is_none() || !args.compose_file.is_empty() {
         compose = compose_files(&args.compose_file);
     }
     if let Some(missing) = compose.iter().find(|file| !file.is_file()) {
@@ -153,13 +186,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if !compose.is_empty() && !wants_worker {
         proposal = read_compose_files(&compose, args.system.as_deref());
     }
-    let like = args
-        .system
-        .as_deref()
-        .or(proposal.as_ref().map(|found| found.like));
+    let like = system.or(proposal.as_ref().map(|found| found.like));
     let files = match like {
         _ if !compose.is_empty() => compose_project(&toolchain, &compose, like, proposal.as_ref()),
-        Some(system) => project(&toolchain, system),
+        Some(system) => project(&toolchain, system, store.as_ref()),
         None => Err(InitError::NoSystem),
     };
     match files.and_then(|files| write_all(&files).map(|()| files)) {
@@ -168,7 +198,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
                 eprintln!("warning: cannot add runs/ to .gitignore: {e}");
             }
             if let ([], Some(system)) = (compose.as_slice(), like) {
-                print_next_steps(&toolchain, system);
+                print_next_steps(&toolchain, system, store.as_ref());
             } else {
                 proposal.iter().for_each(print_proposal);
                 files
@@ -232,7 +262,11 @@ fn template(path: &str) -> Option<&'static str> {
 }
 
 /// The path and text of each file to write.
-fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>, InitError> {
+fn project(
+    toolchain: &Toolchain,
+    system: &str,
+    store: Option<&Store>,
+) -> Result<Vec<(PathBuf, String)>, InitError> {
     let system = fencepost_systems::system::canonical(system);
     let built_in = fencepost_systems::system::all()
         .into_iter()
@@ -259,7 +293,7 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
         files.push((Path::new(FOLDER).join(name.trim_end_matches(".in")), text));
     }
     let step = |name: &str| template(&format!("steps/{name}.yml")).unwrap_or_default();
-    let steps = [step(system), step(&toolchain.steps)].concat();
+    let steps = String::from_iter(services(system, store).map(step)) + step(&toolchain.steps);
     let build = (toolchain.build.as_ref()).map(|command| format!("build = {command:?}\n"));
     for (name, path) in [
         ("gate.toml", GATE.into()),
@@ -274,7 +308,16 @@ fn project(toolchain: &Toolchain, system: &str) -> Result<Vec<(PathBuf, String)>
             .replace("@VERSION@", env!("CARGO_PKG_VERSION"));
         files.push((path, text));
     }
+    if let Some(store) = store {
+        store.add_to(&mut files, toolchain, system);
+    }
     Ok(files)
+}
+
+/// The systems whose servers the gate starts.
+fn services<'a>(system: &'a str, store: Option<&'a Store>) -> impl Iterator<Item = &'a str> {
+    let second = store.filter(|store| store.system != system);
+    std::iter::once(system).chain(second.map(|store| &*store.system))
 }
 
 /// The files that test the servers of a Compose file, with the client of `like` or a new worker.
@@ -299,7 +342,7 @@ fn compose_project(
         keys = String::from_iter(questions) + &proposal.keys;
     }
 
-    let mut files = project(toolchain, like.unwrap_or(SYSTEM_FILE))?;
+    let mut files = project(toolchain, like.unwrap_or(SYSTEM_FILE), None)?;
     files.retain(|(path, _)| like.is_none() || !path.starts_with(FOLDER));
     let build = toolchain.build.as_ref().filter(|_| like.is_none());
     let fill = |name: &str| {
@@ -407,14 +450,17 @@ fn create(file: &Path, text: &str, created: &mut Vec<PathBuf>) -> io::Result<()>
     new.write_all(text.as_bytes())
 }
 
-fn print_next_steps(toolchain: &Toolchain, system: &str) {
+fn print_next_steps(toolchain: &Toolchain, system: &str, store: Option<&Store>) {
     let worker = format!("{FOLDER}/{}", toolchain.worker);
     println!(
         "Wrote {worker} and its kit, {GATE} and {WORKFLOW}.\n{}",
         toolchain.note
     );
+    if let Some(store) = store {
+        println!("{}", store.note(toolchain, system));
+    }
     let mut packages = BTreeSet::new();
-    for missing in super::packages::missing_for_system(system) {
+    for missing in services(system, store).flat_map(super::packages::missing_for_system) {
         if missing.packages.is_empty() {
             println!(
                 "{} is not on PATH: {}\n",

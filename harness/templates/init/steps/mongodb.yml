@@ -1,4 +1,4 @@
-      - name: Install the server that Ubuntu lacks
+      - name: Install MongoDB, which Ubuntu lacks
         run: |
-          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/servers" --override-channels --channel conda-forge mongodb
-          ln -s "$RUNNER_TEMP/servers/bin/mongod" "$RUNNER_TEMP/fencepost/bin/"
+          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/mongodb" --override-channels --channel conda-forge mongodb
+          ln -s "$RUNNER_TEMP/mongodb/bin/mongod" "$RUNNER_TEMP/fencepost/bin/"

@@ -1,4 +1,4 @@
-      - name: Install the server
+      - name: Install MySQL
         run: |
-          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/servers" --override-channels --channel conda-forge mysql-server
-          ln -s "$RUNNER_TEMP/servers/bin/mysqld" "$RUNNER_TEMP/fencepost/bin/"
+          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/mysql" --override-channels --channel conda-forge mysql-server
+          ln -s "$RUNNER_TEMP/mysql/bin/mysqld" "$RUNNER_TEMP/fencepost/bin/"

@@ -219,6 +219,131 @@ fn every_offered_project_has_a_valid_gate_and_cites_no_file_of_the_checkout() {
     }
 }
 
+/// A new Python project with a store.
+fn store_project(system: &str, store: &str) -> TempDir {
+    project("python", &format!("{system} --store {store}")).0
+}
+
+fn text_of(dir: &TempDir, name: &str) -> String {
+    fs::read_to_string(dir.path().join(name)).unwrap()
+}
+
+#[test]
+fn every_lock_can_have_a_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let error = stderr(&fencepost(dir.path(), "init --system unknown"));
+    let offered = error.split_once("use one of ").unwrap().1;
+    for system in offered.split_once(", or").unwrap().0.split(", ") {
+        let dir = store_project(system, "postgres");
+        let worker = text_of(&dir, "lock-test/worker.py");
+        let gate = text_of(&dir, "gate.toml");
+
+        // A lock without tokens cannot use the store, so the gate tests that alone.
+        let is_alone = ["mongodb", "redlock", "none"].contains(&system);
+        for (text, part, expected) in [
+            (
+                &worker,
+                "\nfrom fenced_store import FencedStore\n",
+                !is_alone,
+            ),
+            (&worker, ", store=FencedStore)\n", !is_alone),
+            (&gate, "python3 lock-test/fenced_store.py", is_alone),
+            (
+                &gate,
+                "\nstore = \"postgres\"\n",
+                !is_alone && system != "postgres",
+            ),
+        ] {
+            assert_eq!(text.contains(part), expected, "{system}: {part}");
+        }
+
+        let out = fencepost(dir.path(), "ci --missing-packages");
+        assert_eq!(code(&out), 0, "{system}: {}", told(&out));
+    }
+}
+
+#[test]
+fn a_fork_gets_the_store_of_its_relative() {
+    for (fork, relative) in [
+        ("mariadb", "mysql"),
+        ("valkey", "redis"),
+        ("pgbouncer", "postgres"),
+    ] {
+        let (of_fork, of_relative) = (store_project(relative, fork), store_project(fork, relative));
+        let name = "lock-test/fenced_store.py";
+        assert_eq!(text_of(&of_fork, name), text_of(&of_relative, name));
+        assert!(text_of(&of_fork, "gate.toml").contains(&format!("\nstore = \"{fork}\"\n")));
+    }
+}
+
+#[test]
+fn the_lock_service_defaults_to_that_of_the_store() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("compose.yaml"), "").unwrap();
+    let out = fencepost(dir.path(), "init --store redis");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+
+    let gate = text_of(&dir, "gate.toml");
+    assert!(gate.contains("\nsystems = [\"redis\"]\n") && !gate.contains("store = "));
+}
+
+#[test]
+fn the_workflow_installs_each_server_once() {
+    for (system, installations) in [("mongodb", 1), ("mysql", 2)] {
+        let workflow = text_of(&store_project(system, "mongodb"), WORKFLOW);
+        assert_eq!(workflow.matches("--prefix").count(), installations);
+        // `conda create` would replace an environment that has the same prefix.
+        assert_eq!(
+            workflow
+                .matches("--prefix \"$RUNNER_TEMP/mongodb\"")
+                .count(),
+            1
+        );
+    }
+}
+
+#[test]
+fn a_store_without_a_template_is_refused() {
+    for (arguments, advice) in [
+        (
+            "--system etcd --store etcd",
+            "use one of mariadb, mongodb, mysql,",
+        ),
+        (
+            "--system redis --store redis --lang go",
+            "pass --lang python",
+        ),
+        (
+            "--compose-file compose.yaml --store redis",
+            "leave out one of them",
+        ),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let out = fencepost(dir.path(), &format!("init {arguments}"));
+        assert_eq!((code(&out), files(dir.path()).len()), (2, 1));
+        assert!(stderr(&out).contains(advice), "{}", told(&out));
+    }
+}
+
+#[test]
+#[ignore = "needs python3, redis-server and psql"]
+fn a_store_passes_until_its_guard_is_removed() {
+    require(&["python3", "redis-server", "psql"]);
+    let dir = store_project("redis", "postgres");
+    let out = fencepost(dir.path(), "ci");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+
+    let name = "lock-test/fenced_store.py";
+    let unguarded = text_of(&dir, name).replace(" AND fence <= %(token)s", "");
+    fs::write(dir.path().join(name), unguarded).unwrap();
+    let out = fencepost(
+        dir.path(),
+        &format!("test --system postgres --fail-fast -- python3 {name}"),
+    );
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(told(&out).contains("UPDATE ledger"), "{}", told(&out));
+}
+
 #[test]
 fn the_language_is_that_of_the_project() {
     for (names, worker, in_gate) in [
