@@ -11,7 +11,7 @@ import threading
 from time import monotonic, sleep, time
 
 from client import Connection, Entries, Right
-from fencepost_worker import Acquire, Held, NoEffect, run, worker
+from fencepost_worker import Acquire, Held, NoEffect, Rejected, Setup, Store, run, worker
 
 MISTAKES = {"right": Right}
 
@@ -560,10 +560,52 @@ class StrangerToItself(Right):
     """It is said to be re-entrant, and each acquire has an owner of its own."""
 
 
+@mistake("right-store")
+class RightStore(Store):
+    """Checks the token and uses the value in one transaction."""
+
+    def __init__(self, setup: Setup) -> None:
+        super().__init__(setup)
+        self.ask = Right(setup).ask
+
+    def is_stale(self, token: int, highest: int) -> bool:
+        return token < highest
+
+    def fenced(self, held: Held, *command: object) -> object:
+        fence = f"highest:{held.key}"
+        while not self.is_stale(held.fence, int(self.ask(("WATCH", fence), ("GET", fence))[1] or 0)):
+            done = self.ask(("MULTI",), ("SET", fence, held.fence), command, ("EXEC",))[-1]
+            if done is not None:
+                return done[1]
+        self.ask(("UNWATCH",))
+        raise Rejected
+
+    def read(self, held: Held) -> object:
+        return self.fenced(held, "GET", f"value:{held.key}")
+
+    def write(self, held: Held, value: int) -> None:
+        self.fenced(held, "SET", f"value:{held.key}", value)
+
+
+@mistake("rejects-own-token")
+class RejectsOwnToken(RightStore):
+    def is_stale(self, token: int, highest: int) -> bool:
+        return token <= highest
+
+
+@mistake("writes-before-check")
+class WritesBeforeCheck(RightStore):
+    def write(self, held: Held, value: int) -> None:
+        self.ask(("SET", f"value:{held.key}", value))
+        self.read(held)
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--mistake", choices=MISTAKES, default="right")
     lock = MISTAKES[parser.parse_args().mistake]
     # The kit creates its clients before their locks, so a lock's constructor cannot replace the class.
     worker.Client = getattr(lock, "kit_client", worker.Client)
+    if issubclass(lock, Store):
+        run(None, store=lock)
     run(lock)

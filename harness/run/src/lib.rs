@@ -30,6 +30,7 @@ mod replay;
 mod settings;
 mod setup;
 mod store_relay;
+mod store_watch;
 mod watch;
 
 use std::sync::Arc;

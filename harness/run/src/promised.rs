@@ -17,7 +17,7 @@ use fencepost_workloads::protocol::{DeclaredStore, Promises};
 use parking_lot::Mutex;
 
 use super::fits::fits;
-use super::store_relay::Watch;
+use super::store_watch::Watch;
 
 #[derive(Debug)]
 pub(crate) struct Promised {

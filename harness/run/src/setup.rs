@@ -29,7 +29,8 @@ use super::machine::ProcessorTime;
 use super::options::Options;
 use super::promised::Promised;
 use super::settings::settings;
-use super::store_relay::{Relays, WATCHED_WORKER};
+use super::store_relay::Relays;
+use super::store_watch::WATCHED_WORKER;
 use super::{fail_fast, fits, reach, releases};
 
 /// The folder, processes and addresses of one run.

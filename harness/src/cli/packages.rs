@@ -7,7 +7,7 @@ use std::path::Path;
 use fencepost_suite::NO_SYSTEM;
 use fencepost_systems::host::HostKind;
 use fencepost_systems::scenario::Scenario;
-use fencepost_systems::system::{self, Params, Requirement, System, Which};
+use fencepost_systems::system::{self, Params, Params, Requirement, System, Which};
 
 use crate::batch::Planned;
 
@@ -28,20 +28,28 @@ pub(super) fn missing_for_run(run: &Planned) -> Result<Vec<Requirement>, String>
         crate::batch::scenario_of(&run.found_by)?
     };
     let host = run.host.as_deref().unwrap_or(scenario.host.name());
-    if host != HostKind::Local.name() || run.system == NO_SYSTEM {
+    if host != HostKind::Local.name() {
         return Ok(Vec::new());
     }
-    if run.system != scenario.system.name() {
-        scenario.params.clear();
-        scenario.system = Which::find(&run.system, Path::new("")).map_err(|e| e.to_string())?;
+
+    let find = |word: &str| Which::find(word, Path::new("")).map_err(|e| e.to_string());
+    let store = run.store.as_deref().map(find).transpose()?;
+    let mut services = Vec::from_iter(store.or(scenario.store.system).map(|store| store.open(Params::new())));
+    if run.system != NO_SYSTEM {
+        if run.system != scenario.system.name() {
+            scenario.params.clear();
+            scenario.system = find(&run.system)?;
+        }
+        scenario.params.extend(super::run::parameters(&run.params)?);
+        services.push(scenario.system.open(scenario.params));
     }
-    scenario.params.extend(super::run::parameters(&run.params)?);
-    let system = scenario.system.open(scenario.params);
-    let system = system.map_err(|e| e.to_string())?;
-    if run.host.is_none() && system.prefers_docker() {
+
+    let services: Result<Vec<_>, _> = services.into_iter().collect();
+    let services = services.map_err(|e| e.to_string())?;
+    if run.host.is_none() && services.iter().any(|system| system.prefers_docker()) {
         return Ok(Vec::new());
     }
-    Ok(missing(&*system))
+    Ok(services.iter().flat_map(|system| missing(&**system)).collect())
 }
 
 fn missing(system: &dyn System) -> Vec<Requirement> {

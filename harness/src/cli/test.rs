@@ -34,7 +34,7 @@ use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 const LEASES: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(600);
 
-/// Find bugs in a lock client or a fenced write, or with --servers in a lock service
+/// Find bugs in a lock client, a fenced write or a lock service
 ///
 /// The worker runs behind a proxy that delays, drops or interrupts every request of acquire, renew
 /// and release, while two rivals compete for the lock. The client is then used again, to expose

@@ -28,6 +28,7 @@ mod member_replace;
 mod noisy_workers;
 mod one_verdict;
 mod own_files;
+mod own_store;
 mod patterns;
 mod reexec;
 mod released;

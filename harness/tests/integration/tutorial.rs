@@ -1,15 +1,11 @@
-//! Tests that the tutorial in docs/guides/testing-a-lock.md works, by following its code blocks in
-//! order and comparing the output. It also runs the pytest and `cargo test` examples in
-//! docs/guides/kits.md.
+//! Tests that the tutorials in docs/guides/ work, by following their code blocks in order and
+//! comparing the output. It also runs the pytest and `cargo test` examples in docs/guides/kits.md.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::common::{PROGRAM, code, repo, require, stdout, told};
-
-/// The file that the page's `diff` block changes.
-const LIBRARY: &str = "locklib.py";
 
 /// The language and the text of each fenced block, in order.
 fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -62,11 +58,9 @@ fn patch(file: &Path, diff: &str) {
     fs::write(file, text.replace(&before, &after)).unwrap();
 }
 
-#[test]
-#[ignore = "needs redis-server and python3"]
-fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
-    require(&["redis-server", "python3"]);
-    let page = fs::read_to_string(repo("docs/guides/testing-a-lock.md")).unwrap();
+/// Follows a guide, whose `diff` block fixes the file `buggy`. Returns the exit codes of its commands.
+pub fn follow(guide: &str, buggy: &str) -> Vec<i32> {
+    let page = fs::read_to_string(repo(&format!("docs/guides/{guide}.md"))).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let mut expected = 1;
     let mut printed = String::new();
@@ -78,7 +72,7 @@ fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
                 fs::write(dir.path().join(name), text).unwrap();
             }
             "diff" => {
-                patch(&dir.path().join(LIBRARY), text);
+                patch(&dir.path().join(buggy), text);
                 expected = 0;
             }
             "sh" => {
@@ -90,7 +84,7 @@ fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
             // Names and times vary between runs, so only the finding and its command are compared.
             "text" => {
                 let is_stable = |line: &&str| {
-                    ["FAIL  release/", "  sent from", "Repeat:"]
+                    ["FAIL  release/", "FAIL  store/", "  sent from", "Repeat:"]
                         .iter()
                         .any(|start| line.starts_with(start))
                 };
@@ -101,7 +95,14 @@ fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
             other => panic!("this test cannot follow a block of {other:?}"),
         }
     }
-    assert_eq!(codes, [1, 1, 0, 0]);
+    codes
+}
+
+#[test]
+#[ignore = "needs redis-server and python3"]
+fn the_lock_of_the_tutorial_fails_until_it_is_fixed() {
+    require(&["redis-server", "python3"]);
+    assert_eq!(follow("testing-a-lock", "locklib.py"), [1, 1, 0, 0]);
 }
 
 /// Saves the guide's block in this language beside the worker of `init`. The runner must pass that

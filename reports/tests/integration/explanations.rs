@@ -414,7 +414,7 @@ fn the_first_lines_name_the_worker_and_say_that_it_has_no_token() {
     assert_has(&report.lines.what, "The lock has no fencing token.");
     assert_has(
         &report.html,
-        "worker python3 lock.py, store that has no fencing tokens to check",
+        "worker python3 lock.py, Fencepost&#39;s store that has no fencing tokens to check",
     );
     assert_has(&report.html, "checks did not apply.");
 }

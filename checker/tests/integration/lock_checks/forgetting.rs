@@ -7,6 +7,7 @@ use fencepost_history::EventType;
 use proptest::prelude::*;
 
 use super::asking::Asking;
+use super::own_store::rejected_write;
 use super::script::{Script, fifo, script, with};
 
 /// The correct cycles between the cause of a violation and its proof.
@@ -109,6 +110,14 @@ fn violations(gap: Gap) -> Vec<(&'static [&'static str], Script)> {
                 .grant(1, "b", 1 << 40)
                 .wr(1, "b", 1 << 40, "v2", "null"))
             .ok(1),
+        ),
+        (
+            &["rejected-write"],
+            gap.insert(rejected_write(taken_over().own_store())).reads(1, 2, "old"),
+        ),
+        (
+            &["holder-rejected"],
+            rejected_write(gap.elsewhere().insert(script().own_store().grant(0, "a", 1))),
         ),
     ]
 }

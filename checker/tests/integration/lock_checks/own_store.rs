@@ -1,14 +1,10 @@
 //! Tests the checks of a worker's own store, which has no log and no final read.
 
-use fencepost_history::run::{OwnStore, StoreFacts};
-
 use super::script::{Script, script};
 
 /// Client 0 holds the lock with token 1.
 fn held() -> Script {
-    let mut s = script();
-    s.facts.store = StoreFacts::of_own(OwnStore::default());
-    s.grant(0, "a", 1)
+    script().own_store().grant(0, "a", 1)
 }
 
 /// The lease of client 0 has ended, and client 1 has token 2.
@@ -16,7 +12,7 @@ fn taken_over() -> Script {
     held().t(1100).grant(1, "b", 2)
 }
 
-fn rejected_write(s: Script) -> Script {
+pub fn rejected_write(s: Script) -> Script {
     s.wr(0, "a", 1, "old", "null").fail(0, "stale-fence")
 }
 

@@ -7,6 +7,7 @@ use fencepost_checker::store::StoreOp;
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::body::{Body, Call, Claim, Granted, Told};
 use fencepost_history::json::parse_value;
+use fencepost_history::run::{OwnStore, StoreFacts};
 use fencepost_history::{Event, EventType, F, Process, RunFile, Stamp, Value};
 
 pub struct Script {
@@ -102,6 +103,12 @@ fn claim(owner: &str, fence: u64) -> Claim {
 }
 
 impl Script {
+    /// Makes the store the worker's own.
+    pub fn own_store(mut self) -> Self {
+        self.facts.store = StoreFacts::of_own(OwnStore::default());
+        self
+    }
+
     /// Moves to this time, in milliseconds.
     pub fn t(mut self, ms: i64) -> Self {
         assert!(ms * 1_000_000 >= self.now, "time goes on");

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use fencepost_nemesis::schedule::Cue;
 use fencepost_workloads::protocol::Answer;
 
-use crate::store_relay::Watch;
+use crate::store_watch::Watch;
 
 /// How many writes are counted. The shortest decides, because the first may also set things up.
 const SAMPLES: usize = 3;

@@ -31,7 +31,7 @@ use super::situations::{Effect, Situations};
 use super::slot::Role;
 use super::warm_up::{Change, WarmUp};
 use super::workers::{Silent, Workers};
-use crate::store_relay::WATCHED_WORKER;
+use crate::store_watch::WATCHED_WORKER;
 
 /// A run ends if this many acquires fail before any fault, and none is granted or found busy.
 const ENOUGH: u64 = 5;

@@ -37,7 +37,7 @@ pub(crate) const FENCE_THE_READ: Fix = Fix {
 };
 const ATOMIC: Fix = Fix {
     name: "atomic-check",
-    text: "Another holder got in between two requests. Check the token and change the data in one statement or script, or lock the row that you check until the transaction ends.",
+    text: "Another holder got in between two requests. Check the token and change the data in one statement, script or conditional request, or lock the row that you check until the transaction ends.",
 };
 const ALLOW_EQUAL: Fix = Fix {
     name: "allow-equal-token",

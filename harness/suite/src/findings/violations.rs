@@ -298,6 +298,7 @@ mod tests {
         let (dir, mut scenario) = (tempfile::tempdir().unwrap(), Scenario::default());
         for waived in [
             checks::LOST_UPDATE,
+            checks::STALE_FENCE_ACCEPTED,
             checks::LEASE_OVERRUN,
             checks::DOUBLE_HOLDER_CLIENT,
         ] {

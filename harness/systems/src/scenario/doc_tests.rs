@@ -48,6 +48,7 @@ fn leaves() -> BTreeMap<String, Value> {
             "load.best_effort".to_owned(),
             default.load.best_effort.into(),
         ),
+        ("store.system".to_owned(), Value::Null),
         ("load.long_names".to_owned(), default.load.long_names.into()),
     ]);
     for (key, value) in top {

@@ -36,8 +36,8 @@
 //! ```
 //!
 //! To test your own fenced write, implement [`Store`] and pass it to [`run_store`], or to
-//! [`run_with_store`] together with your lock. `examples/redis_store.rs` does both. The async
-//! versions are `AsyncStore`, `run_store_async` and `run_with_store_async`.
+//! [`run_with_store`] together with your lock. The async versions are `AsyncStore`,
+//! `run_store_async` and `run_with_store_async`.
 
 mod adapters;
 #[cfg(feature = "tokio")]

@@ -80,7 +80,7 @@ impl Point {
     };
 
     /// Every point of an access. It has a first one even if it sends nothing through the proxy.
-    fn all_of(access: Access, requests: &Requests) -> impl Iterator<Item = Point> + use<> {
+    pub(crate) fn all_of(access: Access, requests: &Requests) -> impl Iterator<Item = Point> + use<> {
         let count = requests.get(&access).map_or(0, Vec::len);
         (1..=count.max(1)).map(move |request| Point { access, request })
     }
@@ -403,5 +403,8 @@ fn interleavings(requests: &Requests, tokens: Tokens) -> Vec<Interleaving> {
             add(None, Resumption::LongWait);
         }
     }
+
+    // The first failed case leads its finding, and one in which only A stops is easier to read.
+    all.sort_by_key(|own| own.rival.is_some_and(|rival| rival.request > 1));
     all
 }

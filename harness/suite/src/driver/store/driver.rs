@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_history::{F, Mode};
+use fencepost_history::{F, Mode, Refusal};
 use fencepost_nemesis::Handle;
 use fencepost_proxy::{Exchange, RequestId, StopAt};
 use fencepost_reports::suite::Frame;
@@ -27,7 +27,7 @@ use crate::driver::{Cluster, WorkerSpec};
 /// request is not given up.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 /// A request counts as blocked if the server has not responded for this long.
-const BLOCKED_AFTER: Duration = Duration::from_millis(250);
+pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(250);
 /// A call that sends this many more requests than any undisturbed one is polling.
 const POLLING_REQUESTS: usize = 4;
 /// How often the proxies are looked at while no worker reports anything.
@@ -184,6 +184,15 @@ impl<'a> StoreDriver<'a> {
         Vec::from_iter(calls.filter_map(|call| Some(call.result.as_ref()?.1.clone())))
     }
 
+    /// The first acquire, read or write that has ended in an error. A rejection is none.
+    pub(crate) fn first_error(&self) -> Option<(&CallRecord, &str)> {
+        let mut calls = self.recorder.calls.iter().filter(|call| call.f != F::Release);
+        calls.find_map(|call| match &call.result {
+            Some((_, Answer::Fail(why) | Answer::Info(why))) if !Refusal::StaleFence.is(why) => Some((call, &**why)),
+            _ => None,
+        })
+    }
+
     /// Waits for a report of a worker, or for a moment.
     pub(super) async fn tick(&mut self) -> Result<(), Stop> {
         let _ = tokio::time::timeout(TICK, poll_fn(|cx| self.recorder.poll_report(cx))).await;
@@ -265,7 +274,8 @@ impl<'a> StoreDriver<'a> {
             }
 
             let (record, waited) = (&self.recorder.calls[call], now() - began);
-            let is_other_stopped = self.holders[other.worker()].delay.is_some();
+            // A holder that was waiting for this one may have reached its trap since.
+            let is_other_stopped = self.processes.of(other).proxy().capture().trapped.is_some();
             if is_other_stopped && self.is_blocked(record, waited) {
                 return Ok(Some(Halt::Blocked));
             }

@@ -9,7 +9,7 @@ use fencepost_history::{Event, EventType, F, Process, Refusal, Value};
 use fencepost_proxy::{Exchange, Purpose};
 use fencepost_reports::suite::{Effect, LineKind, TraceLine};
 
-use super::driver::StoreDriver;
+use super::driver::{BLOCKED_AFTER, StoreDriver};
 use crate::cases::Actor;
 use crate::driver::trace::{of_exchange, result};
 use crate::driver::workers::Process as _;
@@ -58,9 +58,22 @@ impl StoreDriver<'_> {
                         && !capture.scope.polls.contains(&request.signature)
                 });
                 if is_statement {
-                    lines.extend(of_exchange(&self.recorder, call.actor, exchange, false));
+                    lines.extend(self.of_statement(call.actor, exchange));
                 }
             }
+        }
+        lines
+    }
+
+    /// A statement that has waited at the server, as for a row lock, is shown where it took effect.
+    fn of_statement(&self, actor: Actor, exchange: &Exchange) -> Vec<TraceLine> {
+        let mut lines = of_exchange(&self.recorder, actor, exchange, false);
+        if let Some((forwarded, responded)) = exchange.forwarded.zip(exchange.responded)
+            && responded - forwarded > BLOCKED_AFTER
+            && let Some(line) = lines.last_mut()
+        {
+            line.time = self.recorder.history.time(responded);
+            line.disturbed.get_or_insert("had to wait at the server".into());
         }
         lines
     }

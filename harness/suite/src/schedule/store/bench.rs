@@ -95,8 +95,15 @@ impl<'a> Bench<'a> {
             return Ok(self.idle.borrow_mut().remove(position));
         }
         let holders = self.start_holders(tokens).await?;
-        self.driver(&holders, None).try_out(&rehearsal()).await;
+        self.rehearse(&holders).await;
         Ok(holders)
+    }
+
+    /// Lets both holders use the store undisturbed, and returns whether they got no error.
+    async fn rehearse(&self, holders: &Holders) -> bool {
+        let mut driver = self.driver(holders, None);
+        driver.try_out(&rehearsal()).await;
+        driver.first_error().is_none()
     }
 
     pub(super) fn put_back(&self, holders: Holders) {
@@ -152,17 +159,16 @@ impl<'a> Bench<'a> {
         let mut attempt = tokio::task::block_in_place(|| self.save(&case, &mut driver));
         let has_rejected_read =
             (driver.responses(F::Read).iter()).any(|read| matches!(read, Answer::Fail(_)));
+        let had_error = driver.first_error().is_some();
         drop(driver);
 
-        // A reset leaves broken connections in a pool, and an unfinished case may leave anything.
+        // After an error or a reset, a process may have broken connections. Its next case would
+        // pass for no better reason than that it cannot write at all.
         let was_reset = (case.kind.interleaving()).is_some_and(|own| {
             own.resumption == Resumption::ConnectionError
                 || (case.tokens == Tokens::Granted && !self.lock.facts.lease)
         });
-        if is_complete {
-            if was_reset {
-                self.driver(&holders, None).try_out(&rehearsal()).await;
-            }
+        if is_complete && (!(had_error || was_reset) || self.rehearse(&holders).await) {
             self.put_back(holders);
         }
 
@@ -241,19 +247,28 @@ impl<'a> Bench<'a> {
         Some(Point { request, ..from })
     }
 
-    /// The stack that sends a request, without the helpers that the other method shares with it.
+    /// A request of the other method, with another command if there is one. What its stack shares
+    /// with that of `suspect` is then only a general helper.
+    fn contrast(&self, suspect: Point) -> Option<Point> {
+        let access = match suspect.access.method() {
+            Access::Read => Access::Write,
+            _ => Access::Read,
+        };
+        let main = self.first_change(Point { access, request: 1 })?;
+
+        let command = |point: Point| point.id_in(&self.requests).map(|id| &id.command);
+        let mut candidates = [main].into_iter().chain(Point::all_of(access, &self.requests));
+        candidates.find(|point| command(*point) != command(suspect)).or(Some(main))
+    }
+
+    /// The stack that sends a request, without the helpers that all requests pass through.
     async fn call_site(&self, suspect: Point, tokens: Tokens) -> Vec<Frame> {
         let Ok(holders) = self.take_holders(tokens).await else {
             return Vec::new();
         };
         let mut frames = self.stack_at(&holders, suspect).await;
 
-        let access = if suspect.access.method() == Access::Read {
-            Access::Write
-        } else {
-            Access::Read
-        };
-        if let Some(point) = self.first_change(Point { access, request: 1 }) {
+        if let Some(point) = self.contrast(suspect) {
             let other = self.stack_at(&holders, point).await;
             align_helper(&mut frames, &other);
             let shared = frames

@@ -14,6 +14,8 @@ use crate::driver::{Holders, StoreDriver};
 
 const NEEDS_LOCK: &str = "the store rejected every write, although each holder had a new and higher token. If it checks the lease itself, it needs the real lock: give the worker your lock too (see `fencepost explain testing-a-store`)";
 
+const NEEDS_TOKENS: &str = "the store checks fencing tokens, but the worker's lock returns none. Make the lock return its token, or test the store without the lock (see `fencepost explain testing-a-store`)";
+
 /// Records the store's requests in `bench`, and returns where the tokens of its cases come from.
 pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
     let mut holders = bench
@@ -52,7 +54,10 @@ async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunErr
 
     if !bench.store.without_lock {
         let fences_alone = matches!(&writes[..], [_, Answer::Done, Answer::Fail(why), _] if Refusal::StaleFence.is(why));
-        return Ok(!fences_alone || !bench.lock.facts.fence);
+        if fences_alone && !bench.lock.facts.fence {
+            return Err(RunError::Wrong(NEEDS_TOKENS.into()));
+        }
+        return Ok(!fences_alone);
     }
     if writes.contains(&Answer::Done) {
         return Ok(false);
@@ -73,21 +78,9 @@ fn require_no_error(driver: &StoreDriver<'_>, holders: &Holders) -> Result<(), R
     if let Some(failure) = &driver.recorder.failure {
         return Err(RunError::Setup(failure.clone()));
     }
-    for call in driver
-        .recorder
-        .calls
-        .iter()
-        .filter(|call| call.f != F::Release)
-    {
-        if let Some((_, Answer::Fail(why) | Answer::Info(why))) = &call.result
-            && !Refusal::StaleFence.is(why)
-        {
-            let what = format!(
-                "got an error from {}() although nothing disturbed it: {why}",
-                call.f
-            );
-            return Err(RunError::Setup(holders.of(call.actor).explain(&what)));
-        }
-    }
-    Ok(())
+    let Some((call, why)) = driver.first_error() else {
+        return Ok(());
+    };
+    let what = format!("got an error from {}() although nothing disturbed it: {why}", call.f);
+    Err(RunError::Setup(holders.of(call.actor).explain(&what)))
 }

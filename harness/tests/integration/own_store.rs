@@ -1,0 +1,262 @@
+//! Tests a worker's own store with real servers. The workers are in `tests/stores/`.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use serde_json::Value;
+
+use crate::common::*;
+use crate::tutorial;
+
+fn python(file: &str, arguments: &str) -> String {
+    let file = repo("harness/tests/stores/python").join(file);
+    format!("python3 -B {} {arguments}", file.display())
+}
+
+fn on_redis(arguments: &str) -> String {
+    python("redis_stores.py", arguments)
+}
+
+#[track_caller]
+fn exits(dir: &Path, line: &str, wanted: i32) -> Output {
+    let out = fencepost(dir, line);
+    assert_eq!(code(&out), wanted, "{line}\n{}", told(&out));
+    out
+}
+
+/// Tests a worker, which must pass, or have one finding with this fix. Returns its cases.
+#[track_caller]
+fn test(options: &str, worker: &str, fix: Option<&str>) -> Vec<Value> {
+    let dir = tempfile::tempdir().unwrap();
+    let line = format!("test {options} --start-timeout 60s --out out -- {worker}");
+    let out = exits(dir.path(), &line, i32::from(fix.is_some()));
+    let findings = stdout(&out).matches("\nRepeat: ").count();
+    assert_eq!(findings, usize::from(fix.is_some()), "{}", told(&out));
+
+    let results = json(&dir.path().join("out/test.json"));
+    let cases = results["cases"].as_array().unwrap().clone();
+    let found = cases.iter().find_map(|case| case["fix"].as_str());
+    assert_eq!(found, fix, "{}", told(&out));
+    cases
+}
+
+#[test]
+#[ignore = "needs PostgreSQL and python3 with psycopg"]
+fn store_of_the_guide_fails_until_it_is_fixed() {
+    assert_eq!(tutorial::follow("testing-a-store", "ledger.py"), [1, 0]);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn each_bug_is_one_finding_with_its_fix() {
+    require(&["python3", "redis-server"]);
+    for (store, fix) in [
+        ("Ok", None),
+        ("OkBlind", None),
+        ("UnfencedRead", Some("fence-the-read")),
+        ("CheckThenWrite", Some("atomic-check")),
+        ("WriteThenCheck", Some("undo-rejected-write")),
+        ("OneFenceForAll", Some("fence-per-lock")),
+        ("FloatToken", Some("integer-tokens")),
+        ("WrappingToken", Some("integer-tokens")),
+        ("FenceLastsADay", Some("keep-the-fence")),
+        ("FailsOpen", Some("fence-after-error")),
+        ("FirstReadLowersFence", Some("atomic-check")),
+    ] {
+        test("--system redis", &on_redis(store), fix);
+    }
+}
+
+/// The new holder waits for the old one's row lock, and reaches the place where it stops only later.
+#[test]
+#[ignore = "needs PostgreSQL and python3 with psycopg"]
+fn row_lock_in_a_read_passes() {
+    let worker = python("row_lock.py", "");
+    test("--system postgres --case store/read/*", &worker, None);
+}
+
+/// A process that cannot write any more would pass every case in which its write must fail.
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn broken_process_serves_no_further_case() {
+    require(&["python3", "redis-server"]);
+    for case in test("--system redis --jobs 1", &on_redis("OkWithoutReconnect"), None) {
+        assert_eq!(case["status"], "passed", "{case}");
+        assert!(case["notes"].is_null(), "{case}");
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn finding_can_be_accepted() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let (racy, other) = (on_redis("CheckThenWrite"), on_redis("UnfencedRead"));
+    exits(dir.path(), &format!("test --system redis --out out -- {racy}"), 1);
+    exits(dir.path(), "check out", 1);
+    exits(dir.path(), "accept out --known known.toml", 0);
+
+    let known = "test --system redis --known known.toml";
+    exits(dir.path(), &format!("{known} -- {racy}"), 0);
+    exits(dir.path(), &format!("{known} -- {other}"), 1);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn pauses_of_a_run_strike_inside_an_update() {
+    require(&["python3", "redis-server"]);
+    let run = "run --system redis --store redis --faults pause --rate 10 --best-effort --duration 5s --seed 1";
+    for (store, wanted) in [("Ok", 0), ("UnfencedRead", 1), ("CheckThenWrite", 1)] {
+        let dir = tempfile::tempdir().unwrap();
+        let worker = on_redis(&format!("{store} --with-lock"));
+        let out = exits(dir.path(), &format!("{run} --out out -- {worker}"), wanted);
+
+        let whose = format!("The store was your {store} on redis.");
+        assert!(unwrapped(&out).contains(&whose), "{}", told(&out));
+        let lost = verdict(&dir.path().join("out"), "lost-update");
+        assert_eq!(lost == "violated", wanted == 1, "{}", told(&out));
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn gate_names_the_store() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let gate = format!(
+        "[[runs]]\nscenarios = ['test']\nsystems = ['redis']\nstore = 'redis'\ncases = ['store*']\nworkers = ['{}']\n",
+        on_redis("Ok --with-lock")
+    );
+    fs::write(dir.path().join("gate.toml"), gate).unwrap();
+    let out = exits(dir.path(), "ci gate.toml --out out", 0);
+
+    let summary = fs::read_to_string(dir.path().join("out/summary.md")).unwrap();
+    for text in [unwrapped(&out), summary] {
+        assert!(text.contains("The store was your Ok on redis"), "{text}");
+    }
+}
+
+#[test]
+fn gate_needs_the_packages_of_its_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let gate = "[[runs]]\nscenarios = ['test']\nstore = 'redis'\nworkers = ['/bin/true']\n";
+    fs::write(dir.path().join("gate.toml"), gate).unwrap();
+
+    let mut listing = command(dir.path(), "ci gate.toml --missing-packages");
+    let out = listing.env("PATH", "").output().unwrap();
+    assert!(stdout(&out).contains("redis-server"), "{}", told(&out));
+}
+
+#[test]
+fn impossible_store_is_refused_by_plan() {
+    let dir = tempfile::tempdir().unwrap();
+    let scenario = "about = 'x'\nsystem = 'redis'\nstore.kind = 'postgres'\n";
+    fs::write(dir.path().join("wrong.toml"), scenario).unwrap();
+
+    for (line, words) in [
+        ("run wrong.toml --plan", "system of the same kind"),
+        ("run healthy --store redis --unfenced --plan -- true", "remove --store"),
+        ("test --store nowhere --plan -- true", "--store"),
+        ("test --servers --store redis --plan", "--store"),
+    ] {
+        let out = fencepost(dir.path(), line);
+        assert_ne!(code(&out), 0, "{line}");
+        assert!(stderr(&out).contains(words), "{line}\n{}", told(&out));
+    }
+}
+
+/// The worker of a kit takes the name of a store, and optionally `--with-lock`.
+fn tests_a_kit(worker: &str) {
+    require(&["redis-server"]);
+    let with_lock = format!("{worker} correct --with-lock");
+    test("--system redis --case store*", &with_lock, None);
+    let racy = format!("{worker} check-then-write");
+    test("--system redis --fail-fast", &racy, Some("atomic-check"));
+}
+
+fn build(command: &mut Command) {
+    let out = command.output().unwrap();
+    assert!(out.status.success(), "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs node and redis-server"]
+fn store_in_node() {
+    let worker = repo("harness/tests/stores/node/worker.mjs");
+    tests_a_kit(&format!("node {}", worker.display()));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn store_in_rust() {
+    let example = Path::new(PROGRAM).with_file_name("examples/redis_store");
+    tests_a_kit(&example.display().to_string());
+}
+
+#[test]
+#[ignore = "needs go and redis-server"]
+fn store_in_go() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = dir.path().join("worker");
+    build(
+        Command::new("go")
+            .args(["build", "-o"])
+            .arg(&program)
+            .current_dir(repo("harness/tests/stores/go"))
+            .env("GOCACHE", dir.path().join("cache")),
+    );
+    tests_a_kit(&program.display().to_string());
+}
+
+#[test]
+#[ignore = "needs java, javac and redis-server"]
+fn store_in_java() {
+    let dir = tempfile::tempdir().unwrap();
+    build(
+        Command::new("javac")
+            .arg("-d")
+            .arg(dir.path())
+            .arg(repo("workloads/kits/java/Fencepost.java"))
+            .arg(repo("harness/tests/stores/java/Worker.java")),
+    );
+    let classes = dir.path().display();
+    tests_a_kit(&format!("java -XX:TieredStopAtLevel=1 -cp {classes} Worker"));
+}
+
+#[test]
+#[ignore = "needs python3, MySQL, MongoDB, etcd and MinIO"]
+fn stores_on_other_services() {
+    for (system, correct, buggy, fix) in [
+        ("mysql", "MysqlOk", "MysqlCheckThenWrite", "atomic-check"),
+        ("mongodb", "MongodbOk", "MongodbMatchCountIgnored", "report-rejection"),
+        ("etcd", "EtcdOk", "EtcdUnfencedRead", "fence-the-read"),
+        ("s3", "S3Ok", "S3UnconditionalCreate", "atomic-check"),
+    ] {
+        let options = format!("--system {system}");
+        test(&options, &python("stores.py", correct), None);
+        test(&options, &python("stores.py", buggy), Some(fix));
+    }
+}
+
+#[test]
+#[ignore = "needs Docker and python3"]
+fn second_service_on_docker() {
+    let options = "--system redis --store redis --on docker --case store* --fail-fast";
+    let worker = on_redis("CheckThenWrite --with-lock");
+    test(options, &worker, Some("atomic-check"));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn review_grades_the_store() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let worker = on_redis("CheckThenWrite --with-lock");
+    exits(dir.path(), &format!("review --systems redis --out out -- {worker}"), 0);
+
+    let page = fs::read_to_string(dir.path().join("out/review.md")).unwrap();
+    let row = page.lines().find(|row| row.starts_with("| A holder pauses"));
+    let row = row.unwrap_or_default();
+    assert!(row.contains("Unsafe") && row.contains("Your store has a bug"), "{page}");
+}

@@ -1,0 +1,34 @@
+"""A correct store in PostgreSQL, whose read and write both hold a row lock across several requests."""
+
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[4] / "workloads/kits/python"))
+
+import psycopg
+from fencepost_worker import Rejected, Store, run
+
+
+class RowLocked(Store):
+    def __init__(self, setup):
+        host, port = setup.store_address()
+        self.db = psycopg.connect(host=host, port=port, user="postgres", autocommit=True)
+        self.db.execute("CREATE TABLE IF NOT EXISTS ledger (name text PRIMARY KEY, value bigint, fence bigint)")
+
+    def update(self, held, value):
+        self.db.execute("INSERT INTO ledger VALUES (%s, NULL, 0) ON CONFLICT DO NOTHING", [held.key])
+        with self.db.transaction():
+            old, fence = self.db.execute("SELECT value, fence FROM ledger WHERE name = %s FOR UPDATE", [held.key]).fetchone()
+            if fence > held.fence:
+                raise Rejected
+            self.db.execute("UPDATE ledger SET value = %s, fence = %s WHERE name = %s", [value or old, held.fence, held.key])
+        return old
+
+    def read(self, held):
+        return self.update(held, None)
+
+    def write(self, held, value):
+        self.update(held, value)
+
+
+run(None, store=RowLocked)
