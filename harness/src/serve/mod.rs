@@ -21,7 +21,7 @@ use axum::routing::get;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
-use self::shelf::Shelf;
+use self::shelf::{OVERVIEWS, Shelf};
 
 /// The number of bytes of a file that are read at a time.
 const PIECE: usize = 1 << 16;
@@ -171,9 +171,7 @@ fn kind(path: &Path) -> &'static str {
         .and_then(|n| n.to_str())
         .unwrap_or_default()
     {
-        "report.html" | "matrix.html" | "review.html" | "risk.html" | "selftest.html" => {
-            "text/html; charset=utf-8"
-        }
+        name if name == "report.html" || OVERVIEWS.contains(&name) => "text/html; charset=utf-8",
         name if name.ends_with(".gz") || name.ends_with(".zst") => "application/octet-stream",
         _ => "text/plain; charset=utf-8",
     }

@@ -16,6 +16,10 @@ const MOST: usize = 5_000;
 /// How many levels of folders are searched for runs.
 const DEPTH: usize = 4;
 
+/// The pages that summarise many runs.
+pub(super) const OVERVIEWS: [&str; 4] =
+    ["matrix.html", "review.html", "risk.html", "selftest.html"];
+
 pub(crate) struct Shelf {
     /// The canonical path of the served folder.
     root: PathBuf,
@@ -151,7 +155,7 @@ impl Found {
             let page = format!("{path}/report.html");
             return self.pages.push(page.trim_start_matches('/').to_owned());
         }
-        for page in ["matrix.html", "risk.html", "selftest.html"] {
+        for page in OVERVIEWS {
             if dir.join(page).is_file() {
                 self.pages
                     .push(format!("{path}/{page}").trim_start_matches('/').to_owned());

@@ -26,6 +26,7 @@ fn store() -> tempfile::TempDir {
     );
     put("runs/gate/redis-1/latency.json", "{}");
     put("runs/gate/redis-1/report.html", "<p>the report</p>");
+    put("runs/gate/review.html", "<p>the review</p>");
     put("runs/gate/redis-1/evil.html", "<script>1</script>");
     put(
         "runs/gate/redis-1/summary.md",
@@ -90,6 +91,8 @@ async fn runs_are_listed_found_and_read() {
             1,
             "links are no runs of their own"
         );
+        assert!(page.contains("/runs/gate/review.html"));
+        assert!(text("/runs/gate/review.html").1.contains("text/html"));
         assert!(text("/?q=redis+SEED%203").2.contains("gate/redis-1"));
         assert!(text("/?q=etcd").2.contains("No run matches"));
         let (code, head, page) = text("/runs/gate/redis-1/report.html");
