@@ -14,6 +14,13 @@ pub const REPORTS: [&str; 3] = ["report.html", "summary.md", "junit.xml"];
 /// How many leading bytes of a file are searched for a sign that Fencepost wrote it.
 const HEAD: u64 = 1 << 20;
 
+/// How every page begins (`reports/templates/head.html`).
+const PAGE_START: &str = r#"<!doctype html>
+<html lang="en">
+<head>
+<meta charset="utf-8">
+<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline';"#;
+
 /// Why a command must not write to a path.
 #[derive(Debug, thiserror::Error)]
 pub enum Occupied {
@@ -153,9 +160,15 @@ fn check(path: &Path, is_ours: impl Fn(&str) -> bool) -> Result<(), Occupied> {
 }
 
 fn is_page(text: &str) -> bool {
-    text.trim_start().starts_with("<!doctype html>")
-        && text.contains("content=\"default-src 'none'; style-src 'unsafe-inline';")
-        && text.contains(" · Fencepost</title>")
+    let text = text.trim_start();
+    let has_policy = text.contains("content=\"default-src 'none'; style-src 'unsafe-inline';");
+    let has_title = text.contains(" · Fencepost</title>");
+    // The title follows a long style sheet, so a page that was cut off may have none.
+    let is_cut_off =
+        !text.contains("</title>") && !text.contains("</head>") && !text.contains("<body");
+    let has_our_head = text.starts_with(PAGE_START);
+    (text.starts_with("<!doctype html>") && has_policy && has_title)
+        || (is_cut_off && (has_our_head || PAGE_START.starts_with(text)))
 }
 
 fn is_summary(text: &str) -> bool {

@@ -266,3 +266,17 @@ fn a_hangup_ends_a_run_with_a_verdict_unless_it_is_ignored() {
     assert_eq!(status, "interrupted");
     assert_eq!(status_after_hangup(&["nohup"], "3s"), "complete");
 }
+
+#[test]
+fn a_page_that_was_cut_off_is_replaced() {
+    let dir = folder();
+    fencepost(dir.path(), "run short.toml --out out");
+    let path = dir.path().join("out/report.html");
+    let whole = fs::read(&path).unwrap();
+    for length in [50, 4096, 16_384, whole.len() - 20] {
+        fs::write(&path, &whole[..length]).unwrap();
+        let out = fencepost(dir.path(), "report out");
+        assert_eq!(code(&out), 0, "{length}: {}", told(&out));
+        assert!(fs::read_to_string(&path).unwrap().contains("</html>"));
+    }
+}
