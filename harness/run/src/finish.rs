@@ -10,6 +10,7 @@ use fencepost_history::body::{self, Body, Call};
 use fencepost_history::{EventType, F, Refusal, Status, Value};
 use fencepost_reports::terminal::Digest;
 use fencepost_reports::{Pass, row};
+use fencepost_secrets::passwords::mask_json;
 use fencepost_testbed::RunError;
 use fencepost_testbed::record::{RunFolder, events};
 use fencepost_workloads::protocol::Item;
@@ -67,7 +68,8 @@ pub(crate) async fn finish(
     let mut unsaved = Vec::new();
     let written = write_whole(&setup.folder.file("latency.json"), latency);
     note(&mut unsaved, "latency.json", written);
-    fencepost_testbed::record::mask_secrets(&setup.folder.dir);
+    // The report quotes the logs.
+    fencepost_systems::host::log_pipe::catch_up(&setup.folder.dir);
     let (verdict, mut pass) = judge(&setup.folder)?;
     let mut exit_code = verdict.exit_code;
     if let Some(findings) = pass.findings() {
@@ -182,7 +184,7 @@ async fn export_log(setup: &Setup, admin: &dyn StoreAdmin) -> Result<(), String>
     let written = write_whole_with(&path, |file| {
         lines
             .into_iter()
-            .try_for_each(|line| writeln!(file, "{line}"))
+            .try_for_each(|line| writeln!(file, "{}", mask_json(&line)))
     });
     written.map_err(|e| format!("store.jsonl: {e}"))
 }

@@ -43,6 +43,7 @@ use std::time::Duration;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use fencepost_checker::exit;
 use fencepost_secrets::passwords;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use self::process::{Exit, OrFail, fail};
 
@@ -164,6 +165,9 @@ pub fn main() -> ExitCode {
     }
 
     let code = execute().unwrap_or_else(|code| code);
+    // The threads that write logs end with this process. The empty path stands for all logs.
+    fencepost_systems::host::log_pipe::catch_up("".as_ref());
+
     let Some(e) = fencepost_secrets::out::lost_output() else {
         return code;
     };
@@ -189,6 +193,12 @@ fn execute() -> Exit {
     // A server test takes its evidence of a snapshot from raftlock's log.
     let filter = "warn,fuser=off,raftlock::raft::engine=info";
     raftlock::log_to_stderr(filter, raftlock::LogFormat::Text);
+    // Each connection through a proxy takes two descriptors, and each masked log two or three.
+    if matches!(cli.command, Cmd::Test(_) | Cmd::Run(_))
+        && let Ok((soft, most)) = getrlimit(Resource::RLIMIT_NOFILE)
+    {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, most.min(65_536).max(soft), most);
+    }
     match cli.command {
         Cmd::Init(args) => Ok(init::main(&args)),
         Cmd::Test(args) => Ok(test::main(&args)),

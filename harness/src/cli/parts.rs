@@ -9,6 +9,7 @@ use std::process::ExitCode;
 
 use fencepost_checker::exit;
 use fencepost_nemesis::fuse_disk;
+use fencepost_secrets::passwords;
 use fencepost_systems::host::relay;
 use fencepost_systems::host::swarm::{Brief, agent, task};
 use fencepost_workloads::stores::witness::{WitnessArgs, witness_main};
@@ -134,12 +135,14 @@ pub(crate) fn main(part: Part) -> ExitCode {
             no_raise_on_read,
             sequencer,
         } => {
+            passwords::inherit();
             let args = WitnessArgs {
                 listen,
                 log,
                 unfenced,
                 no_raise_on_read,
                 sequencer,
+                mask: passwords::mask_json_lines,
             };
             witness_main(args)
         }

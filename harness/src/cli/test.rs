@@ -22,7 +22,6 @@ use fencepost_systems::system::{Params, System, SystemError, Which};
 use fencepost_testbed::network;
 use fencepost_testbed::worker::launch;
 use indicatif::{ProgressBar, ProgressStyle};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::process::{block_on, fail, parse};
 use super::run::parameters;
@@ -120,7 +119,6 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
     let known = options.known.clone();
     let finish = |(dir, results): (PathBuf, Results)| {
-        passwords::mask_logs(&dir);
         let mut results = passwords::masked(results);
         known.apply(&mut results);
         conclude(&dir, &results, args.json)
@@ -150,10 +148,6 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         && let Err(e) = network::enter(system.running(), options.host)
     {
         return fail(exit::HARNESS, format!("{}: {e}", args.system));
-    }
-    // Each connection through a proxy takes two descriptors.
-    if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        let _ = setrlimit(Resource::RLIMIT_NOFILE, most.min(65_536), most);
     }
     let scratch = args.list_cases.then(tempfile::tempdir).and_then(Result::ok);
     options.out = (scratch.as_ref().map(|dir| dir.path().into())).or(options.out);

@@ -99,9 +99,8 @@ async fn run_test(
         test_client(options, system, &run_id, &folder, bar).await
     };
 
-    // Passwords are masked in the logs even if the test has ended in an error. The folder was
-    // empty, so none of its files is the user's.
-    fencepost_secrets::passwords::mask_logs(&folder.dir);
+    // The reports quote the logs.
+    fencepost_systems::host::log_pipe::catch_up(&folder.dir);
     let mut results = results?;
     request.is_ended_by_run = rendezvous.is_some_and(|rendezvous| rendezvous.has_finding());
     gaps::add(&mut results, &request);

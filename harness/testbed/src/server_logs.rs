@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use fencepost_systems::host::log::{last_lines, of_node, start_of_dump};
+use fencepost_systems::host::log_pipe;
 use parking_lot::Mutex;
 
 /// What a server logs within this time before its exit is searched for a crash dump.
@@ -38,6 +39,7 @@ impl ServerLogs {
         let (mut all, now) = (self.growth.lock(), Instant::now());
         let is_first = all.is_empty();
         for path in (0..self.nodes).flat_map(|node| of_node(&self.dir, node)) {
+            log_pipe::catch_up(&path);
             let size = std::fs::metadata(&path).map_or(0, |file| file.len());
             let growth = all.entry(path).or_default();
             // All lines of a log that appears later are new.
@@ -95,6 +97,7 @@ impl ServerLogs {
 
 fn added(path: &Path, growth: &Growth, since: Instant) -> String {
     let before = growth.iter().rfind(|(at, _)| *at < since);
+    log_pipe::catch_up(path);
     let log = std::fs::read(path).unwrap_or_default();
     let new = log.get(before.map_or(0, |(_, size)| *size as usize)..);
     String::from_utf8_lossy(new.unwrap_or_default()).into_owned()

@@ -20,8 +20,8 @@ impl Testbed {
         flags: Vec<String>,
     ) -> Result<(Process, StoreConf), RunError> {
         let listen = format!("{}:{PORT}", self.host.site().addr(UnitId::Witness));
-        let command = [command(&listen, log)?, flags].concat();
-        let spec = ProcessSpec::of(UnitId::Witness, &command);
+        let mut spec = spec(&listen, log)?;
+        spec.args.extend(flags);
         let mut process = self.host.start_process(spec).await?;
         let store = self.store_ready(Some(&mut process.stdout)).await?;
         Ok((process, store))
@@ -33,9 +33,8 @@ impl Testbed {
         log: &Path,
         run_id: &str,
     ) -> Result<(Child, StoreConf), RunError> {
-        let (command, errors) = (command("127.0.0.1:0", log)?, self.store_errors());
-        let mut child =
-            spawn::beside_controller(UnitId::Witness, run_id, &command, &errors, &[]).await?;
+        let (spec, errors) = (spec("127.0.0.1:0", log)?, self.store_errors());
+        let mut child = spawn::beside_controller(&spec, run_id, &errors, &[]).await?;
         let store = self.store_ready(child.stdout.as_mut()).await?;
         Ok((child, store))
     }
@@ -68,7 +67,11 @@ impl Testbed {
     }
 }
 
-fn command(listen: &str, log: &Path) -> Result<Vec<String>, RunError> {
+fn spec(listen: &str, log: &Path) -> Result<ProcessSpec, RunError> {
     let flags = ["--listen", listen, "--log", &log.display().to_string()].map(String::from);
-    Ok([programs::own(witness::KIND.name)?, flags.into()].concat())
+    let command = [programs::own(witness::KIND.name)?, flags.into()].concat();
+    let mut spec = ProcessSpec::of(UnitId::Witness, &command);
+    // The store logs the owners that workers send to it.
+    spec.env.extend(fencepost_secrets::passwords::bequest());
+    Ok(spec)
 }

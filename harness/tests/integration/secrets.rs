@@ -219,3 +219,78 @@ fn a_password_may_equal_a_name_in_the_results() {
     assert_eq!(verdict["outcome"], "as-expected");
     assert_eq!(code(&fencepost(dir.path(), "check runs/latest")), 0);
 }
+
+/// A worker that repeats its password in its name, its owners, an error and both of its outputs.
+const TALKATIVE: &str = r#"
+import os, secrets, sys, time
+from fencepost_worker import Held, Lock, NoEffect, run
+
+PASSWORD = os.environ["DB_PASSWORD"]
+print("on stdout", PASSWORD, flush=True)
+os.write(2, f"on stderr {PASSWORD[:8]}".encode())
+time.sleep(0.3)
+os.write(2, f"{PASSWORD[8:]}\n".encode())
+
+class Talkative(Lock):
+    name = PASSWORD
+    promises = {"fence": False}
+
+    def acquire(self, ask):
+        return Held(f"{secrets.token_hex(8)} {PASSWORD}", ttl=ask.ttl)
+
+    def release(self, held):
+        raise NoEffect(f"login with {PASSWORD} failed")
+
+run(Talkative)
+"#;
+
+/// A server that prints the password, and writes it to a log file of its own.
+const TALKATIVE_SERVER: &str = r#"
+name = "talkative"
+port = 7000
+program = "sh"
+args = ["-c", "echo server $DB_PASSWORD | tee {data}/own.log; exec python3 -m http.server --bind {ip} 7000"]
+ready = { log = "server Plant3d" }
+promises = { lease = false, fence = false }
+"#;
+
+#[test]
+#[ignore = "needs python3"]
+fn a_killed_run_keeps_no_secret() {
+    let dir = project();
+    fs::write(dir.path().join("worker.py"), TALKATIVE).unwrap();
+    fs::write(dir.path().join("system.toml"), TALKATIVE_SERVER).unwrap();
+    let line =
+        "run healthy --system system.toml --rate 20 --duration 60s --out o -- python3 worker.py";
+    let mut run = command(dir.path(), line)
+        .env("DB_PASSWORD", "Plant3d-in-the-environment")
+        .env("PYTHONPATH", repo("workloads/kits/python"))
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .spawn()
+        .unwrap();
+
+    let out = dir.path().join("o");
+    let has_all = || {
+        let expected = [
+            ("history.jsonl", "login with "),
+            ("store.jsonl", "owner"),
+            ("logs/worker-0.log", "on stdout "),
+            ("logs/worker-0.log", "on stderr "),
+            ("logs/node-0.log", "server "),
+            ("logs/node-0.file.own.log", "server "),
+        ];
+        (expected.iter()).all(|(file, text)| {
+            fs::read_to_string(out.join(file)).is_ok_and(|all| all.contains(text))
+        })
+    };
+    wait_until("the worker and the server have written", has_all);
+    run.kill().unwrap();
+    run.wait().unwrap();
+
+    assert_nothing_planted(&out);
+    // The checker matches the store's operations with the history's by their owners.
+    let store = fs::read_to_string(out.join("store.jsonl")).unwrap();
+    let history = fs::read_to_string(out.join("history.jsonl")).unwrap();
+    let owner_end = " {secret:DB_PASSWORD}\"";
+    assert!(store.contains(owner_end) && history.contains(owner_end));
+}

@@ -166,6 +166,7 @@ impl Schedule {
         if text.is_empty() {
             return Ok(());
         }
+        fencepost_secrets::passwords::mask_json_lines(&mut text);
         self.file.write_all(&text)
     }
 }

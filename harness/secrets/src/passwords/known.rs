@@ -19,6 +19,9 @@ use super::spelling::{
 
 const REFERENCE: &str = "{secret:";
 
+/// The environment variable in which [`bequest`] passes the secrets on.
+const BEQUEST: &str = "FENCEPOST_MASKED";
+
 /// A shorter value is more likely a switch, as in `USE_AUTH=1`, than a password.
 const SHORTEST_WORD: usize = 4;
 
@@ -50,6 +53,30 @@ pub fn publish(name: &str) {
     if patterns::find(name.as_bytes()).is_empty() {
         PUBLIC.write().insert(name.into());
     }
+}
+
+/// Whether the user's inputs have any value that must be masked.
+pub fn has_secrets() -> bool {
+    !SECRETS.read().is_empty() || !SUSPECTS.read().is_empty()
+}
+
+/// The environment variable with which a helper process can [`inherit`] the secrets, if there are
+/// any.
+pub fn bequest() -> Option<(String, String)> {
+    let secrets = Some(variables()).filter(|secrets| !secrets.is_empty())?;
+    let known = serde_json::json!([secrets, *PUBLIC.read()]);
+    Some((BEQUEST.into(), known.to_string()))
+}
+
+/// Learns the secrets in a parent's [`bequest`], so that this process masks JSON in the same way.
+pub fn inherit() {
+    let known = std::env::var(BEQUEST).unwrap_or_default();
+    let (secrets, public): (Vec<(String, String)>, Vec<String>) =
+        serde_json::from_str(&known).unwrap_or_default();
+    for (variable, value) in secrets {
+        add(Some(&variable), &value);
+    }
+    PUBLIC.write().extend(public);
 }
 
 fn is_masked_anywhere(value: &str) -> bool {
@@ -274,6 +301,30 @@ pub(super) fn find_suspects(text: &[u8]) -> Vec<Range<usize>> {
     masked
         .flat_map(|word| spelling::find(text, &spelling::forms(word)))
         .collect()
+}
+
+/// If `text` ends with the start of a secret or a suspect, returns where that begins.
+pub(super) fn unfinished(text: &[u8]) -> Option<usize> {
+    let mut forms = Vec::from_iter(
+        SUSPECTS
+            .read()
+            .iter()
+            .flat_map(|word| spelling::forms(word)),
+    );
+    forms.extend(SECRETS.read().iter().flat_map(|s| s.forms.clone()));
+    let starts = forms
+        .iter()
+        .filter_map(|form| spelling::unfinished(text, form));
+    starts.min()
+}
+
+/// The reference to the secret that `spelled` is an encoding of. Unlike [`reference`], it is the
+/// same for every encoding.
+pub(super) fn label(spelled: &[u8]) -> String {
+    let (secrets, whole) = (SECRETS.read(), 0..spelled.len());
+    let is_same = |secret: &&Secret| spelling::find(spelled, &secret.forms).contains(&whole);
+    let variable = secrets.iter().find(is_same).map_or("", |s| &s.variable);
+    format!("{REFERENCE}{variable}}}")
 }
 
 /// The reference to an environment variable that replaces a secret in saved text. Each encoding of

@@ -11,16 +11,17 @@ mod spelling;
 mod tests;
 
 use std::cmp::Reverse;
-use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use toml_parser::lexer::TokenKind;
 
-pub use self::known::{learn, learn_environment, learn_withheld, publish, suspect, variables};
+pub use self::known::{
+    bequest, has_secrets, inherit, learn, learn_environment, learn_withheld, publish, suspect,
+    variables,
+};
 pub use self::patterns::is_secret;
 
 pub const HIDDEN: &str = "***";
@@ -69,7 +70,30 @@ pub fn mask_bytes(text: &[u8]) -> Vec<u8> {
 
 /// Masks every credential in text that another program printed.
 pub fn mask(text: &str) -> String {
-    String::from_utf8_lossy(&hide(text.as_bytes(), find_in_log(text.as_bytes()))).into()
+    String::from_utf8_lossy(&mask_output(text.as_bytes())).into()
+}
+
+/// Like [`mask`], for output that need not be UTF-8.
+pub fn mask_output(text: &[u8]) -> Vec<u8> {
+    hide(text, find_in_log(text))
+}
+
+/// Masks the first `length` bytes of output that will go on, or fewer if that would split a secret.
+/// Returns the masked text, and the number of bytes that it stands for.
+pub fn mask_start(text: &[u8], length: usize) -> (Vec<u8>, usize) {
+    if length == 0 {
+        return (Vec::new(), 0);
+    }
+    let mut end = length.min(known::unfinished(text).unwrap_or(length));
+    let mut found = find_in_log(text);
+    found.sort_unstable_by_key(|range| Reverse(range.start));
+    for range in &found {
+        if range.contains(&end) {
+            end = range.start;
+        }
+    }
+    found.retain(|range| range.end <= end);
+    (hide(&text[..end], found), end)
 }
 
 /// Masks only the secrets found in the user's inputs. Use it for text that Fencepost wrote.
@@ -85,21 +109,39 @@ pub fn mask_error(text: &str) -> String {
 
 /// Like [`mask_known`], but the structure and the identifiers of the JSON are kept.
 pub fn mask_json(text: &str) -> String {
-    String::from_utf8_lossy(&mask_json_bytes(text.as_bytes())).into()
+    let mut json = Vec::from(text);
+    mask_json_lines(&mut json);
+    String::from_utf8_lossy(&json).into()
 }
 
-fn mask_json_bytes(text: &[u8]) -> Vec<u8> {
+/// Applies [`mask_json`] to complete lines of JSON before they are written.
+pub fn mask_json_lines(json: &mut Vec<u8>) {
+    let found = [find_known(json), known::find_words(json)].concat();
+    if found.is_empty() {
+        return;
+    }
     let mask_value = |field: &str, value: &str| match field {
-        // Owners that differ only in their secrets must remain different.
-        "owner" | "owners" => refer(value),
+        "owner" | "owners" => mask_owner(value),
         _ if json::is_identifier(field, value) => value.into(),
         _ => mask_known(value),
     };
-    replace(text, json::changes(text, &find_known(text), mask_value))
+    *json = replace(json, json::changes(json, &found, mask_value));
 }
 
-/// Applies [`mask_json`] to results before reports are made from them.
+/// Replaces each secret in an owner by a reference, so that owners which differ only in their
+/// secrets remain different. The controller and the reference store get the same result.
+fn mask_owner(owner: &str) -> String {
+    let text = owner.as_bytes();
+    let found = known::find(text, &patterns::find(text)).into_iter();
+    let referred = found.map(|range| (range.clone(), known::label(&text[range])));
+    String::from_utf8_lossy(&replace(text, referred.collect())).into()
+}
+
+/// Applies [`mask_json`] to results before they are saved, or reports are made from them.
 pub fn masked<T: Serialize + DeserializeOwned>(results: T) -> T {
+    if !has_secrets() {
+        return results;
+    }
     let text = serde_json::to_string(&results).unwrap_or_default();
     serde_json::from_str(&mask_json(&text)).unwrap_or(results)
 }
@@ -159,54 +201,25 @@ pub fn resolve(word: &str) -> Result<String, String> {
     known::resolve(word, str::to_owned)
 }
 
-/// Resolves the references in a scenario, system or gate file, and collects its secrets.
+/// Resolves the references in a scenario, system or gate file, and collects its secrets. A
+/// reference in a comment is left alone.
 ///
 /// # Errors
 /// If a variable is not set.
 pub fn read_toml(text: &str) -> Result<String, String> {
-    let text = known::resolve(text, spelling::escaped)?;
+    let (mut resolved, mut copied) = (String::new(), 0);
+    let tokens = toml_parser::Source::new(text).lex();
+    for comment in tokens.filter(|token| token.kind() == TokenKind::Comment) {
+        let (start, end) = (comment.span().start(), comment.span().end());
+        resolved += &known::resolve(&text[copied..start], spelling::escaped)?;
+        resolved += &text[start..end];
+        copied = end;
+    }
+    resolved += &known::resolve(&text[copied..], spelling::escaped)?;
+
     // The caller reports a syntax error.
-    learn("", &toml::from_str(&text).unwrap_or_default());
-    Ok(text)
-}
-
-/// Masks every credential in the logs at or under `path`, and the known secrets in its other files.
-/// Reports are left alone, because they are made from masked data.
-pub fn mask_logs(path: &Path) {
-    let entries = walkdir::WalkDir::new(path).into_iter().flatten();
-    for entry in entries.filter(|entry| entry.file_type().is_file()) {
-        let path = entry.path();
-        let masked = match path.extension().and_then(|e| e.to_str()) {
-            Some("log") => overwrite(path, find_in_log),
-            _ if variables().is_empty() => Ok(()),
-            Some("html" | "md" | "xml") => Ok(()),
-            Some("json" | "jsonl") => rewrite_json(path),
-            _ => overwrite(path, find_known),
-        };
-        if let Err(e) = masked {
-            eprintln!("warning: {} may contain passwords: {e}", path.display());
-        }
-    }
-}
-
-/// Masks a file in place. Its length does not change, so a process may still be appending to it.
-fn overwrite(path: &Path, find: fn(&[u8]) -> Vec<Range<usize>>) -> io::Result<()> {
-    for range in find(&std::fs::read(path)?) {
-        let file = std::fs::File::options().write(true).open(path)?;
-        file.write_all_at(&vec![b'*'; range.len()], range.start as u64)?;
-    }
-    Ok(())
-}
-
-fn rewrite_json(path: &Path) -> io::Result<()> {
-    let text = std::fs::read(path)?;
-    let masked = mask_json_bytes(&text);
-    if masked == text {
-        return Ok(());
-    }
-    let staged = path.with_added_extension("masked");
-    std::fs::write(&staged, masked)?;
-    std::fs::rename(staged, path)
+    learn("", &toml::from_str(&resolved).unwrap_or_default());
+    Ok(resolved)
 }
 
 /// Masks every credential in settings. An array of strings may be the words of a command.

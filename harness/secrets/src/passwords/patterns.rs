@@ -169,10 +169,11 @@ fn after_name(text: &[u8], name: &[u8], end: usize) -> Option<Range<usize>> {
         b"," if !is_quoted => return None,
         _ => None,
     };
-    if !is_secret(name, b"?") {
+    let has_value = bare.is_some() || matches!(rest, [b'\\' | b'"' | b'\'', ..]);
+    if !has_value || !is_secret(name, b"?") {
         return None;
     }
-    let line = rest.split(|byte| b"\r\n\0".contains(byte)).next()?;
+    let line = &rest[..memchr::memchr3(b'\r', b'\n', 0, rest).unwrap_or(rest.len())];
     let (skipped, length) = match line {
         [b'\\', b'"', value @ ..] => (2, memchr::memmem::find(value, b"\\\"")),
         [quote @ (b'"' | b'\''), value @ ..] => (1, closing_quote(value, *quote)),

@@ -42,6 +42,26 @@ pub(super) fn find(text: &[u8], forms: &[String]) -> Vec<Range<usize>> {
     found
 }
 
+/// If `text` ends in the middle of some encoding of `form`, returns where that begins.
+pub(super) fn unfinished(text: &[u8], form: &str) -> Option<usize> {
+    // The longest encoding has three bytes for each byte.
+    let earliest = text.len().saturating_sub(3 * form.len());
+    (earliest..text.len()).find(|start| {
+        let mut rest = &text[*start..];
+        for byte in form.bytes() {
+            if matches!(rest, [] | [b'%' | b'\\'] | [b'%', b'0'..=b'9' | b'a'..=b'f' | b'A'..=b'F'])
+            {
+                return true;
+            }
+            let Some(length) = encoded_length(rest, &[byte]) else {
+                break;
+            };
+            rest = &rest[length..];
+        }
+        false
+    })
+}
+
 /// If `text` starts with some encoding of `value`, returns its length. Each byte may be literal or
 /// encoded, because encoders differ. Python escapes `'`, and PHP's JSON escapes `/`.
 fn encoded_length(text: &[u8], value: &[u8]) -> Option<usize> {

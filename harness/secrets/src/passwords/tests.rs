@@ -45,11 +45,24 @@ fn settings_and_logs_lose_their_passwords() {
     let masked = json!({"args": ["--requirepass", "***", "--port", "1", "--db-pwd=***"],
         "env": {"MYSQL_PWD": "***"}, "url": "redis://:***@{addr}"});
     assert_eq!(settings, masked);
-    let dir = tempfile::tempdir().unwrap();
-    let log = dir.path().join("worker-0.log");
-    std::fs::write(&log, b"\xff redis://:pw@db\n").unwrap();
-    mask_logs(dir.path());
-    assert_eq!(std::fs::read(&log).unwrap(), b"\xff redis://:**@db\n");
+    assert_eq!(
+        mask_output(b"\xff redis://:pw@db\n"),
+        b"\xff redis://:***@db\n"
+    );
+}
+
+#[test]
+fn a_secret_is_masked_wherever_the_output_is_split() {
+    learn(
+        "",
+        &json!({"password": "Qa/7 zQ", "private_key": "BEGIN-1\nkey\nEND-1"}),
+    );
+    let text = b"a Qa/7 zQ b Qa%2F7+z%51 c Qa\\/7 zQ\nBEGIN-1\nkey\nEND-1\n";
+    for split in 0..text.len() {
+        let (start, used) = mask_start(&text[..split], split);
+        let masked = [start, mask_output(&text[used..])].concat();
+        assert_eq!(masked, b"a *** b *** c ***\n***\n", "{split}");
+    }
 }
 
 #[test]
@@ -211,4 +224,13 @@ fn a_secret_is_masked_in_a_log_whatever_it_looks_like() {
     mask_settings(&mut settings);
     assert_eq!(settings["pin_secret"], HIDDEN);
     assert_eq!(settings["token_ttl"], 5005);
+}
+
+#[test]
+fn a_reference_in_a_comment_is_not_resolved() {
+    let comments = "\u{feff}# {secret:NOT_SET}\r\na = 1 # é \"{secret:NOT_SET}\"";
+    assert_eq!(read_toml(comments).unwrap(), comments);
+    for string in ["'# {secret:NOT_SET}'", "\"\"\"\n# {secret:NOT_SET}\"\"\""] {
+        assert!(read_toml(&format!("# a\na = {string} # b")).is_err());
+    }
 }

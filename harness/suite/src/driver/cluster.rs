@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use fencepost_proxy::{Proxy, Server, replace_address};
-use fencepost_systems::host::{Host, Unit, UnitId, spawn};
+use fencepost_systems::host::{Host, ProcessSpec, Unit, UnitId, spawn};
 use fencepost_systems::system::{Facts, Params, System};
 use fencepost_testbed::env::FaultEnv;
 use fencepost_testbed::worker::command_lock::RENEWS;
@@ -252,7 +252,8 @@ impl Cluster {
         let pairs = servers.iter().zip(proxy.addresses());
         let proxies =
             Vec::from_iter(pairs.map(|(server, proxy)| (server.address.ip(), proxy.ip())));
-        let child = spawn::beside_controller(id, &self.run_id, &command, &spec.log, &proxies).await;
+        let process = ProcessSpec::of(id, &command);
+        let child = spawn::beside_controller(&process, &self.run_id, &spec.log, &proxies).await;
         let child = child.map_err(|e| e.to_string())?;
 
         let ping_interval = spec.ping_interval.unwrap_or(PING);

@@ -17,6 +17,7 @@ use fencepost_history::run::CaseKind;
 use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Frame, TRACE_FILE, TraceLine};
+use fencepost_secrets::passwords::{mask_json_lines, masked};
 use fencepost_systems::scenario::Scenario;
 use fencepost_systems::system::Intervention;
 use fencepost_testbed::record;
@@ -302,6 +303,7 @@ impl<'a> Folder<'a> {
         for event in &recorded.events {
             fencepost_history::json::write_event(&mut lines, event);
         }
+        mask_json_lines(&mut lines);
         write_whole(&dir.join("history.jsonl"), lines)?;
 
         let mut lines = Vec::new();
@@ -309,8 +311,9 @@ impl<'a> Folder<'a> {
             serde_json::to_writer(&mut lines, line)?;
             lines.push(b'\n');
         }
+        mask_json_lines(&mut lines);
         write_whole(&dir.join(TRACE_FILE), lines)?;
-        recorded.evidence.write(dir)?;
+        masked(recorded.evidence).write(dir)?;
 
         // All cases share one reference store, so only the lines about this case's locks are kept.
         if self.scenario.load.workload != Workload::Lock {

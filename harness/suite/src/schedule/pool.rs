@@ -10,6 +10,7 @@ use std::io::{self, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fencepost_systems::host::log_pipe;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -32,6 +33,7 @@ pub(super) struct Victim {
 impl Victim {
     /// Copies what the worker has logged since the last call to the file `to`.
     pub(super) fn copy_log(&mut self, to: &Path) -> io::Result<()> {
+        log_pipe::catch_up(&self.log);
         let mut log = File::open(&self.log)?;
         // A log that grows too long is trimmed.
         let start = self.logged.min(log.metadata()?.len());

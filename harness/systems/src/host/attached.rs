@@ -4,6 +4,7 @@
 //! (`register.rs`), so the next run can restore them if the controller is killed.
 
 use std::collections::HashMap;
+use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,7 @@ use super::register::Registration;
 use super::running::{self, Containers, Network};
 use super::{
     DataFate, Host, HostError, HostKind, HostOptions, NetMode, NodeSpec, Process, ProcessSpec, Ran,
-    Site, Unit, UnitId, proc,
+    Site, Unit, UnitId, log_pipe, proc,
 };
 
 pub(crate) struct Attached {
@@ -151,7 +152,7 @@ impl Attached {
             text.extend_from_slice(chunk.as_ref());
         }
         let path = self.machine.log_path(UnitId::Node(index));
-        if let Err(e) = std::fs::write(&path, text) {
+        if let Err(e) = log_pipe::open(&path).and_then(|mut log| log.write_all(&text)) {
             tracing::warn!("{}: {e}", path.display());
         }
     }

@@ -1,7 +1,7 @@
 //! Runs auxiliary commands on this machine with a timeout, and captures their output.
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::io::{Read, Seek};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -29,7 +29,12 @@ impl Machine {
     ) -> Result<Ran, HostError> {
         let name = command.first().map_or("", String::as_str);
         let program = program(name)?;
-        let output = tempfile::NamedTempFile::new().map_err(HostError::io("a temporary file"))?;
+        // The caller needs the output unmasked, so the file loses its name and cannot be left
+        // behind.
+        let named = tempfile::Builder::new().append(true).tempfile();
+        let mut output = named
+            .map_err(HostError::io("a temporary file"))?
+            .into_file();
         let launch = Launch {
             hosts: None,
             run_id: &self.options.run_id,
@@ -44,7 +49,9 @@ impl Machine {
                 RunAs::Same
             },
             piped: false,
-            log: output.path(),
+            log: output
+                .try_clone()
+                .map_err(HostError::io("a temporary file"))?,
         };
         let mut child = spawn::launch(UnitId::Witness, launch).await?;
         let how = match tokio::time::timeout(within, child.wait()).await {
@@ -57,7 +64,9 @@ impl Machine {
             }
         };
         let mut bytes = Vec::new();
-        let read = output.as_file().take(OUTPUT).read_to_end(&mut bytes);
+        let read = output
+            .rewind()
+            .and_then(|()| output.take(OUTPUT).read_to_end(&mut bytes));
         read.map_err(HostError::io("the output of a command"))?;
         Ok(Ran {
             ok: how.as_ref().is_ok_and(std::process::ExitStatus::success),

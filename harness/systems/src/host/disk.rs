@@ -114,7 +114,7 @@ impl Disk {
             netns: None,
             run_as: RunAs::Same,
             piped: false,
-            log: &log,
+            log: spawn::open_log(&log)?,
         };
         let mut layer = spawn::launch(id, launch).await?;
         if let Some(pid) = layer.id().and_then(|pid| i32::try_from(pid).ok()) {

@@ -6,6 +6,7 @@
 //! last process.
 
 use std::collections::HashMap;
+use std::fs::File;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -22,7 +23,7 @@ use super::log_files::LogFiles;
 use super::machine::{KILL_WITHIN, Machine, blocking};
 use super::namespace::{self, Isolation};
 use super::register::Registration;
-use super::spawn::{self, Launch};
+use super::spawn::{self, Launch, open_log};
 use super::{
     Amend, DataFate, Host, HostError, HostKind, HostOptions, NetMode, NodeSpec, OwnImage, Process,
     ProcessSpec, Ran, RunAs, Site, Unit, UnitId, data, net, unprivileged,
@@ -79,8 +80,11 @@ impl Local {
             && !dir.join(&first.unless).exists()
         {
             let program = program(&first.program)?;
-            let mut child =
-                spawn::launch(index, self.launch(node, &program, &first.args, &log)).await?;
+            let mut child = spawn::launch(
+                index,
+                self.launch(node, &program, &first.args, open_log(&log)?),
+            )
+            .await?;
             let status = child.wait().await.map_err(HostError::io(&first.program))?;
             if !status.success() {
                 return Err(HostError::Start {
@@ -99,7 +103,7 @@ impl Local {
         }
         let child = spawn::launch(
             index,
-            self.launch(node, &node.program, &node.spec.args, &log),
+            self.launch(node, &node.program, &node.spec.args, open_log(&log)?),
         )
         .await?;
         node.exit = spawn::watch_exit(&node.unit, child);
@@ -111,7 +115,7 @@ impl Local {
         node: &'a Node,
         program: &'a Path,
         args: &'a [String],
-        log: &'a Path,
+        log: File,
     ) -> Launch<'a> {
         Launch {
             hosts: None,

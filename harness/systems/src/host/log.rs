@@ -11,6 +11,8 @@ pub use fencepost_findings::fingerprint::is_error;
 use fencepost_history::without_colours;
 use fencepost_reports::is_frame;
 
+use super::log_pipe;
+
 /// The number of log lines that an error message quotes.
 const LINES: usize = 3;
 /// The most characters that are quoted of one line.
@@ -140,6 +142,7 @@ fn last_of(lines: &[String]) -> Vec<String> {
 
 /// The non-empty lines in the last [`TAIL`] bytes of a log.
 fn tail(path: &Path) -> Vec<String> {
+    log_pipe::catch_up(path);
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = std::fs::File::open(path)?;
         let from = file.metadata()?.len().saturating_sub(TAIL);

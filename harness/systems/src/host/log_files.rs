@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use walkdir::WalkDir;
 
 use super::log::{LIMIT, trim_log};
+use super::log_pipe;
 
 /// How often the known files are read.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -91,6 +92,8 @@ struct Follower {
 /// How far one file has been copied.
 struct Position {
     copy: PathBuf,
+    /// The copy stays open, because one read of the original may end in the middle of a secret.
+    writer: Option<File>,
     inode: u64,
     offset: u64,
 }
@@ -111,6 +114,7 @@ impl Follower {
                 let ending = format!("file.{}.log", name.trim_end_matches(".log"));
                 let position = Position {
                     copy: self.output.with_extension(ending),
+                    writer: None,
                     inode: 0,
                     offset: 0,
                 };
@@ -145,8 +149,12 @@ impl Position {
         let mut new = vec![0; (now.len() - self.offset) as usize];
         file.read_exact_at(&mut new, self.offset)?;
         self.offset = now.len();
-        let mut copy = File::options().create(true).append(true).open(&self.copy)?;
-        copy.write_all(&new)?;
+        let writer = match &mut self.writer {
+            Some(writer) => writer,
+            none => none.insert(log_pipe::open(&self.copy)?),
+        };
+        writer.write_all(&new)?;
+        log_pipe::catch_up(&self.copy);
         trim_log(&self.copy, LIMIT);
         Ok(())
     }

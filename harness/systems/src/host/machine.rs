@@ -117,7 +117,7 @@ impl Machine {
             netns: netns.as_deref(),
             run_as: RunAs::Same,
             piped: true,
-            log: &self.log_path(spec.id),
+            log: spawn::open_log(&self.log_path(spec.id))?,
         };
         let mut child = spawn::launch(spec.id, launch).await?;
         let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {

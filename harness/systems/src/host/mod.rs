@@ -26,6 +26,7 @@ mod lifeline;
 mod local;
 pub mod log;
 mod log_files;
+pub mod log_pipe;
 mod machine;
 pub mod namespace;
 mod net;

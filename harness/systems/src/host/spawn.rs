@@ -22,7 +22,7 @@ use tokio::sync::{oneshot, watch};
 use super::caller::Caller;
 use super::lifeline::Lifeline;
 use super::namespace::NetNs;
-use super::{HostError, RunAs, Unit, UnitId, proc};
+use super::{HostError, ProcessSpec, RunAs, Unit, UnitId, log_pipe, proc};
 
 /// An environment variable that is set to the run's id in every process of the run, so that cleanup
 /// can find them.
@@ -36,27 +36,27 @@ pub(super) struct Launch<'a> {
     pub cwd: Option<&'a Path>,
     pub netns: Option<&'a NetNs>,
     pub run_as: RunAs,
-    /// If true, stdin and stdout are pipes. Otherwise stdin is empty and stdout goes to the log.
+    /// If true, stdin and stdout are pipes. Otherwise stdin is empty and stdout goes to `log`.
     pub piped: bool,
-    pub log: &'a Path,
+    /// Receives the program's standard error.
+    pub log: File,
     /// If this file exists, the program sees it as `/etc/hosts`.
     pub hosts: Option<PathBuf>,
 }
 
 /// Starts the program, and returns once `exec` has succeeded.
 pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError> {
-    let log = open_log(l.log)?;
     let mut command = Command::new(l.program);
     command
         .args(l.args)
         .envs(l.env)
         .env(RUN_VAR, l.run_id)
-        .stderr(log.try_clone().map_err(HostError::io(l.log.display()))?)
+        .stderr(l.log.try_clone().map_err(HostError::io("a log"))?)
         .kill_on_drop(true);
     if l.piped {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
     } else {
-        command.stdin(Stdio::null()).stdout(log);
+        command.stdin(Stdio::null()).stdout(l.log);
     }
     if let Some(cwd) = l.cwd {
         command.current_dir(cwd);
@@ -96,29 +96,24 @@ pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError
 /// Starts a command in the controller's own network, with pipes for its input and output. It leads
 /// its own process group. `proxies` pairs the address of a server with that of its proxy.
 pub async fn beside_controller(
-    id: UnitId,
+    spec: &ProcessSpec,
     run_id: &str,
-    command: &[String],
     log: &Path,
     proxies: &[(IpAddr, IpAddr)],
 ) -> Result<Child, HostError> {
-    let (program, args) = command.split_first().ok_or(HostError::Start {
-        id,
-        reason: "the command is empty".into(),
-    })?;
     let process = Launch {
         run_id,
-        program: Path::new(program),
-        args,
-        env: &BTreeMap::new(),
+        program: &spec.program,
+        args: &spec.args,
+        env: &spec.env,
         cwd: None,
         netns: None,
         run_as: RunAs::Same,
         piped: true,
-        log,
+        log: open_log(log)?,
         hosts: hosts_with_proxies(run_id, proxies)?,
     };
-    launch(id, process).await
+    launch(spec.id, process).await
 }
 
 /// Copies the run's hosts file, if it has one, so that each server's name resolves to its proxy.
@@ -141,14 +136,7 @@ fn hosts_with_proxies(
 }
 
 pub(super) fn open_log(path: &Path) -> Result<File, HostError> {
-    if let Some(dir) = path.parent() {
-        std::fs::create_dir_all(dir).map_err(HostError::io(dir.display()))?;
-    }
-    File::options()
-        .create(true)
-        .append(true)
-        .open(path)
-        .map_err(HostError::io(path.display()))
+    log_pipe::open(path).map_err(HostError::io(path.display()))
 }
 
 /// The setup that a child performs between fork and exec.

@@ -5,6 +5,7 @@ use fencepost_secrets::passwords::{self, HIDDEN};
 use serde_json::Value;
 
 use super::Definition;
+use crate::host::log_pipe;
 
 /// The keys of a system and of its nodes whose values are saved in `run.json`. The value of any
 /// other key is hidden, so a new key is safe by default.
@@ -21,6 +22,10 @@ pub(super) fn mask_in_logs(definition: &Definition) {
     let params = definition.params.values().filter_map(Value::as_str);
     let variables = definition.env.values().map(String::as_str);
     params.chain(variables).for_each(passwords::suspect);
+
+    // Masking must not hide the line that shows a server to be ready.
+    let awaited = definition.ready_checks().filter_map(|r| r.log.as_deref());
+    awaited.for_each(log_pipe::watch_for);
 }
 
 /// The `system` table of `run.json`.

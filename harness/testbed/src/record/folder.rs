@@ -20,13 +20,6 @@ const FILES: [&str; 6] = [
     ".reserve",
 ];
 
-/// Masks the known secrets in a run's files. Call it before the verdict and reports are made.
-pub fn mask_secrets(dir: &Path) {
-    for name in FILES.iter().chain(&["history.jsonl"]) {
-        fencepost_secrets::passwords::mask_logs(&dir.join(name));
-    }
-}
-
 #[derive(Debug, Error)]
 pub enum FolderError {
     #[error("{path} already holds a run; name another folder with --out")]

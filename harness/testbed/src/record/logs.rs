@@ -1,6 +1,6 @@
 //! Keeps the logs of workers and servers from filling the disk.
 //!
-//! Processes write to their logs directly and in append mode, so a log can be truncated while its
+//! Logs are written in append mode, so a log can be truncated while its
 //! process runs. No verdict depends on a log.
 
 use std::collections::BTreeSet;
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fencepost_systems::host::log::{LIMIT, trim_log};
+use fencepost_systems::host::log_pipe;
 use fencepost_workloads::stores::witness;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -27,9 +28,11 @@ impl LogLimiter {
             let mut warnings = BTreeSet::new();
             loop {
                 let is_last = tokio::time::timeout(INTERVAL, &mut stopped).await.is_ok();
+                if is_last {
+                    log_pipe::catch_up(&dir);
+                }
                 warnings.extend(logs_in(&dir).filter_map(|log| trim_log(&log, LIMIT)));
                 if is_last {
-                    logs_in(&dir).for_each(|log| fencepost_secrets::passwords::mask_logs(&log));
                     return warnings;
                 }
             }
@@ -37,8 +40,7 @@ impl LogLimiter {
         LogLimiter { stop, task }
     }
 
-    /// Trims the logs once more and masks their passwords. Returns a warning for each log that was
-    /// ever trimmed.
+    /// Trims the logs once more. Returns a warning for each log that was ever trimmed.
     pub async fn stop(self) -> BTreeSet<String> {
         drop(self.stop);
         self.task.await.unwrap_or_default()

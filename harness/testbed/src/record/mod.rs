@@ -13,9 +13,10 @@ use std::time::Instant;
 
 use fencepost_history::Event;
 pub use fencepost_history::Stamp;
+use fencepost_secrets::passwords;
 use thiserror::Error;
 
-pub use self::folder::{FolderError, RunFolder, mask_secrets};
+pub use self::folder::{FolderError, RunFolder};
 pub use self::logs::LogLimiter;
 pub use self::runfile::{describe, now, precisely_now, write};
 
@@ -37,7 +38,9 @@ pub enum RecordError {
 pub struct Recorder<W = File> {
     out: W,
     path: PathBuf,
-    /// Encoded events that have not been written yet.
+    /// The events since the last flush, encoded. They may still contain secrets.
+    recorded: Vec<u8>,
+    /// Masked events that have not been written yet.
     pending: Vec<u8>,
     started: Instant,
     next: u64,
@@ -81,6 +84,7 @@ impl<W: Write> Recorder<W> {
         Recorder {
             out,
             path,
+            recorded: Vec::with_capacity(64 << 10),
             pending: Vec::with_capacity(64 << 10),
             started,
             next: 0,
@@ -99,7 +103,7 @@ impl<W: Write> Recorder<W> {
         self.last = self.now().max(self.last);
         (event.index, event.time) = (self.next, self.last);
         self.next += 1;
-        fencepost_history::json::write_event(&mut self.pending, &event);
+        fencepost_history::json::write_event(&mut self.recorded, &event);
         event
     }
 
@@ -117,6 +121,9 @@ impl<W: Write> Recorder<W> {
     /// If the disk is full or the write fails. Unwritten events are kept and the reserved disk
     /// space is freed, so a later flush can still succeed.
     pub fn flush(&mut self) -> Result<(), RecordError> {
+        passwords::mask_json_lines(&mut self.recorded);
+        self.pending.append(&mut self.recorded);
+
         let mut done = 0;
         let result = loop {
             if done == self.pending.len() {

@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
+use fencepost_systems::host::log_pipe;
 use fencepost_workloads::protocol::MAX_LINE;
 use memchr::memmem;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -109,7 +110,7 @@ impl Link {
     pub fn logging_to(self, log: &Path) -> io::Result<Self> {
         Ok(Link {
             framing: Framing::Undecided,
-            log: Some(File::options().create(true).append(true).open(log)?),
+            log: Some(log_pipe::open(log)?),
             ..self
         })
     }
@@ -278,6 +279,7 @@ mod tests {
             assert_eq!(link.next_line(), Some(greeting.as_bytes()));
             assert_eq!(link.next_line(), Some(protocol.as_bytes()));
             assert_eq!(link.next_line(), None);
+            log_pipe::catch_up(log.path());
             assert_eq!(std::fs::read_to_string(log.path()).unwrap(), logged);
         }
     }

@@ -345,8 +345,10 @@ impl Session {
     }
 
     fn answer(&mut self, Reply { id, mut answer }: Reply) -> Result<Heard, WorkerError> {
-        if let Answer::Fail(error) | Answer::Info(error) = &mut answer {
-            mask_passwords(error);
+        if let Answer::Fail(text) | Answer::Info(text) | Answer::Hello(Hello { name: text, .. }) =
+            &mut answer
+        {
+            mask_passwords(text);
         }
         let Some(asked) = self.pending.remove(&id) else {
             return Err(self.unasked(id));

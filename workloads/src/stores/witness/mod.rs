@@ -40,6 +40,8 @@ pub struct WitnessArgs {
     /// The raftlock servers, as `host:port`, that check whether a token is current. If it is
     /// empty, tokens are compared with the highest so far.
     pub sequencer: Vec<String>,
+    /// Masks secrets in lines of the log before they are written.
+    pub mask: fn(&mut Vec<u8>),
 }
 
 /// Serves until killed. Prints `{"listening":"HOST:PORT"}` once it accepts connections.
@@ -71,7 +73,7 @@ async fn run(args: WitnessArgs) -> std::io::Result<()> {
         fenced: !args.unfenced,
         raise_on_read: !args.no_raise_on_read,
     };
-    let mut witness = Witness::new(rules, log);
+    let mut witness = Witness::new(rules, log).masking(args.mask);
     if !args.sequencer.is_empty() {
         let service = Api::new(&args.sequencer, CHECK)
             .map_err(|e| std::io::Error::other(format!("--sequencer: {e}")))?;

@@ -26,6 +26,7 @@ pub struct Witness {
     /// token check and the operation.
     inner: Mutex<Inner>,
     service: Option<Api>,
+    mask: fn(&mut Vec<u8>),
     began: Instant,
 }
 
@@ -39,6 +40,7 @@ impl Witness {
         Witness {
             inner: Mutex::new(inner),
             service: None,
+            mask: |_| {},
             began: Instant::now(),
         }
     }
@@ -50,6 +52,11 @@ impl Witness {
             service: Some(service),
             ..self
         }
+    }
+
+    /// Makes the store apply `mask` to the lines of its log before it writes them.
+    pub(super) fn masking(self, mask: fn(&mut Vec<u8>)) -> Self {
+        Witness { mask, ..self }
     }
 
     /// Checks with the lock service whether the request's token is current. Returns `None` if there
@@ -87,6 +94,7 @@ impl Witness {
             };
             put(&told, answers);
         }
+        (self.mask)(lines);
         log.write_all(lines)?;
         Ok(used)
     }

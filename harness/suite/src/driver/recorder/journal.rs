@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use fencepost_history::Event;
 use fencepost_reports::suite::{Evidence, Proof, ProofKind};
+use fencepost_secrets::passwords::{mask_json_lines, masked};
 
 pub(crate) struct Journal {
     dir: PathBuf,
@@ -29,6 +30,7 @@ impl Journal {
     pub(super) fn append(&mut self, event: &Event) {
         let mut line = Vec::new();
         fencepost_history::json::write_event(&mut line, event);
+        mask_json_lines(&mut line);
         let _ = self.history.write_all(&line);
     }
 
@@ -37,14 +39,14 @@ impl Journal {
     pub(super) fn add_crash(&self, time: i64, how: &str) {
         let mut evidence = Evidence::read(&self.dir).unwrap_or_default();
         evidence.crash = Some(Proof::new(ProofKind::State, time, format!("A {how}")));
-        let _ = evidence.write(&self.dir);
+        let _ = masked(evidence).write(&self.dir);
     }
 
     /// Saves the evidence before a step that may be blamed for a failure, such as a fault.
     pub(super) fn begin_step(&self, evidence: &Evidence, step: usize) {
         let step = &evidence.steps[step];
         if step.trigger.is_some() || step.fault.is_some() {
-            let _ = evidence.write(&self.dir);
+            let _ = masked(evidence.clone()).write(&self.dir);
         }
     }
 }

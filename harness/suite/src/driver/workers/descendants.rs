@@ -156,7 +156,8 @@ mod tests {
         let script = "(setsid env -i sh -c 'echo $$; exec sleep 600' &); echo started; read line";
         let words = ["sh", "-c", script].map(String::from);
         let log = dir.path().join("log");
-        let worker = spawn::beside_controller(UnitId::Worker(0), "descendants", &words, &log, &[]);
+        let spec = fencepost_systems::host::ProcessSpec::of(UnitId::Worker(0), &words);
+        let worker = spawn::beside_controller(&spec, "descendants", &log, &[]);
         let mut worker = worker.await.unwrap();
         let mut lines = BufReader::new(worker.stdout.take().unwrap()).lines();
         let printed = [lines.next_line().await, lines.next_line().await];

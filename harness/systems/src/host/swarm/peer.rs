@@ -2,8 +2,9 @@
 //! the processes there, and fetches their logs with a heartbeat that also detects a lost agent.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::File;
-use std::io::Write;
+use std::io::{self, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -20,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::call::{Call, SILENCE};
-use crate::host::{HostError, Unit};
+use crate::host::{HostError, Unit, log_pipe};
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
 
@@ -31,6 +32,8 @@ pub(crate) struct Peer {
     logs: PathBuf,
     /// The number of bytes fetched so far from each log.
     fetched: tokio::sync::Mutex<BTreeMap<String, u64>>,
+    /// The local copies stay open, because a fetched piece may end in the middle of a secret.
+    copies: Mutex<BTreeMap<PathBuf, File>>,
     /// When the last acknowledged heartbeat was sent.
     heard: Mutex<Instant>,
     lost: OnceLock<Reason>,
@@ -43,6 +46,7 @@ impl Peer {
             stay: Mutex::new(Some(stay)),
             logs,
             fetched: tokio::sync::Mutex::default(),
+            copies: Mutex::default(),
             heard: Mutex::new(Instant::now()),
             lost: OnceLock::new(),
         });
@@ -111,12 +115,18 @@ impl Peer {
             let path = self
                 .logs
                 .join(Path::new(name).file_name().unwrap_or_default());
-            let file = File::options().create(true).append(true).open(&path);
-            if let Err(e) = file.and_then(|mut file| file.write_all(&bytes)) {
+            if let Err(e) = self.append(&path, &bytes) {
                 tracing::warn!("{}: {e}", path.display());
             }
         }
         !more.is_empty()
+    }
+
+    fn append(&self, log: &Path, bytes: &[u8]) -> io::Result<()> {
+        match self.copies.lock().entry(log.into()) {
+            Entry::Occupied(copy) => copy.into_mut().write_all(bytes),
+            Entry::Vacant(place) => place.insert(log_pipe::open(log)?).write_all(bytes),
+        }
     }
 
     /// Sets the unit's pid, and clears it when the agent reports the exit. No exit is reported for
@@ -150,6 +160,7 @@ impl Peer {
         let stopped = self.call(Call::Stop).await;
         while self.beat().await && stopped.is_ok() {}
         *self.stay.lock() = None;
+        self.copies.lock().clear();
         stopped
     }
 }

@@ -397,7 +397,7 @@ impl Definition {
     }
 
     /// The system's readiness check, and those of single nodes.
-    pub(super) fn ready_checks(&self) -> impl Iterator<Item = &Ready> {
+    pub(in crate::system) fn ready_checks(&self) -> impl Iterator<Item = &Ready> {
         let of_nodes = self.node_tables().iter().flat_map(|node| &node.ready);
         std::iter::once(&self.ready).chain(of_nodes)
     }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::command::{Command, Place};
 use super::fill::Known;
-use crate::host::{Host, Running};
+use crate::host::{Host, Running, log_pipe};
 
 /// The timeout of one readiness probe.
 pub(super) const ASK: Duration = Duration::from_secs(2);
@@ -79,8 +79,7 @@ pub(super) async fn serves(
     }
     if let Some(text) = &ready.log {
         let path = host.logs().join(format!("node-{node}.log"));
-        let log = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-        if !String::from_utf8_lossy(&log).contains(text.as_str()) {
+        if !log_pipe::contains(&path, text).map_err(|e| format!("{}: {e}", path.display()))? {
             return Err(format!("its log does not contain {text:?} yet"));
         }
     }
