@@ -7,7 +7,7 @@ use std::path::Path;
 use fencepost_suite::NO_SYSTEM;
 use fencepost_systems::host::HostKind;
 use fencepost_systems::scenario::Scenario;
-use fencepost_systems::system::{self, Params, Params, Requirement, System, Which};
+use fencepost_systems::system::{self, Params, Requirement, System, Which};
 
 use crate::batch::Planned;
 
@@ -34,7 +34,11 @@ pub(super) fn missing_for_run(run: &Planned) -> Result<Vec<Requirement>, String>
 
     let find = |word: &str| Which::find(word, Path::new("")).map_err(|e| e.to_string());
     let store = run.store.as_deref().map(find).transpose()?;
-    let mut services = Vec::from_iter(store.or(scenario.store.system).map(|store| store.open(Params::new())));
+    let mut services = Vec::from_iter(
+        store
+            .or(scenario.store.system)
+            .map(|store| store.open(Params::new())),
+    );
     if run.system != NO_SYSTEM {
         if run.system != scenario.system.name() {
             scenario.params.clear();
@@ -49,7 +53,10 @@ pub(super) fn missing_for_run(run: &Planned) -> Result<Vec<Requirement>, String>
     if run.host.is_none() && services.iter().any(|system| system.prefers_docker()) {
         return Ok(Vec::new());
     }
-    Ok(services.iter().flat_map(|system| missing(&**system)).collect())
+    Ok(services
+        .iter()
+        .flat_map(|system| missing(&**system))
+        .collect())
 }
 
 fn missing(system: &dyn System) -> Vec<Requirement> {

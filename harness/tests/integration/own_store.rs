@@ -68,7 +68,8 @@ fn each_bug_is_one_finding_with_its_fix() {
     }
 }
 
-/// The new holder waits for the old one's row lock, and reaches the place where it stops only later.
+/// The new holder waits for the old one's row lock, and reaches the place where it stops only
+/// later.
 #[test]
 #[ignore = "needs PostgreSQL and python3 with psycopg"]
 fn row_lock_in_a_read_passes() {
@@ -81,7 +82,11 @@ fn row_lock_in_a_read_passes() {
 #[ignore = "needs python3 and redis-server"]
 fn broken_process_serves_no_further_case() {
     require(&["python3", "redis-server"]);
-    for case in test("--system redis --jobs 1", &on_redis("OkWithoutReconnect"), None) {
+    for case in test(
+        "--system redis --jobs 1",
+        &on_redis("OkWithoutReconnect"),
+        None,
+    ) {
         assert_eq!(case["status"], "passed", "{case}");
         assert!(case["notes"].is_null(), "{case}");
     }
@@ -93,7 +98,11 @@ fn finding_can_be_accepted() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();
     let (racy, other) = (on_redis("CheckThenWrite"), on_redis("UnfencedRead"));
-    exits(dir.path(), &format!("test --system redis --out out -- {racy}"), 1);
+    exits(
+        dir.path(),
+        &format!("test --system redis --out out -- {racy}"),
+        1,
+    );
     exits(dir.path(), "check out", 1);
     exits(dir.path(), "accept out --known known.toml", 0);
 
@@ -156,7 +165,10 @@ fn impossible_store_is_refused_by_plan() {
 
     for (line, words) in [
         ("run wrong.toml --plan", "system of the same kind"),
-        ("run healthy --store redis --unfenced --plan -- true", "remove --store"),
+        (
+            "run healthy --store redis --unfenced --plan -- true",
+            "remove --store",
+        ),
         ("test --store nowhere --plan -- true", "--store"),
         ("test --servers --store redis --plan", "--store"),
     ] {
@@ -221,7 +233,9 @@ fn store_in_java() {
             .arg(repo("harness/tests/stores/java/Worker.java")),
     );
     let classes = dir.path().display();
-    tests_a_kit(&format!("java -XX:TieredStopAtLevel=1 -cp {classes} Worker"));
+    tests_a_kit(&format!(
+        "java -XX:TieredStopAtLevel=1 -cp {classes} Worker"
+    ));
 }
 
 #[test]
@@ -229,7 +243,12 @@ fn store_in_java() {
 fn stores_on_other_services() {
     for (system, correct, buggy, fix) in [
         ("mysql", "MysqlOk", "MysqlCheckThenWrite", "atomic-check"),
-        ("mongodb", "MongodbOk", "MongodbMatchCountIgnored", "report-rejection"),
+        (
+            "mongodb",
+            "MongodbOk",
+            "MongodbMatchCountIgnored",
+            "report-rejection",
+        ),
         ("etcd", "EtcdOk", "EtcdUnfencedRead", "fence-the-read"),
         ("s3", "S3Ok", "S3UnconditionalCreate", "atomic-check"),
     ] {
@@ -253,10 +272,19 @@ fn review_grades_the_store() {
     require(&["python3", "redis-server"]);
     let dir = tempfile::tempdir().unwrap();
     let worker = on_redis("CheckThenWrite --with-lock");
-    exits(dir.path(), &format!("review --systems redis --out out -- {worker}"), 0);
+    exits(
+        dir.path(),
+        &format!("review --systems redis --out out -- {worker}"),
+        0,
+    );
 
     let page = fs::read_to_string(dir.path().join("out/review.md")).unwrap();
-    let row = page.lines().find(|row| row.starts_with("| A holder pauses"));
+    let row = page
+        .lines()
+        .find(|row| row.starts_with("| A holder pauses"));
     let row = row.unwrap_or_default();
-    assert!(row.contains("Unsafe") && row.contains("Your store has a bug"), "{page}");
+    assert!(
+        row.contains("Unsafe") && row.contains("Your store has a bug"),
+        "{page}"
+    );
 }

@@ -58,7 +58,8 @@ fn patch(file: &Path, diff: &str) {
     fs::write(file, text.replace(&before, &after)).unwrap();
 }
 
-/// Follows a guide, whose `diff` block fixes the file `buggy`. Returns the exit codes of its commands.
+/// Follows a guide, whose `diff` block fixes the file `buggy`. Returns the exit codes of its
+/// commands.
 pub fn follow(guide: &str, buggy: &str) -> Vec<i32> {
     let page = fs::read_to_string(repo(&format!("docs/guides/{guide}.md"))).unwrap();
     let dir = tempfile::tempdir().unwrap();

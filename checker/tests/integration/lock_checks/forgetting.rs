@@ -113,11 +113,15 @@ fn violations(gap: Gap) -> Vec<(&'static [&'static str], Script)> {
         ),
         (
             &["rejected-write"],
-            gap.insert(rejected_write(taken_over().own_store())).reads(1, 2, "old"),
+            gap.insert(rejected_write(taken_over().own_store()))
+                .reads(1, 2, "old"),
         ),
         (
             &["holder-rejected"],
-            rejected_write(gap.elsewhere().insert(script().own_store().grant(0, "a", 1))),
+            rejected_write(
+                gap.elsewhere()
+                    .insert(script().own_store().grant(0, "a", 1)),
+            ),
         ),
     ]
 }

@@ -56,7 +56,7 @@ pub fn publish(name: &str) {
 }
 
 /// Whether the user's inputs have any value that must be masked.
-pub fn has_secrets() -> bool {
+pub(super) fn has_secrets() -> bool {
     !SECRETS.read().is_empty() || !SUSPECTS.read().is_empty()
 }
 

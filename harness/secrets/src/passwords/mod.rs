@@ -19,8 +19,7 @@ use serde_json::Value;
 use toml_parser::lexer::TokenKind;
 
 pub use self::known::{
-    bequest, has_secrets, inherit, learn, learn_environment, learn_withheld, publish, suspect,
-    variables,
+    bequest, inherit, learn, learn_environment, learn_withheld, publish, suspect, variables,
 };
 pub use self::patterns::is_secret;
 
@@ -139,7 +138,7 @@ fn mask_owner(owner: &str) -> String {
 
 /// Applies [`mask_json`] to results before they are saved, or reports are made from them.
 pub fn masked<T: Serialize + DeserializeOwned>(results: T) -> T {
-    if !has_secrets() {
+    if !known::has_secrets() {
         return results;
     }
     let text = serde_json::to_string(&results).unwrap_or_default();

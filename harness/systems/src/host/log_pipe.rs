@@ -1,8 +1,8 @@
 //! Opens the logs of workers and servers for writing, and masks secrets on their way to the file.
 //!
-//! If this process knows no secret, a writer gets the file itself. Otherwise it gets a pipe, and a
-//! thread masks what arrives and appends it to the file. The file then never holds a secret, even
-//! if the controller is killed. But it can lag behind, so call [`catch_up`] before reading it.
+//! A writer gets a pipe, and a thread masks what arrives and appends it to the file. The file
+//! therefore never holds a secret, even if the controller is killed. But it can lag behind, so call
+//! [`catch_up`] before reading it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -35,9 +35,6 @@ pub fn open(path: &Path) -> io::Result<File> {
         std::fs::create_dir_all(dir)?;
     }
     let file = File::options().create(true).append(true).open(path)?;
-    if !passwords::has_secrets() {
-        return Ok(file);
-    }
 
     let (reader, writer) = io::pipe()?;
     fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
@@ -170,6 +167,16 @@ mod tests {
             read(&log) == "one\nlogin with *** failed: S"
         });
         assert!(is_complete, "{}", read(&log));
+    }
+
+    #[test]
+    fn an_unknown_password_is_recognised_by_its_place() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let mut writer = open(log.path()).unwrap();
+        writer
+            .write_all(b"to redis://app:Only-in-Source-7@db/0\n")
+            .unwrap();
+        assert_eq!(read(&log), "to redis://app:***@db/0\n");
     }
 
     #[test]

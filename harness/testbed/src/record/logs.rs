@@ -1,7 +1,7 @@
 //! Keeps the logs of workers and servers from filling the disk.
 //!
-//! Logs are written in append mode, so a log can be truncated while its
-//! process runs. No verdict depends on a log.
+//! Logs are written in append mode, so a log can be truncated while its process runs. No verdict
+//! depends on a log.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -80,7 +80,10 @@ impl Point {
     };
 
     /// Every point of an access. It has a first one even if it sends nothing through the proxy.
-    pub(crate) fn all_of(access: Access, requests: &Requests) -> impl Iterator<Item = Point> + use<> {
+    pub(crate) fn all_of(
+        access: Access,
+        requests: &Requests,
+    ) -> impl Iterator<Item = Point> + use<> {
         let count = requests.get(&access).map_or(0, Vec::len);
         (1..=count.max(1)).map(move |request| Point { access, request })
     }

@@ -186,9 +186,15 @@ impl<'a> StoreDriver<'a> {
 
     /// The first acquire, read or write that has ended in an error. A rejection is none.
     pub(crate) fn first_error(&self) -> Option<(&CallRecord, &str)> {
-        let mut calls = self.recorder.calls.iter().filter(|call| call.f != F::Release);
+        let mut calls = self
+            .recorder
+            .calls
+            .iter()
+            .filter(|call| call.f != F::Release);
         calls.find_map(|call| match &call.result {
-            Some((_, Answer::Fail(why) | Answer::Info(why))) if !Refusal::StaleFence.is(why) => Some((call, &**why)),
+            Some((_, Answer::Fail(why) | Answer::Info(why))) if !Refusal::StaleFence.is(why) => {
+                Some((call, &**why))
+            }
             _ => None,
         })
     }

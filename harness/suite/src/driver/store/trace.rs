@@ -73,7 +73,8 @@ impl StoreDriver<'_> {
             && let Some(line) = lines.last_mut()
         {
             line.time = self.recorder.history.time(responded);
-            line.disturbed.get_or_insert("had to wait at the server".into());
+            line.disturbed
+                .get_or_insert("had to wait at the server".into());
         }
         lines
     }

@@ -257,8 +257,12 @@ impl<'a> Bench<'a> {
         let main = self.first_change(Point { access, request: 1 })?;
 
         let command = |point: Point| point.id_in(&self.requests).map(|id| &id.command);
-        let mut candidates = [main].into_iter().chain(Point::all_of(access, &self.requests));
-        candidates.find(|point| command(*point) != command(suspect)).or(Some(main))
+        let mut candidates = [main]
+            .into_iter()
+            .chain(Point::all_of(access, &self.requests));
+        candidates
+            .find(|point| command(*point) != command(suspect))
+            .or(Some(main))
     }
 
     /// The stack that sends a request, without the helpers that all requests pass through.

@@ -81,6 +81,9 @@ fn require_no_error(driver: &StoreDriver<'_>, holders: &Holders) -> Result<(), R
     let Some((call, why)) = driver.first_error() else {
         return Ok(());
     };
-    let what = format!("got an error from {}() although nothing disturbed it: {why}", call.f);
+    let what = format!(
+        "got an error from {}() although nothing disturbed it: {why}",
+        call.f
+    );
     Err(RunError::Setup(holders.of(call.actor).explain(&what)))
 }
