@@ -202,6 +202,12 @@ impl Faults {
             .find(|fault| fault.is(FaultKind::hides_the_loss))
     }
 
+    /// A pause of this worker that may have been active between these times.
+    pub fn pause_of(&self, worker: Option<u32>, from: i64, to: i64) -> Option<&Fault> {
+        self.affecting(Scope::Worker(worker?), from, to)
+            .find(|fault| fault.kind == Some(FaultKind::Pause))
+    }
+
     /// A fault that may have kept the holder of `grant` from noticing that its hold ended.
     pub fn hid_expiry(&self, grant: &Grant) -> Option<&Fault> {
         if grant.self_renewing {

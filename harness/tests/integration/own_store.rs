@@ -62,7 +62,7 @@ fn each_bug_is_one_finding_with_its_fix() {
         ("WrappingToken", Some("integer-tokens")),
         ("FenceLastsADay", Some("keep-the-fence")),
         ("FailsOpen", Some("fence-after-error")),
-        ("FirstReadLowersFence", Some("atomic-check")),
+        ("FirstReadLowersFence", Some("fence-late-read")),
     ] {
         test("--system redis", &on_redis(store), fix);
     }
@@ -115,16 +115,31 @@ fn finding_can_be_accepted() {
 #[ignore = "needs python3 and redis-server"]
 fn pauses_of_a_run_strike_inside_an_update() {
     require(&["python3", "redis-server"]);
-    let run = "run --system redis --store redis --faults pause --rate 10 --best-effort --duration 5s --seed 1";
-    for (store, wanted) in [("Ok", 0), ("UnfencedRead", 1), ("CheckThenWrite", 1)] {
+    let run = "run --system redis --store redis --faults pause --rate 10 --best-effort --seed 1";
+    // Only a run of seven leases has a pause between two requests of a write.
+    for (store, seconds, wanted) in [
+        ("Ok", 21, 0),
+        ("UnfencedRead", 3, 1),
+        ("CheckThenWrite", 21, 1),
+    ] {
         let dir = tempfile::tempdir().unwrap();
         let worker = on_redis(&format!("{store} --with-lock"));
-        let out = exits(dir.path(), &format!("{run} --out out -- {worker}"), wanted);
+        let out = exits(
+            dir.path(),
+            &format!("{run} --duration {seconds}s --fail-fast --out out -- {worker}"),
+            wanted,
+        );
 
         let whose = format!("The store was your {store} on redis.");
         assert!(unwrapped(&out).contains(&whose), "{}", told(&out));
-        let lost = verdict(&dir.path().join("out"), "lost-update");
-        assert_eq!(lost == "violated", wanted == 1, "{}", told(&out));
+        let verdicts = ["lost-update", "stale-fence-accepted"]
+            .map(|check| verdict(&dir.path().join("out"), check));
+        assert_eq!(
+            verdicts.contains(&"violated".into()),
+            wanted == 1,
+            "{}",
+            told(&out)
+        );
     }
 }
 

@@ -529,6 +529,17 @@ fn two_servers_that_claim_to_lead_are_named() {
 }
 
 #[test]
+fn a_late_write_is_blamed_on_the_pause_that_delayed_it() {
+    let slowed = start()
+        .acquire(0)
+        .inject("packets", &["worker:0"], json!({}));
+    let paused = slowed.wait(11_000).inject("pause", &["worker:0"], json!({}));
+    let writing = paused.acquire(1).event(0, "invoke", "write", owner(0));
+    let report = writing.event(0, "ok", "write", Value::Null).report();
+    assert_has(&report.lines.what, "A client that was paused");
+}
+
+#[test]
 fn a_rejected_write_is_not_marked_as_harmful() {
     let rejection =
         json!({"process": 0, "type": "fail", "f": "write", "key": "L", "error": "stale-fence"});

@@ -4,8 +4,9 @@
 //! an update, the controller lets it begin, and has the relay hold back one of its responses. The
 //! fault schedule then takes that for the point at which the worker has stopped.
 //!
-//! The first stop of a run is before the write, as in Kleppmann's example. Later stops are before
-//! the write's last request, then before the one that precedes it, and so on in a circle.
+//! The first stop of a run is before the write, as in Kleppmann's example, and so are those of a
+//! situation. Later stops are before the write's last request, then before the one that precedes
+//! it, and so on in a circle.
 
 use std::sync::Arc;
 
@@ -69,7 +70,12 @@ impl MidWrite {
         }
     }
 
-    /// Notes that a write has stopped before the store. Returns after how many of its requests it
+    /// Notes that a situation has stopped a write before the store.
+    pub(crate) fn stopped_by_script(&mut self) {
+        self.stops = self.stops.max(1);
+    }
+
+    /// Notes that any other write has stopped there. Returns after how many of its requests it
     /// should stop instead, if it should.
     pub(crate) fn next_stop(&mut self) -> Option<usize> {
         let requests = self.samples.iter().copied().min().unwrap_or(1).max(1);

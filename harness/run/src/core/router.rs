@@ -226,14 +226,13 @@ impl Router {
     /// Decides who lets the write with the request id `id` continue, which has stopped just before
     /// the store. `cue` reports that stop to the fault schedule.
     fn stopped_at_point(&mut self, slot: usize, id: u64, cue: Option<Cue>) {
-        let later_stop = self.mid_write.next_stop();
         // Its situation lets it continue, so the fault schedule must not see it.
         if self.scripted.stopped(slot, id) {
-            return;
+            return self.mid_write.stopped_by_script();
         }
 
         let client = &self.load.clients[slot];
-        match (later_stop, cue) {
+        match (self.mid_write.next_stop(), cue) {
             (Some(requests), Some(cue)) if client.worker == WATCHED_WORKER => {
                 (self.mid_write).stop_after(requests, (slot, id), &client.key, cue);
                 self.let_go(WATCHED_WORKER, id);

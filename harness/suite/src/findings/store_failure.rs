@@ -14,7 +14,7 @@ use fencepost_reports::suite::{CaseResult, Evidence, Failure, STORE};
 
 use super::ledger::Violation;
 use super::violations::failed;
-use crate::cases::store::{Interleaving, Kind, Resumption};
+use crate::cases::store::{Access, Interleaving, Kind, Resumption};
 use crate::cases::{Actor, Operation};
 
 #[derive(PartialEq, Eq)]
@@ -34,6 +34,10 @@ const REPORT_REJECTION: Fix = Fix {
 pub(crate) const FENCE_THE_READ: Fix = Fix {
     name: "fence-the-read",
     text: "Make the read save its token too, so that an older holder cannot write between a new holder's read and its write. If your writes do not depend on a read, declare blind writes.",
+};
+const FENCE_LATE_READ: Fix = Fix {
+    name: "fence-late-read",
+    text: "The same write is safe if its holder has read in time. A read with an old token must neither lower the saved token nor make a later write valid.",
 };
 const ATOMIC: Fix = Fix {
     name: "atomic-check",
@@ -131,6 +135,7 @@ fn choose(kind: Kind, check: &str, events: &[Event]) -> Option<&'static Fix> {
         Resumption::LongWait | Resumption::NextMonth => &KEEP_FENCE,
         Resumption::AtOnce if check == checks::HOLDER_REJECTED => return None,
         Resumption::AtOnce if is_in_middle => &ATOMIC,
+        Resumption::AtOnce if stop.access.method() == Access::Read => &FENCE_LATE_READ,
         Resumption::AtOnce if rival.is_some() => &FENCE_THE_READ,
         Resumption::AtOnce if has_last_write_survived(events) => &COMPARE,
         Resumption::AtOnce => &REPORT_REJECTION,

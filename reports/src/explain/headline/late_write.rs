@@ -20,7 +20,8 @@ pub struct Late<'a> {
     pub rival: &'a Grant,
     /// The rival's own write, if the store accepted one first.
     pub newer: Option<&'a Act>,
-    /// The fault that kept the writer from noticing the expiry.
+    /// The pause that delayed the write, or else the fault that kept the writer from noticing the
+    /// expiry.
     pub fault: Option<&'a Fault>,
     pub store: Option<Store>,
 }
@@ -55,7 +56,9 @@ impl<'a> Late<'a> {
                     && a.answer == Answer::Ok
                     && a.end() < at.index
             });
-            let fault = run.scan.fold.faults.hid_expiry(held);
+            let faults = &run.scan.fold.faults;
+            let pause = faults.pause_of(held.worker, write.op.invoke.time, at.time);
+            let fault = pause.or_else(|| faults.hid_expiry(held));
             Some(Late {
                 write,
                 held,

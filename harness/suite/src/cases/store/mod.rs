@@ -131,13 +131,17 @@ impl Interleaving {
 
     /// Whether `simpler` differs from the late write only in ways in which this one does too.
     fn contains(self, simpler: Interleaving) -> bool {
-        let in_same_method = Point {
-            access: self.stop.access.method(),
-            ..self.stop
-        };
-        let after_read = self.rival.map(|_| Point::BEFORE_WRITE);
+        let Point { access, request } = simpler.stop;
+        let has_simpler_stop = simpler.stop == Point::BEFORE_WRITE
+            || ([self.stop.access, self.stop.access.method()].contains(&access)
+                && [self.stop.request, 1].contains(&request));
 
-        [self.stop, in_same_method, Point::BEFORE_WRITE].contains(&simpler.stop)
+        // A bug that needs no stop in the middle of a call must not be taken for a race in that
+        // call.
+        let is_in_middle = self.stop.request > 1 && request == 1;
+        let after_read = (self.rival.is_some() || is_in_middle).then_some(Point::BEFORE_WRITE);
+
+        has_simpler_stop
             && [self.rival, after_read, None].contains(&simpler.rival)
             && [self.resumption, Resumption::AtOnce].contains(&simpler.resumption)
     }

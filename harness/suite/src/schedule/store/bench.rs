@@ -13,7 +13,7 @@ use fencepost_workloads::protocol::{Answer, Tokens};
 
 use crate::cases::Lock;
 use crate::cases::store::{
-    Access, Kind, Point, Requests, Resumption, StoreAction, StoreCase, rehearsal,
+    Access, Interleaving, Kind, Point, Requests, Resumption, StoreAction, StoreCase, rehearsal,
 };
 use crate::driver::client::call_site::align_helper;
 use crate::driver::{Cluster, Holders, StoreDriver};
@@ -227,12 +227,11 @@ impl<'a> Bench<'a> {
             });
         }
 
-        let stops = case.kind.interleaving().into_iter();
-        let mut stops = stops.flat_map(|own| [Some(own.stop), own.rival]).flatten();
-        let from = stops
-            .find(|stop| stop.request > 1)
-            .unwrap_or(Point::BEFORE_WRITE);
-        self.first_change(from)
+        let Some(Interleaving { stop, rival, .. }) = case.kind.interleaving() else {
+            return self.first_change(Point::BEFORE_WRITE);
+        };
+        let rival_in_middle = rival.filter(|rival| stop.request == 1 && rival.request > 1);
+        self.first_change(rival_in_middle.unwrap_or(stop))
     }
 
     /// The first request from this point on that changes something, or else the last that reads.
