@@ -35,6 +35,8 @@ FAULTS = ["--faults", "partition,pause,clock,failover", "--seed", "1"]
 # A single Redis server has no failover.
 REDIS_FAULTS = ["--faults", "partition,pause,clock", "--seed", "1"]
 PYTHON_WORKER = shlex.join([sys.executable, f"{TRACK_RECORD}/redis_clients.py", "correct"])
+REDIS_STORES = [sys.executable, f"{REPOSITORY}/harness/tests/stores/python/redis_stores.py"]
+BUGGY_STORES = ["UnfencedRead", "CheckThenWrite", "WriteThenCheck", "FloatToken", "FenceLastsADay", "FailsOpen"]
 # A run that does not reach its rate has a gap.
 GAP = 5
 
@@ -108,6 +110,15 @@ class Bench:
         commands = [["--fail-fast", "--", *client.command(self.work)] for client in buggy]
         return statistics.median(self.test("redis", command, (FINDING,)) for command in commands)
 
+    def store(self) -> Figures:
+        """A correct store alone, its share of a test with a lock, and the slowest of several bugs to find."""
+        bugs = [self.test("redis", ["--fail-fast", "--", *REDIS_STORES, name], (FINDING,)) for name in BUGGY_STORES]
+        return {
+            "s alone": self.test("redis", ["--", *REDIS_STORES, "Ok"]),
+            "s with a lock": self.test("redis", ["--case", "store*", "--", *REDIS_STORES, "Ok", "--with-lock"]),
+            "s to a finding": max(bugs),
+        }
+
     def overhead(self) -> Figures:
         folder = self.new_folder("overhead")
         command = ["run", "overhead", "--rate", "100000", "--json", "--out", str(folder / "run")]
@@ -176,6 +187,7 @@ WORKLOADS: dict[str, Callable[[Bench], float | Figures]] = {
     "redisson": lambda bench: bench.library("redisson"),
     "consul-lock": lambda bench: bench.library("consul"),
     "fail-fast": Bench.time_to_finding,
+    "store": Bench.store,
     "raftlock-servers": lambda bench: bench.servers("raftlock"),
     "etcd-servers": lambda bench: bench.servers("etcd"),
     "crash-points": Bench.search,

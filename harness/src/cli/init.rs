@@ -6,9 +6,12 @@
 //! the worker for one lock service, and `LANG/skeleton.EXT` is that for all others.
 //! `toolchains.toml` says how each kind of project is recognised and built.
 
+mod error;
 mod store;
+mod templates;
+mod toolchain;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -16,19 +19,12 @@ use std::process::ExitCode;
 
 use fencepost_checker::exit;
 use fencepost_systems::system::{Proposal, compose_files, propose};
-use serde::Deserialize;
 
+use self::error::InitError;
 use self::store::Store;
+use self::templates::{FOLDER, GATE, SYSTEM_FILE, WORKFLOW, template, templates_in};
+use self::toolchain::{Language, Toolchain};
 use super::process::fail;
-
-/// The path below `templates/init/` and the text of each template.
-const TEMPLATES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/templates.rs"));
-
-/// The folder into which `fencepost init` writes the worker and its support library (the kit).
-const FOLDER: &str = "lock-test";
-const GATE: &str = "gate.toml";
-const SYSTEM_FILE: &str = "service.toml";
-const WORKFLOW: &str = ".github/workflows/fencepost.yml";
 
 /// Write a worker, a gate file and a CI workflow to start from
 ///
@@ -61,100 +57,6 @@ pub(crate) struct Args {
     /// given. Repeat it to merge several files
     #[arg(long, value_name = "FILE")]
     compose_file: Vec<PathBuf>,
-}
-
-#[derive(Clone, Copy, PartialEq, clap::ValueEnum, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Language {
-    Python,
-    Go,
-    Java,
-    Node,
-    Rust,
-}
-
-/// How a worker is written, built and run in one kind of project. `toolchains.toml` describes the
-/// fields.
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Toolchain {
-    language: Option<Language>,
-    needs: Vec<Vec<String>>,
-    unless: Vec<String>,
-    folders: Vec<String>,
-    worker: String,
-    edits: Vec<[String; 3]>,
-    build: Option<String>,
-    run: String,
-    steps: String,
-    note: String,
-}
-
-impl Toolchain {
-    /// The first toolchain that fits the project in the current folder.
-    fn detect(language: Option<Language>) -> Toolchain {
-        let text = template("toolchains.toml").unwrap_or_default();
-        let mut file: BTreeMap<String, Vec<Toolchain>> =
-            toml::from_str(text).expect("a test reads the embedded toolchains");
-        let is_there = |need: &String| {
-            let (name, text) = need.split_once(':').unwrap_or((need, ""));
-            let has_text = |line: &str| {
-                !line.trim().starts_with("//") && line.to_lowercase().contains(&text.to_lowercase())
-            };
-            fs::read(name).is_ok_and(|file| {
-                text.is_empty() || String::from_utf8_lossy(&file).lines().any(has_text)
-            })
-        };
-        let fits = |toolchain: &Toolchain| {
-            let is_wanted = language.is_none() || language == toolchain.language;
-            is_wanted
-                && !toolchain.unless.iter().any(is_there)
-                && toolchain.needs.iter().all(|any| any.iter().any(is_there))
-        };
-        let mut all = file.remove("toolchain").into_iter().flatten();
-        all.find(fits)
-            .expect("each language has a toolchain without needs")
-    }
-
-    /// The text of the worker template `name`, which is the name of a system or `skeleton`.
-    fn source(&self, name: &str) -> Option<&'static str> {
-        let (language, _) = self.folders.first()?.split_once('/')?;
-        let (_, extension) = self.worker.rsplit_once('.')?;
-        template(&format!("{language}/{name}.{extension}"))
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-enum InitError {
-    #[error(
-        "this folder has no Compose file; name a lock service with --system, or a file with --compose-file"
-    )]
-    NoSystem,
-    #[error("cannot find the Compose file {0}; check --compose-file")]
-    NoComposeFile(String),
-    #[error(
-        "`{0}` is not a built-in system; use one of {1}, or start from one of them and change the system in {GATE}"
-    )]
-    UnknownSystem(String, String),
-    #[error(
-        "there is no example store for `{0}`; use one of {1}, or leave out --store and write the store yourself (see `fencepost explain testing-a-store`)"
-    )]
-    UnknownStore(String, String),
-    #[error(
-        "--store writes its example only in Python; pass --lang python, or leave out --store and add a store to the worker yourself (see `fencepost explain testing-a-store`)"
-    )]
-    StoreLanguage,
-    #[error(
-        "--store tests a client's store, but --compose-file tests servers; leave out one of them"
-    )]
-    StoreWithCompose,
-    #[error(
-        "{} already exists, so nothing was written; move it away, or run this in another folder",
-        .0.display()
-    )]
-    Exists(PathBuf),
-    #[error("cannot write {}: {cause}; nothing was written", path.display())]
-    Write { path: PathBuf, cause: io::Error },
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
@@ -247,18 +149,6 @@ fn print_proposal(proposal: &Proposal) {
         println!("  {line}");
     }
     println!();
-}
-
-/// The templates below a folder, with their paths relative to it.
-fn templates_in(folder: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
-    TEMPLATES.iter().filter_map(move |&(path, text)| {
-        Some((path.strip_prefix(folder)?.strip_prefix('/')?, text))
-    })
-}
-
-fn template(path: &str) -> Option<&'static str> {
-    let found = TEMPLATES.iter().find(|(name, _)| *name == path);
-    found.map(|(_, text)| *text)
 }
 
 /// The path and text of each file to write.

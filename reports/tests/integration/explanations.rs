@@ -533,7 +533,9 @@ fn a_late_write_is_blamed_on_the_pause_that_delayed_it() {
     let slowed = start()
         .acquire(0)
         .inject("packets", &["worker:0"], json!({}));
-    let paused = slowed.wait(11_000).inject("pause", &["worker:0"], json!({}));
+    let paused = slowed
+        .wait(11_000)
+        .inject("pause", &["worker:0"], json!({}));
     let writing = paused.acquire(1).event(0, "invoke", "write", owner(0));
     let report = writing.event(0, "ok", "write", Value::Null).report();
     assert_has(&report.lines.what, "A client that was paused");

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use fencepost_systems::system::canonical;
 
-use super::{FOLDER, GATE, InitError, Language, Toolchain, template, templates_in};
+use super::error::InitError;
+use super::templates::{FOLDER, GATE, template, templates_in};
+use super::toolchain::{Language, Toolchain};
 
 const TEMPLATE_FOLDER: &str = "python-stores";
 /// The store's module. It must not hide a module of the project, as `store` might.
