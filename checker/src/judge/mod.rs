@@ -410,7 +410,7 @@ impl Judging {
         let around = Circumstances {
             malformed: self.malformed.or(self.log.malformed.clone()),
             not_applied,
-            useless: self.asked.useless(),
+            useless: self.asked.useless(run),
         };
         let (mut checks, fold) = self.lineup.into_parts();
         self.warnings.extend(lacks);

@@ -17,7 +17,7 @@ pub(crate) struct Circumstances {
     pub malformed: Option<String>,
     /// The first fault that did not take effect.
     pub not_applied: Option<String>,
-    /// The reason, if the run is useless because every acquire failed.
+    /// The reason, if the run is useless because every acquire or every call to its store failed.
     pub useless: Option<String>,
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::Expected;
-use fencepost_systems::host::{Running, Site};
+use fencepost_systems::host::Site;
 use fencepost_systems::scenario::{Mode, Scenario};
 use fencepost_systems::system::{Facts, System};
 use fencepost_testbed::RunError;
@@ -16,11 +16,15 @@ use fencepost_workloads::stores::{self};
 
 use super::reach;
 
-/// Rejects faults on external servers, unless their system file has commands that inject them.
-pub(super) fn may_touch(s: &Scenario, running: Option<&Running>) -> Result<(), RunError> {
+/// Rejects faults that need more servers than the run starts. On external servers, it rejects those
+/// for which the system file has no command.
+pub(super) fn may_touch(s: &Scenario, system: &dyn System) -> Result<(), RunError> {
     let hook = |deed| reach::has_hook(&s.system, deed);
-    reach::allowed(&s.all_plans(), running, &hook)
-        .map_err(|why| RunError::Unfit(format!("system `{}` {why}", s.system)))
+    let checked = match system.running() {
+        Some(running) => reach::allowed(&s.all_plans(), Some(&running), &hook),
+        None => reach::by_size(s, system),
+    };
+    checked.map_err(|why| RunError::Unfit(format!("system `{}` {why}", s.system)))
 }
 
 /// Rejects a store that cannot be used with the scenario's system.

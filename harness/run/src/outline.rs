@@ -65,7 +65,7 @@ pub fn outline(options: &Options) -> Result<Outline, RunError> {
     if options.worker.is_none() {
         fits::fits(s, &merged(&system.facts(), &[&s.promises]))?;
     }
-    fits::may_touch(s, system.running().as_ref())?;
+    fits::may_touch(s, &*system)?;
     options.check_settings(&*system)?;
     let mut outline = Outline {
         scenario: s.name.clone(),

@@ -80,6 +80,28 @@ pub fn check_in_advance(plan: &Plan, s: &Scenario, system: &dyn System) -> Resul
     checked.map_err(|why| format!("system `{}` {}", s.system, why.lack))
 }
 
+/// Rejects the plans that need more servers than a run will start, whatever those turn out to
+/// offer.
+pub(crate) fn by_size(s: &Scenario, system: &dyn System) -> Result<(), String> {
+    let cluster = Cluster {
+        abilities: Abilities {
+            leader_hint: true,
+            transfer_leader: true,
+            promote: true,
+            membership: true,
+            admin: true,
+        },
+        has_hook: &|_| true,
+        running: None,
+        nodes: system.nodes(&Site::planned(s.host)).len(),
+        workers: s.workers,
+    };
+    for plan in s.all_plans() {
+        cluster.of_plan(&plan)?;
+    }
+    Ok(())
+}
+
 pub(crate) fn has_hook(system: &Which, deed: Deed) -> bool {
     matches!(system, Which::Described(file) if file.can(deed))
 }

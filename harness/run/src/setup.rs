@@ -70,7 +70,7 @@ impl Setup {
         if options.worker.is_none() {
             fits::fits(s, promised.facts())?;
         }
-        fits::may_touch(s, system.running().as_ref())?;
+        fits::may_touch(s, &*system)?;
         options.check_settings(&*system)?;
         let store_kind = stores::find(&s.store.kind).map_err(|e| RunError::Wrong(e.to_string()))?;
         let run_id = fencepost_testbed::new_run_id();

@@ -69,7 +69,7 @@ fn each_bug_is_one_finding_with_its_fix() {
 }
 
 /// The new holder waits for the old one's row lock, and reaches the place where it stops only
-/// later.
+/// later. Each call also closes its connection, which is no request to stop at.
 #[test]
 #[ignore = "needs PostgreSQL and python3 with psycopg"]
 fn row_lock_in_a_read_passes() {
@@ -162,6 +162,26 @@ fn gate_names_the_store() {
 }
 
 #[test]
+#[ignore = "needs python3 and redis-server"]
+fn store_that_never_works_is_no_finding() {
+    require(&["python3", "redis-server"]);
+    let worker = on_redis("Ok --with-lock");
+    for (line, words) in [
+        (
+            "run healthy --duration 2s --rate 10 --best-effort",
+            "store ever succeeded",
+        ),
+        ("test", "unless --store names another"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let line = format!("{line} --system redis --store raftlock -- {worker}");
+        let out = exits(dir.path(), &line, 3);
+        let all = unwrapped(&out) + &stderr(&out);
+        assert!(all.contains(words), "{all}");
+    }
+}
+
+#[test]
 fn gate_needs_the_packages_of_its_store() {
     let dir = tempfile::tempdir().unwrap();
     let gate = "[[runs]]\nscenarios = ['test']\nstore = 'redis'\nworkers = ['/bin/true']\n";
@@ -173,7 +193,7 @@ fn gate_needs_the_packages_of_its_store() {
 }
 
 #[test]
-fn impossible_store_is_refused_by_plan() {
+fn impossible_combination_is_refused_by_plan() {
     let dir = tempfile::tempdir().unwrap();
     let scenario = "about = 'x'\nsystem = 'redis'\nstore.kind = 'postgres'\n";
     fs::write(dir.path().join("wrong.toml"), scenario).unwrap();
@@ -183,6 +203,10 @@ fn impossible_store_is_refused_by_plan() {
         (
             "run healthy --store redis --unfenced --plan -- true",
             "remove --store",
+        ),
+        (
+            "run grace-period --system redis --plan -- true",
+            "has one server",
         ),
         ("test --store nowhere --plan -- true", "--store"),
         ("test --servers --store redis --plan", "--store"),

@@ -122,10 +122,15 @@ fn among_several(suspects: &[Suspect]) -> String {
 }
 
 /// What a violation without any suspect shows about the cause. A fault can damage a server for
-/// good, so only a violation before the first one on the servers proves that none is needed.
+/// good, or start a chain of stale releases, so only a violation before the first fault proves that
+/// none is needed.
 fn without_suspect(run: &Run, exhibit: &Exhibit) -> String {
-    let on_servers = run.scan.faults.iter().filter(|t| t.fault.is_on_servers());
-    let first_fault = on_servers.map(|told| told.fault.start.time).min();
+    let first_fault = run
+        .scan
+        .faults
+        .iter()
+        .map(|told| told.fault.start.time)
+        .min();
     let cases = exhibit.finding.iter();
     let mut failures = cases.flat_map(|case| &case.failure);
     let is_proved = failures.any(|failure| {

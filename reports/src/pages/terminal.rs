@@ -15,9 +15,9 @@ pub use super::wrap::{wrap, wrap_column};
 use crate::ReportError;
 use crate::explain::headline::{self, Lines};
 use crate::explain::leadership::{MAX_LOCKS, sentences};
-use crate::explain::passed;
 use crate::explain::questions::{self, FENCING_UNTESTED, Question};
 use crate::explain::run_findings::{self, Account};
+use crate::explain::{passed, whose_store};
 use crate::read::verdict::excused;
 use crate::read::{Pass, Run};
 use crate::words::{clip, count, of, outcome_of, plainly};
@@ -38,6 +38,8 @@ pub struct Digest {
     remedy: &'static str,
     /// The command that demonstrates the remedy.
     command: Option<String>,
+    /// Whose store the run used, if it used one.
+    store: Option<String>,
     trace: Vec<Step>,
     questions: Vec<Question>,
     /// Whether the run tried many faults, so that the questions matter more than any one trace.
@@ -86,6 +88,7 @@ impl Digest {
         let checks = run.verdicts.iter().flat_map(|verdicts| &verdicts.checks);
         Digest {
             headline: Lines::of(run),
+            store: whose_store::of_run(&run.facts.store),
             questions: questions::answer(run),
             leads_with_questions: run.is_generated(),
             findings: run.findings.clone(),
@@ -116,6 +119,10 @@ impl Digest {
         let result = self.result(verdict, context);
         if !self.accounts.is_empty() {
             return join([vec![self.explanation()], checks, result]);
+        }
+
+        if let Some(store) = self.store.as_ref().filter(|_| !self.leads_with_questions) {
+            checks.extend(wrap("", store));
         }
 
         // Without a violation, the reason for a failure is already part of the result.

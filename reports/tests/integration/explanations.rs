@@ -112,6 +112,10 @@ fn only_a_violation_before_all_faults_is_said_to_need_none() {
 
     let long_after = start().restart_server().works().acquire(0).acquire(1);
     assert_has(&long_after.report().html, "may have had a lasting effect");
+
+    let of_another_client = start().inject("pause", &["worker:2"], json!({}));
+    let report = of_another_client.acquire(0).acquire(1).report();
+    assert_has(&report.html, "may have had a lasting effect");
 }
 
 #[test]

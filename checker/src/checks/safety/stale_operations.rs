@@ -16,6 +16,7 @@ struct Stale {
     key: KeyId,
     grant: Option<GrantId>,
     operation: Culprit,
+    has_succeeded: bool,
 }
 
 /// The stale operations of each lock, in the order of their responses.
@@ -28,7 +29,7 @@ impl StaleOperations {
         let stale = match (&cx.seen.what, cx.seen.renewed) {
             // A refused operation had no effect.
             (What::Done(op, kind), _) if *kind == EventType::Fail || op.held == Some(false) => None,
-            (What::Done(op, _), _) => stale(cx.fold, op, now, Some(now)),
+            (What::Done(op, kind), _) => stale(cx.fold, op, now, Some(*kind)),
             (_, Some((id, sent, _))) => {
                 let grant = cx.fold.grant(id);
                 grant
@@ -37,6 +38,7 @@ impl StaleOperations {
                         key: g.key,
                         grant: Some(id),
                         operation: Culprit::under(Role::StaleRenewal, g, sent, Some(now)),
+                        has_succeeded: true,
                     })
             }
             _ => None,
@@ -48,7 +50,8 @@ impl StaleOperations {
 
     /// The stale operation of another client that most likely freed the lock while `victim` held
     /// it. Freeing a lock is what a release does, so even one that has not returned yet is likelier
-    /// than a renewal.
+    /// than a renewal. But a renewal that was sent after the victim's grant and succeeded has taken
+    /// the lock from it, and makes even a correct release succeed.
     pub(super) fn against(&self, fold: &Fold, victim: &Grant, now: Stamp) -> Option<Culprit> {
         let open: Vec<Stale> = fold
             .open_ops()
@@ -58,16 +61,24 @@ impl StaleOperations {
         let returned = self.0.get(&victim.key).into_iter().flatten().rev();
         let operations = (open.iter().chain(returned))
             .take_while(|s| s.operation.completion.unwrap_or(now).index > victim.asked.index)
-            .filter(|s| s.grant != Some(victim.id))
-            .map(|s| s.operation);
-        operations.max_by_key(|op| {
+            .filter(|s| s.grant != Some(victim.id));
+        let likeliest = operations.max_by_key(|stale| {
+            let op = stale.operation;
             let is_release = op.role == Role::StaleRelease;
-            (is_release, op.completion.is_some(), op.invoke.index)
-        })
+            let has_revived =
+                !is_release && stale.has_succeeded && op.invoke.index > victim.ok.index;
+            (
+                has_revived,
+                is_release,
+                op.completion.is_some(),
+                op.invoke.index,
+            )
+        });
+        likeliest.map(|stale| stale.operation)
     }
 }
 
-fn stale(fold: &Fold, op: &Op, now: Stamp, completion: Option<Stamp>) -> Option<Stale> {
+fn stale(fold: &Fold, op: &Op, now: Stamp, outcome: Option<EventType>) -> Option<Stale> {
     let role = match op.f {
         F::Release => Role::StaleRelease,
         F::Renew => Role::StaleRenewal,
@@ -78,7 +89,8 @@ fn stale(fold: &Fold, op: &Op, now: Stamp, completion: Option<Stamp>) -> Option<
     over.then(|| Stale {
         key: op.key,
         grant: op.grant,
-        operation: Culprit::new(role, op, completion),
+        operation: Culprit::new(role, op, outcome.map(|_| now)),
+        has_succeeded: outcome == Some(EventType::Ok),
     })
 }
 

@@ -185,6 +185,14 @@ fn a_renewal_is_not_blamed_for_a_rival_whose_response_was_delayed() {
 }
 
 #[test]
+fn a_revived_lease_is_blamed_instead_of_its_release() {
+    let s = script().grant(0, "a", 1).t(1100).grant(1, "b", 2);
+    let s = s.t(1200).renewed(0, "a", 1, "true", 1150);
+    let s = s.rel(0, "a", 1).held(0, true).grant(2, "c", 3);
+    assert_eq!(culprit(&s, SERVICE), Some((Role::StaleRenewal, 0)));
+}
+
+#[test]
 fn every_check_of_a_late_write_names_the_write_and_the_pause() {
     for check in [
         "lease-overrun",

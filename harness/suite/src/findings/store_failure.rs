@@ -29,7 +29,7 @@ const COMPARE: Fix = Fix {
 };
 const REPORT_REJECTION: Fix = Fix {
     name: "report-rejection",
-    text: "The late write had no effect, but its caller was told that it had. Look at the result of the statement, such as its row count, and report a rejection.",
+    text: "The late write was acknowledged, but did not change the value. Look at the result of the statement, such as its row count, and report a rejection. If it created a second record, make the key unique.",
 };
 pub(crate) const FENCE_THE_READ: Fix = Fix {
     name: "fence-the-read",
@@ -41,7 +41,7 @@ const FENCE_LATE_READ: Fix = Fix {
 };
 const ATOMIC: Fix = Fix {
     name: "atomic-check",
-    text: "Another holder got in between two requests. Check the token and change the data in one statement, script or conditional request, or lock the row that you check until the transaction ends.",
+    text: "Another holder got in between two requests. Check the token and change the data in one atomic step, or keep what you checked locked or watched until the change is committed. A retry must check again.",
 };
 const ALLOW_EQUAL: Fix = Fix {
     name: "allow-equal-token",

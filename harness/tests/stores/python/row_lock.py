@@ -10,18 +10,16 @@ from fencepost_worker import Rejected, Store, run
 
 
 class RowLocked(Store):
-    def __init__(self, setup):
-        host, port = setup.store_address()
-        self.db = psycopg.connect(host=host, port=port, user="postgres", autocommit=True)
-        self.db.execute("CREATE TABLE IF NOT EXISTS ledger (name text PRIMARY KEY, value bigint, fence bigint)")
-
     def update(self, held, value):
-        self.db.execute("INSERT INTO ledger VALUES (%s, NULL, 0) ON CONFLICT DO NOTHING", [held.key])
-        with self.db.transaction():
-            old, fence = self.db.execute("SELECT value, fence FROM ledger WHERE name = %s FOR UPDATE", [held.key]).fetchone()
-            if fence > held.fence:
-                raise Rejected
-            self.db.execute("UPDATE ledger SET value = %s, fence = %s WHERE name = %s", [value or old, held.fence, held.key])
+        host, port = self.setup.store_address()
+        with psycopg.connect(host=host, port=port, user="postgres", autocommit=True) as db:
+            db.execute("CREATE TABLE IF NOT EXISTS ledger (name text PRIMARY KEY, value bigint, fence bigint)")
+            db.execute("INSERT INTO ledger VALUES (%s, NULL, 0) ON CONFLICT DO NOTHING", [held.key])
+            with db.transaction():
+                old, fence = db.execute("SELECT value, fence FROM ledger WHERE name = %s FOR UPDATE", [held.key]).fetchone()
+                if fence > held.fence:
+                    raise Rejected
+                db.execute("UPDATE ledger SET value = %s, fence = %s WHERE name = %s", [value or old, held.fence, held.key])
         return old
 
     def read(self, held):

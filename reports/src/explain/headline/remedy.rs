@@ -140,15 +140,15 @@ const LOCK_LOST_GRANT: Remedy = advised(
      is cut off or replaced, and that the client never takes an error or a timeout for a grant.",
 );
 const CLIENT_MISREAD: Remedy = advised(
-    "Only a client had a fault. Check that it never takes an error or a timeout for a grant, and that a request which \
-     arrives late cannot change another client's lock.",
+    "Only a client had a fault. Check that its lease lasts as long as it reports, that it never takes an error or a \
+     timeout for a grant, and that a request which arrives late cannot change another client's lock.",
 );
 const PAUSED_ACQUIRE: Remedy = advised(
     "One of the holders was paused during its acquire. Count a lease from the request instead of the response, and test \
      and take the lock in one atomic step on the server.",
 );
 const ATOMIC: Remedy = advised(
-    "No fault is needed, so check that the lock is tested and taken in one atomic step on the server, and that only its \
+    "No fault was recent, so check that the lock is tested and taken in one atomic step on the server, and that only its \
      owner can release it.",
 );
 const UNDER_LOCK: Remedy = advised(
@@ -186,9 +186,14 @@ impl Remedy {
     pub fn command(&self, run: &Run) -> Option<String> {
         // The scenario that has just failed does not demonstrate a remedy.
         let proof = self.proof.filter(|proof| *proof != run.name())?;
+        // With a user's store, these two scenarios do not differ.
+        let is_kleppmann = proof.starts_with("kleppmann-pause");
+        if is_kleppmann && run.facts.store.own.is_some() {
+            return None;
+        }
+
         let mut command = format!("fencepost run {proof}");
-        let fences =
-            run.facts.system.fence && *self != NO_FENCE && proof.starts_with("kleppmann-pause");
+        let fences = run.facts.system.fence && *self != NO_FENCE && is_kleppmann;
         // A system that is described in a file can only be named by that file.
         let built_in = run.scenario["system"].as_str();
         if fences && let Some(system) = built_in.or_else(|| run.option("--system")) {

@@ -131,6 +131,11 @@ impl Interleaving {
 
     /// Whether `simpler` differs from the late write only in ways in which this one does too.
     fn contains(self, simpler: Interleaving) -> bool {
+        // An error or a wait is blamed only if no order of the steps fails without it.
+        if self.resumption != Resumption::AtOnce && simpler.resumption == Resumption::AtOnce {
+            return true;
+        }
+
         let Point { access, request } = simpler.stop;
         let has_simpler_stop = simpler.stop == Point::BEFORE_WRITE
             || ([self.stop.access, self.stop.access.method()].contains(&access)
@@ -143,7 +148,7 @@ impl Interleaving {
 
         has_simpler_stop
             && [self.rival, after_read, None].contains(&simpler.rival)
-            && [self.resumption, Resumption::AtOnce].contains(&simpler.resumption)
+            && self.resumption == simpler.resumption
     }
 }
 
@@ -412,6 +417,9 @@ fn interleavings(requests: &Requests, tokens: Tokens) -> Vec<Interleaving> {
     }
 
     // The first failed case leads its finding, and one in which only A stops is easier to read.
-    all.sort_by_key(|own| own.rival.is_some_and(|rival| rival.request > 1));
+    all.sort_by_key(|own| {
+        let is_rival_in_middle = own.rival.is_some_and(|rival| rival.request > 1);
+        (own.resumption != Resumption::AtOnce, is_rival_in_middle)
+    });
     all
 }

@@ -7,6 +7,7 @@ use fencepost_history::{FaultKind, Refusal, names};
 use fencepost_nemesis::registry::build_fault;
 use fencepost_nemesis::{Env, Order, ProcId};
 use fencepost_reports::suite::{GapKind, ProofKind};
+use fencepost_reports::words::clip;
 use fencepost_testbed::record::events;
 use fencepost_workloads::protocol::{Answer, Tokens};
 
@@ -22,6 +23,8 @@ const MONTH: Duration = Duration::from_secs(32 * 24 * 3600);
 /// How long a worker may take to report its stacks, and a server to respond to a late request.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// The most characters of an error that a note quotes.
+const ERROR_WIDTH: usize = 100;
 const ERROR_NOTE: &str = "The store responded to an old token with an error. That is safe, but its caller cannot tell that the write had no effect.";
 
 fn planned(call: Move) -> Planned {
@@ -74,10 +77,18 @@ impl StoreDriver<'_> {
         is_complete
     }
 
-    /// Performs all actions, whatever becomes of them. Their history is not checked.
+    /// Performs the actions, whatever the store responds, until a call hangs. Their history is not
+    /// checked.
     pub(crate) async fn try_out(&mut self, actions: &[StoreAction]) {
         for action in actions {
-            let _ = self.perform(action).await;
+            let has_failed = self.perform(action).await.is_err();
+            if has_failed
+                && [A, B]
+                    .into_iter()
+                    .any(|actor| self.holder(actor).open.is_some())
+            {
+                return;
+            }
         }
     }
 
@@ -315,12 +326,18 @@ impl StoreDriver<'_> {
         }
 
         let error = self.holder(A).response.as_ref().and_then(error_of);
-        if self.skew.is_some() && error.is_some() {
-            let why = "the store serves no client whose clock is a month behind its own";
-            return Err(Stop::NotApplicable(why.into()));
-        }
-        if error.is_some() && !was_in_call && self.holder(B).delay.is_none() {
-            self.recorder.notes.push(ERROR_NOTE.into());
+        match error.map(|error| clip(&error, ERROR_WIDTH)) {
+            Some(error) if self.skew.is_some() => {
+                let why =
+                    format!("after the jump of the store's clock, the write got an error: {error}");
+                return Err(Stop::NotApplicable(why));
+            }
+            Some(error) if !was_in_call && self.holder(B).delay.is_none() => {
+                self.recorder
+                    .notes
+                    .push(format!("{ERROR_NOTE} The error was: {error}"));
+            }
+            _ => {}
         }
         self.end_skew().await;
         Ok(Proved(ProofKind::Response, "A's calls returned".into()))

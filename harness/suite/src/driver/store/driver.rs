@@ -26,6 +26,11 @@ use crate::driver::{Cluster, WorkerSpec};
 /// The longest time for one call to the store. Workers get it as their timeout, so that a stopped
 /// request is not given up.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
+/// The longest time for a call that nothing disturbs.
+const UNDISTURBED_LIMIT: Duration = Duration::from_secs(10);
+/// The message with which a client of PostgreSQL closes its connection. The client does not wait
+/// for it, so it may pass the proxy only after its call has returned.
+const GOODBYE: &str = "TERMINATE";
 /// A request counts as blocked if the server has not responded for this long.
 pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(250);
 /// A call that sends this many more requests than any undisturbed one is polling.
@@ -65,11 +70,13 @@ impl Holders {
             };
             let (worker, _) = cluster.start_worker(spec).await?;
 
-            // The lock's background requests are no part of a read or a write.
+            // Neither the lock's background requests nor a goodbye are part of a read or a write.
+            let mut ignored = vec![GOODBYE.to_owned()];
             if tokens == Tokens::Granted {
-                let renewal = lock.renewal.iter().map(|request| request.signature.clone());
-                worker.proxy().capture().scope.polls = renewal.chain(lock.polls.clone()).collect();
+                ignored.extend(lock.renewal.iter().map(|request| request.signature.clone()));
+                ignored.extend(lock.polls.iter().cloned());
             }
+            worker.proxy().capture().scope.polls = ignored.into_iter().collect();
             Ok::<_, String>(worker)
         };
         let (a, b) = tokio::try_join!(start(A), start(B))?;
@@ -134,6 +141,7 @@ pub(crate) struct StoreDriver<'a> {
     pub(super) requests: &'a Requests,
     /// The jump of the store's clock, while it lasts.
     pub(super) skew: Option<Box<dyn Handle>>,
+    call_limit: Duration,
     holders: [Holder; 2],
     /// The tokens of the next grants, if Fencepost chooses them.
     tokens: VecDeque<u64>,
@@ -168,9 +176,18 @@ impl<'a> StoreDriver<'a> {
             processes,
             requests,
             skew: None,
+            call_limit: CALL_LIMIT,
             holders: Default::default(),
             tokens,
             last_value: 0,
+        }
+    }
+
+    /// Makes the driver give up a call sooner, because nothing will disturb it.
+    pub(crate) fn undisturbed(self) -> Self {
+        StoreDriver {
+            call_limit: UNDISTURBED_LIMIT,
+            ..self
         }
     }
 
@@ -285,7 +302,7 @@ impl<'a> StoreDriver<'a> {
             if is_other_stopped && self.is_blocked(record, waited) {
                 return Ok(Some(Halt::Blocked));
             }
-            if waited > record.wait + CALL_LIMIT {
+            if waited > record.wait + self.call_limit {
                 let why = format!("{actor}'s {} did not return within {waited:.0?}", record.f);
                 self.recorder.abandon(call, why.clone());
                 return Err(Stop::Missing(why));

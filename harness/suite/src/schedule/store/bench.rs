@@ -26,9 +26,7 @@ use crate::schedule::folder::{self, Folder};
 const FIRST_LOCK: u64 = 90_000;
 
 /// The first words of commands that only frame a transaction, and of those that usually only read.
-const FRAMING: [&str; 7] = [
-    "BEGIN", "START", "COMMIT", "ROLLBACK", "MULTI", "EXEC", "UNWATCH",
-];
+const FRAMING: [&str; 6] = ["BEGIN", "START", "COMMIT", "ROLLBACK", "EXEC", "UNWATCH"];
 const READING: [&str; 5] = ["SELECT", "GET", "HEAD", "HMGET", "FIND"];
 
 /// What all attempts at the cases of one store share.
@@ -218,15 +216,17 @@ impl<'a> Bench<'a> {
             || (failure.check == checks::HOLDER_REJECTED && has_rejected_read);
         if is_in_read {
             let requests = self.requests.get(&Access::Read)?;
-            let last = requests
-                .iter()
-                .rposition(|request| !begins_with(request, &FRAMING))?;
+            let last = requests.iter().rposition(|request| !is_framing(request))?;
             return Some(Point {
                 access: Access::Read,
                 request: last + 1,
             });
         }
 
+        // Without a likely fix, nothing shows whether the write or the read is wrong.
+        if result.fix.is_none() && failure.check != checks::HOLDER_REJECTED {
+            return None;
+        }
         let Some(Interleaving { stop, rival, .. }) = case.kind.interleaving() else {
             return self.first_change(Point::BEFORE_WRITE);
         };
@@ -237,8 +237,7 @@ impl<'a> Bench<'a> {
     /// The first request from this point on that changes something, or else the last that reads.
     fn first_change(&self, from: Point) -> Option<Point> {
         let numbered = (1..).zip(self.requests.get(&from.access)?);
-        let statements =
-            Vec::from_iter(numbered.filter(|(_, request)| !begins_with(request, &FRAMING)));
+        let statements = Vec::from_iter(numbered.filter(|(_, request)| !is_framing(request)));
         let change = statements.iter().find(|(number, request)| {
             *number >= from.request && !request.is_read() && !begins_with(request, &READING)
         });
@@ -297,6 +296,11 @@ impl<'a> Bench<'a> {
         driver.try_out(&actions).await;
         driver.stack.unwrap_or_default()
     }
+}
+
+/// A pipeline such as `MULTI SET EXEC` is one request, and does more than that.
+fn is_framing(request: &RequestId) -> bool {
+    request.command == "MULTI" || begins_with(request, &FRAMING)
 }
 
 fn begins_with(request: &RequestId, words: &[&str]) -> bool {

@@ -16,6 +16,8 @@ const NEEDS_LOCK: &str = "the store rejected every write, although each holder h
 
 const NEEDS_TOKENS: &str = "the store checks fencing tokens, but the worker's lock returns none. Make the lock return its token, or test the store without the lock (see `fencepost explain testing-a-store`)";
 
+const NEVER_WORKED: &str = "A store can reach only the address that its setup gives it, such as `setup.store_address()`. That is the lock's service, unless --store names another";
+
 /// Records the store's requests in `bench`, and returns where the tokens of its cases come from.
 pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
     let mut holders = bench
@@ -48,9 +50,12 @@ pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
 
 /// Whether the cases must use the worker's lock. It is an error if they must and there is none.
 async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunError> {
-    let mut driver = bench.driver(holders, None);
+    let mut driver = bench.driver(holders, None).undisturbed();
     driver.try_out(&trial()).await;
     let writes = driver.responses(F::Write);
+    if writes.is_empty() {
+        require_no_error(&driver, holders)?;
+    }
 
     if !bench.store.without_lock {
         let fences_alone = matches!(&writes[..], [_, Answer::Done, Answer::Fail(why), _] if Refusal::StaleFence.is(why));
@@ -67,7 +72,7 @@ async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunErr
 }
 
 async fn rehearse(bench: &Bench<'_>, holders: &Holders) -> Result<Requests, RunError> {
-    let mut driver = bench.driver(holders, None);
+    let mut driver = bench.driver(holders, None).undisturbed();
     driver.try_out(&rehearsal()).await;
     require_no_error(&driver, holders)?;
     Ok(Access::REHEARSED.into_iter().zip(driver.sent).collect())
@@ -85,5 +90,10 @@ fn require_no_error(driver: &StoreDriver<'_>, holders: &Holders) -> Result<(), R
         "got an error from {}() although nothing disturbed it: {why}",
         call.f
     );
-    Err(RunError::Setup(holders.of(call.actor).explain(&what)))
+    let mut message = holders.of(call.actor).explain(&what);
+    let mut calls = driver.recorder.calls.iter();
+    if call.f == F::Read && calls.all(|call| !matches!(call.result, Some((_, Answer::Value(_))))) {
+        message += &format!(". {NEVER_WORKED}");
+    }
+    Err(RunError::Setup(message))
 }
