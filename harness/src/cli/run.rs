@@ -35,8 +35,8 @@ pub(crate) struct Args {
     /// A built-in scenario (see `fencepost list scenarios`), or the path of a scenario file
     scenario: Option<String>,
     /// Generate the scenario from these faults, separated by commas: partition, pause, clock,
-    /// failover, kill, packets and power-cut, or `all` or `none` (see `fencepost explain
-    /// running-under-faults`)
+    /// failover, kill, packets and power-cut, or `all` or `none`. With `client-`, as in
+    /// client-pause, a fault spares the servers (see `fencepost explain running-under-faults`)
     #[arg(long, value_name = "LIST")]
     faults: Option<FaultList>,
     /// Make Fencepost's store ignore fencing tokens, and fail if that does harm
@@ -298,6 +298,12 @@ fn suit(s: &mut Scenario) {
     if let Some(recovery) = system.recovery() {
         s.allow_recovery(recovery);
     }
+}
+
+/// Whether `fencepost run` would refuse this command line because its system or this machine does
+/// not support one of its `--faults`.
+pub(crate) fn has_impossible_fault(command: &[String]) -> bool {
+    parse(command).is_ok_and(|args| matches!(options(args), Err(RunError::Unfit(_))))
 }
 
 /// Validates a command line that begins with `run`, without running anything.

@@ -135,6 +135,17 @@ fn a_matrix_passes_its_rate_on_and_a_run_without_late_writes_says_so() {
 }
 
 #[test]
+fn a_matrix_reports_an_impossible_fault_as_not_applicable() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = "matrix --systems raftlock --param nodes=1 --faults failover --out m";
+
+    let out = fencepost(dir.path(), line);
+
+    let row = &json(&dir.path().join("m/matrix.json"))["rows"][0];
+    assert_eq!(row["outcome"], "not-applicable", "{}", told(&out));
+}
+
+#[test]
 #[ignore = "needs root"]
 fn every_fault_takes_effect_on_raftlock() {
     let dir = tempfile::tempdir().unwrap();

@@ -78,6 +78,19 @@ fn released_results_of_every_kind_keep_their_outcome() {
 }
 
 #[test]
+fn a_released_matrix_opens_with_its_old_column_names() {
+    let dir = unpack("9512d076");
+
+    expect_code(dir.path(), "report matrix/raftlock-cut-1", 0);
+    expect_code(dir.path(), "check matrix/raftlock-cut-1", 0);
+    expect_code(dir.path(), "compare matrix matrix", 0);
+
+    fencepost_reports::render_matrix(&dir.path().join("matrix")).unwrap();
+    let page = std::fs::read_to_string(dir.path().join("matrix/matrix.html")).unwrap();
+    assert!(page.contains(">cut<") && page.contains("holder-cut-off"));
+}
+
+#[test]
 fn released_known_findings_still_cover_their_failures() {
     let dir = unpack("9512d076");
     for folder in ["test", "server-test", "faults"] {

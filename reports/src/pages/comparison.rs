@@ -72,21 +72,6 @@ pub(crate) fn why_untested(row: &Row) -> Option<String> {
         .then(|| "The lock has no tokens, and no pause came just before a write.".into())
 }
 
-/// The name of a matrix column in words.
-pub(crate) fn fault_label(column: &str) -> &str {
-    match column {
-        "none" => "no fault",
-        "pause" => "client paused",
-        "cut" => "client partitioned",
-        "kill" => "client killed",
-        "packets" => "degraded network",
-        "down" => "service down",
-        "leader" => "leader killed",
-        "partition" => "minority partitioned",
-        other => other,
-    }
-}
-
 /// A mark for the latencies of a run that fell more than 1% short of its target rate.
 pub(crate) fn overload_mark(row: &Row) -> &'static str {
     match (row.figures.throughput, row.figures.target_rate) {
@@ -149,7 +134,7 @@ fn choice(rows: &[Row], system: &str) -> Choice {
         breaks: Vec::new(),
         unsure: Vec::new(),
         outage: longest.map_or("–".into(), |(ms, fault)| {
-            format!("{} ({})", span((ms * 1e6) as i64), fault_label(fault))
+            format!("{} ({fault})", span((ms * 1e6) as i64))
         }),
         needs: mine()
             .find_map(|r| Some(needs(r.promises.as_ref()?, r.servers, tokenless)))

@@ -11,9 +11,7 @@ use fencepost_checker::verdict::Verdict;
 use serde::Deserialize;
 
 use crate::ReportError;
-use crate::pages::comparison::{
-    Choice, broken, choices, fault_label, kept, overload_mark, why_untested,
-};
+use crate::pages::comparison::{Choice, broken, choices, kept, overload_mark, why_untested};
 use crate::pages::link;
 use crate::read::batch::row::{Came, Row};
 use crate::words::{Tone, clip, ms, of, outcome_of, rate, span};
@@ -184,7 +182,7 @@ fn detail(row: &Row) -> Detail {
     let long = |value: Option<f64>| value.map_or("–".into(), |v| span((v * 1e6) as i64));
     Detail {
         system: row.planned.system.clone(),
-        fault: fault_label(&row.planned.fault).into(),
+        fault: row.planned.fault.clone(),
         scenario: label(row),
         href: link::report(&row.planned.run),
         class: outcome_of(row.outcome.judged()).1.class(),

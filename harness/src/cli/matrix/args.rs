@@ -4,6 +4,8 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fencepost_systems::scenario::generate::FaultList;
+
 use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 
 /// Run several services under several faults, and print a table
@@ -19,18 +21,14 @@ pub(crate) struct Args {
     /// if the host is local and its servers are installed.
     #[arg(long, alias = "system", value_delimiter = ',')]
     pub systems: Vec<String>,
-    /// The faults, separated by commas: none, pause, cut, kill, packets, down, leader, partition
-    /// [default: each of these], or clock, failover, power-cut and all
+    /// One column for each of these faults, separated by commas [default: none, partition, pause,
+    /// clock, failover, kill, packets and power-cut]
     ///
-    /// `pause`, `cut` and `kill` pause, partition or kill a client. `packets` delays and drops the
-    /// clients' packets. `down` stops all servers, `leader` kills the leader, and `partition`
-    /// isolates a minority of the servers.
-    ///
-    /// The other names are those of `fencepost run --faults`. To combine its faults in one column,
-    /// join them with `+`, as in partition+pause. In such a combination, every name has the
-    /// meaning that it has in `run --faults`.
+    /// Each cell is a `fencepost run --faults`, so a name means the same in both commands. For
+    /// example, `pause` pauses servers and clients, and `client-pause` pauses only clients. To
+    /// combine faults in one column, join them with `+`, as in partition+pause.
     #[arg(long, value_delimiter = ',', conflicts_with = "scenarios")]
-    pub faults: Vec<String>,
+    pub faults: Vec<FaultList>,
     /// Run these scenarios instead of --faults: a comma-separated list, `all`, or `hold` for those
     /// that expect no violation
     #[arg(long, value_delimiter = ',')]
@@ -55,7 +53,7 @@ pub(crate) struct Args {
     #[arg(long = "budget", value_name = "TIME", value_parser = arguments::time)]
     pub go_on: Option<Duration>,
     /// After the first round, aim faults at the lock states that have been hit least often, and
-    /// report which states were hit
+    /// report which states were hit; needs --scenarios
     #[arg(long, requires = "go_on")]
     pub explore: bool,
     /// How many runs execute at once; concurrent runs affect each other's latencies

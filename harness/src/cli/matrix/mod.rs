@@ -11,7 +11,6 @@ use fencepost_checker::exit;
 use fencepost_secrets::out::raw;
 
 pub(crate) use self::args::Args;
-pub(super) use self::plan::Shape;
 use super::explored::{Explored, instead};
 use super::process::{Exit, OrFail, block_on};
 use super::{arguments, show};

@@ -1,34 +1,18 @@
 //! Expands the arguments of `fencepost matrix` into a list of runs: one for each service, fault and
-//! seed. With `--scenarios`, the scenarios take the place of the faults. A fault that makes no
-//! sense for a service is left out, such as a partition of a service that has one server.
+//! seed. With `--scenarios`, the scenarios take the place of the faults.
 
 use std::path::Path;
 
 use fencepost_checker::verdict::Expected;
 use fencepost_systems::host::{HostKind, Site};
-use fencepost_systems::scenario::generate::FaultList;
+use fencepost_systems::refusal::is_path;
+use fencepost_systems::scenario::generate::{FaultList, FaultName};
 use fencepost_systems::scenario::{self, Scenario};
-use fencepost_systems::system::{self, Params, System, Which};
+use fencepost_systems::system::{self, Params, Which};
 
 use super::args::Args;
 use crate::batch::{self, Planned, named};
-use crate::cli::packages;
-use crate::cli::run::parameters;
-
-/// The default columns, and their scenarios. These scenarios work on any service.
-const COLUMNS: &[(&str, &str)] = &[
-    ("none", "healthy"),
-    ("pause", "client-pause"),
-    ("cut", "holder-cut-off"),
-    ("kill", "dead-holder"),
-    ("packets", "packets"),
-    ("down", "service-down"),
-    ("leader", "leader-kill"),
-    ("partition", "minority-partition"),
-];
-
-/// The names in [`COLUMNS`] whose faults need several servers.
-const CLUSTER: [&str; 2] = ["leader", "partition"];
+use crate::cli::{packages, run};
 
 /// Plans one pass over the matrix, cell by cell. Each `round` uses the next `--seeds` seeds.
 ///
@@ -61,8 +45,11 @@ pub(crate) fn round(args: &Args, round: u64) -> Result<Vec<Planned>, String> {
         }));
     }
     if args.service.plan || args.service.image.is_some() {
+        // A cell whose fault is impossible is no error. Its run reports that it is not applicable.
         all.iter()
-            .try_for_each(|run| crate::cli::run::check(&run.command()))?;
+            .map(Planned::command)
+            .filter(|command| !run::has_impossible_fault(command))
+            .try_for_each(|command| run::check(&command))?;
     }
     Ok(named(all))
 }
@@ -75,49 +62,38 @@ struct Cell {
 }
 
 fn columns(args: &Args) -> Result<Vec<Cell>, String> {
-    let generated = generated_columns(args)?;
+    // A malformed `--param` is refused once, instead of failing every run.
+    run::parameters(&args.service.params)?;
+    if args.explore {
+        return Err(
+            "--explore cannot vary --faults, which each seed generates again; use --scenarios"
+                .into(),
+        );
+    }
+
     let systems = match chosen_systems(args)? {
         none if none.is_empty() => lock_services(args),
         some => some,
     };
-    let params = parameters(&args.service.params)?;
-    let wanted = |w: &str| args.faults.is_empty() || args.faults.iter().any(|f| f == w);
-    let mut rows = Vec::new();
+    let mut lists = args.faults.clone();
+    if lists.is_empty() {
+        lists.push(FaultList::Named(Vec::new()));
+        lists.extend(
+            FaultName::ALL
+                .iter()
+                .map(|&name| FaultList::Named(vec![name.into()])),
+        );
+    }
+
+    let mut cells = Vec::new();
     for system in &systems {
-        let shape = shape(system, &params)?;
-        let fitting = COLUMNS.iter().filter(|(w, _)| wanted(w) && suits(w, shape));
-        rows.extend(fitting.map(|(w, s)| Cell {
-            system: system.clone(),
-            fault: (*w).into(),
-            found_by: (*s).into(),
-        }));
-        rows.extend(generated.iter().map(|list| Cell {
+        cells.extend(lists.iter().map(|list| Cell {
             system: system.clone(),
             fault: list.to_string().replace(',', "+"),
             found_by: batch::found_by(list),
         }));
     }
-    Ok(rows)
-}
-
-/// The columns of `--faults` that are not in [`COLUMNS`], and whose runs generate their scenarios.
-fn generated_columns(args: &Args) -> Result<Vec<FaultList>, String> {
-    let fixed: Vec<&str> = COLUMNS.iter().map(|(word, _)| *word).collect();
-    let parse = |word: &String| match word.parse() {
-        Ok(_) if args.explore => Err(format!(
-            "--explore cannot vary column `{word}`, which each seed generates again; remove one of them"
-        )),
-        Err(_) if !word.contains('+') => Err(format!(
-            "unknown column `{word}`; use one of {}, clock, failover, power-cut, all",
-            fixed.join(", ")
-        )),
-        parsed => parsed,
-    };
-    let others = args
-        .faults
-        .iter()
-        .filter(|word| !fixed.contains(&word.as_str()));
-    others.map(parse).collect()
+    Ok(cells)
 }
 
 fn scenarios(args: &Args) -> Result<Vec<Cell>, String> {
@@ -164,7 +140,10 @@ fn holds(s: &Scenario) -> bool {
 /// The built-in systems that have servers, without those that are [`left_out`].
 fn lock_services(args: &Args) -> Vec<String> {
     let left_out = left_out(args);
-    let has_servers = |name: &str| shape(name, &Params::new()).is_ok_and(|it| it.nodes > 0);
+    let has_servers = |name: &str| {
+        let site = Site::planned(HostKind::Local);
+        system::open(name, Params::new()).is_ok_and(|system| !system.nodes(&site).is_empty())
+    };
     let names = system::all().into_iter().map(|(name, _)| name);
     names
         .filter(|name| has_servers(name) && !left_out.contains(&name.as_str()))
@@ -185,55 +164,17 @@ pub(super) fn left_out(args: &Args) -> Vec<&'static str> {
 
 fn chosen_systems(args: &Args) -> Result<Vec<String>, String> {
     let names: Vec<String> = system::all().into_iter().map(|(name, _)| name).collect();
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let by_name = args
-        .systems
-        .iter()
-        .filter(|s| !fencepost_systems::refusal::is_path(s));
-    known("system", &names, &by_name.cloned().collect::<Vec<_>>())?;
-    Ok(args.systems.clone())
-}
-
-fn known(what: &str, names: &[&str], words: &[String]) -> Result<(), String> {
-    match words.iter().find(|w| !names.contains(&w.as_str())) {
-        Some(w) => Err(format!(
-            "unknown {what} `{w}`; use one of {}",
-            names.join(", ")
-        )),
-        None => Ok(()),
-    }
-}
-
-/// How many servers a service's clients can use, and whether the service has a leader.
-#[derive(Clone, Copy)]
-pub(crate) struct Shape {
-    pub nodes: usize,
-    pub led: bool,
-}
-
-impl Shape {
-    pub(crate) fn of(system: &dyn System) -> Shape {
-        let nodes = 0..system.nodes(&Site::planned(HostKind::Local)).len();
-        Shape {
-            nodes: nodes.filter(|&n| !system.server_info(n).internal).count(),
-            led: system.leads(),
+    for word in &args.systems {
+        if is_path(word) {
+            Which::find(word, Path::new("")).map_err(|e| e.to_string())?;
+        } else if !names.contains(word) {
+            return Err(format!(
+                "unknown system `{word}`; use one of {}",
+                names.join(", ")
+            ));
         }
     }
-}
-
-fn shape(system: &str, params: &Params) -> Result<Shape, String> {
-    let which = Which::find(system, Path::new("")).map_err(|e| e.to_string())?;
-    // Invalid parameters are reported later, by the runs.
-    let made = which
-        .open(params.clone())
-        .or_else(|_| which.open(Params::new()));
-    Ok(Shape::of(&*made.map_err(|e| e.to_string())?))
-}
-
-/// Whether the fault `word` of [`COLUMNS`] applies to a service with these servers.
-fn suits(word: &str, shape: Shape) -> bool {
-    let several = !CLUSTER.contains(&word) || shape.nodes > 1;
-    several && (word != "leader" || shape.led)
+    Ok(args.systems.clone())
 }
 
 #[cfg(test)]
@@ -250,34 +191,32 @@ mod tests {
     }
 
     fn planned(line: &str) -> Result<Vec<Planned>, String> {
-        let args = Line::parse_from(["matrix"].into_iter().chain(line.split(' '))).args;
-        round(&args, 0)
+        let line = Line::try_parse_from(["matrix"].into_iter().chain(line.split(' ')));
+        round(&line.map_err(|e| e.to_string())?.args, 0)
     }
 
     #[test]
-    fn every_column_is_a_scenario() {
-        for (word, scenario) in COLUMNS {
-            assert!(scenario::builtin(scenario).is_some(), "{word}");
-        }
+    fn a_column_is_a_run_with_the_same_faults() {
+        let all = planned("--systems etcd --faults pause,client-pause,kill+clock").unwrap();
+        let lists: Vec<String> = all.iter().map(|run| run.command()[1].clone()).collect();
+        assert_eq!(
+            lists,
+            [
+                "--faults=pause",
+                "--faults=client-pause",
+                "--faults=clock,kill"
+            ]
+        );
     }
 
     #[test]
-    fn columns_that_need_several_servers_are_left_out_for_one() {
-        let all = planned("--systems postgres,etcd,redlock --faults none,leader").unwrap();
-        let runs: Vec<String> = all.into_iter().map(|p| p.run).collect();
-        let wanted = [
-            "postgres-none-1",
-            "etcd-none-1",
-            "etcd-leader-1",
-            "redlock-none-1",
-        ];
-        assert_eq!(runs, wanted);
-    }
-
-    #[test]
-    fn a_datastore_behind_the_only_endpoint_makes_no_cluster() {
-        let all = planned("--systems kubernetes --faults none,leader,partition").unwrap();
-        assert_eq!(all.len(), 1);
+    fn the_default_columns_are_none_and_each_fault() {
+        let all = planned("--systems redis --plan").unwrap();
+        let columns: Vec<String> = all.into_iter().map(|run| run.fault).collect();
+        assert_eq!(
+            columns.join(" "),
+            "none partition pause clock failover kill packets power-cut"
+        );
     }
 
     #[test]
@@ -292,14 +231,6 @@ mod tests {
             assert_eq!(has(local.as_ref().unwrap()), installed, "{name}");
             assert!(!has(docker.as_ref().unwrap()), "{name}");
         }
-    }
-
-    #[test]
-    fn a_service_is_a_cluster_where_its_parameters_make_it_one() {
-        let faults = "--systems raftlock --faults leader,partition";
-        assert!(planned(faults).unwrap().is_empty());
-        let three = planned(&format!("{faults} --param nodes=3")).unwrap();
-        assert_eq!(three.len(), 2);
     }
 
     #[test]
@@ -334,6 +265,16 @@ mod tests {
     fn unknown_words_are_refused() {
         assert!(planned("--systems oracle").unwrap_err().contains("etcd"));
         assert!(planned("--faults fire").unwrap_err().contains("partition"));
+        assert!(
+            planned("--faults none,cut")
+                .unwrap_err()
+                .contains("`client-partition`")
+        );
+        assert!(
+            planned("--explore --budget 1m")
+                .unwrap_err()
+                .contains("--scenarios")
+        );
         assert!(planned("--scenarios nothing").is_err());
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fencepost_reports::review::{holder_cases, server_cases};
+use fencepost_systems::host::Site;
 use fencepost_systems::outputs::file_name;
 use fencepost_systems::scenario::{self, HostKind};
 use fencepost_systems::system::Which;
@@ -15,7 +16,6 @@ use serde_json::Value;
 use super::args::Args;
 use crate::batch::{self, Planned, named, test};
 use crate::cli::ci::param;
-use crate::cli::matrix::Shape;
 use crate::cli::run::parameters;
 use crate::cli::test::check_planned;
 
@@ -120,10 +120,10 @@ impl Candidate {
         let mut params = args.service.params.clone();
         params.extend(self.params.iter().map(param));
         let system = self.open(&mut params)?;
-        let shape = Shape::of(&*system);
-        let role = match shape.nodes {
+        let nodes = 0..system.nodes(&Site::planned(HostKind::Local)).len();
+        let role = match nodes.filter(|&n| !system.server_info(n).internal).count() {
             0 | 1 => "all",
-            _ if shape.led => "leader",
+            _ if system.leads() => "leader",
             _ => "minority",
         };
         let (worker, ttl) = (self.worker.as_deref(), self.ttl.as_deref());

@@ -34,7 +34,7 @@ pub(super) fn scenario(
         check_machine(form, &s, &missing)
     };
     let (faults, left_out) = list.select(&check).map_err(|impossible| {
-        let advice = if impossible.name == FaultName::Failover {
+        let advice = if impossible.fault.name == FaultName::Failover {
             instead_of_failover(&s, &*system)
         } else {
             "remove it from the list, or use `all` for the faults that are possible".into()

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use fencepost_history::words;
+use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
 
 use crate::refusal::nearest;
@@ -25,13 +26,70 @@ words! {
 const ALL: &str = "all";
 const NONE: &str = "none";
 
+/// The names that `matrix` had up to release 9512d076, and those of known findings, each with its
+/// replacement.
+const OTHER_NAMES: [(&str, &str); 7] = [
+    ("cut", "`client-partition`"),
+    ("down", "`kill`, or the scenario `service-down`"),
+    (
+        "leader",
+        "`failover`, `kill`, or the scenario `leader-kill`",
+    ),
+    ("crash", "`kill`"),
+    ("lag", "`packets`"),
+    ("client-crash", "`client-kill`"),
+    ("client-lag", "`client-packets`"),
+];
+
+/// An item of a list of faults, such as `pause` or `client-pause`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListedFault {
+    pub name: FaultName,
+    /// Whether it stands only for the forms that strike a worker.
+    only_clients: bool,
+}
+
+impl ListedFault {
+    /// Every valid item. A worker has no leader and no disk, so two faults have no `client-` name.
+    fn all() -> impl Iterator<Item = ListedFault> {
+        let of_clients = FaultName::ALL
+            .iter()
+            .filter(|name| !matches!(name, FaultName::Failover | FaultName::PowerCut))
+            .map(|&name| ListedFault {
+                name,
+                only_clients: true,
+            });
+        FaultName::ALL
+            .iter()
+            .copied()
+            .map(ListedFault::from)
+            .chain(of_clients)
+    }
+}
+
+impl From<FaultName> for ListedFault {
+    fn from(name: FaultName) -> ListedFault {
+        ListedFault {
+            name,
+            only_clients: false,
+        }
+    }
+}
+
+impl fmt::Display for ListedFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let prefix = if self.only_clients { "client-" } else { "" };
+        write!(f, "{prefix}{}", self.name)
+    }
+}
+
 /// The faults that a user asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultList {
     /// Every fault that is possible.
     All,
-    /// Exactly these faults, in the order of [`FaultName::ALL`].
-    Named(Vec<FaultName>),
+    /// Exactly these faults, in an order that does not depend on how they were written.
+    Named(Vec<ListedFault>),
 }
 
 /// A fault that a run can inject, with at least one form.
@@ -43,9 +101,9 @@ pub struct Possible {
 
 /// A fault that a run cannot inject in any form.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("`{name}` cannot be injected, because {reason}")]
+#[error("`{fault}` cannot be injected, because {reason}")]
 pub struct Impossible {
-    pub name: FaultName,
+    pub fault: ListedFault,
     pub reason: String,
 }
 
@@ -61,13 +119,21 @@ impl FaultList {
     ) -> Result<(Vec<Possible>, Vec<Impossible>), Impossible> {
         let mut catalogue: BTreeMap<String, Vec<Plan>> = toml::from_str(include_str!("forms.toml"))
             .expect("invariant: a test parses the embedded forms");
-        let names = match self {
-            FaultList::All => FaultName::ALL,
-            FaultList::Named(names) => names,
+        let listed = match self {
+            FaultList::All => FaultName::ALL
+                .iter()
+                .copied()
+                .map(ListedFault::from)
+                .collect(),
+            FaultList::Named(listed) => listed.clone(),
         };
         let (mut possible, mut left_out) = (Vec::new(), Vec::new());
-        for &name in names {
+        for fault in listed {
+            let name = fault.name;
             let mut forms = catalogue.remove(name.name()).unwrap_or_default();
+            if fault.only_clients {
+                forms.retain(|form| !form.target.0.iter().any(Target::is_node));
+            }
             let reason = forms.iter().find_map(|form| check(form).err());
             forms.retain(|form| check(form).is_ok());
             if name == FaultName::Failover {
@@ -77,9 +143,9 @@ impl FaultList {
             match reason.filter(|_| forms.is_empty()) {
                 None => possible.push(Possible { name, forms }),
                 Some(reason) if *self == FaultList::All => {
-                    left_out.push(Impossible { name, reason });
+                    left_out.push(Impossible { fault, reason });
                 }
-                Some(reason) => return Err(Impossible { name, reason }),
+                Some(reason) => return Err(Impossible { fault, reason }),
             }
         }
         Ok((possible, left_out))
@@ -97,12 +163,19 @@ impl FromStr for FaultList {
             [NONE] => return Ok(FaultList::Named(Vec::new())),
             _ => {}
         }
-        if let Some(word) = words.iter().find(|word| FaultName::of(word).is_none()) {
-            return Err(why_invalid(word));
+
+        let mut listed = Vec::new();
+        for word in words {
+            let fault = ListedFault::all().find(|fault| fault.to_string() == word);
+            listed.push(fault.ok_or_else(|| why_invalid(word))?);
         }
-        let mut names = FaultName::ALL.to_vec();
-        names.retain(|name| words.contains(&name.name()));
-        Ok(FaultList::Named(names))
+
+        // `pause` includes `client-pause`.
+        let is_included =
+            |fault: &ListedFault| fault.only_clients && listed.contains(&fault.name.into());
+        let sorted =
+            ListedFault::all().filter(|fault| listed.contains(fault) && !is_included(fault));
+        Ok(FaultList::Named(sorted.collect()))
     }
 }
 
@@ -110,9 +183,13 @@ fn why_invalid(word: &str) -> String {
     if [ALL, NONE].contains(&word) {
         return format!("`{word}` cannot be combined with other faults; write it alone");
     }
-    let names: Vec<&str> = FaultName::ALL.iter().map(|name| name.name()).collect();
+    if let Some((_, advice)) = OTHER_NAMES.iter().find(|(name, _)| *name == word) {
+        return format!("unknown fault {word:?}; use {advice}");
+    }
+
+    let names: Vec<String> = ListedFault::all().map(|fault| fault.to_string()).collect();
     let choices = format!("use {}, {NONE} or {ALL}", names.join(", "));
-    match nearest(word, names) {
+    match nearest(word, names.iter().map(String::as_str)) {
         _ if word.is_empty() => format!("a fault's name is missing; {choices}"),
         Some(near) => format!("unknown fault {word:?}; did you mean `{near}`?"),
         None => format!("unknown fault {word:?}; {choices}"),
@@ -125,7 +202,7 @@ impl fmt::Display for FaultList {
             FaultList::All => f.write_str(ALL),
             FaultList::Named(names) if names.is_empty() => f.write_str(NONE),
             FaultList::Named(names) => {
-                let names: Vec<&str> = names.iter().map(|name| name.name()).collect();
+                let names: Vec<String> = names.iter().map(ToString::to_string).collect();
                 f.write_str(&names.join(","))
             }
         }

@@ -19,7 +19,7 @@ use fencepost_nemesis::schedule::Span;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-pub use self::list::{FaultList, FaultName, Impossible, Possible};
+pub use self::list::{FaultList, FaultName, Impossible, ListedFault, Possible};
 use super::types::{Scenario, longest};
 use crate::system::Facts;
 

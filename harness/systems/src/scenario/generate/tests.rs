@@ -47,6 +47,28 @@ fn any_list_rate_and_duration_give_a_valid_scenario_that_begins_with_each_fault(
 }
 
 #[test]
+fn a_client_fault_spares_the_servers() {
+    for name in ["partition", "pause", "clock", "kill", "packets"] {
+        for seed in 0..10 {
+            let scenario = made(&format!("client-{name}"), seed, |_| ());
+            assert_eq!(validate(&scenario), Ok(()), "{name}");
+            assert!(!scenario.faults.is_empty(), "{name}");
+            assert!(scenario.faults.iter().all(|plan| injected(plan) == name));
+
+            let faults = scenario.faults.iter().flat_map(Plan::faults);
+            let mut targets = faults.flat_map(|(_, targets)| &targets.0);
+            assert!(!targets.any(Target::is_node), "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_fault_includes_its_client_forms() {
+    let list: FaultList = "client-kill,client-pause,pause".parse().unwrap();
+    assert_eq!(list.to_string(), "pause,client-kill");
+}
+
+#[test]
 fn a_release_is_sent_before_the_pause_and_answered_during_it() {
     let scenario = made("pause,partition", 1, |_| ());
     let mut situations = scenario.situations.iter();
@@ -79,6 +101,9 @@ fn no_seed_or_duration_changes_the_situations() {
     for (list, wanted) in [
         ("none", "renewal"),
         ("packets", "renewal"),
+        ("client-pause", "renewal paused-holder"),
+        ("client-partition", "renewal partitioned-holder"),
+        ("client-clock", "renewal rival-clock-jump"),
         ("pause", "renewal paused-holder paused-leader"),
         ("partition", "renewal partitioned-holder isolated-leader"),
         (
@@ -126,7 +151,10 @@ fn an_impossible_fault_is_refused_if_it_is_named_and_listed_otherwise() {
         _ => Ok(()),
     };
     let (possible, left_out) = FaultList::All.select(&leaderless).unwrap();
-    assert_eq!((possible.len(), left_out[0].name), (6, FaultName::Failover));
+    assert_eq!(
+        (possible.len(), left_out[0].fault.name),
+        (6, FaultName::Failover)
+    );
     let named: FaultList = "pause,failover".parse().unwrap();
     assert_eq!(
         named.select(&leaderless).unwrap_err().to_string(),
@@ -157,6 +185,11 @@ fn an_invalid_list_says_what_to_write() {
         ("flood", "use partition, pause, "),
         ("pause,", "name is missing"),
         ("none,kill", "write it alone"),
+        ("cut", "use `client-partition`"),
+        ("pause+down", "use `kill`"),
+        ("leader", "use `failover`"),
+        ("client-crash", "use `client-kill`"),
+        ("client-failover", "unknown fault"),
     ] {
         let error = text.parse::<FaultList>().unwrap_err();
         assert!(error.contains(wanted), "{error}");
