@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any, ClassVar
 
-from fencepost_worker import Acquire, Held, Lock, Setup, run
+from fencepost_worker import Acquire, Held, Lock, Setup
 from s3_wire import Bucket
 
 
@@ -97,9 +97,3 @@ class S3Lock(Lock):
         body = json.dumps(asdict(state), separators=(",", ":")).encode()
         response = self.bucket.request("PUT", key, condition, body, expect=(200, 404, 409, 412))
         return Version(state, response.headers["ETag"]) if response.status == 200 else None
-
-
-if __name__ == "__main__":
-    from s3_variants import Selected
-
-    run(Selected)

@@ -1,4 +1,4 @@
-"""Variants of the lock in s3_lock.py. The parameters `bug` and `release_with` select one."""
+"""The worker of the S3 systems. It runs the lock in s3_lock.py, or the variant that `bug` or `release_with` selects."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from email.utils import parsedate_to_datetime
 from time import time
 from typing import Any, ClassVar
 
-from fencepost_worker import Acquire, Held, Lock, Setup, choose
+from fencepost_worker import Acquire, Held, Lock, Setup, choose, run
 from s3_lock import S3Lock, State, Version
 
 
@@ -100,3 +100,7 @@ class Selected(Lock):
         variant = select(setup.params)
         cls.promises = variant.promises
         return variant(setup)
+
+
+if __name__ == "__main__":
+    run(Selected)

@@ -201,6 +201,29 @@ fn folders_form_no_new_cycles() {
 }
 
 #[test]
+fn the_workers_of_system_files_form_no_cycles() {
+    let import = regex_lite::Regex::new(r"(?m)^\s*(?:from|import) (\w+)").unwrap();
+    let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for entry in std::fs::read_dir(root().join("scenarios/systems")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_some_and(|extension| extension == "py") {
+            let text = std::fs::read_to_string(&path).unwrap();
+            let names = import.captures_iter(&text).map(|found| found[1].to_owned());
+            let module = path.file_stem().unwrap().to_string_lossy().into_owned();
+            imports.insert(module, names.collect());
+        }
+    }
+
+    // A module that imports none of the remaining ones is on no cycle.
+    for _ in 0..imports.len() {
+        let remaining: BTreeSet<String> = imports.keys().cloned().collect();
+        imports.retain(|_, names| !names.is_disjoint(&remaining));
+    }
+
+    assert!(imports.is_empty(), "import cycle in {:?}", imports.keys());
+}
+
+#[test]
 fn the_parts_of_the_suite_import_in_one_direction() {
     let modules = &MODULES["harness/suite"];
     let allowed = [
