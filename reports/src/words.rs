@@ -160,21 +160,14 @@ pub fn list(items: &[&str]) -> String {
     }
 }
 
-/// Breaks a line that is wider than `width`, at a space if it has one near the end. The later lines
-/// start with `indent`.
+/// Breaks a line that is wider than `width`, at spaces if possible. The later lines start with
+/// `indent`.
 pub(crate) fn fold(line: &str, width: usize, indent: &str) -> Vec<String> {
-    let width = width.max(2 * indent.len() + 2);
-    let (mut lines, mut rest) = (Vec::new(), line.to_owned());
-    while let Some((end, _)) = rest.char_indices().nth(width) {
-        let end = rest[..end]
-            .rfind(' ')
-            .filter(|at| *at > width / 2)
-            .unwrap_or(end);
-        lines.push(rest[..end].to_owned());
-        rest = format!("{indent}{}", rest[end..].trim_start());
-    }
-    lines.push(rest);
-    lines
+    let options = textwrap::Options::new(width.max(2 * indent.len() + 2))
+        .subsequent_indent(indent)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    let lines = textwrap::wrap(line, options);
+    lines.into_iter().map(String::from).collect()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use distrs::StudentsT;
 use fencepost_reports::risk::{at_most, wilson};
 use fencepost_reports::row::Row;
 
@@ -87,14 +88,7 @@ fn interval(runs: &[Run]) -> Option<(f64, f64)> {
     } else {
         1.0
     };
-    Some(wilson(p, n / design, student(runs.len() - 1)))
-}
-
-/// The 97.5% quantile of Student's t-distribution, accurate to 0.01.
-fn student(degrees: usize) -> f64 {
-    const FEW: [f64; 10] = [12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23];
-    let few = FEW.get(degrees.wrapping_sub(1)).copied();
-    few.unwrap_or(1.96 + 2.6 / degrees.max(1) as f64)
+    Some(wilson(p, n / design, StudentsT::ppf(0.975, m - 1.0)))
 }
 
 #[cfg(test)]
@@ -104,14 +98,6 @@ mod tests {
     use fencepost_reports::row::{Came, Planned};
 
     use super::*;
-
-    #[test]
-    fn quantiles_are_those_of_the_tables() {
-        // R: qt(0.975, c(11, 20, 100))
-        for (degrees, t) in [(11, 2.201), (20, 2.086), (100, 1.984)] {
-            assert!((student(degrees) - t).abs() < 0.01, "{degrees}");
-        }
-    }
 
     /// For the same share, the interval is wider if the losses are concentrated in one run.
     #[test]

@@ -1,7 +1,8 @@
 //! The pages of the manual that are embedded in the binary, and their layout on a terminal.
 
-use comfy_table::presets::{NOTHING, UTF8_HORIZONTAL_ONLY};
+use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, Table};
+use textwrap::{Options, WordSplitter};
 
 macro_rules! pages {
     ($($folder:literal / $name:literal,)*) => {
@@ -127,12 +128,8 @@ fn render_at(markdown: &str, width: u16) -> String {
             while let Some(next) = lines.next_if(|l| continues_paragraph(l)) {
                 paragraph = format!("{paragraph} {}", next.trim());
             }
-            let mut table = Table::new();
-            table.load_style(NOTHING).add_row([unlink(&paragraph)]);
-            table.column_iter_mut().for_each(|column| {
-                column.set_padding((0, 0));
-            });
-            out.push(fit(table, width));
+            let options = Options::new(width.into()).word_splitter(WordSplitter::NoHyphenation);
+            out.push(textwrap::fill(&unlink(&paragraph), options));
         }
     }
     out.join("\n")

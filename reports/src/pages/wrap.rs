@@ -1,9 +1,13 @@
 //! Wraps prose for a terminal.
 
 use fencepost_history::printable;
+use textwrap::{Options, WordSplitter};
 
 /// Prose is wrapped at this width. Requests and commands are never wrapped.
 pub(crate) const WIDTH: usize = 80;
+
+/// Stands for a space at which no line may end.
+const NO_BREAK: &str = "\u{a0}";
 
 /// Wraps `text` at word boundaries after `label`, and indents the lines that follow. A command in
 /// backticks stays on one line, and so does a time with its unit.
@@ -28,31 +32,31 @@ pub fn wrap(label: &str, text: &str) -> Vec<String> {
 /// Wraps between `words`, which may themselves contain spaces.
 pub(crate) fn fill<'a>(label: &str, words: impl Iterator<Item = &'a str>) -> Vec<String> {
     let indent = label.len().min(label.len() - label.trim_start().len() + 2);
-    fill_indented(label, indent, words)
+    let words: Vec<String> = words.map(|word| word.replace(' ', NO_BREAK)).collect();
+    fill_indented(label, indent, &words.join(" "))
 }
 
 /// Wraps `text` in a column to the right of `label`.
 pub fn wrap_column(label: &str, text: &str) -> Vec<String> {
-    fill_indented(label, label.len(), printable(text).split(' '))
+    fill_indented(label, label.len(), &printable(text))
 }
 
-fn fill_indented<'a>(
-    label: &str,
-    indent: usize,
-    words: impl Iterator<Item = &'a str>,
-) -> Vec<String> {
-    let (mut lines, mut line, mut is_empty) = (Vec::new(), label.to_owned(), true);
-    for word in words {
-        if !is_empty && line.chars().count() + 1 + word.chars().count() > WIDTH {
-            lines.push(std::mem::replace(&mut line, " ".repeat(indent)));
-        } else if !is_empty {
-            line.push(' ');
-        }
-        line.push_str(word);
-        is_empty = false;
+fn fill_indented(label: &str, indent: usize, text: &str) -> Vec<String> {
+    if text.is_empty() {
+        return vec![label.to_owned()];
     }
-    lines.push(line);
+
+    let indent = " ".repeat(indent);
+    let options = Options::new(WIDTH)
+        .initial_indent(label)
+        .subsequent_indent(&indent)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .break_words(false);
+    let lines = textwrap::wrap(text, options);
     lines
+        .iter()
+        .map(|line| line.replace(NO_BREAK, " "))
+        .collect()
 }
 
 #[cfg(test)]
@@ -64,6 +68,11 @@ mod tests {
         let start = "x".repeat(62);
         let lines = wrap("Hint: ", &format!("{start} `fencepost check run` now"));
         assert_eq!(lines[1..], ["  `fencepost check run` now"]);
+    }
+
+    #[test]
+    fn a_wide_character_takes_two_columns() {
+        assert_eq!(wrap("", &"漢字 ".repeat(20)).len(), 2);
     }
 
     #[test]

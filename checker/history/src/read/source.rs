@@ -8,16 +8,8 @@ use super::utf16::Utf16;
 use crate::ReadError;
 use crate::fressian::Seekable;
 
-const GZIP: &[u8] = &[0x1f, 0x8b];
-const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-/// The magic numbers of compression formats that are recognised but not supported.
-const PACKED: [(&[u8], &str); 5] = [
-    (&[0xfd, b'7', b'z', b'X'], "xz"),
-    (b"BZh9", "bzip2"),
-    (b"PK\x03\x04", "zip"),
-    (b"7z\xbc\xaf", "7z"),
-    (&[0x04, 0x22, 0x4d, 0x18], "lz4"),
-];
+/// This many bytes identify a compression format, even after the skippable frame that pzstd writes.
+const LONGEST_MAGIC: usize = 16;
 /// The byte order mark, in UTF-8.
 pub(super) const MARK: &[u8] = &[0xef, 0xbb, 0xbf];
 /// The magic number of Jepsen's store file.
@@ -106,23 +98,25 @@ fn streamed(source: Source, longest: usize) -> io::Result<Opened> {
 }
 
 fn decompressed(source: Source) -> io::Result<Source> {
-    let (head, source) = peek(source, 4)?;
-    if head.starts_with(GZIP) {
-        let inner = flate2::read::MultiGzDecoder::new(source);
-        return Ok(Box::new(Unpacked::new("gzip", inner)));
+    let (head, source) = peek(source, LONGEST_MAGIC)?;
+    match infer::get(&head).map(|format| format.extension()) {
+        Some("gz") => {
+            let inner = flate2::read::MultiGzDecoder::new(source);
+            Ok(Box::new(Unpacked::new("gzip", inner)))
+        }
+        Some("zst") => {
+            let inner = zstd::stream::read::Decoder::new(source)?;
+            Ok(Box::new(Unpacked::new("zstd", inner)))
+        }
+        Some(name @ ("xz" | "bz2" | "zip" | "7z" | "lz4")) => {
+            let what = format!(
+                "it is compressed with {name}: decompress it first (only gzip and zstd are read \
+                 directly)"
+            );
+            Err(io::Error::new(io::ErrorKind::InvalidData, what))
+        }
+        _ => Ok(source),
     }
-    if head.starts_with(ZSTD) {
-        let inner = zstd::stream::read::Decoder::new(source)?;
-        return Ok(Box::new(Unpacked::new("zstd", inner)));
-    }
-    if let Some((_, name)) = PACKED.iter().find(|(magic, _)| head == *magic) {
-        let what = format!(
-            "it is compressed with {name}: decompress it first (only gzip and zstd are read \
-             directly)"
-        );
-        return Err(io::Error::new(io::ErrorKind::InvalidData, what));
-    }
-    Ok(source)
 }
 
 /// Wraps a decompressor, so that an error reports how many bytes preceded the damage.
@@ -287,6 +281,29 @@ fn of_map(inside: &[u8]) -> Syntax {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn zstd_may_begin_with_a_skippable_frame() {
+        let mut bytes = b"\x50\x2a\x4d\x18\x04\0\0\0size".to_vec();
+        bytes.extend(zstd::encode_all(&b"text"[..], 0).expect("compresses"));
+
+        let source = decompressed(Box::new(Cursor::new(bytes))).expect("opens");
+
+        assert_eq!(io::read_to_string(source).expect("reads"), "text");
+    }
+
+    #[test]
+    fn other_compression_is_refused_by_name() {
+        for (head, name) in [
+            (&b"BZh1"[..], "bz2"),
+            (b"\xfd7zXZ\0", "xz"),
+            (b"7z\xbc\xaf\x27\x1c", "7z"),
+            (b"\x04\x22\x4d\x18", "lz4"),
+        ] {
+            let error = decompressed(Box::new(head)).err().expect("is refused");
+            assert!(error.to_string().contains(name), "{error}");
+        }
+    }
 
     #[test]
     fn formats_by_their_first_bytes() {
