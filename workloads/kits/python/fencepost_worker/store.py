@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import traceback
-from typing import Any, Callable, ClassVar, Optional
+from typing import Any, Callable, ClassVar
 
 from .lock import Held, NoEffect, Setup
 from .settle import settled
@@ -40,7 +40,7 @@ class OwnStore:
 
     def __init__(self, make: Callable[[], Store]) -> None:
         self.make = make
-        self.store: Optional[Store] = None
+        self.store: Store | None = None
 
     def open(self) -> Store:
         if self.store is None:
@@ -64,7 +64,7 @@ class OwnStore:
         return {}
 
 
-def as_integer(value: Any) -> Optional[int]:
+def as_integer(value: Any) -> int | None:
     """A driver may return the number as text, as bytes or as a decimal."""
     try:
         return None if value is None else int(value)

@@ -2,6 +2,7 @@
 //!
 //! Three clients take turns at random. Each one gets a new token, reads, writes and reads again,
 //! whatever the others have done meanwhile.
+#![allow(clippy::unwrap_used)]
 
 use fencepost_checker::checks::{
     HOLDER_REJECTED, LOST_UPDATE, Lineup, REJECTED_WRITE, STALE_FENCE_ACCEPTED,
