@@ -19,9 +19,9 @@ use fencepost_suite::{NO_SYSTEM, Options, Selection, known_file};
 use fencepost_systems::host::HostKind;
 use fencepost_systems::outputs;
 use fencepost_systems::system::{Params, System, SystemError, Which};
-use fencepost_testbed::network;
-use fencepost_testbed::store_service::{NO_OWN_STORE, StoreService};
+use fencepost_testbed::store_service::NO_OWN_STORE;
 use fencepost_testbed::worker::launch;
+use fencepost_testbed::{StoreService, network};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::process::{block_on, fail, parse};

@@ -28,7 +28,6 @@ use self::env::FaultEnv;
 pub use self::error::RunError;
 use self::record::LogLimiter;
 use self::server_logs::ServerLogs;
-use self::store_service::StoreService;
 
 /// How long a service may take to become ready.
 const READY: Duration = Duration::from_secs(60);
@@ -55,6 +54,12 @@ pub fn release_free_memory() {
     unsafe {
         libc::malloc_trim(0);
     }
+}
+
+/// The service of a worker's own store, if that is not the lock's.
+pub struct StoreService {
+    pub system: Arc<dyn System>,
+    pub testbed: Testbed,
 }
 
 impl Testbed {

@@ -9,18 +9,13 @@ use fencepost_systems::host::{self, HostKind, HostOptions};
 use fencepost_systems::system::{Params, Service, System, Which};
 use fencepost_workloads::protocol::SystemConf;
 
-use super::{RunError, Testbed};
+use super::{RunError, StoreService, Testbed};
 
 /// The folder within the results that gets the `logs/` of the store's servers.
 pub const FOLDER: &str = "store";
 
 /// The message for a `--store` that nothing would use.
 pub const NO_OWN_STORE: &str = "--store starts a service for the worker's own store, but the worker has none; see `fencepost explain testing-a-store`";
-
-pub struct StoreService {
-    pub system: Arc<dyn System>,
-    pub testbed: Testbed,
-}
 
 impl StoreService {
     /// Opens the system of a store without starting it.

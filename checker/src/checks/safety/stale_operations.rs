@@ -66,7 +66,7 @@ impl StaleOperations {
             let op = stale.operation;
             let is_release = op.role == Role::StaleRelease;
             let has_revived =
-                !is_release && stale.has_succeeded && op.invoke.index > victim.ok.index;
+                !is_release && stale.has_succeeded && op.invoke.index >= victim.ok.index;
             (
                 has_revived,
                 is_release,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use fencepost_reports::suite::Trigger;
 
-use super::{Access, Interleaving, Kind, Point, Resumption, StoreCase};
+use super::case::{Access, Interleaving, Kind, Point, Resumption, StoreCase};
 use crate::cases::Actor::{self, A, B};
 use crate::cases::Name;
 

@@ -1,5 +1,8 @@
 use std::collections::BTreeSet;
 
+use fencepost_proxy::RequestId;
+use fencepost_workloads::protocol::Tokens;
+
 use super::*;
 
 fn requests(count: usize) -> Requests {

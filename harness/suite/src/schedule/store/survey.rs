@@ -8,7 +8,7 @@ use fencepost_history::{F, Refusal};
 use fencepost_testbed::RunError;
 use fencepost_workloads::protocol::{Answer, Tokens};
 
-use super::Bench;
+use super::bench::Bench;
 use crate::cases::store::{Access, Requests, rehearsal, trial};
 use crate::driver::{Holders, StoreDriver};
 
