@@ -111,35 +111,45 @@ fn finding_can_be_accepted() {
     exits(dir.path(), &format!("{known} -- {other}"), 1);
 }
 
+/// The first pause strikes before a write, and the second between its requests.
+const PAUSED_TWICE: &str = r#"
+about = "A holder is paused twice."
+workers = 2
+clients = 1
+lease.ttl = "1s"
+story.lock = "story"
+load = { rate = 5.0, best_effort = true, locks = 1, duration = "7s", calm = "1s" }
+
+[[faults]]
+fault = "pause"
+target = "trigger"
+on = { event = "point", point = "before-store-write", worker = 0, lock = "story", not_before = "1s" }
+until = "another-write"
+count = 2
+"#;
+
 #[test]
 #[ignore = "needs python3 and redis-server"]
 fn pauses_of_a_run_strike_inside_an_update() {
     require(&["python3", "redis-server"]);
-    let run = "run --system redis --store redis --faults pause --rate 10 --best-effort --seed 1";
-    // Only a run of seven leases has a pause between two requests of a write.
-    for (store, seconds, wanted) in [
-        ("Ok", 21, 0),
-        ("UnfencedRead", 3, 1),
-        ("CheckThenWrite", 21, 1),
+    let under_faults = "--faults pause --rate 10 --best-effort --duration 3s";
+    for (what, store, violated) in [
+        ("twice.toml", "Ok", None),
+        ("twice.toml", "CheckThenWrite", Some("stale-fence-accepted")),
+        (under_faults, "UnfencedRead", Some("lost-update")),
     ] {
         let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("twice.toml"), PAUSED_TWICE).unwrap();
         let worker = on_redis(&format!("{store} --with-lock"));
-        let out = exits(
-            dir.path(),
-            &format!("{run} --duration {seconds}s --fail-fast --out out -- {worker}"),
-            wanted,
-        );
+        let line =
+            format!("run {what} --system redis --store redis --seed 1 --out out -- {worker}");
+        let out = exits(dir.path(), &line, i32::from(violated.is_some()));
 
         let whose = format!("The store was your {store} on redis.");
         assert!(unwrapped(&out).contains(&whose), "{}", told(&out));
-        let verdicts = ["lost-update", "stale-fence-accepted"]
-            .map(|check| verdict(&dir.path().join("out"), check));
-        assert_eq!(
-            verdicts.contains(&"violated".into()),
-            wanted == 1,
-            "{}",
-            told(&out)
-        );
+        if let Some(check) = violated {
+            assert_eq!(verdict(&dir.path().join("out"), check), "violated");
+        }
     }
 }
 
