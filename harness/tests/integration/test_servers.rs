@@ -202,24 +202,31 @@ fn a_server_that_ignores_a_damaged_snapshot_is_found() {
 fn an_interrupt_during_a_fault_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     let mut test = on_small_service(dir.path(), "--ttl 6s --case pause.all+outlast --out out");
-    let mut test = test.stdout(Stdio::null()).spawn().unwrap();
+    // The servers inherit this variable, which tells them from those of other tests.
+    let mark = dir.path().display().to_string();
+    let mut test = test
+        .env("TEST_MARK", &mark)
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
     let servers = || {
         let processes = std::fs::read_dir("/proc").unwrap().flatten();
-        let log = dir
-            .path()
-            .join("out/cases/pause.all+outlast/logs/node-0.log");
-        let writes_log = |p: &std::fs::DirEntry| {
-            std::fs::read_link(p.path().join("fd/1")).is_ok_and(|to| to == log)
+        let is_server = |p: &std::fs::DirEntry| {
+            let read = |file| std::fs::read_to_string(p.path().join(file)).unwrap_or_default();
+            read("cmdline").contains("server.py") && read("environ").contains(&mark)
         };
         processes
-            .filter(writes_log)
+            .filter(is_server)
             .map(|p| p.path())
             .collect::<Vec<_>>()
     };
     let is_stopped = |p: &std::path::PathBuf| {
         std::fs::read_to_string(p.join("stat")).is_ok_and(|s| s.contains(") T "))
     };
-    wait_until("server 0 is paused", || servers().iter().any(is_stopped));
+    let case = dir.path().join("out/cases/pause.all+outlast");
+    wait_until("a server of the case is paused", || {
+        case.exists() && servers().iter().any(is_stopped)
+    });
     kill(Pid::from_raw(test.id() as i32), Signal::SIGINT).unwrap();
     assert_eq!(test.wait().unwrap().code(), Some(INTERRUPTED.into()));
     assert_eq!(servers(), Vec::<std::path::PathBuf>::new());
