@@ -330,6 +330,11 @@ impl StoreCase {
         }
     }
 
+    /// Whether it waits for several leases.
+    pub(crate) fn is_slow(&self) -> bool {
+        (self.kind.interleaving()).is_some_and(|own| own.resumption == Resumption::LongWait)
+    }
+
     /// Whether it changes the clock of servers that other cases use.
     pub(crate) fn must_run_last(&self) -> bool {
         (self.kind.interleaving()).is_some_and(|own| own.resumption == Resumption::NextMonth)

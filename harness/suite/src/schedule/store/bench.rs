@@ -181,6 +181,13 @@ impl<'a> Bench<'a> {
         attempt
     }
 
+    /// Removes the folder of an attempt that does not count.
+    pub(super) fn discard(&self, attempt: &Attempt) {
+        if let Some(folder) = &attempt.outcome.folder {
+            let _ = std::fs::remove_dir_all(self.dir.join(folder));
+        }
+    }
+
     fn save(&self, case: &StoreCase, driver: &mut StoreDriver<'_>) -> Attempt {
         let (mut lock, mut store) = (self.lock.clone(), self.store.clone());
         if case.tokens == Tokens::Chosen {

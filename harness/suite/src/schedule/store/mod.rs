@@ -1,9 +1,7 @@
-//! Schedules the cases of a worker's own store.
-//!
-//! A case runs once all simpler cases that it contains have passed, and is left out if one of them
-//! has failed. One bug therefore fails only the simplest cases that can show it.
+//! Runs the cases of a worker's own store, in the order that [`queue`] decides.
 
 mod bench;
+mod queue;
 mod survey;
 
 use fencepost_history::run::OwnStore;
@@ -16,14 +14,15 @@ use indicatif::ProgressBar;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 pub(super) use self::bench::Bench;
+use self::queue::Queue;
 use super::progress::Progress;
 use crate::cases::store::{StoreCase, generate};
-use crate::findings::ledger::Ledger;
+use crate::findings::ledger::{Attempt, Ledger};
 
 /// How many cases run at once. Each has two processes. With a real lock, they mostly wait for
 /// leases.
 const JOBS: usize = 4;
-const JOBS_WITH_LOCK: usize = 8;
+const JOBS_WITH_LOCK: usize = 12;
 /// How often a case is attempted if one of its actions lacks evidence.
 const ATTEMPTS: usize = 3;
 
@@ -35,13 +34,10 @@ pub(super) struct StoreTest<'a> {
     /// Where the tokens of most cases come from.
     tokens: Tokens,
     cases: Vec<StoreCase>,
-    /// The selected cases that have not begun.
-    waiting: Vec<StoreCase>,
-    failed: Vec<StoreCase>,
+    queue: Queue<Attempt>,
     ledger: Ledger,
     progress: Progress,
     interrupts: UnboundedReceiver<()>,
-    has_skipped: bool,
     is_interrupted: bool,
 }
 
@@ -65,16 +61,19 @@ impl<'a> StoreTest<'a> {
                 && !needs_other_tokens(case, tokens)
                 && !options.only_lists
         };
+        let mut selected = Vec::from_iter(cases.iter().filter(runs).copied());
+        if !options.fail_fast {
+            selected.sort_by_key(|case| !case.is_slow());
+        }
+
         Ok(StoreTest {
-            waiting: Vec::from_iter(cases.iter().filter(runs).copied()),
+            queue: Queue::new(selected),
             ledger: Ledger::new(&options.known, &bench.lock.facts.name),
             bench,
             tokens,
             cases,
-            failed: Vec::new(),
             progress: Progress::new(bar),
             interrupts,
-            has_skipped: false,
             is_interrupted: false,
         })
     }
@@ -115,65 +114,58 @@ impl<'a> StoreTest<'a> {
         };
 
         let mut attempts = FuturesUnordered::new();
-        let mut running: Vec<StoreCase> = Vec::new();
-        let attempt_at = async |case: StoreCase| (case, bench.attempt(case).await);
-        loop {
-            // Start the cases whose simpler cases have all ended.
-            while running.len() < jobs {
-                let unfinished = self.waiting.iter().chain(&running);
-                let is_ready = |case: &StoreCase| {
-                    is_due(case) && !unfinished.clone().any(|other| case.contains(other))
-                };
-                let Some(position) = self.waiting.iter().position(is_ready) else {
-                    break;
-                };
-                let case = self.waiting.remove(position);
-                running.push(case);
-                attempts.push(attempt_at(case));
+        while !(options.fail_fast && self.progress.has_finding()) {
+            while attempts.len() < jobs
+                && let Some(case) = self.queue.start(&is_due)
+            {
+                attempts.push(async move { (case, bench.attempt(case).await) });
             }
-            let done = self.cases.len() - self.waiting.len() - running.len();
-            (self.progress).update(
-                done,
-                done,
-                running.iter().map(StoreCase::id),
-                self.waiting.len(),
-            );
+            let done = self.cases.len() - self.queue.unfinished().count();
+            let running = self.queue.running.iter().map(StoreCase::id);
+            (self.progress).update(done, done, running, self.queue.waiting.len());
 
-            let (case, mut attempt) = tokio::select! {
+            tokio::select! {
                 ended = attempts.next() => match ended {
-                    Some(ended) => ended,
+                    Some((case, attempt)) => self.queue.ended(case, attempt),
                     None => break,
                 },
                 Some(()) = self.interrupts.recv() => {
                     self.is_interrupted = true;
                     break;
                 }
-            };
-
-            // Record the attempt, and make another if the ledger asks for one.
-            let id = case.id();
-            attempt.can_retry = self.ledger.of(&id).len() + 1 < ATTEMPTS;
-            self.ledger.append(attempt);
-            if self.ledger.next(&id, options.repeat).is_some() {
-                attempts.push(attempt_at(case));
-                continue;
             }
-            running.retain(|other| *other != case);
 
-            let result = self.ledger.result(&id, options.repeat);
-            if let Some(result) = result.filter(|result| result.status == CaseStatus::Failed) {
-                self.progress.confirmed(&result);
-                self.failed.push(case);
-                let before = self.waiting.len();
-                self.waiting.retain(|larger| !larger.contains(&case));
-                self.has_skipped |= self.waiting.len() < before;
-            }
-            if options.fail_fast && self.progress.has_finding() {
-                break;
+            // Record each attempt that counts, and make another if the ledger asks for one.
+            while let Some((case, mut attempt)) = self.queue.settle() {
+                if self.queue.is_superseded(&case) {
+                    bench.discard(&attempt);
+                    continue;
+                }
+
+                let id = case.id();
+                attempt.can_retry = self.ledger.of(&id).len() + 1 < ATTEMPTS;
+                self.ledger.append(attempt);
+                if self.ledger.next(&id, options.repeat).is_some() {
+                    self.queue.repeat(case);
+                } else if let Some(result) = self.ledger.result(&id, options.repeat)
+                    && result.status == CaseStatus::Failed
+                {
+                    self.progress.confirmed(&result);
+                    self.queue.fail(case);
+                }
             }
         }
         drop(attempts);
         bench.end_processes();
+
+        // After an interrupt, one of these may be the only attempt that has seen a bug.
+        for (_, attempt) in self.queue.abandon() {
+            if self.is_interrupted {
+                self.ledger.append(attempt);
+            } else {
+                bench.discard(&attempt);
+            }
+        }
     }
 
     /// Adds the store's requests and cases to the results of the test.
@@ -189,7 +181,7 @@ impl<'a> StoreTest<'a> {
             if !needs_other_tokens(case, self.tokens) {
                 let listed = options.only_lists.then_some(planned);
                 (results.cases).extend(self.ledger.result(&case.id(), options.repeat).or(listed));
-            } else if !self.failed.iter().any(|failed| case.contains(failed)) {
+            } else if !self.queue.is_superseded(case) {
                 (planned.status, planned.reason) = (CaseStatus::NotApplicable, NEEDS_LOCK.into());
                 results.cases.push(planned);
             }
@@ -202,7 +194,7 @@ impl<'a> StoreTest<'a> {
             results.cases.push(gap);
         }
 
-        results.skipped_larger |= self.has_skipped;
+        results.skipped_larger |= self.queue.has_skipped;
         results.interrupted |= self.is_interrupted;
         results.stopped_early |= self.must_stop() && !self.is_interrupted;
     }
