@@ -93,6 +93,13 @@ pub(crate) fn main(args: Args) -> ExitCode {
         Err(e) => return refuse(&e, json),
     };
     if plan {
+        let worker = options.worker.as_deref().and_then(shlex::split);
+        let scenario = &options.scenario;
+        if scenario.host != HostKind::Swarm
+            && let Err(e) = arguments::require_worker(&scenario.system, &worker.unwrap_or_default())
+        {
+            return fail(exit::USAGE, e);
+        }
         return match fencepost_run::outline(&options) {
             Ok(outline) => {
                 if json {

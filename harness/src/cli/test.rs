@@ -170,6 +170,11 @@ pub(crate) fn main(args: &Args) -> ExitCode {
 }
 
 fn print_plan(args: &Args, system: Option<&dyn System>, worker: &[String]) -> ExitCode {
+    let which = Which::find(&args.system, Path::new("")).map_err(|e| e.to_string());
+    if let Err(e) = which.and_then(|which| arguments::require_worker(&which, worker)) {
+        return fail(exit::USAGE, e);
+    }
+
     let mut lines = args.service.describe(system, worker);
     let subject = if args.servers { "servers" } else { "client" };
     let extent = if args.thorough { ", thoroughly" } else { "" };

@@ -62,6 +62,7 @@ pub(crate) fn main(args: &Args) -> Exit {
     let system = opened(args).or_fail(exit::USAGE)?;
     if args.service.plan {
         let worker = args.worker.words().or_fail(exit::USAGE)?;
+        fencepost_testbed::worker::launch::require_files(&worker).or_fail(exit::USAGE)?;
         return Ok(arguments::print_plan(
             &args.service.describe(system.as_deref(), &worker),
             args.json,

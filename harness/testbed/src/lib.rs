@@ -9,6 +9,7 @@
 pub mod disks;
 pub mod env;
 mod error;
+mod loopback;
 pub mod network;
 pub mod programs;
 pub mod record;
@@ -103,10 +104,12 @@ impl Testbed {
             *hint = format!("{install}{}", docker.unwrap_or_default());
         }
         self.nodes = started?;
+
         let joining = system.join(&self.host, READY);
-        self.service = START_PROGRESS
-            .scope(self.options.say.clone(), joining)
-            .await?;
+        self.service = tokio::select! {
+            joined = START_PROGRESS.scope(self.options.say.clone(), joining) => joined?,
+            why = loopback::first_unreachable(system, &self.nodes) => return Err(RunError::Setup(why)),
+        };
         Ok(())
     }
 

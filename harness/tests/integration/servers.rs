@@ -85,6 +85,27 @@ fn one_that_exits_at_startup_is_reported_with_its_log() {
 }
 
 #[test]
+#[ignore = "needs namespaces and redis-server"]
+fn loopback_listener_is_named() {
+    require(&["redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let system = r#"
+        client = "redis"
+        port = 6379
+        program = "redis-server"
+        args = ["--bind", "127.0.0.1"]
+        promises = { lease = true }
+    "#;
+    std::fs::write(dir.path().join("shy.toml"), system).unwrap();
+
+    let out = fencepost(dir.path(), "run healthy --system shy.toml --out run");
+
+    assert_eq!(code(&out), 3, "{}", told(&out));
+    let expected = "listens only on 127.0.0.1:6379";
+    assert!(stderr(&out).contains(expected), "{}", told(&out));
+}
+
+#[test]
 #[ignore = "slow"]
 fn one_that_a_fault_ends_or_may_end_is_none() {
     for line in ["service-down --seed 1", "node-rolled-back --seed 1"] {

@@ -119,6 +119,10 @@ pub(crate) fn main(args: &Args) -> Exit {
     let before = baselines(&args.baselines, &planned).or_fail(exit::USAGE)?;
     let known = known_findings(args, &gate).or_fail(exit::USAGE)?;
     if args.plan {
+        // The gate's `build` may create the worker.
+        if gate.build.is_none() {
+            arguments::require_workers(&planned).or_fail(exit::USAGE)?;
+        }
         return Ok(arguments::print_runs(&planned, false));
     }
     gate.build

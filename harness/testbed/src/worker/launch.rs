@@ -14,6 +14,8 @@ const SERVERS: [&str; 4] = ["addr", "addrs", "host", "port"];
 const OF_COMMAND: [&str; 5] = ["lock", "hold", "ttl", "ttl_ms", "dir"];
 /// A system's parameter named `env.NAME` sets the worker's environment variable `NAME`.
 const ENV_PARAM: &str = "env.";
+/// The programs whose first argument is a script, without the numbers of their versions.
+const INTERPRETERS: [&str; 7] = ["python", "node", "ruby", "perl", "php", "sh", "bash"];
 
 pub(crate) fn is_assignment(word: &str) -> bool {
     let is_name = |name: &str| {
@@ -91,14 +93,49 @@ fn check(words: &[String], has_servers: bool) -> Result<(), String> {
         Some(_) if is_lock && !uses(words, "lock") => {
             Err("the lock command must contain the placeholder {lock}, which stands for the lock's name".into())
         }
-        Some(program)
-            if is_lock && !Path::new(program).is_file() && find_program(program).is_none() =>
-        {
+        Some(program) if is_lock => require_program(program),
+        Some(_) => Ok(()),
+    }
+}
+
+fn require_program(program: &str) -> Result<(), String> {
+    if Path::new(program).is_file() || find_program(program).is_some() {
+        return Ok(());
+    }
+    if program.contains('/') {
+        return Err(format!(
+            "the program {program:?} does not exist; build it, or correct its path"
+        ));
+    }
+    Err(format!(
+        "the program {program:?} is not on PATH; install it, or give its path (no shell is involved, unless you write `sh -c '…'`)"
+    ))
+}
+
+/// Checks, without starting it, that this machine has a worker's program and its script.
+///
+/// # Errors
+/// If one of them is missing.
+pub fn require_files(words: &[String]) -> Result<(), String> {
+    let (assignments, command) = split(words);
+    let Some(program) = command.first() else {
+        return Ok(());
+    };
+    if !assignments.iter().any(|word| word.starts_with("PATH=")) {
+        require_program(program)?;
+    }
+
+    // The arguments of any other program may mean files in another folder or on another machine.
+    let name = program.rsplit('/').next().unwrap_or_default();
+    let is_interpreter =
+        INTERPRETERS.contains(&name.trim_end_matches(|c: char| !c.is_alphabetic()));
+    match command.get(1).filter(|word| !word.starts_with('-')) {
+        Some(script) if is_interpreter && script.contains('.') && !Path::new(script).exists() => {
             Err(format!(
-                "the program {program:?} is not on PATH; install it, or give its path (no shell is involved, unless you write `sh -c '…'`)"
+                "the worker's file {script:?} does not exist; correct its path, which is relative to the current folder"
             ))
         }
-        Some(_) => Ok(()),
+        _ => Ok(()),
     }
 }
 
