@@ -30,7 +30,7 @@ pub(super) enum InitError {
     )]
     StoreWithCompose,
     #[error(
-        "{} already exists, so nothing was written; move it away, or run this in another folder",
+        "{} already exists and is in the way, so nothing was written; move it away, or run this in another folder",
         .0.display()
     )]
     Exists(PathBuf),

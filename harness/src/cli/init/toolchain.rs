@@ -60,6 +60,17 @@ impl Toolchain {
             .expect("each language has a toolchain without needs")
     }
 
+    /// Whether it was chosen because the current folder has a project of its kind.
+    pub(super) fn has_project(&self) -> bool {
+        !self.needs.is_empty()
+    }
+
+    /// The line of a gate file that builds the worker. It is empty if none is needed.
+    pub(super) fn build_line(&self) -> String {
+        let line = (self.build.as_ref()).map(|command| format!("build = {command:?}\n"));
+        line.unwrap_or_default()
+    }
+
     /// The text of the worker template `name`, which is the name of a system or `skeleton`.
     pub(super) fn source(&self, name: &str) -> Option<&'static str> {
         let (language, _) = self.folders.first()?.split_once('/')?;

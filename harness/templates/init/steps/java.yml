@@ -3,3 +3,4 @@
           distribution: temurin
           # This must be a JDK that builds your project.
           java-version: "21"
+      # The gate's `build` lets Maven or Gradle download the project's dependencies.

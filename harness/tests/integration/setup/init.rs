@@ -438,7 +438,8 @@ fn a_gate_whose_build_fails_runs_nothing() {
 fn nothing_is_written_if_a_file_is_in_the_way() {
     let kit = "lock-test/fencepost_worker/lock.py";
     for name in ["gate.toml", WORKFLOW, kit, "lock-test", ".github"] {
-        for is_dangling_link in [false, true] {
+        let is_folder = ["lock-test", ".github"].contains(&name);
+        for is_dangling_link in [!is_folder, true] {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -454,5 +455,78 @@ fn nothing_is_written_if_a_file_is_in_the_way() {
             assert_eq!(files(dir.path()), before);
             assert!(is_dangling_link || fs::read_to_string(path).unwrap() == "mine");
         }
+    }
+}
+
+fn compose_project(files: &[&str]) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    for name in files.iter().chain(&["compose.yaml"]) {
+        fs::write(dir.path().join(name), "").unwrap();
+    }
+    dir
+}
+
+const COMPOSE: &str = "init --compose-file compose.yaml --system redis";
+const PYTHON_RUN: &str = "workers = [\"PYTHONPATH=.:src python3 lock-test/worker.py\"]";
+
+#[test]
+fn compose_gate_runs_the_projects_lock() {
+    let dir = compose_project(&["requirements.txt"]);
+
+    let out = fencepost(dir.path(), COMPOSE);
+
+    assert!(
+        text_of(&dir, "gate.toml").contains(PYTHON_RUN),
+        "{}",
+        told(&out)
+    );
+    assert!(text_of(&dir, WORKFLOW).contains("pip install"));
+    assert!(dir.path().join("lock-test/worker.py").exists());
+}
+
+#[test]
+fn second_call_adds_the_worker() {
+    let dir = compose_project(&[]);
+    let out = fencepost(dir.path(), COMPOSE);
+    assert!(stdout(&out).contains("does not run your lock client"));
+    fs::write(dir.path().join("service.toml"), "mine").unwrap();
+
+    let out = fencepost(dir.path(), &format!("{COMPOSE} --lang python"));
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert!(text_of(&dir, "gate.toml").contains(PYTHON_RUN));
+    assert_eq!(text_of(&dir, "service.toml"), "mine");
+}
+
+#[test]
+fn changed_gate_is_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("gate.toml"), "mine").unwrap();
+
+    let out = fencepost(dir.path(), "init --system redis");
+
+    assert!(
+        stdout(&out).contains("Merge gate.toml.new"),
+        "{}",
+        told(&out)
+    );
+    assert_eq!(text_of(&dir, "gate.toml"), "mine");
+    assert!(text_of(&dir, "gate.toml.new").contains(PYTHON_RUN));
+}
+
+#[test]
+fn plan_refuses_a_missing_worker() {
+    let dir = tempfile::tempdir().unwrap();
+    let gate = "[[runs]]\nscenarios = ['test']\nsystems = ['raftlock']\nworkers = ['sh absent.sh']";
+    fs::write(dir.path().join("gate.toml"), gate).unwrap();
+
+    for line in [
+        "ci --plan",
+        "test --system raftlock --plan -- sh absent.sh",
+        "run healthy --plan -- build/absent",
+    ] {
+        let out = fencepost(dir.path(), line);
+        assert_eq!(code(&out), 2, "{line}: {}", told(&out));
+        assert!(stderr(&out).contains("does not exist"), "{}", told(&out));
     }
 }

@@ -1,0 +1,3 @@
+      - name: Install the project's dependencies
+        run: |
+          cargo fetch --manifest-path lock-test/Cargo.toml
