@@ -1,4 +1,4 @@
-"""What docs/reference/checks.md says of six checks, in plain words and without thrift: every pair is looked at, and every instant at which a
+"""What checker/safety.md says of six checks, in plain words and without thrift: every pair is looked at, and every instant at which a
 grant can have been made is tried. Shares no code with the checker."""
 
 MS, END = 1_000_000, float("inf")

@@ -8,7 +8,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: The others go on while they are a majority. Look at its log; a replica that lost its disk is replaced by `raftlock member replace` (docs/reference/raftlock.md).
+          description: The others go on while they are a majority. Look at its log; a replica that lost its disk is replaced by `raftlock member replace` (raftlock/docs/operation.md).
       - alert: RaftlockNoLeader
         expr: max by (group) (raftlock_leader) == 0
         for: 15s

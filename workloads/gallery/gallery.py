@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs `fencepost test` on published lock libraries, and prints or rewrites the tables of docs/reference/gallery.md.
+"""Runs `fencepost test` on published lock libraries, and prints or rewrites the tables of workloads/gallery/README.md.
 
 It needs Python 3.11 or later. The exit code is 1 if a release could not be installed or has no verdict.
 A finding or a missed bug is reported in the tables only.
@@ -18,7 +18,7 @@ from runner.environments import InstallError, prepare_worker
 from runner.results import Result, Store, run_test
 from runner.tables import libraries_table, pairs_table, replace_table
 
-PAGE = REPOSITORY / "docs/reference/gallery.md"
+PAGE = REPOSITORY / "workloads/gallery/README.md"
 RELEASE_BUILD = REPOSITORY / "target/release/fencepost"
 
 

@@ -2,7 +2,7 @@
 //!
 //! `safety/` looks for what must never happen, and `liveness/` for what must eventually happen.
 //! [`Lineup`] feeds a run's events to all of them, and [`crate::judge::Live`] does so during the
-//! run. docs/reference/checks.md and docs/reference/liveness.md state the rule of each.
+//! run. checker/safety.md and checker/liveness.md state the rule of each.
 
 mod available;
 mod check;

@@ -13,10 +13,9 @@ pub fn result_names() -> impl Iterator<Item = &'static str> {
     CHECKS.iter().map(|c| c.name).chain(classes)
 }
 
-/// The pages of the manual that describe the checks. Each is a symbolic link into docs/reference,
-/// so that the packaged crate contains it.
+/// The pages that describe the checks.
 const PAGES: [&str; 2] = [
-    include_str!("../../checks.md"),
+    include_str!("../../safety.md"),
     include_str!("../../liveness.md"),
 ];
 
@@ -92,7 +91,7 @@ mod tests {
             let said = meaning(check.name).unwrap_or_default();
             assert!(
                 !said.is_empty(),
-                "docs/reference/checks.md or liveness.md needs: ### `{}`",
+                "checker/safety.md or liveness.md needs: ### `{}`",
                 check.name
             );
         }

@@ -1,5 +1,5 @@
 //! Measures a lock that is used for leader election, in which the holder is the leader: for how
-//! long were there two leaders, or none? docs/guides/leader-election.md explains the figures.
+//! long were there two leaders, or none? docs/guides/kits.md explains the figures.
 //!
 //! A history shows that a client believes it leads only when the client reports or uses its grant,
 //! so every figure has a lower and an upper bound.

@@ -56,7 +56,11 @@ impl Kind {
             Kind::Fault => FAULTS.iter().map(|f| f.name.into()).collect(),
             Kind::Scenario => scenario::builtins().map(|(n, _)| n.into()).collect(),
             Kind::System => system::all().into_iter().map(|(n, _)| n).collect(),
-            Kind::Guide => manual::PAGES.iter().map(|(n, _)| (*n).into()).collect(),
+            Kind::Guide => {
+                let pages = manual::PAGES.iter().map(|(name, _)| *name);
+                let sections = manual::SECTIONS.iter().map(|(name, ..)| *name);
+                pages.chain(sections).map(Into::into).collect()
+            }
         }
     }
 
@@ -68,7 +72,7 @@ impl Kind {
                 format!("# Scenario {name}. To run it: fencepost run {name}\n\n{file}")
             }),
             Kind::System => describe_system(name),
-            Kind::Guide => manual::page(name).map(render),
+            Kind::Guide => manual::guide(name).map(|markdown| render(&markdown)),
         }
     }
 }
@@ -113,11 +117,14 @@ fn describe_fault(name: &str) -> Option<String> {
     );
     Some(render(&format!(
         "# Fault {name}: {about}\n\n{needs}\n\n{details}\n\n\
-         `fencepost explain faults` describes targets and the rules for all faults."
+         `fencepost explain scenario` describes targets and the rules for all faults."
     )))
 }
 
 fn describe_system(name: &str) -> Option<String> {
+    if name == "none" {
+        return Some("`--system none` starts no server. Use it for a lock such as `flock`.".into());
+    }
     let (_, about) = system::all().into_iter().find(|(n, _)| n == name)?;
     Some(render(&format!(
         "# System {name}: {about}\n\nTo see its scenarios, its servers and its client's parameters:\n\n\
@@ -159,21 +166,24 @@ fn describe_symptom(name: &str) -> Option<String> {
     Some(render(&text))
 }
 
-/// The manual's table row for each part of a case's name, such as `release/2/interleave`. For the
-/// name `none`, it is the row of `--system none`.
+/// The manual's table row for each part of a case's name, such as `release/2/interleave`, or for a
+/// word of a test's results, such as `not-reached`.
 fn describe_case(name: &str) -> Option<String> {
-    let pages = [manual::page("cases")?, manual::page("test")?];
-    let lines: Vec<&str> = pages.iter().flat_map(|page| page.lines()).collect();
+    let pages = ["cases", "server-cases", "test", "history-format", "fields"];
+    let pages = pages.into_iter().filter_map(manual::page);
+    let lines: Vec<&str> = pages.flat_map(str::lines).collect();
     let describe = |part: &str| {
-        // The quorum cases share a row, which names them with one operation.
-        let names = [format!("`{part}`"), format!("/{part}`")];
+        // The quorum cases and the cases of a store share rows, which give whole names.
+        let names = [
+            format!("`{part}`"),
+            format!("/{part}`"),
+            format!("store/{part}/"),
+        ];
         let is_in_first_cell = |line: &&str| {
             let cell = line.strip_prefix('|').and_then(|row| row.split('|').next());
             cell.is_some_and(|cell| names.iter().any(|name| cell.contains(name)))
         };
-        let is_listed =
-            |line: &&str| line.starts_with("| `--system NAME` |") && line.contains(&names[0]);
-        let row = (lines.iter().position(is_in_first_cell)).or(lines.iter().position(is_listed))?;
+        let row = lines.iter().position(is_in_first_cell)?;
         let rule = lines[..row].iter().rposition(|l| l.starts_with("|-"))?;
         Some([lines[rule - 1], lines[rule], lines[row], ""].join("\n"))
     };

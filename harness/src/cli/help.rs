@@ -6,20 +6,14 @@ use clap::Command;
 
 /// The headings of `--help`, each with its commands. Clap itself can only print one flat list.
 const GROUPS: [(&str, &[&str]); 6] = [
-    (
-        "Start here",
-        &["run", "test", "review", "ci", "init", "check"],
-    ),
-    (
-        "Search for bugs",
-        &["matrix", "hunt", "shrink", "worker-check"],
-    ),
+    ("Start here", &["init", "test", "run", "ci", "explain"]),
     (
         "Work with results",
-        &["accept", "report", "compare", "serve"],
+        &["accept", "check", "report", "compare", "serve"],
     ),
-    ("Measure", &["bench", "risk"]),
-    ("Look things up", &["list", "explain", "man"]),
+    ("Compare locks", &["review", "matrix", "risk", "bench"]),
+    ("Search for bugs", &["hunt", "shrink", "worker-check"]),
+    ("Look things up", &["list", "man"]),
     (
         "Set up this machine",
         &["doctor", "selftest", "images", "heal", "completions"],
@@ -29,8 +23,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
 pub(super) const EXAMPLES_AND_EXIT_CODES: &str = "\
 Examples:
   fencepost run kleppmann-pause                 See a lock lose an update
-  fencepost run --system etcd --faults all      Run etcd under every fault
+  fencepost init --system redis                 Write a gate for your own lock
   fencepost test --system redis -- ./my_worker  Find bugs in your own lock
+  fencepost run --system etcd --faults all      Run etcd under every fault
+  fencepost explain manual                      Find the guide for your job
   fencepost explain lost-update                 Read what a check means
   fencepost help run                            Show a command's options
 

@@ -4,68 +4,82 @@ use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, Table};
 use textwrap::{Options, WordSplitter};
 
+use super::keys;
+
 macro_rules! pages {
     ($($folder:literal / $name:literal,)*) => {
         /// The name and Markdown of each page. Messages cite one as `fencepost explain NAME`.
-        pub(super) const PAGES: &[(&str, &str)] = &[$(
-            ($name, include_str!(concat!("../../embedded/docs/", $folder, "/", $name, ".md"))),
-        )*
-            // This page is renamed, because a system and a page in docs/internals are also called
-            // raftlock.
-            ("raftlock-operation", include_str!("../../embedded/docs/reference/raftlock.md")),
+        pub(super) const PAGES: &[(&str, &str)] = &[
+            ("manual", include_str!("../../embedded/docs/README.md")),
+            $(($name, include_str!(concat!("../../embedded/", $folder, "/", $name, ".md"))),)*
         ];
     };
 }
 
 pages! {
-    "guides" / "install",
-    "guides" / "running-under-faults",
-    "guides" / "testing-a-lock",
-    "guides" / "testing-a-store",
-    "guides" / "testing-a-service",
-    "guides" / "design-review",
-    "guides" / "kits",
-    "guides" / "leader-election",
-    "guides" / "concepts",
-    "guides" / "ci",
-    "guides" / "reading-a-report",
-    "guides" / "adding-a-system",
-    "guides" / "docker",
-    "guides" / "choosing",
-    "guides" / "your-own",
-    "guides" / "many-machines",
-    "guides" / "patterns",
-    "guides" / "hunt-and-shrink",
-    "guides" / "risk-and-bench",
-    "guides" / "jepsen",
-    "guides" / "troubleshooting",
-    "reference" / "test",
-    "reference" / "cases",
-    "reference" / "server-cases",
-    "reference" / "findings",
-    "reference" / "known-findings",
-    "reference" / "promises",
-    "reference" / "protocols",
-    "reference" / "services",
-    "reference" / "worker-protocol",
-    "reference" / "scenario",
-    "reference" / "situations",
-    "reference" / "faults",
-    "reference" / "checks",
-    "reference" / "liveness",
-    "reference" / "outcomes",
-    "reference" / "lock-clients",
-    "reference" / "history-format",
-    "reference" / "application-logs",
-    "reference" / "limits",
-    "reference" / "scenarios",
-    "reference" / "disks",
-    "reference" / "s3",
-    "reference" / "gallery",
-    "reference" / "track-record",
-    "reference" / "measured",
-    "reference" / "raftlock-api",
+    "docs/guides" / "install",
+    "docs/guides" / "concepts",
+    "docs/guides" / "running-under-faults",
+    "docs/guides" / "testing-a-lock",
+    "docs/guides" / "testing-a-store",
+    "docs/guides" / "kits",
+    "docs/guides" / "testing-a-service",
+    "docs/guides" / "adding-a-system",
+    "docs/guides" / "docker",
+    "docs/guides" / "design-review",
+    "docs/guides" / "results",
+    "docs/guides" / "ci",
+    "docs/guides" / "checking-a-history",
+    "docs/guides" / "troubleshooting",
+    "docs/reference" / "checks",
+    "docs/reference" / "outcomes",
+    "docs/reference" / "test",
+    "docs/reference" / "scenario",
+    "docs/reference" / "history-format",
+    "docs/reference" / "worker-protocol",
+    "docs/reference" / "limits",
+    "docs/reference" / "services",
+    "docs/reference" / "measured",
+    "topics" / "safety",
+    "topics" / "liveness",
+    "topics" / "faults",
+    "topics" / "situations",
+    "topics" / "cases",
+    "topics" / "server-cases",
+    "topics" / "fields",
+    "topics" / "history-input",
+    "topics" / "lock-clients",
+    "topics" / "protocols",
+    "topics" / "gallery",
+    "topics" / "track-record",
+    "topics" / "raftlock-operation",
+    "topics" / "raftlock-api",
 }
+
+/// The sections that have a name of their own, each with its page and its second-level heading.
+pub(super) const SECTIONS: &[(&str, &str, &str)] = &[
+    ("application-logs", "checking-a-history", "Application logs"),
+    ("choosing", "manual", "Guides"),
+    ("disks", "track-record", "Disk failures"),
+    ("findings", "results", "The findings of a run"),
+    (
+        "hunt-and-shrink",
+        "running-under-faults",
+        "Hunting and shrinking",
+    ),
+    ("jepsen", "checking-a-history", "Histories from other tools"),
+    ("known-findings", "results", "Known findings"),
+    ("leader-election", "kits", "Leader election"),
+    ("many-machines", "docker", "Several machines"),
+    ("patterns", "scenario", "Patterns built on locks"),
+    ("promises", "checks", "Promises"),
+    ("reading-a-report", "results", "Reading a report"),
+    ("risk-and-bench", "design-review", "Risk and speed"),
+    ("s3", "lock-clients", "Locks on S3"),
+    ("scenarios", "scenario", "Built-in scenarios"),
+    ("secrets", "history-format", "Secrets"),
+    ("your-own", "docker", "Your own cluster"),
+];
 
 /// The width of the text if the output is not a terminal.
 pub(super) const DEFAULT_WIDTH: u16 = 100;
@@ -73,6 +87,20 @@ pub(super) const DEFAULT_WIDTH: u16 = 100;
 pub(super) fn page(name: &str) -> Option<&'static str> {
     let found = PAGES.iter().find(|(page, _)| *page == name);
     found.map(|(_, markdown)| *markdown)
+}
+
+/// The page or the section with this name, with its generated tables.
+pub(super) fn guide(name: &str) -> Option<String> {
+    if let Some(markdown) = page(name) {
+        return Some(keys::expand(markdown));
+    }
+
+    let (_, parent, heading) = SECTIONS.iter().find(|(section, ..)| *section == name)?;
+    let (_, rest) = page(parent)?.split_once(&format!("\n## {heading}\n"))?;
+    let body = keys::expand(rest.split("\n## ").next()?);
+    Some(format!(
+        "# {heading}\n{body}\n`fencepost explain {parent}` prints the whole page."
+    ))
 }
 
 /// The text under the `###` heading that names this fault. One heading may name several faults.
@@ -164,15 +192,14 @@ fn unlink(text: &str) -> String {
     {
         let file = target.rsplit('/').next().unwrap_or(target);
         let embedded = file.split_once(".md").filter(|(n, _)| page(n).is_some());
+        let path = target.trim_start_matches("../");
         out += plain;
         out += &match embedded {
             _ if target.contains("://") => format!("{label} ({target})"),
             Some((name, _)) if label == file => format!("`fencepost explain {name}`"),
             Some((name, _)) => format!("{label} (`fencepost explain {name}`)"),
-            None => match target.strip_prefix("../../") {
-                Some(path) if !label.contains(path) => format!("{label} ({path})"),
-                _ => label.to_owned(),
-            },
+            None if target.starts_with('#') || label.contains(path) => label.to_owned(),
+            None => format!("{label} ({path})"),
         };
         rest = tail;
     }

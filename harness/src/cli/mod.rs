@@ -15,6 +15,7 @@ mod help;
 mod hunt;
 mod images;
 mod init;
+mod keys;
 mod list;
 mod manual;
 mod matrix;
@@ -332,7 +333,7 @@ mod tests {
             let row = format!("\n  {name:<12}  ", name = name.get_name());
             assert_eq!(help.matches(&row).count(), 1, "{row}");
         }
-        assert!(help.contains("\nStart here:\n  run "), "{help}");
+        assert!(help.contains("\nStart here:\n  init "), "{help}");
         assert!(help.lines().all(|line| line.len() <= 80), "{help}");
     }
 

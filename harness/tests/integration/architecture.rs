@@ -242,7 +242,7 @@ fn the_parts_of_the_suite_import_in_one_direction() {
 }
 
 fn doc(name: &str) -> String {
-    std::fs::read_to_string(root().join("docs").join(name)).unwrap()
+    std::fs::read_to_string(root().join("harness/embedded/topics").join(name)).unwrap()
 }
 
 #[test]
@@ -260,14 +260,14 @@ fn whatever_is_registered_has_its_row_in_the_docs() {
         .map(|s| s.name)
         .collect();
     for (page, registered) in [
-        ("reference/faults.md", faults),
-        ("reference/lock-clients.md", locks),
-        ("reference/lock-clients.md", stores),
+        ("faults.md", faults),
+        ("lock-clients.md", locks),
+        ("lock-clients.md", stores),
     ] {
         let text = doc(page);
         for name in registered {
             let row = format!("| `{name}` |");
-            assert!(text.contains(&row), "docs/{page} has no row {row}");
+            assert!(text.contains(&row), "{page} has no row {row}");
         }
     }
 }

@@ -80,7 +80,7 @@ fn somebodys_own(dir: &Path) {
 fn run_readme_commands(select: impl Fn(&[&str]) -> bool) -> usize {
     let dir = tempfile::tempdir().unwrap();
     somebodys_own(dir.path());
-    let pages = ["README.md", "docs/guides/choosing.md"];
+    let pages = ["README.md", "docs/README.md"];
     let text = pages
         .map(|page| std::fs::read_to_string(repo(page)).unwrap())
         .concat();

@@ -20,6 +20,11 @@ fn checks_faults_systems_and_guides_are_explained() {
         ("node-downgrade", "Requires: Docker"),
         ("mariadb", "GET_LOCK"),
         ("outcomes", "not-seen"),
+        ("scenario", "`load.mix.share`"),
+        ("ci", "`runs.workers`"),
+        ("adding-a-system", "`nodes.role`"),
+        ("promises", "`lock_delay`"),
+        ("known-findings", "`fencepost explain results` prints"),
         ("fenced-mutex", "higher fencing token"),
         ("semaphore:3", "permits without owners"),
         ("unchecked-delete", "does not check the owner"),
@@ -52,6 +57,7 @@ fn the_names_that_a_test_prints_are_explained() {
     for (name, wanted) in [
         ("release/2/delay-past-lease", "Releases its lock."),
         ("kill-before", "A is killed"),
+        ("store/write/1/after-read", "B gets only as far"),
         ("two-holders", "Two clients held the lock at once."),
         ("late-timeout", "longer than its timeout"),
         ("client-crash", "The client's process crashed."),
@@ -139,8 +145,7 @@ fn every_page_of_the_manual_is_explained_and_in_the_index() {
         for page in fs::read_dir(repo("docs").join(folder)).unwrap() {
             let page = page.unwrap().path();
             let name = page.file_stem().unwrap().to_str().unwrap();
-            let suffix = if name == "raftlock" { "-operation" } else { "" };
-            output(&format!("explain {name}{suffix} --kind guide"));
+            output(&format!("explain {name} --kind guide"));
             assert!(index.contains(&format!("({folder}/{name}.md)")), "{name}");
         }
     }

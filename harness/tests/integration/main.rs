@@ -23,6 +23,7 @@ mod known_runs;
 mod local;
 mod local_host;
 mod mangled;
+mod manual;
 mod measure;
 mod member_replace;
 mod noisy_workers;

@@ -1,5 +1,5 @@
 //! Tests the scenarios for designs that rely on a lock, such as a job queue or a log with one
-//! writer (docs/guides/patterns.md). Each run must get its expected verdict, and the test then
+//! writer (docs/reference/scenario.md). Each run must get its expected verdict, and the test then
 //! confirms the result from the reference store's log.
 
 use std::collections::BTreeSet;

@@ -21,51 +21,55 @@ use crate::target::Targets;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
-    /// The fault's name in the registry.
+    /// The name of the fault, from `fencepost list faults`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
+    /// The processes that the fault strikes.
     pub target: Targets,
+    /// The fault's parameters.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub params: Map<String, Value>,
-    /// An alternative to `fault`. Each firing picks one of these at random, by weight.
+    /// Use this instead of `fault` to give a list of faults. For each occurrence, Fencepost picks
+    /// one entry at random, in proportion to its `weight`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mix: Vec<Choice>,
-    /// Installed and healed together with the fault.
+    /// Further faults that are injected and healed together with this one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub with: Vec<Piece>,
-    /// The lock that `holder`, `waiter` and `until` refer to, unless the triggering event names
-    /// one.
+    /// The lock to which `until` and the targets `holder` and `waiter` refer. If an event such as
+    /// a grant starts the fault, they refer to the lock of that event instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lock: Option<Arc<str>>,
-    /// Fires when the load has run for this long.
+    /// The time at which the fault starts, counted from the start of the load. If the scenario
+    /// begins with a warm-up or situations, the time counts from their end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<Span>,
-    /// Repeats the fault, with a fault-free period of this length before each firing. If `at` is
-    /// also given, the first period starts then.
+    /// Repeats the fault, and waits this long before each occurrence. If `at` is also given, the
+    /// first wait starts then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calm: Option<Span>,
-    /// Fires on each matching event, unless the plan's previous fault is still active.
+    /// Starts the fault on each matching event, unless the plan's previous fault is still active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<On>,
-    /// With `on`, the delay between the event and the fault.
+    /// The delay between the `on` event and the fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<Span>,
-    /// How long the fault lasts. With `until`, this is the minimum. If neither is set, the fault
-    /// lasts until the end of the load.
+    /// How long the fault lasts. If the plan also has `until`, the fault lasts at least this long.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     pub hold: Option<Span>,
-    /// The event that ends the fault.
+    /// With `another-grant`, the fault ends once another worker has acquired the lock. With
+    /// `another-write`, it ends once another worker has acquired the lock and written to the
+    /// store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Until>,
-    /// With `until`, the maximum duration of the fault (default 30s).
+    /// The longest time that the fault waits for its `until` condition; the default is 30 s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_most: Option<Span>,
-    /// The maximum number of firings. The default is 1 with `at` alone or with a point, and
-    /// otherwise unlimited.
+    /// The maximum number of occurrences. The default is 1 for a fault that is started by `at`
+    /// alone, or by `on.point`. All other faults repeat until the load ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
-    /// How available the service must stay from when all of the plan's faults are active until
-    /// they are healed.
+    /// Requires the service to stay available during the fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serves: Option<Demand>,
 }
@@ -102,18 +106,25 @@ fn one() -> u32 {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct On {
+    /// The event that starts the fault: `acquire`, `queued`, `grant`, `renew`, `read`, `write`,
+    /// `release`, `lost`, `exit` or `point`.
     pub event: CueKind,
-    /// The point's name, if the event is `point`. A worker that lacks the point triggers the fault
-    /// with its `grant` instead.
+    /// With `on.event = "point"`, the place in an operation at which the worker waits for the
+    /// fault, such as `before-store-write`. If a worker lacks the point, its grant starts the
+    /// fault instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub point: Option<Arc<str>>,
+    /// Only the events of this worker start the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<u32>,
+    /// Only the events of this lock start the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<Arc<str>>,
+    /// Only the events of this owner start the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<Arc<str>>,
-    /// Events that pass the filters but come before this time do not count.
+    /// Ignores early events. For example, `"1s"` ignores the events in the first second of the
+    /// load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_before: Option<Span>,
     /// The number of matching events to ignore first.

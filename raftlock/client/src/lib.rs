@@ -33,7 +33,7 @@
 //!
 //! If an acquire fails, [`CallError::code`] gives the reason: `busy` (without waiting),
 //! `wait_timeout`, `queue_full`, `connect` (no node was reached), or another code in
-//! docs/reference/raftlock-api.md.
+//! raftlock/docs/api.md.
 //!
 //! A lease cannot stop a holder that is paused or whose machine is suspended. Only the fencing
 //! token protects the resource then.

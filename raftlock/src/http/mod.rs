@@ -1,5 +1,5 @@
 //! The HTTP API: JSON over HTTP/1.1, described request by request in
-//! docs/reference/raftlock-api.md.
+//! raftlock/docs/api.md.
 
 mod access;
 mod admin;

@@ -9,7 +9,7 @@
 //! recover. The harness's checks verify the history. The same seed always gives the same history,
 //! byte for byte.
 //!
-//! docs/internals/raftlock.md has the commands.
+//! raftlock/docs/internals.md has the commands.
 
 mod client;
 mod disk;

@@ -48,7 +48,7 @@ fn run_seeds(seeds: impl Iterator<Item = u64>) -> (Summary, Vec<u64>) {
     (total, failed)
 }
 
-/// docs/internals/raftlock.md says how to run more.
+/// raftlock/docs/internals.md says how to run more.
 #[test]
 fn seeds_hold() {
     let begun = std::time::Instant::now();

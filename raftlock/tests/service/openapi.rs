@@ -423,7 +423,7 @@ fn every_path_and_every_code_is_described() {
     }
     assert_eq!(described, there_are);
 
-    let (_, errors) = include_str!("../../../docs/reference/raftlock-api.md")
+    let (_, errors) = include_str!("../../docs/api.md")
         .split_once("\n## Errors")
         .unwrap();
     let row = |line: &str| {

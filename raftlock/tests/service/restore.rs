@@ -1,7 +1,7 @@
 //! Tests restoring a backup into a new cluster. Holders in the backup must keep their locks. Grants
 //! made after the backup are lost, but new fencing tokens must still be higher than theirs.
 //!
-//! Other tests run the restore drill of docs/reference/raftlock.md, restore a backup without its
+//! Other tests run the restore drill of raftlock/docs/operation.md, restore a backup without its
 //! sessions, and check that a damaged backup is rejected.
 
 use std::path::Path;
@@ -129,7 +129,7 @@ fn run(words: &[&str]) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
-/// The drill of docs/reference/raftlock.md, unchanged except for ports and paths.
+/// The drill of raftlock/docs/operation.md, unchanged except for ports and paths.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drill_shows_what_a_backup_has_and_leaves_the_cluster_alone() {
     let dir = scratch();

@@ -1,5 +1,5 @@
 //! Derives the findings of a run from its folder. A run is one case, whose further cases are its
-//! gaps (docs/reference/findings.md).
+//! gaps (docs/guides/results.md).
 
 mod attribution;
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! The interface that the reader of a text format for histories implements: it recognises a file by
-//! its first bytes, and then returns the events one by one. See docs/internals/adding-a-format.md.
+//! its first bytes, and then returns the events one by one. See EXTENDING.md.
 
 use super::shape::Shape;
 use super::source::{Source, Stop};

@@ -1,5 +1,5 @@
 //! Finds the moment at which the history shows the service working normally again after a fault.
-//! From then on, the fault is no suspect for a violation (docs/reference/findings.md).
+//! From then on, the fault is no suspect for a violation (docs/guides/results.md).
 
 use fencepost_history::body::Body;
 use fencepost_history::{Event, EventType, F, Refusal, names};

@@ -1,5 +1,6 @@
-//! Runs a scenario's situations, one round after another (docs/reference/situations.md). It does no
-//! I/O: it looks at the scripted clients, and returns what must be sent, injected or recorded.
+//! Runs a scenario's situations, one round after another (harness/embedded/topics/situations.md).
+//! It does no I/O: it looks at the scripted clients, and returns what must be sent, injected or
+//! recorded.
 //!
 //! A step that does not get its evidence in time ends its situation with a gap. However a situation
 //! ends, its faults are healed and its locks are released before the next round begins.

@@ -21,18 +21,25 @@ use crate::cli::arguments;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Gate {
-    /// A shell command that builds the workers.
+    /// A shell command that runs before the first run, for example to compile your worker. If it
+    /// fails, the exit code is 3. The `Repeat:` command that a failed run prints does not build,
+    /// so run `build` yourself first.
     pub build: Option<String>,
-    /// No run starts once the gate has been running for this long.
+    /// The gate starts no further run after this much time. If a run is left out for that reason,
+    /// the exit code is 5.
     #[serde(default, deserialize_with = "budget")]
     pub budget: Option<Duration>,
+    /// How many runs execute at once. Use 1 if you have latency thresholds, because concurrent
+    /// runs slow each other down. Default: 1.
     #[serde(default = "one")]
     pub jobs: NonZeroUsize,
-    /// How many times a run is retried after a harness failure.
+    /// How many times the gate retries a run that Fencepost could not complete (a harness
+    /// failure). A run that found a violation is never retried. Default: 1.
     #[serde(default = "one_more")]
     pub retries: u32,
-    /// The file of known findings for the gate's tests and runs.
+    /// The file of known findings for all tests and runs of the gate.
     pub known: Option<PathBuf>,
+    /// If `true`, the gate fails when a finding in the file `known` no longer occurs.
     #[serde(default)]
     pub strict_known: bool,
     pub runs: Vec<Runs>,
@@ -42,37 +49,50 @@ pub(crate) struct Gate {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Runs {
-    /// Scenario names or files, or reserved names such as `test` that stand for `fencepost test`.
+    /// What to run. Each entry is a name from `fencepost list scenarios`, the path of a scenario
+    /// file, or one of the tests `test`, `test-thorough` and `test-servers`.
     scenarios: Option<Vec<String>>,
-    /// The faults of a generated scenario, as in `fencepost run --faults`.
+    /// The faults to inject, as with `run --faults`, such as `["partition", "pause"]`.
     faults: Option<Vec<String>>,
-    /// The systems to run on. If empty, each scenario runs on its own system.
+    /// The lock services. Each entry is a name from `fencepost list systems`, or the path of a
+    /// system file. In a test, `none` means that Fencepost starts no server. Default: the
+    /// scenario's system; `raftlock` for a test.
     #[serde(default)]
     systems: Vec<String>,
-    /// The service of the workers' own store, as in `--store`.
+    /// The service of the workers' own store, as with `--store`. Default: the lock's service.
     store: Option<String>,
-    /// Worker command lines. If empty, the built-in client is used.
+    /// The command lines of your workers, which must speak the worker protocol. Default: the
+    /// built-in client.
     #[serde(default)]
     workers: Vec<String>,
-    /// The number of consecutive seeds, starting at `seed`.
+    /// The number of consecutive seeds with which each scenario runs. Default: 1.
     seeds: Option<u64>,
+    /// The first seed. Default: 1, or 0 for `test-servers`, which takes no `seeds`.
     seed: Option<u64>,
-    /// How long `test-servers` searches for bugs.
+    /// `test-servers` only: how long the test searches for bugs.
     #[serde(default, deserialize_with = "budget")]
     budget: Option<Duration>,
+    /// Where the servers run: `local`, `docker` or `swarm`. Only scenarios can use `swarm`.
+    /// Default: as in the scenario; `local` for a test.
     on: Option<HostKind>,
+    /// Parameters of the system, such as `{ aof = "always" }`.
     #[serde(default)]
     params: BTreeMap<String, Value>,
-    /// Environment variables for the workers.
+    /// Environment variables for the workers, such as `{ REDIS_URL = "redis://{addr}" }`.
     #[serde(default)]
     env: BTreeMap<String, String>,
+    /// Scenarios only: the number of lock cycles per second. Default: as in the scenario.
     rate: Option<f64>,
+    /// Scenarios only: how long the load lasts. Default: as in the scenario.
     duration: Option<Span>,
+    /// Scenarios only: thresholds that every run must meet.
     #[serde(default)]
     limits: Vec<Limit>,
-    /// The lease that `fencepost test` requests.
+    /// Tests only: the length of the lease that clients request, such as `"2s"`. Default: as in
+    /// `fencepost test`.
     ttl: Option<String>,
-    /// Names and patterns that select the cases of `fencepost test`.
+    /// `test` and `test-servers` only: the cases to run. Each entry is a value of `--case`.
+    /// Default: all.
     #[serde(default)]
     cases: Vec<String>,
 }

@@ -11,8 +11,6 @@ mod purpose;
 mod recovery;
 mod scripts;
 pub mod situation;
-#[cfg(test)]
-mod table_tests;
 mod times;
 mod types;
 

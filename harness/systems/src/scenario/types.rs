@@ -22,39 +22,66 @@ use crate::system::{self, Which};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scenario {
+    /// The name of the run, on one line. If it is empty, the run has the name of the file.
+    /// Default: `""`.
     pub name: String,
+    /// A short description. Default: `""`.
     pub about: String,
+    /// The article or bug report that the scenario is based on. Default: `""`.
     pub source: String,
+    /// The service under test: a name from `fencepost list systems`, the path of a system file, or
+    /// a table with the keys of such a file. Default: `"raftlock"`.
     pub system: Which,
+    /// Where the servers run: `local`, `docker` or `swarm`. `--on` overrides it. Default:
+    /// `"local"`.
     pub host: HostKind,
+    /// The machines of a swarm on which the servers (`placement.nodes`) and the workers
+    /// (`placement.workers`) run.
     pub placement: Placement,
+    /// The number of worker processes, each with its own network address. Default: `3`.
     pub workers: u32,
+    /// The number of clients per worker that run the background load. Default: `4`.
     pub clients: u32,
+    /// The mode in which clients acquire locks: `exclusive`, `shared` or `semaphore`. With
+    /// `--worker`, Fencepost assumes that your lock supports the mode, unless its promises say
+    /// otherwise. Default: `"exclusive"`.
     pub mode: Mode,
+    /// The capacity of a semaphore. Default: `1`.
     pub permits: u32,
-    /// Overrides of the guarantees that the service and the worker declare.
+    /// Overrides the guarantees that the system and the worker declare. Default: `{}`.
     pub promises: Promises,
+    /// The timeout of one request to the service; a request that times out has an unknown outcome.
+    /// Default: `"2s"`.
     pub timeout: Span,
+    /// How long a worker may take to start and respond to Fencepost's first request, `init`.
+    /// Default: `"20s"`.
     pub start_timeout: Span,
     pub lease: Lease,
     pub load: Load,
     pub store: Store,
     pub story: StoryTable,
+    /// Parameters of the system and its clients. Default: `{}`.
     pub params: serde_json::Map<String, serde_json::Value>,
+    /// The fault plans, as `[[faults]]` tables. Default: `[]`.
     pub faults: Vec<Plan>,
-    /// Whether the repeating fault plans run one after another, instead of independently.
+    /// Runs the repeating fault plans (those with `calm`) in turn, in a loop, so that their faults
+    /// do not overlap. Default: `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub take_turns: bool,
-    /// Whether the run begins with a warm-up, and ends with an audit.
+    /// Adds a warm-up before the faults and an audit after them. Default: `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub audited: bool,
-    /// The scripts that run before the fault plans.
+    /// Fixed sequences of requests and faults that run before the fault plans. Default: `[]`.
     #[serde(skip_serializing_if = "is_default")]
     pub situations: Vec<Situation>,
-    /// Notes on what the scenario does not test, which the result repeats.
+    /// Notes on what the scenario does not test; they are printed with the run's result. Default:
+    /// `[]`.
     #[serde(skip_serializing_if = "is_default")]
     pub untested: Vec<String>,
+    /// Ends the run at the first proven violation that `expect` does not allow. Default: `false`.
     pub fail_fast: bool,
+    /// The expected result of each check: `holds` (the check passes), `violated`, `not-violated`
+    /// or `any`. The run's outcome depends on whether the results match. Default: `{}`.
     #[serde(deserialize_with = "expect")]
     pub expect: BTreeMap<String, Expected>,
     pub allow: Allow,
@@ -63,6 +90,7 @@ pub struct Scenario {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Lease {
+    /// The requested lease; the service may grant a longer one. Default: `"2s"`.
     pub ttl: Span,
 }
 
@@ -70,21 +98,35 @@ pub struct Lease {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Load {
+    /// The number of cycles started per second; the rate does not drop if the service responds
+    /// slowly. Default: `50.0`.
     pub rate: f64,
-    /// Whether `rate` is only an upper limit, so that a lower rate is no gap.
+    /// Treats `load.rate` as an upper limit. Otherwise, a run that misses the rate by more than a
+    /// tenth has a gap. A scenario without `load.rate` requires no rate. Default: `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub best_effort: bool,
+    /// The number of locks (`L0`, `L1`, …), used evenly. Default: `4`.
     pub locks: u32,
+    /// What a cycle does while it holds the lock (`fencepost list workloads`). Default:
+    /// `"register"`.
     pub workload: Workload,
+    /// How long a client works between its read from the store and its write. It may be a range.
+    /// Default: `"5ms"`.
     pub work: Span,
+    /// How long an acquire waits for a busy lock. Default: `"500ms"`.
     pub wait: Span,
+    /// The length of the period in which the fault plans run. Default: `"10s"`.
     pub duration: Span,
+    /// The length of the fault-free period after `load.duration`. Default: `"2s"`.
     pub calm: Span,
-    /// The kinds of lock cycle to mix. If there are none, all cycles use the scenario's settings.
+    /// The kinds of cycle, as `[[load.mix]]` tables. Fencepost picks one kind at random for each
+    /// cycle. Default: `[]`.
     pub mix: Vec<Kind>,
-    /// Whether each worker also holds one lock throughout, and tries to take those of the others.
+    /// Tests locks that are held for a long time. Worker N holds and renews the lock `held-N` for
+    /// the whole run, while the other workers keep trying to acquire it. Default: `false`.
     pub held: bool,
-    /// The length to which the name of every fourth lock is padded.
+    /// Tests long lock names by padding the name of every fourth lock to this many characters (at
+    /// most 1,024). Default: `0`.
     #[serde(skip_serializing_if = "is_default")]
     pub long_names: u32,
 }
@@ -92,16 +134,29 @@ pub struct Load {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Store {
+    /// The resource that the locks protect (`fencepost list stores`). Default: `"witness"`.
     pub kind: String,
+    /// Makes the store reject a fencing token that is lower than the highest token it has
+    /// accepted. Default: `true`.
     pub fenced: bool,
+    /// Makes the store remember the fencing tokens of reads too. For example, after a read with
+    /// token 34, the store rejects a write with token 33. Default: `true`.
     pub raise_on_read: bool,
+    /// Makes Fencepost's built-in store (`witness`) ask raftlock whether each token is still
+    /// current, instead of comparing tokens itself. Default: `false`.
     pub sequencer: bool,
+    /// Set this if a fault targets the store itself. Such a fault may lose data, so the checks of
+    /// the store report `unknown`. Default: `false`.
     pub faulted: bool,
-    /// Whether a worker that has a store of its own uses it.
+    /// Makes a worker use its own store, if it has one. That store must lose no update, whatever
+    /// `store.fenced` and `expect` say about Fencepost's. Default: `true`.
     pub own: bool,
-    /// The service of that store, unless it is the lock's.
+    /// The service of the worker's own store, as with `--store`. By default, it is the lock's
+    /// service. Default: `null`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub system: Option<Which>,
+    /// Parameters of the store, such as `cas` and `guarded` (`fencepost explain lock-clients`).
+    /// Default: `{}`.
     pub params: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -109,19 +164,26 @@ pub struct Store {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Kind {
-    /// The frequency of this kind, relative to the other kinds.
+    /// How often this kind is picked, relative to the other kinds. Default: `1`.
     pub share: f64,
+    /// The lock mode. A `shared` cycle only reads. One load can have both `shared` and `exclusive`
+    /// cycles. Default: the scenario's.
     pub mode: Option<Mode>,
+    /// The lease length. Default: `lease.ttl`.
     pub ttl: Option<Span>,
+    /// Overrides `load.work` for this kind.
     pub work: Option<Span>,
+    /// Overrides `load.wait` for this kind.
     pub wait: Option<Span>,
-    /// The number of locks that the cycle acquires in turn and then holds together.
+    /// The number of locks that the cycle holds at once; if one acquire is refused, the cycle
+    /// releases the locks that it already has. Default: `1`.
     pub holds: u32,
-    /// Whether the cycle acquires its locks in sorted order.
+    /// Makes a cycle that holds several locks acquire them in numerical order. Default: `true`.
     pub ordered: bool,
-    /// How many times the cycle acquires and releases each lock.
+    /// How many times the cycle acquires and releases each lock; a number above 1 needs a
+    /// re-entrant lock. Default: `1`.
     pub takes: u32,
-    /// Whether the client sends the release a second time, before its next cycle.
+    /// Sends the release a second time, before the client's next cycle. Default: `false`.
     pub again: bool,
 }
 
@@ -145,14 +207,23 @@ impl Default for Kind {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoryTable {
+    /// The name of the lock; if it is empty, these clients do not run. Default: `""`.
     pub lock: String,
+    /// The number of rivals. For example, with 2, workers 0, 1 and 2 each run one client that
+    /// competes for the lock. Default: `1`.
     pub rivals: u32,
+    /// How many times a client writes to the store each time that it holds the lock. Default: `1`.
     pub writes: NonZeroU32,
+    /// How long a client works before each write. It may be a range. Default: `"20ms"`.
     pub work: Span,
+    /// How long an acquire waits. Default: `"3 ttl"`.
     pub wait: Span,
+    /// How long a client waits between its cycles. It may be a range. Default: `"0.25 ttl"`.
     pub pause: Span,
+    /// Makes each client send its release a second time, just before its next cycle. This tests
+    /// that a duplicate release does not free the next holder's lock. Default: `false`.
     pub again: bool,
-    /// Whether the clients run an election, in which a holder works until it loses the lock.
+    /// Makes these clients candidates in a leader election. Default: `false`.
     pub election: bool,
 }
 
@@ -160,10 +231,17 @@ pub struct StoryTable {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allow {
+    /// A dead holder's lock must be freed within (lease + lock-delay) × this factor. For example,
+    /// with a lease of 2 s and no lock-delay, the default allows 4 s. Default: `2.0`.
     pub freed_factor: f64,
+    /// How long the service may take to recover after the faults are healed. If the lock has no
+    /// lease, this is also how long the service may take to free a dead holder's lock. Default:
+    /// `"10s"`.
     pub recovery: Span,
+    /// If a run has fewer grants than this, its outcome is `unknown`. Default: `10`.
     pub min_grants: u64,
-    /// The reasons for which a violation that a fault caused is not counted as a failure.
+    /// The excuses that the run accepts for a violation. For example, `crash` tolerates a lock
+    /// that a non-durable service lost in a crash. Default: `[]`.
     pub excuses: Vec<Excuse>,
 }
 

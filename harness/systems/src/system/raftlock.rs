@@ -280,7 +280,7 @@ impl TransferLeader for Control {
 }
 
 /// Replaces a member. The new replica starts with the next free id, and one membership change then
-/// adds it and removes the old one (docs/reference/raftlock.md).
+/// adds it and removes the old one (raftlock/docs/operation.md).
 #[async_trait]
 impl Membership for Control {
     async fn members(&self, via: ProcId) -> Result<Vec<Member>, String> {

@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn every_parameter_that_the_docs_name_is_taken() {
-        let clients = include_str!("../../../../docs/reference/lock-clients.md");
+        let clients = include_str!("../../../embedded/topics/lock-clients.md");
         let of_clients = clients.split("| store |").next().unwrap();
         let mut rows = 0;
         for kind in locks::LOCKS {
@@ -160,10 +160,9 @@ mod tests {
             for name in locks::params_of(kind.name) {
                 let given = Params::from_iter([(name.to_string(), Value::from("mymaster"))]);
                 assert!(open(kind.name, given).is_ok(), "{}: {name}", kind.name);
-                let protocol = include_str!("../../../../docs/reference/worker-protocol.md");
-                let said =
-                    |doc: &str| quoted(doc).any(|q| q.split([' ', '.']).any(|word| word == name));
-                assert!(said(clients) || said(protocol), "{name}");
+                let is_documented =
+                    quoted(clients).any(|q| q.split([' ', '.']).any(|word| word == name));
+                assert!(is_documented, "{name}");
             }
             rows += 1;
         }

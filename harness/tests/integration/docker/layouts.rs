@@ -227,7 +227,8 @@ fn etcd_started_by_fencepost_and_by_the_compose_file_of_the_guide() {
     let layout = Layout::without_shell("etcd", "etcd", "/usr/local/bin", instructions);
     layout.serves("--param nodes=1");
     require(&["docker-compose"]);
-    let guide = std::fs::read_to_string(repo("docs/guides/your-own.md")).unwrap();
+    let guide = std::fs::read_to_string(repo("docs/guides/docker.md")).unwrap();
+    let (_, guide) = guide.split_once("\n## Your own cluster\n").unwrap();
     let block = |language: &str| {
         let rest = guide.split_once(&format!("```{language}\n")).unwrap().1;
         rest.split_once("```").unwrap().0

@@ -390,7 +390,7 @@ fn compare_and_set_with_a_key_and_clojure_vars() {
 
 #[test]
 fn the_example_in_the_manual() {
-    let manual = include_str!("../../../../docs/reference/application-logs.md");
+    let manual = include_str!("../../../../docs/guides/checking-a-history.md");
     let example = || manual.lines().map(str::trim);
     let logs: String = example()
         .filter(|line| line.starts_with("ts="))

@@ -1,6 +1,6 @@
 //! The panels of `report.html`, which are the titled sections of a run's report. Each has a file
 //! here and an entry in the list below, which sets their order and grouping on the page
-//! (docs/internals/adding-a-panel.md).
+//! (EXTENDING.md).
 
 use crate::ReportError;
 use crate::read::Run;

@@ -1,5 +1,5 @@
 //! The disturbances: faults that hit one request of the client under test, such as a delay or a
-//! reset. See docs/internals/adding-a-disturbance.md.
+//! reset. See EXTENDING.md.
 
 mod api;
 mod cancel;
@@ -51,7 +51,7 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
 mod tests {
     #[test]
     fn every_disturbance_has_a_row_in_the_manual() {
-        let page = include_str!("../../../../embedded/docs/reference/cases.md");
+        let page = include_str!("../../../../embedded/topics/cases.md");
         for name in super::ALL.iter().map(|d| d.about().name) {
             assert!(page.contains(&format!("\n| `{name}` |")), "{name}");
         }

@@ -1,5 +1,5 @@
 //! Collects the hand-written cases of `fencepost test`, which are called sequences. To add one, see
-//! docs/internals/adding-a-disturbance.md.
+//! EXTENDING.md.
 
 mod api;
 mod environment;
@@ -32,7 +32,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Sequence> + Clone {
 mod tests {
     #[test]
     fn every_sequence_is_named_in_the_manual() {
-        let page = include_str!("../../../../embedded/docs/reference/cases.md");
+        let page = include_str!("../../../../embedded/topics/cases.md");
         for sequence in super::all() {
             let (name, list) = (sequence.name, sequence.list);
             assert!(page.contains(&format!("`{name}`")), "{name}");

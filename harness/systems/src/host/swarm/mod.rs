@@ -1,5 +1,5 @@
 //! Runs nodes and workers on the machines of a Docker Swarm (`--on swarm`), on an overlay network
-//! that belongs to the run (docs/guides/many-machines.md).
+//! that belongs to the run (docs/guides/docker.md).
 //!
 //! Each machine's Docker engine has an [`agent`], a Fencepost process that manages containers there
 //! as `--on docker` does. This module only forwards each call to the right agent. The controller

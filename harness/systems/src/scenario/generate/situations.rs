@@ -1,5 +1,5 @@
 //! Writes the situations of a generated scenario: a fixed set for each named fault, which no seed
-//! changes (docs/reference/situations.md).
+//! changes (harness/embedded/topics/situations.md).
 //!
 //! The workers have the same parts as in `forms.toml`. Worker 0 is paused, worker 1 is killed and
 //! worker 2 is partitioned. Worker 3 is never faulted, so it has the rivals.

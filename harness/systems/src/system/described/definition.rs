@@ -23,30 +23,36 @@ use crate::system::Params;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Definition {
-    /// The system's name, which defaults to that of the file.
+    /// The system's name, which `fencepost list` and the reports show. Default: the file's name.
     pub name: String,
+    /// A description of the system.
     pub about: String,
-    /// A built-in system to inherit from: its servers, client, promises and support for faults.
-    /// The other keys override it.
+    /// A built-in system to inherit from, such as `"etcd"`. Your `args`, `env` and `files` are
+    /// added to those of the built-in system.
     pub like: String,
-    /// The built-in lock client of `fencepost worker` to use.
+    /// The built-in lock client to use.
     pub client: String,
-    /// The command line of a worker, instead of `client` (docs/reference/worker-protocol.md).
+    /// The command line of your own worker. You can omit both `worker` and `client` if you pass
+    /// `--worker` to `fencepost`.
     pub worker: String,
     /// The parameters that `--param` may set, with their defaults. Each is also a placeholder.
     pub params: Params,
+    /// The number of servers, or a list with one table for each server. Default: as in the `like`
+    /// system, or else `1`.
     #[serde(skip_serializing_if = "Nodes::is_unset")]
     pub nodes: Nodes,
     /// Existing containers to use as the servers, by name or id.
     pub containers: Vec<String>,
     /// A Compose project, instead of `containers`. `services` names its servers.
     pub compose: String,
+    /// The Compose services that are lock servers, with `compose` or `compose_file`.
     pub services: Vec<String>,
     /// The Compose files from which the run starts a copy of the servers.
     pub(crate) compose_file: Option<ComposeFiles>,
     /// The services that run beside the lock servers. By default, all of them do.
     pub(super) companions: Option<Vec<String>>,
-    /// Whether each node's first start waits until the node before it is ready.
+    /// If `true`, Fencepost starts each node only when the previous node is ready. This applies
+    /// only to the first start. Default: `false`.
     pub(super) start_in_order: bool,
     /// The Docker network that workers join. The default is the first that all containers share.
     pub network: String,
@@ -54,30 +60,43 @@ pub struct Definition {
     pub endpoints: Vec<String>,
     /// The port to which clients connect.
     pub port: u16,
-    /// An image's name and tag. It is pulled if it is missing.
+    /// The servers' Docker image. Fencepost pulls the image if it is missing.
     pub image: String,
     /// The Debian packages of an image to build, instead of `image`.
     pub packages: Vec<String>,
     /// The Debian release for `packages`. The default is trixie.
     pub debian: String,
+    /// The server's program. It must stay in the foreground, and log to stdout or stderr. Default:
+    /// the image's entrypoint.
     pub program: String,
+    /// The arguments of the server's program.
     pub args: Vec<String>,
+    /// The server's environment variables.
     pub env: BTreeMap<String, String>,
-    /// The files to create, as a map from a path in the data directory to the file's contents.
+    /// Files to create in the node's data directory, as a table from path to contents. If a fault
+    /// wipes the directory, Fencepost writes the files again.
     pub files: BTreeMap<String, String>,
+    /// The user that runs the server. Use `"nobody"` for a server that refuses to run as root. On
+    /// Docker, the value can also be a numeric user ID or `"UID:GID"`. Default: `"root"`.
     pub user: User,
+    /// A command that initializes a node before it starts (`first.run`), such as PostgreSQL's
+    /// `initdb`. Fencepost skips it if the path `first.unless` exists in the data directory.
     pub first: Option<First>,
-    /// Custom placeholders. Each expands its text once per node, and joins the results with
-    /// commas.
+    /// Your own placeholders that list all nodes, such as a cluster's peers.
     pub lists: BTreeMap<String, String>,
+    /// The conditions under which a node is ready for clients. `ready.recovery` is how long the
+    /// service may take to recover from a fault, up to 60 s.
     pub ready: Ready,
-    /// A command that prints the version of `node:0`. The first number with a dot is used.
+    /// A command that prints the server's version. The first dotted number in its output, such as
+    /// `8.0.2`, counts as the version.
     pub version: Option<Command>,
+    /// The service's guarantees, which the checks rely on.
     pub promises: Promises,
+    /// Commands for the steps that differ between services, such as finding the leader.
     pub hooks: Hooks,
     /// The maintenance tasks by name.
     pub(super) maintenance: BTreeMap<String, Command>,
-    /// The folder that `{here}` stands for. The default is the folder of this file.
+    /// The directory that the placeholder `{here}` stands for. Default: the file's directory.
     #[serde(skip_serializing)]
     pub here: PathBuf,
     /// The contents of `compose_file`, once it has been read.
@@ -153,13 +172,14 @@ impl<'de> Deserialize<'de> for Nodes {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Node {
-    /// The node's role, which is part of its name and appears in reports.
+    /// A label for the node, such as `"etcd"`. It becomes part of the node's name, and appears in
+    /// reports.
     pub role: String,
     /// The node's program, which overrides the system's `program`.
     pub program: String,
     /// The node's port, which overrides the system's `port` unless it is 0.
     pub port: u16,
-    /// Arguments that follow the system's own.
+    /// Further arguments for this node, which follow the top-level `args`.
     pub args: Vec<String>,
     /// The node's image, which overrides the system's `image` and `packages`.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -170,19 +190,23 @@ pub struct Node {
     /// The node's readiness check, which overrides the system's `ready`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<Ready>,
-    /// How to install the program on the local host.
+    /// Instructions for installing the node's program, which Fencepost prints if the program is
+    /// missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub install: Option<String>,
-    /// The user as which clients log in.
+    /// A user name that the server accepts. If the server refuses your worker's login, the error
+    /// message tells you to use this name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login: Option<String>,
-    /// Whether clients are given the node's address.
+    /// Set this to `false` for a server that only other servers use. Workers then do not get its
+    /// address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<bool>,
-    /// Whether the node's port uses TLS with the run's certificate.
+    /// Set this to `true` if the node's port uses TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
-    /// Parameters for the worker, with this node's placeholders filled in.
+    /// Parameters for your `worker`, such as a kubeconfig. Their values can use this node's
+    /// placeholders. To set the worker's environment variable `NAME`, name the entry `"env.NAME"`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub worker_params: BTreeMap<String, String>,
 }

@@ -1,0 +1,145 @@
+//! Generates the manual's tables of TOML keys from the doc comments of the structs that parse them.
+//!
+//! A page asks for a table with a line such as `<!-- keys: gate::Gate, gate::Runs as runs -->`.
+//! Each item names a file of [`SOURCES`] and a struct in it, and may name the TOML table that the
+//! struct stands for.
+
+use std::fmt::Write as _;
+
+/// The source files. Those of other crates are symbolic links, so that the packaged crate has them.
+const SOURCES: [(&str, &str); 5] = [
+    ("gate", include_str!("ci/file.rs")),
+    ("plan", include_str!("../../embedded/keys/plan.txt")),
+    ("promises", include_str!("../../embedded/keys/promises.txt")),
+    ("scenario", include_str!("../../embedded/keys/scenario.txt")),
+    ("system", include_str!("../../embedded/keys/system.txt")),
+];
+
+struct Key {
+    name: String,
+    /// The doc comment. It is empty for a table whose own keys are listed instead.
+    meaning: String,
+}
+
+/// Replaces each line that asks for a table of keys with that table.
+pub(super) fn expand(markdown: &str) -> String {
+    let mut out = String::new();
+    for line in markdown.lines() {
+        let Some(keys) = requested_keys(line) else {
+            let _ = writeln!(out, "{line}");
+            continue;
+        };
+        out += "| key | meaning |\n|---|---|\n";
+        for key in keys.iter().filter(|key| !key.meaning.is_empty()) {
+            let _ = writeln!(out, "| `{}` | {} |", key.name, key.meaning);
+        }
+    }
+    out
+}
+
+/// The keys that this line asks for. A test checks that every such line of the manual resolves.
+fn requested_keys(line: &str) -> Option<Vec<Key>> {
+    let items = line.strip_prefix("<!-- keys: ")?.strip_suffix(" -->")?;
+    let mut keys = Vec::new();
+    for item in items.split(", ") {
+        let (path, prefix) = match item.split_once(" as ") {
+            Some((path, table)) => (path, format!("{table}.")),
+            None => (item, String::new()),
+        };
+        let (file, name) = path.split_once("::")?;
+        let (_, source) = SOURCES.iter().find(|(known, _)| *known == file)?;
+        let (_, rest) = source.split_once(&format!("struct {name} {{\n"))?;
+        let (body, _) = rest.split_once("\n}")?;
+        keys.extend(fields(body, &prefix));
+    }
+    Some(keys)
+}
+
+/// The fields that serde reads, from the body of a struct as rustfmt lays it out.
+fn fields(body: &str, prefix: &str) -> Vec<Key> {
+    let mut keys = Vec::new();
+    let mut comment = Vec::new();
+    let mut attributes = String::new();
+    for line in body.lines().map(str::trim) {
+        if let Some(text) = line.strip_prefix("///") {
+            comment.push(text.trim());
+            continue;
+        }
+        let Some(field) = field_name(line) else {
+            attributes += line;
+            continue;
+        };
+
+        if !attributes.contains("serde(skip)") {
+            let renamed = attributes.split_once("rename = \"");
+            let renamed = renamed.and_then(|(_, rest)| rest.split('"').next());
+            keys.push(Key {
+                name: format!("{prefix}{}", renamed.unwrap_or(field)),
+                meaning: comment.join(" "),
+            });
+        }
+        comment.clear();
+        attributes.clear();
+    }
+    keys
+}
+
+fn field_name(line: &str) -> Option<&str> {
+    let (declaration, _) = line.split_once(": ")?;
+    declaration.rsplit(' ').next()
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_systems::scenario::Scenario;
+    use serde_json::{Value, json};
+
+    use super::super::manual::PAGES;
+    use super::*;
+
+    fn keys_of(page: &str) -> Vec<Key> {
+        let lines = page.lines().filter(|line| line.starts_with("<!-- keys"));
+        let resolve = |line| requested_keys(line).unwrap_or_else(|| panic!("unknown: {line}"));
+        lines.flat_map(resolve).collect()
+    }
+
+    #[test]
+    fn fields_are_named_as_serde_reads_them() {
+        let body = "/// Two: or\n/// more.\n#[serde(rename = \"for\")]\npub(crate) hold: a::B,\n\
+                    #[serde(skip)]\nhidden: u8,\nplain: u8,";
+        let keys = fields(body, "t.");
+        let keys = Vec::from_iter(keys.iter().map(|k| (&*k.name, &*k.meaning)));
+        assert_eq!(keys, [("t.for", "Two: or more."), ("t.plain", "")]);
+    }
+
+    #[test]
+    fn every_key_has_a_doc_comment() {
+        for (_, page) in PAGES {
+            let keys = keys_of(page);
+            for key in keys.iter().filter(|key| key.meaning.is_empty()) {
+                let prefix = format!("{}.", key.name);
+                let is_table = keys.iter().any(|inner| inner.name.starts_with(&prefix));
+                assert!(is_table, "`{}` needs a doc comment", key.name);
+            }
+        }
+    }
+
+    #[test]
+    fn documented_scenario_defaults_are_real() {
+        let (_, page) = PAGES.iter().find(|(name, _)| *name == "scenario").unwrap();
+        let has_own_default = |key: &Key| {
+            let elsewhere = ["faults.", "load.mix.", "placement"];
+            !key.meaning.is_empty() && !elsewhere.iter().any(|p| key.name.starts_with(p))
+        };
+
+        for key in keys_of(page).into_iter().filter(has_own_default) {
+            let (_, default) = key.meaning.split_once("Default: `").expect(&key.name);
+            let mut file: Value = serde_json::from_str(default.trim_end_matches("`.")).unwrap();
+            for table in key.name.rsplit('.') {
+                file = json!({ table: file });
+            }
+            let scenario: Scenario = serde_json::from_value(file).expect(&key.name);
+            assert!(scenario == Scenario::default(), "{}", key.name);
+        }
+    }
+}
