@@ -12,9 +12,9 @@ use fencepost_reports::suite::{CLIENT_CRASH, Failure, STALE_RESPONSE};
 use fencepost_systems::refusal::nearest;
 use fencepost_systems::{scenario, system};
 
-use super::list;
 use super::manual::{self, render};
 use super::process::fail;
+use super::{keys, list};
 
 /// Describe a check, fault, scenario or system, or print a guide
 ///
@@ -23,7 +23,7 @@ use super::process::fail;
 /// fencepost explain kleppmann-pause > my.toml
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A name from `fencepost list KIND`, or a case of `fencepost test`
+    /// A name from `fencepost list KIND`, a case of `fencepost test`, or a key of a TOML file
     name: String,
     /// What the name refers to, if it has several meanings [default: print all of them]
     #[arg(long)]
@@ -88,7 +88,8 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     if texts.is_empty() {
         let text = describe_symptom(name)
             .or_else(|| describe_case(name))
-            .or_else(|| list::describe(name).map(|text| render(&text)));
+            .or_else(|| list::describe(name).map(|text| render(&text)))
+            .or_else(|| keys::describe(name, manual::PAGES).map(|text| render(&text)));
         if let Some(text) = text.filter(|_| args.kind.is_none()) {
             println!("{text}");
             return ExitCode::SUCCESS;
@@ -113,10 +114,10 @@ fn describe_fault(name: &str) -> Option<String> {
     let about = FAULTS.iter().find(|f| f.name == name)?.about;
     let (needs, details) = (
         manual::fault_requirements(name)?,
-        manual::fault_section(name)?,
+        keys::expand(manual::fault_section(name)?),
     );
     Some(render(&format!(
-        "# Fault {name}: {about}\n\n{needs}\n\n{details}\n\n\
+        "# Fault {name}: {about}\n\n{needs}\n\n{details}\n\
          `fencepost explain scenario` describes targets and the rules for all faults."
     )))
 }

@@ -6,14 +6,29 @@
 
 use std::fmt::Write as _;
 
-/// The source files. Those of other crates are symbolic links, so that the packaged crate has them.
-const SOURCES: [(&str, &str); 5] = [
-    ("gate", include_str!("ci/file.rs")),
-    ("plan", include_str!("../../embedded/keys/plan.txt")),
-    ("promises", include_str!("../../embedded/keys/promises.txt")),
-    ("scenario", include_str!("../../embedded/keys/scenario.txt")),
-    ("system", include_str!("../../embedded/keys/system.txt")),
-];
+macro_rules! sources {
+    ($($name:literal => $path:literal,)*) => {
+        /// The source files. Those of other crates are reached through symbolic links, so that the
+        /// packaged crate contains them.
+        const SOURCES: &[(&str, &str)] = &[
+            ("gate", include_str!("ci/file.rs")),
+            $(($name, include_str!(concat!("../../embedded/keys/", $path))),)*
+        ];
+    };
+}
+
+sources! {
+    "plan" => "plan.txt",
+    "promises" => "promises.txt",
+    "scenario" => "scenario.txt",
+    "system" => "system.txt",
+    "clock" => "faults/clock.rs",
+    "connection_close" => "faults/connection_close.rs",
+    "kill" => "faults/kill.rs",
+    "packets" => "faults/packets.rs",
+    "partition" => "faults/partition.rs",
+    "shape" => "faults/shape.rs",
+}
 
 struct Key {
     name: String,
@@ -35,6 +50,21 @@ pub(super) fn expand(markdown: &str) -> String {
         }
     }
     out
+}
+
+/// The meaning of each key with this name, with the page that lists it.
+pub(super) fn describe(name: &str, pages: &[(&str, &str)]) -> Option<String> {
+    let mut found = Vec::new();
+    for (page, markdown) in pages {
+        let keys = markdown.lines().filter_map(requested_keys).flatten();
+        for key in keys.filter(|key| key.name == name && !key.meaning.is_empty()) {
+            let meaning = key.meaning;
+            found.push(format!(
+                "{name} (see `fencepost explain {page}`): {meaning}"
+            ));
+        }
+    }
+    (!found.is_empty()).then(|| found.join("\n\n"))
 }
 
 /// The keys that this line asks for. A test checks that every such line of the manual resolves.

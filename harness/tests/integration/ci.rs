@@ -93,6 +93,8 @@ fn run_readme_commands(select: impl Fn(&[&str]) -> bool) -> usize {
         let long = ["run --system", "review", "risk", "serve", "selftest"];
         let needs: &[&str] = match line {
             _ if long.iter().any(|name| line.starts_with(name)) => continue,
+            // `own_store.rs` runs this one, with the worker of its tutorial.
+            _ if line.ends_with("ledger.py") => continue,
             _ if line.contains("--on docker") => &["docker"],
             _ if line.starts_with("bench") => &["etcd"],
             _ if line.contains("python3") => &["python3", "redis-server"],

@@ -24,6 +24,7 @@ fn checks_faults_systems_and_guides_are_explained() {
         ("ci", "`runs.workers`"),
         ("adding-a-system", "`nodes.role`"),
         ("promises", "`lock_delay`"),
+        ("load.rate", "Default: `50.0`"),
         ("known-findings", "`fencepost explain results` prints"),
         ("fenced-mutex", "higher fencing token"),
         ("semaphore:3", "permits without owners"),

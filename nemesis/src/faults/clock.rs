@@ -33,14 +33,18 @@ const NOTABLE_STALL: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Clock {
+    /// The clock to skew: `wall` (default), `monotonic` or `both`.
     clock: Which,
-    /// Seconds to add. A negative value moves the clock back.
+    /// The offset in seconds. A negative offset sets the clock back, but the clock never reads
+    /// less than zero.
     jump_s: f64,
-    /// The clock's speed: 1.5 is 50% faster and 0.5 is half speed. The default, 0, means 1.
+    /// The clock's speed. With 1.5, it runs 50% too fast. The default, 0, means 1.
     rate: f64,
-    /// If set, the jump is switched on and off at this interval in milliseconds.
+    /// If set, the clock alternates between the true time and the time with the offset `jump_s`.
+    /// It switches every `strobe_ms` milliseconds.
     strobe_ms: f64,
-    /// If set, healing does not undo the jump, because a real monotonic clock never goes back.
+    /// If true, healing does not undo the jump, so the offset stays until the run ends. A real
+    /// monotonic clock never goes back.
     keep: bool,
 }
 

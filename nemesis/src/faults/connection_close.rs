@@ -59,12 +59,20 @@ pub(crate) struct ConnectionClose {
 struct Params {
     /// The fault closes the connections between the targets and these processes.
     from: From,
+    /// Closes each new connection this long after it was opened, up to 5,000 ms. Existing
+    /// connections are closed this long after the fault starts.
     after_ms: Option<u64>,
+    /// Closes each connection after it has carried this many bytes during the fault, up to
+    /// 100,000, even in the middle of a message. Use it instead of `after_ms`.
     after_bytes: Option<u32>,
-    /// The direction in which `after_bytes` is counted.
+    /// Which bytes count towards `after_bytes`: `in` (to the target, the default), `out`, or
+    /// `both` for whichever direction reaches the limit first.
     direction: Option<Direction>,
+    /// `reset` (default) resets both ends. `slow` resets the peer first and the target `delay_ms`
+    /// later, and drops the target's packets in between. `half-open` resets only the peer, and
+    /// drops whatever the target sends on the connection until the fault is healed.
     how: How,
-    /// For a slow close, how much later than the peer the target gets its reset.
+    /// For a slow close, how much later than the peer the target gets its reset, up to 5,000 ms.
     delay_ms: Option<u64>,
 }
 

@@ -29,15 +29,19 @@ const POLL: Duration = Duration::from_millis(2);
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Kill {
-    /// The data that the process restarts with. `snapshot` requires an earlier `snapshot` fault.
+    /// The data with which the target restarts: `kept` (default), `wiped`, or `snapshot` for the
+    /// copy made by an earlier `snapshot` fault.
     data: Data,
-    /// `kill` (default) or `term`.
+    /// The signal that ends the processes: `kill` (default) or `term`.
     signal: How,
-    /// Never restart the process, so that the fault lasts until the end of the run.
+    /// If true, healing does not restart the target.
     stay_down: bool,
-    /// How long to wait before the signal, so that another fault of the same plan can act first.
+    /// How long to wait before sending the signal. Use it if the fault plan combines the kill with
+    /// another fault that must take effect first.
     after_ms: u16,
-    /// If this is not zero, SIGTERM comes first, and the processes get this long to shut down.
+    /// The time for a clean shutdown. If it is set, the target first gets SIGTERM, or the stop
+    /// signal of its Docker image. If it still runs after `grace_ms` milliseconds, it gets
+    /// `signal`.
     grace_ms: u16,
 }
 

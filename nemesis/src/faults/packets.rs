@@ -41,9 +41,11 @@ const LEAD: Duration = Duration::from_millis(150);
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Packets {
-    /// The fault affects the links between the targets and these processes.
+    /// The fault affects the links between the targets and these processes: `nodes`, `workers` or
+    /// `all` (default).
     from: From,
-    /// `out` (default): packets that leave the targets; `in`: packets that come to them.
+    /// Which packets are affected: `out` (default) for those that leave the targets, `in` for
+    /// those that come to them, or `both`.
     direction: Direction,
     /// If true, links between the targets are not affected.
     together: bool,

@@ -38,9 +38,18 @@ const LEAD: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Partition {
+    /// `isolate` (default) separates the targets, as a group, from the processes that `from`
+    /// selects. `halves` splits the targets into two random halves. `bridge` splits them into two
+    /// groups, with one node that can reach both. `majorities-ring` lets each node reach a
+    /// different majority, and needs at least four nodes.
     shape: Shape,
+    /// The processes from which `isolate` separates the targets: `nodes` (default), `workers` or
+    /// `all`.
     from: From,
+    /// Which packets are blocked: `both` (default), `in` (packets to the targets) or `out`
+    /// (packets from the targets).
     direction: Direction,
+    /// `drop` (default) to drop packets silently, or `reset` to answer TCP packets with RST.
     how: How,
 }
 

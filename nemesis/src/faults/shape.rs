@@ -29,10 +29,12 @@ pub(crate) struct Shape {
     pub reorder: f64,
     /// How long a reordered packet is held back.
     pub reorder_by_ms: f64,
-    /// The bandwidth in bytes per second, or 0 for no limit. Excess packets queue without bound.
+    /// The bandwidth in bytes per second, for IPv4 and IPv6 separately, or 0 for no limit. Excess
+    /// packets queue without bound.
     pub rate: u64,
-    /// Drops incoming TCP segments that have a payload, and passes all others. The targets'
-    /// requests are applied and acknowledged by TCP, but the replies never arrive.
+    /// Drops incoming TCP segments that have a payload, and passes all others, whatever
+    /// `direction` is. The targets' requests are applied and acknowledged by TCP, but the
+    /// replies never arrive.
     pub drop_replies: bool,
 }
 

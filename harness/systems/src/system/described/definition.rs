@@ -241,15 +241,25 @@ pub struct First {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Hooks {
-    /// A command that runs once on the first node, when all nodes are ready for the first time.
+    /// Runs once on the first node, when all nodes are ready. Use it to join the nodes into a
+    /// cluster, as with `redis-cli --cluster create`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setup: Option<Command>,
-    /// A command that must succeed on every node after `setup`, and again after a restart.
+    /// Checks that a node serves requests. Fencepost waits for this hook to succeed on every node
+    /// before it starts the workers, and again after a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serves: Option<Command>,
+    /// Finds the cluster's leader. The hook runs on every node, and must print the leader's name,
+    /// address or index (counted from 0). Alternatively, set `says` to a text that only the leader
+    /// prints.
     pub leader: Option<Command>,
+    /// Runs on the leader, and transfers leadership to another node. The placeholders `{to}` (the
+    /// index), `{to_name}`, `{to_ip}` and `{to_addr}` identify the new leader.
     pub transfer: Option<Command>,
+    /// Runs on a node, and promotes it to leader.
     pub promote: Option<Command>,
+    /// Prints the server's Unix time. The output is either seconds with a fraction
+    /// (`1700000000.25`), or seconds and then microseconds (`1700000000 250000`).
     pub clock: Option<Command>,
     /// The command that pauses a remote server.
     pub pause: Option<Command>,
@@ -265,7 +275,8 @@ pub struct Hooks {
     /// The command with which an operator ends the session that holds `{lock}`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) revoke: Option<Command>,
-    /// The built-in operator to use if `delete` or `revoke` is missing.
+    /// The built-in actions to use if `delete` or `revoke` is missing: `redis`, `etcd`,
+    /// `zookeeper`, `consul` or `raftlock`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) operator: Option<crate::system::operator::Protocol>,
 }
