@@ -1,5 +1,5 @@
 //! The events with which the controller of a run marks its warm-up, its situations and its audit
-//! (docs/reference/history-format.md).
+//! (harness/embedded/topics/fields.md).
 
 use std::sync::Arc;
 

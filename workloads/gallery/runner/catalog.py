@@ -66,7 +66,7 @@ class Library:
     release: Release
     title: str = ""
     section: str = ""
-    """The anchor of the section of gallery.md that describes the library's findings."""
+    """The anchor of the section of README.md that describes the library's findings."""
 
 
 @dataclass(frozen=True)

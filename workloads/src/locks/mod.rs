@@ -32,7 +32,8 @@ pub const LOCKS: &[LockKind] = &[
     noop::KIND,
 ];
 
-/// The worker's own parameters, which apply with any client (docs/reference/worker-protocol.md).
+/// The worker's own parameters, which apply with any client
+/// (harness/embedded/topics/lock-clients.md).
 const OF_THE_WORKER: &[&str] = &["watchdog", "deadline_check", "margin_ms", "grace_ms", "bug"];
 
 /// All parameters that this client accepts: the worker's, its own, and those of its seeded bugs.
