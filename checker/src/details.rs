@@ -71,7 +71,7 @@ pub struct Step {
 /// A part of a run that did not take place.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Untested {
-    /// `fault/NAME`, `faults`, `situation/NAME`, `audit`, `grants` or `rate`.
+    /// `fault/NAME`, `faults`, `situation/NAME`, `audit`, `connections`, `grants` or `rate`.
     pub name: String,
     pub reason: String,
 }

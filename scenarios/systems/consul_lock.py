@@ -88,7 +88,13 @@ class Consul(Lock):
         return None if token is None else Held(session, token, ask.ttl)
 
     def renew(self, held: Held) -> bool:
-        return bool(self.call("PUT", f"session/renew/{held.owner}"))
+        renewal = f"session/renew/{held.owner}"
+        if self.call("PUT", renewal):
+            return True
+
+        # A new leader answers 404 for a live session until it has applied its log. A consistent read waits for that.
+        is_alive = self.call("GET", f"session/info/{held.owner}?consistent")
+        return bool(is_alive and self.call("PUT", renewal))
 
     def release(self, held: Held) -> bool:
         try:

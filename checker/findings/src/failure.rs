@@ -14,6 +14,8 @@ pub const CLIENT_CRASH: &str = "client-crash";
 /// The [`Failure::check`] of a case in which a client took a late response for that of a later
 /// request.
 pub const STALE_RESPONSE: &str = "stale-response";
+/// The [`Failure::check`] of a case in which a client kept sending requests for a released grant.
+pub const STRAY_REQUESTS: &str = "stray-requests";
 
 /// The `method` of the cases of `fencepost test --servers`, and of their failures.
 pub const SERVICE: &str = "service";

@@ -34,7 +34,7 @@ pub use self::evidence::{
 };
 pub use self::failure::{
     ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, STALE_RESPONSE, STORE,
-    name_servers,
+    STRAY_REQUESTS, name_servers,
 };
 pub use self::noise::{ClockStep, Delay, Noise};
 pub use self::results::{

@@ -8,7 +8,7 @@ use fencepost_checker::verdict::Symptom;
 use crate::results::RUN;
 use crate::{
     ALL_FAULTS, CLIENT_CRASH, CaseResult, Failure, Frame, Hang, MANY_CALLS, NO_FAULT, SERVICE,
-    STALE_RESPONSE, STORE, Source,
+    STALE_RESPONSE, STORE, STRAY_REQUESTS, Source,
 };
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
@@ -68,6 +68,7 @@ impl Failure {
         "crash",
         "no-recovery",
         "stale-response",
+        "stray-requests",
     ];
 
     /// The name of the symptom in a file of known findings, such as `two-holders`.
@@ -452,6 +453,10 @@ fn of_check(check: &str) -> Option<Named> {
         STALE_RESPONSE => (
             "stale-response",
             "A client took a late response for that of its next request.",
+        ),
+        STRAY_REQUESTS => (
+            "stray-requests",
+            "A client kept sending requests for a lock that it had released.",
         ),
         checks::SERVERS_RUN_ON => ("crash", "A server crashed."),
         checks::REVOKED_EARLY => ("lost", "The service ended a lease before its time."),

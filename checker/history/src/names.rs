@@ -11,6 +11,17 @@ pub fn worker_gone(error: Option<&str>) -> bool {
     error.is_some_and(|e| e.starts_with(WORKER_GONE))
 }
 
+/// Whether an error or a line of a log says that a server has reached its limit of connections.
+pub fn names_connection_limit(text: &str) -> bool {
+    let phrases = [
+        "too many clients",
+        "many connections",
+        "connection slots",
+        "number of clients",
+    ];
+    phrases.iter().any(|phrase| text.contains(phrase))
+}
+
 /// The prefix of a lock operation's `error` if the controller stopped waiting for it while its
 /// worker still answered pings.
 pub const OVERDUE: &str = "overdue: ";
@@ -33,6 +44,9 @@ pub const MAJORITY: &str = "proxy:majority";
 /// The name of the fault that skews only a worker's wall clock. The worker's monotonic clock still
 /// shows when a lease ends.
 pub const WALL_CLOCK: &str = "wall-clock";
+
+/// The name of the fault that lets a day pass on the servers' wall clocks.
+pub const NEXT_DAY: &str = "next-day";
 
 pub const NEMESIS: &str = "nemesis";
 pub const CONTROLLER: &str = "controller";

@@ -5,6 +5,7 @@
 //! A period is fault-free before the first fault, and once the allowed recovery time has passed
 //! after every fault. `busy` and a waiter's expired session are valid responses, not failures.
 //! Operations of the warm-up are not counted, and neither are those cut short by a worker's exit.
+//! Under load, a request that met the server's limit of connections is a gap in `coverage`.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +14,7 @@ use fencepost_history::names::worker_gone;
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, Refusal, RunFile};
 
+use super::coverage::met_connection_limit;
 use super::finding::{Findings, Otherwise, seconds};
 use super::liveness::serving::Serving;
 use super::tally::{Tally, fails};
@@ -244,7 +246,8 @@ impl Check for Available {
     fn event(&mut self, cx: &Cx<'_>) {
         match &cx.seen.what {
             What::Done(op, kind) if !self.drained => {
-                if worker_gone(cx.event.error.as_deref()) || cx.fold.is_cold(op.invoke) {
+                let is_cut_short = worker_gone(cx.event.error.as_deref());
+                if is_cut_short || cx.fold.is_cold(op.invoke) || met_connection_limit(cx) {
                     return;
                 }
                 match op.f {

@@ -2,10 +2,12 @@
 //! planned faults must have taken effect, and there must be enough grants. Otherwise its verdict is
 //! unknown. Takeovers, in which a lease expires and another client gets the lock, are counted but
 //! not required. Every situation must have its evidence, and an audit must see every lock granted
-//! again. The load must have held the rate that the user asked for.
+//! again. The load must have held the rate that the user asked for, and stayed within the
+//! server's limit of connections.
 
 use std::collections::BTreeSet;
 
+use fencepost_history::names::names_connection_limit;
 use fencepost_history::{Milestone, RunFile, SituationEnd};
 
 use super::finding::{plural, result};
@@ -33,6 +35,14 @@ struct Coverage {
     gaps: Vec<Untested>,
     /// The locks that the audit has yet to see granted.
     unaudited: BTreeSet<KeyId>,
+    /// The first error that named the server's limit of connections.
+    connection_limit: Option<String>,
+}
+
+/// Whether a request of the load failed because the server had no connection left. That shows that
+/// the load has too many clients, and says nothing about the lock.
+pub(super) fn met_connection_limit(cx: &Cx<'_>) -> bool {
+    cx.fold.has_warm_up && (cx.event.error.as_deref()).is_some_and(names_connection_limit)
 }
 
 impl Coverage {
@@ -62,6 +72,12 @@ impl Coverage {
                 fold.key_name(*key)
             );
             gaps.push(Untested::new("audit", reason));
+        }
+        if let Some(error) = &self.connection_limit {
+            let reason = format!(
+                "the server had no connection left ({error}): raise its limit, or run with fewer clients, and check that your client closes its connections"
+            );
+            gaps.push(Untested::new("connections", reason));
         }
         gaps
     }
@@ -166,6 +182,9 @@ impl Check for Coverage {
         }
         if let Some(milestone) = Milestone::of(cx.event) {
             self.milestone(milestone, cx.fold);
+        }
+        if self.connection_limit.is_none() && met_connection_limit(cx) {
+            self.connection_limit = cx.event.error.as_deref().map(Into::into);
         }
         self.faulted |= matches!(cx.seen.what, What::Fault(_));
     }

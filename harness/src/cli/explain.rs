@@ -8,7 +8,7 @@ use fencepost_checker::checks::{USABLE, meaning, result_names};
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Symptom;
 use fencepost_nemesis::registry::FAULTS;
-use fencepost_reports::suite::{CLIENT_CRASH, Failure, STALE_RESPONSE};
+use fencepost_reports::suite::{CLIENT_CRASH, Failure, STALE_RESPONSE, STRAY_REQUESTS};
 use fencepost_systems::refusal::nearest;
 use fencepost_systems::{scenario, system};
 
@@ -140,7 +140,7 @@ fn describe_system(name: &str) -> Option<String> {
 fn describe_symptom(name: &str) -> Option<String> {
     let failure_of = |check: &str| Failure::new(check, "", String::new(), 0);
     // These checks are not the checker's, so only their symptoms describe them.
-    let own_checks = [CLIENT_CRASH, STALE_RESPONSE];
+    let own_checks = [CLIENT_CRASH, STALE_RESPONSE, STRAY_REQUESTS];
     let own = own_checks.contains(&name).then(|| failure_of(name));
     let name = own.as_ref().map_or(name, Failure::symptom_name);
     if !Failure::SYMPTOMS.contains(&name) {

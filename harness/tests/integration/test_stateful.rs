@@ -109,6 +109,27 @@ fn a_client_tries_again_before_a_rival_repairs_its_state() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_pause_exposes_a_token_that_is_drawn_after_the_grant() {
+    let case = "acquire/2/pause-past-lease";
+    assert_finds("CountsSeparately", case, &["A is paused", "token"]);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_day_passes_for_a_counter_that_expires() {
+    let phrases = ["returns a day later", "Never let the counter"];
+    assert_finds("LetsCounterExpire", "idle-for-a-day", &phrases);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn renewals_must_end_with_the_release() {
+    let symptom = "kept sending requests for a lock that it had released";
+    assert_finds("NeverStopsWatchdog", "* --fail-fast", &[symptom]);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn a_client_restarts_under_its_old_identity() {
     let phrases = ["Two clients held", "starts again"];
     assert_finds("TrustsOwnName", "reclaim/2/interleave", &phrases);

@@ -199,4 +199,26 @@ class Watchdog(Correct):
         return released
 
 
+class CountsSeparately(Correct):
+    """Draws its token in a second request."""
+
+    def acquire(self, ask):
+        held = super().acquire(ask)
+        return held and Held(held.owner, fence=self.next_token(f"{ask.key}:token"), ttl=ask.ttl)
+
+    def next_token(self, counter):
+        return int(self.call("INCR", counter))
+
+
+class LetsCounterExpire(CountsSeparately):
+    def next_token(self, counter):
+        script = "local n = redis.call('incr',KEYS[1]) redis.call('expire',KEYS[1],3600) return n"
+        return int(self.call("EVAL", script, 1, counter))
+
+
+class NeverStopsWatchdog(Watchdog):
+    def release(self, held):
+        return Correct.release(self, held)
+
+
 run(globals()[sys.argv[1]])

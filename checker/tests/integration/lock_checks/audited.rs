@@ -122,6 +122,13 @@ fn failures_count_only_after_the_warm_up() {
 }
 
 #[test]
+fn a_connection_limit_is_a_gap() {
+    let error = "FATAL: sorry, too many clients already";
+    let refused = (0..3).fold(warm(cold(LEASE)), |s: Script, p| s.acq(p).fail(p, error));
+    refused.grant(0, "a", 1).holds(AVAILABLE).unknown(COVERAGE);
+}
+
+#[test]
 fn available_counts_the_acquires_that_it_names() {
     let cycle =
         |script: Script, token| script.grant(0, "a", token).rel(0, "a", token).held(0, true);

@@ -279,7 +279,7 @@ impl Running {
                     return None;
                 }
                 Poll::Pending => {
-                    self.end = Some(self.timed_out(&step, shared, now));
+                    self.end = Some(self.timed_out(&step, now));
                     None
                 }
                 Poll::End(end) => {
@@ -564,7 +564,7 @@ impl Running {
         }
     }
 
-    fn timed_out(&self, step: &Step, shared: &Shared, now: i64) -> SituationEnd {
+    fn timed_out(&self, step: &Step, now: i64) -> SituationEnd {
         let within = format!("within {:.0} s", (now - self.attempt.began) as f64 / 1e9);
         let last = (self.attempt.error.as_ref()).map_or_else(String::new, |error| {
             format!("; the last response was: {error}")
@@ -579,14 +579,9 @@ impl Running {
             Step::AwaitTries { .. } => {
                 format!("the rivals did not get a response for every lock {within}")
             }
-            Step::AwaitLeader {} => {
-                let why = format!("no other server became the leader {within}");
-                // A primary with asynchronous replicas may rely on an operator for its failover.
-                if shared.cfg.promised.facts().asynchronous {
-                    return SituationEnd::NotApplicable(why.into());
-                }
-                why
-            }
+            Step::AwaitLeader {} => format!(
+                "no other server became the leader {within}; if a failover takes longer, set `ready.recovery` in a system file"
+            ),
             _ => format!("step {} did not finish {within}", self.position + 1),
         })
     }

@@ -171,6 +171,9 @@ pub(crate) enum Action {
     Resume,
     /// Client A's wall clock jumps by this many seconds, for the rest of the case.
     Skew(f64),
+    /// The servers' wall clocks jump ahead by more than a day, while client A acquires and releases
+    /// the lock. They are then set back.
+    ReturnNextDay,
     /// Kills all servers, restarts them, and waits until they are ready.
     Restart,
     /// An operator ends client A's hold. The evidence is the server's response.
@@ -214,7 +217,7 @@ impl Action {
             Pause | TakeOver(_) | Admit(Passage::OtherConnectionsAfterReset) => {
                 Trigger::ExpiredLease
             }
-            Skew(_) | Restart => Trigger::ClockOrRestart,
+            Skew(_) | ReturnNextDay | Restart => Trigger::ClockOrRestart,
             ReleaseAgain(_) | Nest => Trigger::Misuse,
             Intervene(_) | Maintain => Trigger::Operator,
             _ => return None,

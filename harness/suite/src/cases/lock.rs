@@ -47,6 +47,8 @@ const THINKING: Duration = Duration::from_millis(250);
 pub(crate) enum Need {
     Lease,
     Renewal,
+    /// Its grants have fencing tokens.
+    Tokens,
     Server,
     ThreeServers,
     NoServer,
@@ -275,6 +277,7 @@ impl Lock {
             Need::Lease | Need::Renewal if !facts.lease => (false, "the lock has no lease"),
             Need::Lease => return None,
             Need::Renewal => (self.renews, "the lock does not renew its lease"),
+            Need::Tokens => (facts.fence, "the lock has no fencing tokens"),
             Need::Server => (self.endpoints > 0, "the lock has no server"),
             Need::ThreeServers => (self.endpoints >= 3, "there are fewer than three servers"),
             Need::NoServer => (

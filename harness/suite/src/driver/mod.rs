@@ -19,6 +19,7 @@ mod recorder;
 mod servers;
 mod store;
 mod trace;
+mod wall_clock;
 mod workers;
 
 pub(super) use self::client::ClientCase;

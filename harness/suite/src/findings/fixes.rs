@@ -138,6 +138,11 @@ const FIXES: &[Fix] = &[
         text: "When a lock that is held is acquired again or shared, keep the later of the two expiries. A renewal must do the same.",
     },
     Fix {
+        name: "keep-counter",
+        fits: |d| d.shows("token-order") && d.follows(&[names::NEXT_DAY]),
+        text: "Never let the counter of fencing tokens expire. Your store remembers the last token for longer than any lease.",
+    },
+    Fix {
         name: "token-with-grant",
         fits: |d| {
             d.failure.assumes_token_order || (d.shows("token-order") && d.follows(INTERLEAVINGS))

@@ -58,6 +58,7 @@ owner-per-caller | granted within-process | varies-token
 promise-fifo | unfair | fault=drop-request
 wait-until-timeout | early-timeout | lost
 keep-longer-lease | granted cut-short | release
+keep-counter | token-order fault=next-day | fault=restart
 token-with-grant | token-order fault=interleave | fault=restart
 server-clock | granted wall-clock | fault=pause
 majority-of-all | granted quorum fault=minority | no-quorum

@@ -32,6 +32,7 @@ mod server_failure;
 pub(super) mod source;
 mod stale_response;
 pub(super) mod store_failure;
+mod stray_requests;
 pub(super) mod verdict;
 pub(crate) mod violations;
 mod waste;

@@ -15,6 +15,7 @@ use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_findings::file::write_whole;
 use fencepost_findings::fingerprint;
 use fencepost_history::Status;
+use fencepost_history::names::names_connection_limit;
 use fencepost_reports::suite::{
     CLIENT_CRASH, CaseResult, CaseStatus, Evidence, Failure, GapCause, GapKind, SERVICE, STORE,
     read_trace,
@@ -22,7 +23,8 @@ use fencepost_reports::suite::{
 
 use super::diagnosis::run_file;
 use super::ledger::{Attempt, Violation};
-use super::{excuses, stale_response, store_failure, violations, waste};
+use super::past::Past;
+use super::{excuses, stale_response, store_failure, stray_requests, violations, waste};
 use crate::cases::Waiver;
 
 /// Checks the folder of an attempt. `planned` is the result to complete, which names and describes
@@ -107,6 +109,9 @@ fn check_history(
     if violations.is_empty() {
         notes.extend(waste::note(dir, &outcome.id));
     }
+    if is_server_case && has_met_connection_limit(dir) {
+        notes.push(CONNECTION_LIMIT.into());
+    }
     let steps = evidence.noise.clock_steps.iter().map(excuses::describe);
     notes.extend(steps.map(|step| format!("During an attempt, {step}.")));
     notes.retain(|note| !outcome.notes.contains(note));
@@ -122,8 +127,17 @@ fn check_history(
     })
 }
 
-/// Finds one of the two failures of a client case that the checker cannot see: a crash of the
-/// client, or a late response that the client mistook for the response to another request.
+/// The clients of a server case all connect from one address.
+const CONNECTION_LIMIT: &str = "A server refused connections, because the test's clients had reached its limit. Raise that limit, such as ZooKeeper's `maxClientCnxns`, so that all clients take part.";
+
+/// Whether a client's error or a server's log names a limit of connections.
+fn has_met_connection_limit(dir: &Path) -> bool {
+    let trace = read_trace(dir).unwrap_or_default();
+    trace.iter().any(|line| names_connection_limit(&line.text))
+}
+
+/// Finds a failure of a client case that the checker cannot see: a crash of the client, a late
+/// response that it mistook for that of another request, or requests for a released grant.
 fn unchecked_failure(
     dir: &Path,
     outcome: &CaseResult,
@@ -142,11 +156,13 @@ fn unchecked_failure(
         return Some(failure);
     }
 
-    // A mistaken response is reported only for a case that has evidence and no other violation.
+    // The trace is searched only for a case that has evidence and no other violation.
     if outcome.evidence.is_none() || has_violations {
         return None;
     }
-    stale_response::find(&read_trace(dir).unwrap_or_default(), method)
+    let trace = read_trace(dir).unwrap_or_default();
+    stale_response::find(&trace, method)
+        .or_else(|| stray_requests::find(&trace, &Past::read(dir, i64::MAX)))
 }
 
 /// Derives a saved result from its folder again, and likewise the case's further failures. `test`

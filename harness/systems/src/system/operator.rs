@@ -144,12 +144,26 @@ async fn redis(service: &SystemConf, lock: &str) -> Removed {
     for endpoint in &service.endpoints {
         let link = RedisLink::new(endpoint.addr.clone(), TIMEOUT);
         let link = link.with_password(password.map(Into::into));
-        let deleted = delete_redis_key(&link, lock).await;
+        let deleted = delete_in_any_database(&link, lock).await;
         if !matches!(outcome, Ok(Some(_))) {
             outcome = deleted;
         }
     }
     outcome
+}
+
+async fn delete_in_any_database(link: &RedisLink, lock: &str) -> Removed {
+    // Each database that has keys has a line such as `db1:keys=3,expires=1`.
+    let keyspace: String = ask_redis(link, &["INFO", "keyspace"]).await?;
+    let databases = keyspace.lines().filter_map(|line| line.strip_prefix("db"));
+
+    for database in databases.filter_map(|line| line.split(':').next()) {
+        ask_redis::<()>(link, &["SELECT", database]).await?;
+        if let Some(removed) = delete_redis_key(link, lock).await? {
+            return Ok(Some(removed));
+        }
+    }
+    Ok(None)
 }
 
 /// Deletes the shortest key that has the lock's name and is no counter of tokens. A library derives

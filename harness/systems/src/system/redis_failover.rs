@@ -36,6 +36,8 @@ const PACE: [&str; 6] = [
     "publish-period",
     "500",
 ];
+/// How long the sentinels may take to promote a replica, once they think that the primary is down.
+const ELECTION: Duration = Duration::from_secs(5);
 /// The timeout of one command to a server or sentinel.
 const ASK: Duration = Duration::from_secs(1);
 
@@ -211,6 +213,11 @@ impl System for Failover {
 
     fn parameters(&self) -> Vec<String> {
         super::api::field_names(self)
+    }
+
+    fn recovery(&self) -> Option<Duration> {
+        let is_patient = self.down_after_ms > Failover::default().down_after_ms;
+        is_patient.then(|| Duration::from_millis(self.down_after_ms).saturating_add(ELECTION))
     }
 
     fn leader_access(&self) -> LeaderAccess {

@@ -1,6 +1,7 @@
 //! Delays a request or its response until the lease has expired. A late request exposes an owner
 //! check that is not atomic. A late response exposes a client that counts its lease from the
-//! response instead of the request.
+//! response instead of the request. Without a lease, the response is delayed until the client has
+//! timed out, which exposes a grant that stays with a session although nobody knows of it.
 
 use super::api::*;
 
@@ -13,14 +14,17 @@ impl Disturbance for Delay {
             StopAt::Request => ("delay-past-lease", "is delayed past the lease"),
             StopAt::Response => (
                 "delay-response",
-                "is applied, and its response is delayed past the lease",
+                "is applied, and its response is delayed past the lease or the timeout",
             ),
         };
         About {
             name,
             description,
             stop_at: self.0,
-            needs: &[Need::Lease],
+            needs: match self.0 {
+                StopAt::Request => &[Need::Lease],
+                StopAt::Response => &[],
+            },
             // A late renewal can shorten a rival's lease to the length of A's. To show that, the
             // rival gets a longer lease.
             long_lease_in: (self.0 == StopAt::Request).then_some(Operation::Renew),
@@ -40,6 +44,11 @@ impl Disturbance for Delay {
     /// While the proxy holds back the traffic of A, the client under test, a rival keeps trying
     /// until it holds the lock (`TakeOver`). The proxy then delivers the late request or response.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {
+        if !lock.facts.lease {
+            let timeout = operation.wait(lock) + lock.timeout() + lock.lease / 2;
+            return vec![Admit(Passage::AllButResponse), GiveUp(timeout), Deliver];
+        }
+
         let rival = rival(operation);
         let mut actions = Vec::new();
         if operation.starts_held() {

@@ -11,6 +11,7 @@ mod kill;
 mod late_request;
 mod no_response;
 mod outage;
+mod pause;
 mod reset;
 mod retry;
 mod silent_connection;
@@ -31,6 +32,7 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
     &kill::Kill(Response),
     &delay::Delay(Request),
     &delay::Delay(Response),
+    &pause::PausePastLease,
     &reset::Reset(Request),
     &reset::Reset(Response),
     &outage::Outage,

@@ -98,6 +98,18 @@ pub(super) const ALL: &[Sequence] = &[
         ..PLAIN
     },
     Sequence {
+        name: "idle-for-a-day",
+        description: "The lock lies unused for a day by the servers' clocks, and A then acquires it",
+        needs: &[Need::Tokens, Need::Server, Need::OwnServers],
+        is_alone: true,
+        // A token may come from the clock that is set back, so the ending uses another name.
+        actions: |_| {
+            let turns = [B, A].map(|holder| [Acquire(holder, LOCK), Release(holder, Name::Lock)]);
+            [turns.concat(), vec![ReturnNextDay, Rename]].concat()
+        },
+        ..PLAIN
+    },
+    Sequence {
         name: "server-restart",
         description: "All servers are killed and restarted while A holds the lock",
         needs: &[Need::Server, Need::OwnServers],

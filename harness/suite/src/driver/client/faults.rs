@@ -7,10 +7,8 @@
 
 use std::time::Duration;
 
-use fencepost_history::body::FaultStatus;
 use fencepost_history::{FaultKind, names};
-use fencepost_nemesis::registry::build_fault;
-use fencepost_nemesis::{Env, Installed, Order, Proc, ProcId};
+use fencepost_nemesis::{Env, Proc, ProcId};
 use fencepost_reports::suite::ProofKind;
 use fencepost_systems::host::DataFate;
 use futures_util::future::try_join_all;
@@ -21,6 +19,7 @@ use crate::cases::Actor::{self, A, A2};
 use crate::cases::SLACK;
 use crate::driver::proof::{Proved, Stop};
 use crate::driver::recorder::Grant;
+use crate::driver::wall_clock::Jump;
 use crate::driver::workers::{describe_processes, now};
 
 /// How long the servers may take to become ready after a restart.
@@ -147,33 +146,14 @@ pub(super) async fn respawn(case: &mut ClientCase) -> Result<Proved, Stop> {
 /// Shifts client A's wall clock for the rest of the case. The skew is never healed, because a
 /// timer that was set under it could stay wrong afterwards.
 pub(super) async fn skew(case: &mut ClientCase, seconds: f64) -> Result<Proved, Stop> {
-    let impossible = |why: &dyn std::fmt::Display| {
-        Stop::Unsupported(format!(
-            "this machine cannot skew the worker's clock: {why}"
-        ))
-    };
+    let targets = vec![case.process_of_a().proc(A.worker())];
+    let jump = Jump::prepare(&NoRun, targets, "the worker's", seconds)?;
 
-    let params = [("jump_s".to_owned(), seconds.into())]
-        .into_iter()
-        .collect();
-    let clock = build_fault("clock", &params).map_err(|error| impossible(&error))?;
-    let order = Order::default();
-    let targets = [case.process_of_a().proc(A.worker())];
-    clock
-        .available(&NoRun, &order, &targets)
-        .map_err(|error| impossible(&error))?;
-
-    let fault = case.begin_fault(names::WALL_CLOCK.into(), clock.kind(), Proc::ids(&targets));
-    let Installed {
-        receipt, handle, ..
-    } = clock.install(&NoRun, &order, &targets).await;
+    let fault = case.begin_fault(names::WALL_CLOCK.into(), jump.kind(), jump.targets());
+    let (handle, effect) = jump.inject().await;
     *case.victim.skew.lock() = handle;
 
-    let evidence = match (receipt.status, receipt.reason) {
-        (FaultStatus::Installed, _) => Ok("A's process reads the skewed time".into()),
-        (_, Some(why)) => Err(impossible(&why)),
-        (_, None) => Err(Stop::Missing("the skew did not take effect".into())),
-    };
+    let evidence = effect.map(|()| "A's process reads the skewed time".into());
     case.recorder.confirm_fault(Some(fault), evidence)
 }
 

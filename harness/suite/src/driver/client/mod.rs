@@ -24,6 +24,7 @@
 //! | `noise`, `trace`, `sender` | what is saved with the history |
 
 mod acquires;
+mod age;
 pub(crate) mod call_site;
 pub(crate) mod calls;
 mod case;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use fencepost_history::names::names_connection_limit;
 use fencepost_reports::suite::Delay;
 
 use super::case::ClientCase;
 use crate::driver::overload::Waits;
-use crate::driver::workers::names_connection_limit;
 
 /// A delay is long enough to affect a case if it exceeds the lease divided by this.
 pub(super) const NOTABLE_DELAYS_PER_LEASE: u32 = 20;

@@ -17,8 +17,8 @@ use fencepost_workloads::protocol::Answer;
 
 use super::case::ClientCase;
 use super::{
-    acquires, calls, cleanup, faults, hang, leases, nested, operation, operator, probes, races,
-    releases, traffic, writes,
+    acquires, age, calls, cleanup, faults, hang, leases, nested, operation, operator, probes,
+    races, releases, traffic, writes,
 };
 use crate::cases::{Action, Actor, Terms};
 use crate::driver::proof::{Proved, Round, Stop, already};
@@ -218,6 +218,7 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::Pause => faults::pause(case).await,
         Action::Resume => faults::resume(case).await,
         Action::Skew(seconds) => faults::skew(case, *seconds).await,
+        Action::ReturnNextDay => age::return_next_day(case).await,
         Action::Restart => faults::restart(case).await,
         Action::Intervene(intervention) => operator::intervene(case, *intervention).await,
         Action::AwaitRenewal => operator::await_renewal(case).await,

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use fencepost_history::body::{FaultStatus, Phase};
+use fencepost_history::body::Phase;
 use fencepost_history::{FaultKind, Refusal, names};
-use fencepost_nemesis::registry::build_fault;
-use fencepost_nemesis::{Env, Order, ProcId};
+use fencepost_nemesis::{Env, ProcId};
 use fencepost_reports::suite::{GapKind, ProofKind};
 use fencepost_reports::words::clip;
 use fencepost_testbed::record::events;
@@ -17,6 +16,7 @@ use crate::cases::Name;
 use crate::cases::store::{Access, Move, Point, StoreAction};
 use crate::driver::client::call_site::sender;
 use crate::driver::proof::{Proved, Stop, already};
+use crate::driver::wall_clock::Jump;
 use crate::driver::workers::{Process, describe_processes, now};
 
 const MONTH: Duration = Duration::from_secs(32 * 24 * 3600);
@@ -287,27 +287,12 @@ impl StoreDriver<'_> {
                 "the test has not started the store's servers".into(),
             ));
         };
-        let impossible = |why: &dyn std::fmt::Display| {
-            Stop::Unsupported(format!("this machine cannot skew the store's clock: {why}"))
-        };
+        let jump = Jump::prepare(env, env.procs(), "the store's", MONTH.as_secs_f64())?;
 
-        let params = [("jump_s".to_owned(), MONTH.as_secs().into())]
-            .into_iter()
-            .collect();
-        let clock = build_fault("clock", &params).map_err(|error| impossible(&error))?;
-        let (order, servers) = (Order::default(), env.procs());
-        (clock.available(env, &order, &servers)).map_err(|error| impossible(&error))?;
-
-        let installed = clock.install(env, &order, &servers).await;
-        self.skew = installed.handle;
-        match (installed.receipt.status, installed.receipt.reason) {
-            (FaultStatus::Installed, _) => Ok(Proved(
-                ProofKind::Fault,
-                "the servers read the later time".into(),
-            )),
-            (_, Some(why)) => Err(impossible(&why)),
-            (_, None) => Err(Stop::Missing("the store's clock did not jump".into())),
-        }
+        let effect;
+        (self.skew, effect) = jump.inject().await;
+        let text = "the servers read the later time";
+        effect.map(|()| Proved(ProofKind::Fault, text.into()))
     }
 
     async fn end_skew(&mut self) {

@@ -7,8 +7,6 @@ mod process;
 mod worker;
 
 pub(crate) use self::process::{Call, Process, now};
-pub(super) use self::process::{
-    Envelope, Report, Subscriber, describe_processes, names_connection_limit,
-};
+pub(super) use self::process::{Envelope, Report, Subscriber, describe_processes};
 pub(crate) use self::worker::Worker;
 pub(super) use self::worker::{PING, patience};

@@ -129,17 +129,6 @@ pub(crate) trait Process: Send + Sync {
     async fn kill(&self) -> Result<usize, String>;
 }
 
-/// Whether an error says that a server has reached its limit of connections.
-pub(crate) fn names_connection_limit(error: &str) -> bool {
-    let phrases = [
-        "too many clients",
-        "many connections",
-        "connection slots",
-        "number of clients",
-    ];
-    phrases.iter().any(|phrase| error.contains(phrase))
-}
-
 /// The evidence that a worker's processes are in a `state` such as "stopped".
 pub(crate) fn describe_processes(count: usize, state: &str) -> String {
     match count {

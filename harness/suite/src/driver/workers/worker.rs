@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use fencepost_history::Stamp;
+use fencepost_history::names::names_connection_limit;
 use fencepost_nemesis::{Members, Proc, ProcId};
 use fencepost_proxy::Proxy;
 use fencepost_systems::host::log::{last_words, last_worker_lines, trim_log};
@@ -32,7 +33,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::descendants::Descendants;
-use super::process::{Call, Process, Report, Subscriber, names_connection_limit};
+use super::process::{Call, Process, Report, Subscriber};
 
 /// How often a worker is usually asked which locks it holds.
 pub(crate) const PING: Duration = Duration::from_millis(100);

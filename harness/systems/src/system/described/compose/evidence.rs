@@ -73,10 +73,7 @@ impl Evidence {
             words => evidence.add_command(words, true),
         }
         for (name, value) in evidence.env.clone() {
-            if ["_ARGS", "_EXTRA_FLAGS", "_LOCAL_CONFIG", "_CFG_EXTRA"]
-                .iter()
-                .any(|end| name.ends_with(end))
-            {
+            if is_read_as_arguments(&name, &evidence.image) {
                 evidence.add_text(&value, false);
             }
         }
@@ -292,16 +289,13 @@ impl Evidence {
         known.filter_map(|value| value.parse().ok()).last()
     }
 
-    /// The word that follows the first occurrence of these two words.
-    pub(super) fn after(&self, pair: [&str; 2]) -> Option<&str> {
-        let mut triples = self.words.windows(3);
-        let found = triples.find(|words| {
-            words[0]
-                .trim_start_matches('-')
-                .eq_ignore_ascii_case(pair[0])
-                && words[1] == pair[1]
+    /// The words that follow the first occurrence of these two words.
+    pub(super) fn after(&self, pair: [&str; 2]) -> &[String] {
+        let position = self.words.windows(2).position(|words| {
+            let first = words[0].trim_start_matches('-');
+            first.eq_ignore_ascii_case(pair[0]) && words[1] == pair[1]
         });
-        found.map(|words| words[2].as_str())
+        position.map_or(&[], |position| &self.words[position + 2..])
     }
 
     /// The last value of a field in JSON or HCL, however that is spaced.
@@ -332,6 +326,16 @@ impl Evidence {
             .iter()
             .any(|own| programs.contains(&own.as_str()))
     }
+}
+
+/// Whether an image adds the value of this variable to its server's settings.
+fn is_read_as_arguments(variable: &str, image: &str) -> bool {
+    // Many projects copy this variable to the official image, which ignores it.
+    if variable == "REDIS_ARGS" {
+        return image.contains("redis-stack");
+    }
+    let endings = ["_ARGS", "_EXTRA_FLAGS", "_LOCAL_CONFIG", "_CFG_EXTRA"];
+    endings.iter().any(|end| variable.ends_with(end))
 }
 
 /// Whether a word is `-c`, alone or with other flags of a shell.

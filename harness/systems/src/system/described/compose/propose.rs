@@ -186,6 +186,14 @@ impl Proposal {
         {
             self.questions.push("Which servers are replicas? Sentinel needs one primary, listed first, and at least one replica.".into());
         }
+
+        let sentinels = count(Role::Sentinel);
+        let quorums = chosen.servers.iter().filter_map(|server| server.quorum);
+        if let Some(quorum) = quorums.min().filter(|quorum| *quorum > sentinels) {
+            self.questions.push(format!(
+                "Sentinel can never fail over, because its quorum is {quorum} and the number of sentinels is {sentinels}. Add sentinels, or lower the quorum."
+            ));
+        }
     }
 }
 

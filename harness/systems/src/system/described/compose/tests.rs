@@ -284,6 +284,24 @@ fn bitnami_sentinel_is_read_from_its_variables() {
 }
 
 #[test]
+fn a_sentinel_has_the_defaults_of_its_image() {
+    for (image, expected) in [
+        (
+            "bitnami/valkey-sentinel",
+            ["myprimary", "down_after_ms = 60000"],
+        ),
+        ("redis", ["sentinels = 1", "down_after_ms = 30000"]),
+    ] {
+        let services = json!({
+            "a": {"image": image, "command": ["redis-server", "--sentinel"]},
+            "b": {"image": "redis", "command": ["redis-server", "--replicaof", "c", "6379"]},
+            "c": {"image": "redis"},
+        });
+        assert_has(&proposed(services, &[]), &expected);
+    }
+}
+
+#[test]
 fn official_redis_is_read_from_its_mounted_files_and_scripts() {
     let mount = json!([{"type": "bind", "source": "@", "target": "/conf"}]);
     let script = "echo 'port 5000' > /s.conf; echo \"sentinel monitor $NAME one 6380 1\" >> /s.conf && exec redis-sentinel /s.conf";

@@ -97,6 +97,7 @@ impl Server {
             params: Params::new(),
             min_ttl: None,
             aof: None,
+            quorum: None,
             questions: Vec::new(),
         };
         (server.product.signs().read)(&mut server, &evidence);

@@ -54,6 +54,8 @@ pub(in super::super) struct Server {
     pub min_ttl: Option<Duration>,
     /// The parameter `aof` of Redis.
     pub aof: Option<String>,
+    /// How many sentinels must agree before a failover.
+    pub quorum: Option<usize>,
     /// What the user must check or change, each as the rest of a sentence about the server.
     pub questions: Vec<&'static str>,
 }

@@ -1,0 +1,51 @@
+//! Lets a day pass on the servers' wall clocks while the lock is unused. This exposes state that
+//! expires, such as a counter of fencing tokens.
+
+use std::time::Duration;
+
+use fencepost_history::names;
+use fencepost_nemesis::Env;
+
+use super::calls::proved;
+use super::case::ClientCase;
+use super::{acquires, releases};
+use crate::cases::Actor::A;
+use crate::cases::Target;
+use crate::driver::proof::{Proved, Stop};
+use crate::driver::wall_clock::Jump;
+
+/// It is longer than a day, which is a common time to keep a key.
+const AGE: Duration = Duration::from_secs(25 * 3600);
+
+/// Has client A acquire and release the lock while the servers' clocks are ahead.
+pub(super) async fn return_next_day(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let env = (case.servers.as_ref()).and_then(|cluster| cluster.env.clone());
+    let env = env.ok_or_else(|| Stop::NotApplicable("there are no servers".into()))?;
+    let jump = Jump::prepare(&*env, env.procs(), "the servers'", AGE.as_secs_f64())?;
+
+    let fault = case.begin_fault(names::NEXT_DAY.into(), jump.kind(), jump.targets());
+    let (handle, effect) = jump.inject().await;
+    let evidence = effect.map(|()| "the servers read the later time".into());
+    let mut result = case.recorder.confirm_fault(Some(fault), evidence);
+    if result.is_ok() {
+        result = take_turn(case).await;
+    }
+
+    if let Some(mut handle) = handle {
+        handle.heal(&*env).await;
+    }
+    case.recorder.heal_fault(Some(fault), || {});
+    result
+}
+
+async fn take_turn(case: &mut ClientCase) -> Result<Proved, Stop> {
+    let outcome = acquires::try_once(case, A, Target::LOCK, Duration::ZERO).await?;
+    if !outcome.is_grant() {
+        // A signature or a certificate may be valid only at the true time.
+        let why = format!("A {outcome} while the servers' clocks were ahead");
+        return Err(Stop::NotApplicable(why));
+    }
+
+    releases::release_fully(case, A, &case.name.clone()).await?;
+    Ok(proved(A, &outcome))
+}
