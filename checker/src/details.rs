@@ -44,9 +44,20 @@ pub struct Details {
     /// What the run should have tested, and did not. Only the check `coverage` sets this.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub untested: Vec<Untested>,
+    /// When and where the check's first violations without an excuse were complete.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moments: Vec<Moment>,
     /// The check's violations that have no excuse, on their way from the check to the judge.
     #[serde(skip)]
     pub(crate) occurrences: Vec<Example>,
+}
+
+/// The time at which a violation was complete, and its lock if it has one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moment {
+    pub time: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<String>,
 }
 
 /// One violation, which stands for `count` similar ones.

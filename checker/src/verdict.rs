@@ -8,7 +8,7 @@ use fencepost_history::{salvage, words};
 use serde::{Deserialize, Serialize};
 
 pub use crate::details::{
-    Culprit, Details, Excused, FaultRecord, GrantRecord, Role, Step, Symptom, Untested,
+    Culprit, Details, Excused, FaultRecord, GrantRecord, Moment, Role, Step, Symptom, Untested,
 };
 use crate::exit;
 pub use crate::leadership::{Interval, Leadership, Periods, Term, TimeBounds};

@@ -8,13 +8,18 @@
   const form = figure.querySelector("form"), last = Number(strip.dataset.last);
   const canvas = document.createElement("canvas"), frame = document.createElement("i");
   const faults = [...strip.querySelectorAll(".band")].map((b) => ({
-    from: Number(b.dataset.a), to: Number(b.dataset.b), name: b.querySelector("title").textContent }));
+    from: Number(b.dataset.a), to: Number(b.dataset.b), name: b.querySelector("title").textContent,
+    id: b.dataset.id, events: b.dataset.events.split(" ").map(Number) }));
+  const violations = [...strip.querySelectorAll(".harm")].map((mark) => ({
+    at: Number(mark.dataset.at), lock: run.locks.indexOf(mark.dataset.lock) }));
   const steps = [...document.querySelectorAll(".steps li")].map((li, n) => ({ at: Number(li.dataset.at), n: n + 1 }));
   const story = { from: Number(figure.dataset.from), to: Number(figure.dataset.to), lock: run.locks.indexOf(figure.dataset.lock) };
-  const NONE = 0xffffffff, MANY = 3000, HEAD = 34, MOST_ROWS = 24;
+  const NONE = 0xffffffff, MANY = 3000, HEAD = 47, MOST_ROWS = 24;
   const WORDS = ["acquire", "read", "write", "add", "renew", "release", "other"];
   // -1: every lock, one row each; else one lock, a row for each client.
   let view = { ...story }, chosen = -1, shown = [];
+  // What a search has found if that is no operation: its time, its description and its event.
+  let found = null;
 
   box.hidden = false;
   frame.className = "frame";
@@ -44,7 +49,7 @@
     const { ops, holds, unit } = it;
     it.op = { start: rising(ops, unit), length: plain(ops), index: rising(ops), answer: plain(ops), hold: plain(ops),
       lock: plain(ops), what: plain(ops) };
-    it.hold = { ok: rising(holds, unit), waited: plain(holds), until: plain(holds), believed: plain(holds), index: rising(holds),
+    it.hold = { ok: rising(holds, unit), waited: plain(holds), certain: plain(holds), believed: plain(holds), index: rising(holds),
       lock: plain(holds), lane: plain(holds), fence: it.fences.split(",") };
     return it;
   }
@@ -72,7 +77,7 @@
     for (let i = 0; i < run.holds; i++) {
       if (one && hold.lock[i] !== view.lock) continue;
       const from = hold.ok[i] - hold.waited[i] * run.unit;
-      const until = hold.until[i] === NONE ? last : hold.ok[i] + hold.until[i] * run.unit;
+      const until = hold.ok[i] + hold.certain[i] * run.unit;
       const to = Math.max(until, hold.ok[i] + hold.believed[i] * run.unit);
       if (from <= view.to && to >= view.from) row(one ? hold.lane[i] : hold.lock[i]).holds.push({ i, from, ok: hold.ok[i], until, to });
     }
@@ -99,7 +104,7 @@
     c.font = "12px system-ui, sans-serif";
     const x = (ns) => gutter + ((ns - view.from) / (view.to - view.from)) * (width - gutter - 8);
     const clip = (v) => Math.max(gutter, Math.min(width - 8, v));
-    const bar = (from, to, y, h) => c.fillRect(clip(x(from)), y, Math.max(clip(x(to)) - clip(x(from)), 1), h);
+    const bar = (from, to, y, h, least = 1) => c.fillRect(clip(x(from)), y, Math.max(clip(x(to)) - clip(x(from)), least), h);
     let free = gutter;
     for (const f of faults.filter((f) => f.from <= view.to && f.to >= view.from)) {
       c.fillStyle = color("band");
@@ -112,6 +117,13 @@
       }
     }
     ticks(c, x, width, height, gutter, color);
+    c.fillStyle = color("c-red");
+    for (const at of violationsInView()) {
+      c.fillRect(x(at) - 1, HEAD - 2, 2, height);
+      c.beginPath();
+      c.moveTo(x(at) - 6, HEAD - 4); c.lineTo(x(at) + 6, HEAD - 4); c.lineTo(x(at), HEAD + 4);
+      c.fill();
+    }
     shown = [];
     rows.forEach((row, n) => {
       const y = HEAD + n * ROW;
@@ -123,9 +135,9 @@
       for (const h of row.holds) {
         c.fillStyle = color("c-blue");
         if (h.ok - h.from > 0) { c.globalAlpha = 0.45; bar(h.from, h.ok, y + 9, 2); c.globalAlpha = 1; }
-        bar(h.ok, Math.max(h.until, h.ok), y + 4, BAR);
+        if (h.until >= view.from && h.ok <= view.to) bar(h.ok, h.until, y + 4, BAR, many ? 1 : 4);
         c.fillStyle = color("over-line");
-        if (h.to > h.until) bar(h.until, h.to, y + 4, BAR);
+        if (h.to > h.until && h.until <= view.to) bar(h.until, h.to, y + 4, BAR);
         const fence = run.hold.fence[h.i], from = clip(x(h.ok)), room = clip(x(h.until)) - from;
         if (fence && BAR > 10 && c.measureText(fence).width + 6 < room) { c.fillStyle = color("on-blue"); c.fillText(fence, from + 3, y + 14); }
       }
@@ -146,9 +158,34 @@
     frame.style.width = `${Math.min(Math.max(((view.to - view.from) / last) * 100, 0.4), 100 - (view.from / last) * 100)}%`;
     const ops = all.reduce((n, r) => n + r.ops.length, 0), hidden = all.length - rows.length;
     canvas.setAttribute("aria-label", `${ops} operations`);
-    if (chosen < 0 || !many) detail.textContent = chosen >= 0 ? say(chosen)
-      : `${time(view.from)} to ${time(view.to)}: ${ops.toLocaleString("en")} operations${many ? ", counted; zoom in to see each" : ""}`
+    if (chosen >= 0) describe(say(chosen), [run.op.index[chosen] + run.op.answer[chosen], run.op.index[chosen]]);
+    else if (found) describe(found.text, [found.event]);
+    else detail.textContent = `${time(view.from)} to ${time(view.to)}: ${ops.toLocaleString("en")} operations${many ? ", counted; zoom in to see each" : ""}`
         + (hidden ? `. ${hidden} more rows with less in them: choose a lock` : "") + missing();
+  }
+
+  function violationsInView() {
+    const isOfLock = (v) => view.lock < 0 || v.lock < 0 || v.lock === view.lock;
+    return violations.filter((v) => isOfLock(v) && v.at >= view.from && v.at <= view.to).map((v) => v.at);
+  }
+
+  // Describes the selection, with a link to the first of its events that the page's table has.
+  function describe(text, events) {
+    detail.textContent = text;
+    const row = events.map((index) => document.getElementById(`e${index}`)).find(Boolean);
+    if (row) detail.append(" ", Object.assign(document.createElement("a"), { href: `#${row.id}`, textContent: "Show the event" }));
+  }
+
+  function deselect() {
+    chosen = -1;
+    found = null;
+  }
+
+  // Zooming keeps the selection in view, or else the violation that the page explains, or the next one.
+  function anchor() {
+    const selected = chosen >= 0 ? (run.op.start[chosen] + end(chosen)) / 2 : found?.at;
+    if (selected >= view.from && selected <= view.to) return selected;
+    return violationsInView()[0] ?? (view.from + view.to) / 2;
   }
 
   // Where there was not room for every operation, the page says so.
@@ -226,29 +263,60 @@
     form.lock.value = lock >= 0 ? run.locks[lock] : "";
     requestAnimationFrame(draw);
   }
-  const move = (share) => { chosen = -1; go(view.from + share * (view.to - view.from), view.to + share * (view.to - view.from)); };
-  const zoom = (by, at = (view.from + view.to) / 2) => go(at - (at - view.from) * by, at + (view.to - at) * by);
-  const whole = () => { chosen = -1; go(0, last * 1.01); };
-  const center = (at, lock) => { chosen = -1; const half = (view.to - view.from) / 2; go(at - half, at + half, lock); };
+  const move = (share) => { deselect(); go(view.from + share * (view.to - view.from), view.to + share * (view.to - view.from)); };
+  const zoom = (by, at = anchor()) => go(at - (at - view.from) * by, at + (view.to - at) * by);
+  const whole = () => { deselect(); go(0, last * 1.01); };
+  const center = (at, lock) => { deselect(); const half = (view.to - view.from) / 2; go(at - half, at + half, lock); };
 
   function choose(i) {
+    deselect();
     chosen = i;
     const span = Math.min(view.to - view.from, Math.max(end(i) - run.op.start[i], 2e7) * 4);
     const at = (run.op.start[i] + end(i)) / 2, lock = view.lock < 0 ? -1 : run.op.lock[i];
     go(at - span / 2, at + span / 2, lock);
   }
 
-  function find(text) {
-    const number = /^#?(\d+)$/.exec(text), want = text.toLowerCase().replace(/^w(\d+)$/, "worker $1");
-    if (number) {
-      const n = Number(number[1]), { index, answer } = run.op;
-      let best = -1;
-      for (let i = 0; i < run.ops; i++) {
-        if (index[i] === n || (answer[i] !== NONE && index[i] + answer[i] === n)) { best = i; break; }
-        if (index[i] <= n) best = i;
-      }
-      if (best >= 0) { view.lock = run.op.lock[best]; return choose(best); }
+  function show(at, lock, text, event) {
+    center(at, lock);
+    found = { at, text, event };
+  }
+
+  function showFault(fault, event) {
+    const margin = Math.max((fault.to - fault.from) / 4, 1e8);
+    go(fault.from - margin, fault.to + margin);
+    show((fault.from + fault.to) / 2, view.lock, `Fault ${fault.id}: ${fault.name}`, event);
+  }
+
+  function findEvent(event) {
+    const { index, answer } = run.op;
+    const op = index.findIndex((invoked, i) => invoked === event || (answer[i] !== NONE && invoked + answer[i] === event));
+    if (op >= 0) {
+      view.lock = run.op.lock[op];
+      return choose(op);
     }
+
+    const fault = faults.find((f) => f.events.includes(event));
+    if (fault) return showFault(fault, event);
+
+    const row = document.getElementById(`e${event}`);
+    if (!row) {
+      detail.textContent = `This page does not have event ${event}. The file history.jsonl has every event.`;
+      return;
+    }
+    const [at, lock] = [Number(row.dataset.at), run.locks.indexOf(row.dataset.lock)];
+    const [process, , what] = [...row.cells].slice(2).map((cell) => cell.textContent);
+    show(at, lock < 0 ? view.lock : lock, `Event ${event}: ${what} of ${process} at ${time(at, 6)}`, event);
+  }
+
+  function find(text) {
+    const want = text.toLowerCase().replace(/^w(\d+)$/, "worker $1");
+    const event = /^(?:event\s*)?#?(\d+)$/.exec(want.replaceAll(",", ""));
+    if (event) return findEvent(Number(event[1]));
+
+    const id = want.replace(/^fault\s*/, "").replace(/^\d+$/, "f$&");
+    const fault = faults.find((f) => f.id.toLowerCase() === id);
+    if (fault) return showFault(fault, fault.events[0]);
+
     const lock = run.locks.findIndex((l) => l.toLowerCase() === want);
     if (lock >= 0) { return center((view.from + view.to) / 2, lock); }
     const mine = (i) => { const name = run.lanes[run.op.what[i] >> 8].toLowerCase(); return name === want || name.startsWith(`${want},`); };
@@ -271,13 +339,13 @@
   form.find.addEventListener("keydown", (e) => { if (e.key === "Enter") { e.preventDefault(); form.requestSubmit(); } });
   form.lock.addEventListener("change", () => {
     const lock = run.locks.indexOf(form.lock.value);
-    chosen = -1;
+    deselect();
     go(view.from, view.to, lock);
   });
   form.addEventListener("click", (e) => {
     const { move: by, zoom: how } = e.target.dataset;
     if (by) move(Number(by) / 2);
-    if (how === "story") { chosen = -1; go(story.from, story.to, story.lock); }
+    if (how === "story") { deselect(); go(story.from, story.to, story.lock); }
     else if (how === "0") whole();
     else if (how) zoom(Number(how));
   });
@@ -306,14 +374,17 @@
       return go(drag.from + by, drag.to + by);
     }
     const near = nearest(e);
-    if (near >= 0) detail.textContent = say(near);
+    // The description of a selection stays, so that the pointer can reach its link.
+    canvas.title = near >= 0 ? say(near) : "";
+    if (near >= 0 && chosen < 0 && !found) detail.textContent = say(near);
   });
   stage.addEventListener("pointerup", (e) => {
-    const near = nearest(e);
-    if (drag && !drag.moved) { chosen = near; draw(); }
+    if (drag && !drag.moved) {
+      deselect();
+      chosen = nearest(e);
+      draw();
+    }
     drag = null;
-    const row = near >= 0 && document.getElementById(`e${run.op.index[near] + run.op.answer[near]}`);
-    if (row) detail.append(" ", Object.assign(document.createElement("a"), { href: `#${row.id}`, textContent: "Show the event" }));
   });
   stage.addEventListener("wheel", (e) => {
     if (!e.ctrlKey && !e.metaKey) return;

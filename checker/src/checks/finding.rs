@@ -3,7 +3,7 @@
 //! check and turns them into its result in `verdict.json`.
 
 use super::occurrences::Occurrences;
-use crate::details::Example;
+use crate::details::{Example, Moment};
 use crate::fold::{Candidate, Faults, Fold, Grant, Scope, Stamp};
 use crate::verdict::{
     CheckResult, Culprit, Details, Excused, Expected, FaultRecord, Step, Verdict,
@@ -108,6 +108,7 @@ impl Finding {
     #[must_use]
     pub fn granted(self, g: &Grant) -> Finding {
         let lease = match g.ttl {
+            Some(ttl) if g.may_share_older_lease() => format!(" for up to {}", seconds(ttl)),
             Some(ttl) => format!(" for {}", seconds(ttl)),
             None => String::new(),
         };
@@ -165,8 +166,12 @@ impl Finding {
         } else {
             "lease"
         };
-        let from = g.renewed.map_or(g.acquire, |(sent, _)| sent);
-        let words = format!("earliest possible expiry of the {what} of {}", g.who());
+        // The stamp of a renewal's sending can be that of any earlier event.
+        let from = g.renewed.map_or(g.acquire, |(_, response)| response);
+        let mut words = format!("earliest possible expiry of the {what} of {}", g.who());
+        if g.may_share_older_lease() {
+            words += ", whose session may be older than its grant";
+        }
         self.follow(from, time, words)
     }
 
@@ -204,12 +209,16 @@ pub fn plural(n: u64, thing: &str) -> String {
     }
 }
 
+/// The most violations of one check whose time and lock are saved.
+const MAX_MOMENTS: usize = 200;
+
 /// Counts findings, and keeps the one that cites the fewest events. The earliest wins a tie.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
     pub count: u64,
     best: Option<Finding>,
     occurrences: Occurrences,
+    moments: Vec<Moment>,
     /// Findings that a fault may excuse. They are not in `count` until they are settled.
     excusable: Vec<(Vec<Candidate>, Findings)>,
     excused: Vec<Excused>,
@@ -226,6 +235,12 @@ impl Findings {
         self.count += 1;
 
         let f = f.sorted();
+        if let Some(at) = f.details.at.filter(|_| self.moments.len() < MAX_MOMENTS) {
+            self.moments.push(Moment {
+                time: at.time,
+                lock: f.details.grants.last().map(|grant| grant.lock.clone()),
+            });
+        }
         self.occurrences.add(Example {
             reason: f.reason.clone(),
             evidence: f.evidence.clone(),
@@ -258,6 +273,7 @@ impl Findings {
             let Some(Candidate { excuse, fault }) = fold.confirmed(&candidates) else {
                 keep_smaller(&mut self.best, best);
                 self.occurrences.append(group.occurrences);
+                self.moments.extend(group.moments);
                 continue;
             };
             keep_smaller(&mut self.best_excused, best);
@@ -273,6 +289,9 @@ impl Findings {
                 }),
             }
         }
+
+        self.moments.sort_by_key(|moment| moment.time);
+        self.moments.truncate(MAX_MOMENTS);
         self
     }
 
@@ -312,6 +331,7 @@ impl Findings {
             details: Details {
                 excused: self.excused,
                 all_excused,
+                moments: self.moments,
                 occurrences: self.occurrences.into_examples(),
                 ..best.details
             },

@@ -8,7 +8,7 @@ use fencepost_history::{Mode, Stamp, Value};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Naming, Who};
-use super::lease::LeaseBounds;
+use super::lease::{Basis, LeaseBounds};
 
 /// A lock of this history: `0..`[`Fold::keys`](super::Fold::keys).
 pub type KeyId = u32;
@@ -112,6 +112,11 @@ impl Grant {
     /// The time of [`LeaseBounds::latest_expiry`].
     pub fn latest_expiry(&self) -> Option<i64> {
         self.lease().map(|lease| lease.latest_expiry.time)
+    }
+
+    /// Whether its earliest expiry allows for a session that began before the grant.
+    pub fn may_share_older_lease(&self) -> bool {
+        (self.lease).is_some_and(|lease| lease.earliest_expiry.basis == Basis::SharedSession)
     }
 
     /// When the last request that granted or renewed it was sent, at the earliest.

@@ -123,7 +123,7 @@ impl Fold {
 
     /// The grant that makes a write under `grant` late, if the write took effect no earlier than
     /// `act`. See [`Grant::late_write`].
-    pub(crate) fn late_write(&self, grant: &Grant, act: Stamp) -> Option<Cow<'_, Grant>> {
+    pub fn late_write(&self, grant: &Grant, act: Stamp) -> Option<Cow<'_, Grant>> {
         (grant.expired_for(act)).then(|| self.successors(grant, act.index).next())?
     }
 

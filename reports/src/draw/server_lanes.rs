@@ -41,6 +41,11 @@ pub(crate) fn label(text: &str, left: f64, room: f64) -> String {
 /// The lanes as HTML. There are none if the run's servers are not known.
 pub(crate) fn lanes(run: &Run) -> String {
     let seen = terms(run).map(|(leader, ..)| u64::from(leader) + 1).max();
+    let has_faults = (run.scan.faults.iter()).any(|told| told.fault.is_on_servers());
+    if seen.is_none() && !has_faults {
+        return String::new();
+    }
+
     let servers = run.facts.nodes.max(seen).unwrap_or(0).min(MAX_LANES) as u32;
     (0..servers).map(|server| lane(run, server)).collect()
 }

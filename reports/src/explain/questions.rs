@@ -281,7 +281,7 @@ fn outcomes(measured: &Rate) -> String {
         share(measured.busy)
     );
     if measured.errors > 0 {
-        sentences += &format!(" Errors ended {}.", share(measured.errors));
+        sentences += &format!(" Another {} failed with an error.", share(measured.errors));
     }
     if measured.rejected > 0 {
         sentences += &format!(

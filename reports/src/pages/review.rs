@@ -1,7 +1,7 @@
 //! Renders `review.html` and `review.md`, from which a design review can choose a lock. Everything
 //! on them comes from the saved folders of the candidates' tests and loads.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use askama::Template;
 
@@ -15,9 +15,9 @@ use crate::explain::suite::findings::Finding;
 use crate::explain::suite::server_story;
 use crate::explain::whose_store;
 use crate::pages::comparison::overload_mark;
-use crate::pages::files;
 use crate::pages::report::shown;
 use crate::pages::summary::md;
+use crate::pages::{files, link};
 use crate::read::batch::row::{Came, Planned, Row};
 use crate::read::metadata::shell_line;
 use crate::read::review::{self, Candidate, Event, Test};
@@ -112,6 +112,8 @@ struct Entry<'a> {
     /// The text of the cell below its label.
     lines: Vec<String>,
     repeat: String,
+    /// The link to the report of its case, or nothing if it has none.
+    report: String,
     /// The diagrams for wide and narrow screens, or nothing if there is nothing to draw.
     diagrams: String,
     trace: Vec<String>,
@@ -123,7 +125,16 @@ struct Entry<'a> {
 /// If `review.json` is missing or malformed, or a page cannot be written.
 pub fn write(folder: &Path) -> Result<Overview, ReportError> {
     let candidates = review::read(folder)?;
-    let page = Page::of(&candidates);
+    let page = Page::of(folder, &candidates);
+
+    // A test writes a report only for a case that has failed.
+    let entries = page.rows.iter().flat_map(|row| &row.entries);
+    for case in entries.filter_map(|entry| case_folder(&entry.cell)) {
+        if !case.join("report.html").exists() {
+            crate::render(&case)?;
+        }
+    }
+
     let html = Html {
         review_css: include_str!("../../assets/review.css"),
         page: &page,
@@ -152,7 +163,7 @@ pub fn write(folder: &Path) -> Result<Overview, ReportError> {
 }
 
 impl<'a> Page<'a> {
-    fn of(candidates: &'a [Candidate]) -> Page<'a> {
+    fn of(folder: &Path, candidates: &'a [Candidate]) -> Page<'a> {
         let cells_of = |candidate| Event::ALL.map(|event| Cell::of(event, candidate));
         let cells: Vec<_> = candidates.iter().map(cells_of).collect();
         let pairs = || candidates.iter().zip(&cells);
@@ -175,7 +186,7 @@ impl<'a> Page<'a> {
         for (x, (candidate, cells)) in (1..).zip(candidates.iter().zip(cells)) {
             for (y, (row, cell)) in (1..).zip(rows.iter_mut().zip(cells)) {
                 let id = format!("cell-{y}-{x}");
-                row.entries.push(entry(id, candidate, cell));
+                row.entries.push(entry(id, folder, candidate, cell));
             }
             let error = |why: &String| {
                 format!(
@@ -292,7 +303,7 @@ fn settings(candidate: &Candidate) -> [String; 6] {
     ]
 }
 
-fn entry<'a>(id: String, candidate: &Candidate, cell: Cell<'a>) -> Entry<'a> {
+fn entry<'a>(id: String, folder: &Path, candidate: &Candidate, cell: Cell<'a>) -> Entry<'a> {
     let short = |text: &String| clip(&text.replace('`', ""), 90);
     let mut lines: Vec<String> = cell.answers.iter().map(short).collect();
     lines.extend((cell.unavailable.iter()).map(|time| format!("Unavailable {time}")));
@@ -316,10 +327,23 @@ fn entry<'a>(id: String, candidate: &Candidate, cell: Cell<'a>) -> Entry<'a> {
         label: format!("{}{race}", cell.grade.label()),
         lines,
         repeat: repeat.unwrap_or_default(),
+        report: link_to_case(folder, &cell).unwrap_or_default(),
         diagrams,
         trace,
         cell,
     }
+}
+
+/// The folder of the case that has decided a cell.
+fn case_folder(cell: &Cell) -> Option<PathBuf> {
+    let (test, case) = cell.source?;
+    case.dir(&test.dir).filter(|folder| folder.is_dir())
+}
+
+/// The link from the page in the folder `review` to the report of a cell's case.
+fn link_to_case(review: &Path, cell: &Cell) -> Option<String> {
+    let folder = case_folder(cell)?;
+    Some(link::report(folder.strip_prefix(review).ok()?.to_str()?))
 }
 
 /// The diagrams of the violation in a case, and its trace as text.
@@ -356,7 +380,7 @@ fn code(line: &str) -> String {
 }
 
 const LEGEND: [&str; 5] = [
-    "Safe: the event provably happened while a lock was held, and no second client got that lock while it was held. Needs tokens: two clients held it, and only a fenced store, which checks fencing tokens, protected the data. Unsafe: the lock broke, and it has no tokens, or they did not protect the data. Failed: the lock stopped working, or it broke and no late write tested its tokens.",
+    "Safe: the event provably happened while a lock was held, and no second client got that lock while it was held. Needs fencing: two clients held it, but the lock has fencing tokens, and a store that checks them protected the data. Unsafe: the lock broke, and it has no tokens, or they did not protect the data. Failed: the lock stopped working, or it broke and no late write tested its tokens.",
     "Data is damaged if an old holder's write arrives after a new holder's, and the store accepts both. An unfenced store always does.",
     "Unavailable: the time from the event to the next grant, of the same lock after a holder's event and of a new lock otherwise. Clients poll, so it is an upper bound. \"Until repair\" means that nothing was granted while the event lasted. Server events also hold locks with a lease of 120 s, to see whether they survive.",
     "A cell with a count depends on a race inside the service. It was tried several times, and the worst try gives its grade. A safe cell is evidence and not a proof.",

@@ -8,6 +8,7 @@ use fencepost_checker::checks::{self, is_modelled, pictured};
 use fencepost_history::{Event, Process, Reader, names};
 
 use super::events::select;
+use super::exhibit::Exhibit;
 use super::run::Run;
 use super::verdict::Answers;
 
@@ -73,7 +74,17 @@ pub(crate) fn context(run: &Run) -> &BTreeMap<u64, Event> {
 impl Run {
     /// Whether the page's table of events has this one.
     pub(crate) fn shows(&self, index: u64) -> bool {
-        self.scan.shown.contains_key(&index) || context(self).contains_key(&index)
+        self.shown(index).is_some()
+    }
+
+    /// Whether a step or a row of this exhibit may link to an event.
+    pub(crate) fn links(&self, exhibit: &Exhibit, index: u64) -> bool {
+        self.shown(index)
+            .is_some_and(|event| !exhibit.is_foreign(event))
+    }
+
+    fn shown(&self, index: u64) -> Option<&Event> {
+        (self.scan.shown.get(&index)).or_else(|| context(self).get(&index))
     }
 }
 

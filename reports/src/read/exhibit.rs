@@ -6,6 +6,7 @@ use fencepost_checker::checks;
 use fencepost_checker::verdict::Details;
 use fencepost_findings::incident::Suspect;
 use fencepost_findings::{CaseResult, Failure, Results};
+use fencepost_history::Event;
 
 use super::logs::Log;
 use super::scan::excerpt::Close;
@@ -77,13 +78,17 @@ impl Exhibit {
         Close::new(self.cited().collect(), needs_cause)
     }
 
-    /// The events of its evidence and its trace, and that of the operation which caused it.
+    /// The events of its evidence, its trace and its grants, and that of the operation which caused
+    /// it.
     pub(super) fn cited(&self) -> impl Iterator<Item = u64> {
         let result = &self.check.result;
         let steps = result.story.iter().take(MAX_DRAWN).map(|step| step.index);
         let culprit = self.details().operation;
         let culprit = culprit.map(|op| op.completion.unwrap_or(op.invoke).index);
-        steps.chain(self.evidence().iter().copied()).chain(culprit)
+        let grants = self.details().grants.iter().take(MAX_DRAWN);
+        (steps.chain(self.evidence().iter().copied()))
+            .chain(grants.map(|grant| grant.granted.index))
+            .chain(culprit)
     }
 
     /// The events of its evidence. If there are too many, these are the last, which show the
@@ -95,6 +100,14 @@ impl Exhibit {
 
     pub(crate) fn details(&self) -> &Details {
         &self.check.result.details
+    }
+
+    /// Whether an event belongs to a lock that has no part in the violation. A step can rest on
+    /// such an event, because any event can serve as a bound on the time of another.
+    pub(crate) fn is_foreign(&self, event: &Event) -> bool {
+        let grants = &self.details().grants;
+        let is_other = |lock: &str| grants.iter().all(|grant| grant.lock != lock);
+        !grants.is_empty() && event.key.as_deref().is_some_and(is_other)
     }
 
     pub(crate) fn is_finding(&self) -> bool {

@@ -120,9 +120,7 @@ impl<'s> Timeline<'s> {
     /// Times are in the header's unit. Increasing columns are delta-encoded.
     pub(crate) fn pack(&self, fold: &Fold, last: i64) -> String {
         let unit = (last / i64::from(u32::MAX - 1) + 1).max(1_000);
-        let names: Vec<String> = (0..fold.keys())
-            .map(|k| printable(&clip(&without_padding(fold.key_name(k)), MAX_NAME)).into_owned())
-            .collect();
+        let names = Vec::from_iter((0..fold.keys()).map(|key| lock_label(fold.key_name(key))));
         let (mut lanes, mut numbers) = (Vec::new(), HashMap::<Who, u32>::new());
         let of_operations = self.operations.iter().map(|op| lane(op.who));
         for who in of_operations.chain(self.holds.iter().map(|hold| hold.who)) {
@@ -158,16 +156,18 @@ impl<'s> Timeline<'s> {
         columns.plain(r.iter().map(|r| numbers[&lane(r.who)] << 8 | what(r)));
         columns.rising(h.iter().map(|h| time(h.ok.time)));
         columns.plain(h.iter().map(|h| since(h.asked, h.ok.time)));
-        columns.plain(
-            h.iter()
-                .map(|h| h.until.map_or(NONE, |u| since(h.ok.time, u))),
-        );
+        columns.plain(h.iter().map(|h| since(h.ok.time, h.certain.min(last))));
         columns.plain(h.iter().map(|h| since(h.ok.time, h.believed)));
         columns.rising(h.iter().map(|h| h.ok.index as u32));
         columns.plain(h.iter().map(|h| h.key));
         columns.plain(h.iter().map(|h| numbers[&h.who]));
         columns.text(&head.to_string())
     }
+}
+
+/// The name by which the timeline knows a lock.
+pub(crate) fn lock_label(name: &str) -> String {
+    printable(&clip(&without_padding(name), MAX_NAME)).into_owned()
 }
 
 /// A bit field: the operation, its outcome, and the store's result for a late write.

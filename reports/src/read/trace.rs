@@ -2,6 +2,7 @@
 //! its own list, called a trace. Several checks often see the same incident, so related traces are
 //! merged into one.
 
+use fencepost_checker::checks::Finding;
 use fencepost_checker::fold::Naming;
 use fencepost_checker::verdict::{Culprit, Role, Step, Verdict};
 use fencepost_history::Stamp;
@@ -43,6 +44,9 @@ impl Story {
             // The first steps name the holder, and the last ones show the violation.
             steps.drain(MAX_STEPS / 2..steps.len() - MAX_STEPS / 2);
         }
+        if !steps.is_empty() {
+            add_grants(&mut steps, told, close);
+        }
         let times = steps.iter().map(|s| s.time);
         let span = times.clone().min().zip(times.max());
         if let Some(step) = told
@@ -65,7 +69,10 @@ impl Story {
                 let before = steps.len();
                 for step in &other.result.story {
                     let answer = close.answer_of(step.index);
-                    let said = |s: &Step| s.index == step.index || Some(s.index) == answer;
+                    // An expiry cites an acquire, but is later than its response.
+                    let said = |s: &Step| {
+                        s.index == step.index || (Some(s.index) == answer && step.time <= s.time)
+                    };
                     let new = !steps.iter().any(said);
                     if new && (from..=to).contains(&step.time) && steps.len() < MAX_STEPS {
                         steps.push(step.clone());
@@ -163,6 +170,18 @@ impl Story {
                 time: at.time,
                 text,
             });
+        }
+    }
+}
+
+/// Adds a step for each grant of the violation that its trace does not mention. For example, the
+/// trace of a lost update has only the writes.
+fn add_grants(steps: &mut Vec<Step>, told: &Check, close: &Close) {
+    let records = told.result.details.grants.iter();
+    for grant in records.filter_map(|record| close.grant(Some(record.id))) {
+        if steps.len() < MAX_STEPS && steps.iter().all(|step| step.index != grant.ok.index) {
+            let trace = Finding::new(String::new()).granted(grant).story;
+            steps.extend(trace.into_iter().take(1));
         }
     }
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use crate::chromium::Page;
 use crate::example::Example;
+use crate::true_pictures::Generated;
 use crate::{chromium, example};
 
 fn reported(lock: &str) -> tempfile::TempDir {
@@ -67,6 +68,74 @@ fn a_report_is_walked_followed_and_printed() {
     assert_eq!(page.files(), 2, "each visit asks for one file");
 }
 
+const DETAIL: &str = "document.querySelector('.detail').textContent";
+
+fn find(page: &mut Page, text: &str, expected: &str) {
+    page.eval(&format!(
+        "(() => {{ const form = document.querySelector('form.tools'); \
+         form.find.value = '{text}'; form.requestSubmit(); }})()"
+    ));
+    page.until(&format!("{DETAIL}.includes('{expected}')"));
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn find_leads_to_the_event_and_its_link_stays() {
+    let program = chromium::program();
+    let folder = reported("L0");
+    let mut page = Page::open(program);
+    page.size(1280, 800);
+    page.go(&folder.path().join("report.html"));
+
+    let band = "document.querySelector('.strip .band').dataset";
+    let id = page.eval(&format!("{band}.id"));
+    let injection = page.eval(&format!("{band}.events.split(' ')[0]"));
+    find(&mut page, injection.as_str().unwrap(), "pause of worker 0");
+    find(&mut page, "999999", "does not have event 999999");
+    find(
+        &mut page,
+        &format!("fault {}", id.as_str().unwrap()),
+        "pause of",
+    );
+
+    let step = page.eval("document.querySelector('.steps a.ev').textContent");
+    find(&mut page, step.as_str().unwrap(), "acquire by worker 0");
+
+    // The pointer crosses every other operation on its way to the link.
+    page.eval(
+        "(() => { const stage = document.querySelector('.stage'), box = stage.getBoundingClientRect(); \
+         for (let x = box.left; x < box.right; x += 8) for (let y = box.top; y < box.bottom; y += 8) \
+         stage.dispatchEvent(new PointerEvent('pointermove', { clientX: x, clientY: y })); \
+         stage.focus(); })()",
+    );
+    page.key("Tab");
+    page.until("document.activeElement.textContent === 'Show the event'");
+    assert_eq!(page.complaints(), [""; 0]);
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn zooming_keeps_the_violation_in_view() {
+    let program = chromium::program();
+    let mut histories = (0..).map(Generated::new);
+    let folder = histories
+        .find(|it| it.double_grants == 1)
+        .unwrap()
+        .reported();
+    let mut page = Page::open(program);
+    page.size(1280, 800);
+    page.go(&folder.path().join("report.html"));
+
+    let at = page.eval("document.querySelector('.strip .harm').dataset.at / 1e9");
+    for _ in 0..6 {
+        page.eval("document.querySelector('[data-zoom=\"0.5\"]').click()");
+    }
+    page.until(&format!(
+        "(([from, to]) => from <= {at} && {at} <= to && to - from < 0.5)({DETAIL}.match(/[\\d.]+/g).map(Number))"
+    ));
+    assert_eq!(page.complaints(), [""; 0]);
+}
+
 /// The verdict is on the first screen, and nothing is wider than the screen.
 #[test]
 #[ignore = "needs chromium"]
@@ -93,6 +162,10 @@ fn the_first_screen_decides_on_a_desk_and_on_a_phone() {
         // Open everything: still nothing is wider.
         page.eval("document.querySelectorAll('details').forEach((d) => { d.open = true; })");
         assert_eq!(page.eval(fits), true, "opened, it scrolls sideways");
+
+        let is_beside_text = "[...document.querySelectorAll('pre.command')].every((pre) => \
+            parseFloat(getComputedStyle(pre).paddingRight) > pre.querySelector('button').offsetWidth)";
+        assert_eq!(page.eval(is_beside_text), true, "Copy covers the command");
     }
     assert_eq!(page.complaints(), [""; 0]);
 }
@@ -129,6 +202,13 @@ fn hostile_names_run_nothing_and_break_no_layout() {
         "long".repeat(400)
     );
     let folder = reported(&name);
+
+    // An image's digest has no place for a line break.
+    let path = folder.path().join("run.json");
+    let run = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(path, run.replace("8.0.2", &"63127e42".repeat(8))).unwrap();
+    fencepost_reports::render(folder.path()).unwrap();
+
     let mut page = Page::open(program);
     page.size(390, 844);
     page.go(&folder.path().join("report.html"));

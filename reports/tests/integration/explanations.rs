@@ -360,6 +360,39 @@ fn a_leak_is_attributed_to_the_last_holder() {
 }
 
 #[test]
+fn a_lost_update_without_tokens_is_told_from_the_first_grant() {
+    let read = |history: History, worker| {
+        let sent = history.event(worker, "invoke", "read", owner(worker));
+        sent.event(worker, "ok", "read", json!({"value": null}))
+    };
+    let start_write = |history: History, worker| {
+        let mut write = owner(worker);
+        (write["value"], write["prev"]) = (json!(worker + 1), Value::Null);
+        read(history.acquire(worker), worker).event(worker, "invoke", "write", write)
+    };
+    let point = |state| {
+        let value = json!({"name": "before-store-write", "process": 0, "state": state});
+        json!({"process": "w0", "type": "info", "f": "point", "value": value})
+    };
+    let paused = start_write(start(), 0)
+        .push(point("reached"))
+        .inject("pause", &["worker:0"], json!({}))
+        .push(point("go"));
+    let history = start_write(paused.wait(11_000), 1)
+        .event(1, "ok", "write", Value::Null)
+        .fault_event("pause", &["worker:0"], ("heal", "started"), json!({}))
+        .fault_event("pause", &["worker:0"], ("heal", "healed"), json!({}))
+        .event(0, "ok", "write", Value::Null);
+
+    let system = json!({"name": "redlock", "lease": true, "fence": false});
+    let report = history.tokenless().report_with(json!({"system": system}));
+    assert_has(&report.lines.what, "overwrote newer data");
+    assert_has(&report.lines.how, "worker 0 was paused");
+    assert_has(&report.lines.remedy, "a lock that issues fencing tokens");
+    assert_has(&report.html, "earliest possible expiry for worker 0");
+}
+
+#[test]
 fn the_end_of_a_lease_is_presented_as_a_bound_with_old_and_new_verdict_files() {
     let folder = tempfile::tempdir().unwrap();
     example::Example::kleppmann("L0").write(folder.path());
@@ -368,7 +401,7 @@ fn the_end_of_a_lease_is_presented_as_a_bound_with_old_and_new_verdict_files() {
         assert_has(&report.lines.what, "paused for 2.5 s overwrote newer data");
         assert_has(
             &report.lines.how,
-            "earliest possible expiry of the writer's lease was 8.004 s",
+            "The lease of worker 0 may have expired at 8.004 s",
         );
         assert_has(&report.html, "earliest possible expiry for worker 0");
         assert!(!report.html.contains("had ended at"));

@@ -15,3 +15,4 @@ mod plots;
 mod render;
 mod review;
 mod test_report;
+mod true_pictures;

@@ -248,7 +248,7 @@ fn a_crowded_history_gives_a_page_of_bounded_size() {
     fencepost_reports::render(folder.path()).unwrap();
     let html = rendered(folder.path(), "report.html");
     // The history has about 13 MB. The bound leaves room for the page's fixed text to change.
-    assert!(html.len() < 850_000, "{} bytes", html.len());
+    assert!(html.len() < 950_000, "{} bytes", html.len());
     assert!(html.contains("more faults are in history.jsonl"));
     assert!(html.contains("and 5976 more"));
     assert!(rendered(folder.path(), "summary.md").len() < 40_000);

@@ -95,6 +95,9 @@ fn a_race_is_tried_again_and_its_worst_try_gives_the_grade() {
     let first = save_try(folder, "1", &[]);
     let (cell, overview) = pause_row(folder, std::slice::from_ref(&first));
     assert_eq!(cell, "✓ Safe (broke in 0 of 1)");
+    let page = std::fs::read_to_string(folder.join("review.html")).unwrap();
+    assert!(page.contains("href=\"./1/case/report.html\""));
+    assert!(folder.join("1/case/report.html").is_file());
     let again = overview.races[0].command().join(" ");
     assert!(
         again.ends_with("--case pause.leader+outlast+heal"),

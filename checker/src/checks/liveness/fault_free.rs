@@ -71,7 +71,9 @@ impl FaultFree {
             What::Done(op, kind) if op.f == F::Acquire && self.servers_faulted => {
                 let error = cx.event.error.as_deref();
                 if fails(*kind, error) && !worker_gone(error) {
-                    self.servers = self.servers.and(Some((now, "an acquire last failed")));
+                    self.servers = self
+                        .servers
+                        .and(Some((now, "the servers returned their last error")));
                 }
             }
             _ if matches!(cx.seen.said, Body::Leader { node: Some(_) }) => {

@@ -143,7 +143,13 @@ fn vacated(fold: &Fold, reason: String, v: &Vacancy) -> Finding {
             finding = finding.tell(release, format!("{} releases lock {:?}", g.who(), g.name));
         }
     }
-    finding.tell(v.since, format!("the lock is vacant: {}", v.cause))
+    finding.tell(
+        v.since,
+        format!(
+            "nobody holds the lock, and the time to free it starts now, because {}",
+            v.cause
+        ),
+    )
 }
 
 fn overdue(fold: &Fold, what: &str, v: &Vacancy, deadline: i64, time: i64) -> Finding {

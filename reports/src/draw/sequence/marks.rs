@@ -40,6 +40,16 @@ pub(super) fn span(span: &Span, x: f64, top: f64, bottom: f64) -> String {
     )
 }
 
+/// A part of a hold, on the lane at `x`. A very short one is still visible.
+pub(super) fn bar(class: &str, x: f64, top: f64, bottom: f64, tip: &str) -> String {
+    format!(
+        "<rect class=\"{class}\" x=\"{:.1}\" y=\"{top:.1}\" width=\"8\" height=\"{:.1}\" rx=\"2\"><title>{}</title></rect>",
+        x - 4.0,
+        (bottom - top).max(4.0),
+        esc(tip)
+    )
+}
+
 /// The box that states the violation, and its height.
 pub(super) fn violation(lines: &[String], top: f64, width: f64) -> (String, f64) {
     let height = LINE * (lines.len() + 1) as f64;

@@ -1,8 +1,8 @@
 //! The data of a sequence diagram, independent of its layout.
 
-use std::sync::Arc;
-
 use fencepost_checker::fold::Stamp;
+
+use crate::read::scan::holds::Hold;
 
 /// A lane of the diagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,17 +121,11 @@ pub(crate) struct Client {
     pub caption: String,
 }
 
-/// One client's hold of the lock.
+/// A hold in the lane of its client.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Hold {
+pub(crate) struct Bar {
     pub client: usize,
-    /// The grant. The hold is provable up to `until`, and the client claims it up to `believed`.
-    pub from: Stamp,
-    pub until: Option<i64>,
-    pub believed: i64,
-    pub lock: Arc<str>,
-    pub is_exclusive: bool,
-    pub fence: Option<u64>,
+    pub hold: Hold,
 }
 
 /// A period in which a server led, or had a fault.
@@ -155,7 +149,7 @@ pub(crate) struct Sequence {
     pub has_only_servers: bool,
     pub store: Option<String>,
     pub rows: Vec<Row>,
-    pub holds: Vec<Hold>,
+    pub bars: Vec<Bar>,
     pub spans: Vec<Span>,
     /// What went wrong. It is stated below the last row.
     pub violation: Option<String>,

@@ -4,7 +4,7 @@
 use std::fmt::Write;
 
 use super::marks::{self, CHAR, LINE};
-use super::model::{Hold, Place, Row, Sequence, Tone, What};
+use super::model::{Bar, Place, Row, Sequence, Tone, What};
 use crate::draw::svg::esc;
 use crate::words::{clip, fold, seconds};
 
@@ -69,10 +69,13 @@ pub(crate) fn draw(
     }
     pen.lanes(height);
     pen.spans(height);
-    pen.holds(height);
+    pen.bars(height);
     pen.gaps(height);
+    let mut numbered = None;
     for (n, row) in it.rows.iter().enumerate() {
-        pen.row(n, row, step(row), linked(row.at.index));
+        let number = step(row).filter(|number| numbered != Some(*number));
+        numbered = number.or(numbered);
+        pen.row(n, row, number, linked(row.at.index));
     }
     if let Some(text) = &it.violation {
         let lines = wrap(text, (width - 20.0) / BOLD_CHAR);
@@ -168,10 +171,11 @@ impl Pen<'_> {
         wrap(&row.text, (room - 20.0) / CHAR)
     }
 
-    /// The y coordinate of a time that has no row, in proportion between the rows around it.
+    /// The y coordinate of a time. Between two rows, it is in proportion to their times.
     fn between_rows(&self, time: i64, height: f64) -> f64 {
         let rows = &self.it.rows;
-        match rows.iter().position(|row| row.at.time > time) {
+        match rows.iter().position(|row| row.at.time >= time) {
+            Some(row) if rows[row].at.time == time => self.y(row),
             Some(0) => TOP - 12.0,
             Some(next) => {
                 let (before, after) = (rows[next - 1].at.time, rows[next].at.time);
@@ -189,12 +193,6 @@ impl Pen<'_> {
             let bottom = self.between_rows(span.until, height);
             self.out += &marks::span(span, self.x(Place::Server(span.server)), top, bottom);
         }
-    }
-
-    /// The y coordinate of a time, which is that of the first row at or after it.
-    fn at(&self, time: i64, height: f64) -> f64 {
-        let next = self.it.rows.iter().position(|r| r.at.time >= time);
-        next.map_or(height - 6.0, |n| self.y(n))
     }
 
     fn lanes(&mut self, height: f64) {
@@ -252,53 +250,41 @@ impl Pen<'_> {
 
     /// Shades the time in which two clients hold or claim the lock.
     fn overlaps(&mut self, height: f64) {
-        let (holds, width) = (&self.it.holds, self.width);
-        let end = |hold: &Hold| hold.until.unwrap_or(i64::MAX).max(hold.believed);
-        for (nth, second) in holds.iter().enumerate() {
-            let conflicts = |first: &&Hold| {
-                let excludes =
-                    first.lock == second.lock && (first.is_exclusive || second.is_exclusive);
-                excludes && first.from.time.max(second.from.time) < end(first).min(end(second))
-            };
-            for first in holds[..nth].iter().filter(conflicts) {
-                let from = self.at(first.from.time.max(second.from.time), height) - ROW / 2.0;
-                let to = self.at(end(first).min(end(second)), height) + ROW / 2.0;
+        const MARGIN: f64 = 12.0;
+        let (bars, width) = (&self.it.bars, self.width);
+        for (nth, second) in bars.iter().enumerate() {
+            let earlier = bars[..nth].iter();
+            for (from, to) in earlier.filter_map(|first| first.hold.conflict(&second.hold)) {
+                let top = self.between_rows(from, height) - MARGIN;
+                let bottom = (self.between_rows(to, height) + MARGIN).min(height);
                 self.add(format_args!(
-                    "<rect class=\"both\" y=\"{from:.1}\" width=\"{width}\" height=\"{:.1}\">\
+                    "<rect class=\"both\" y=\"{top:.1}\" width=\"{width}\" height=\"{:.1}\">\
                      <title>two clients hold the lock</title></rect>",
-                    to.min(height) - from
+                    bottom - top
                 ));
             }
         }
     }
 
-    fn holds(&mut self, height: f64) {
-        for hold in &self.it.holds {
-            let x = self.x(Place::Client(hold.client));
-            let from = self.at(hold.from.time, height);
-            let until = hold.until.map_or(height - 6.0, |t| self.at(t, height));
-            let fence = hold
-                .fence
-                .map_or(String::new(), |f| format!(" with token {f}"));
-            let tip = format!(
-                "provably holds the lock{fence} from {}",
-                seconds(hold.from.time)
-            );
-            self.add(format_args!(
-                "<rect class=\"held\" x=\"{:.1}\" y=\"{from:.1}\" width=\"8\" height=\"{:.1}\" rx=\"2\"><title>{}</title></rect>",
-                x - 4.0,
-                (until - from).max(4.0),
-                esc(&tip)
-            ));
-            let believed = self.at(hold.believed, height);
-            if hold.until.is_some_and(|u| u < hold.believed) && believed > until {
-                self.add(format_args!(
-                    "<rect class=\"over\" x=\"{:.1}\" y=\"{until:.1}\" width=\"8\" height=\"{:.1}\"><title>believes that it holds \
-                     the lock, until {}</title></rect>",
-                    x - 4.0,
-                    believed - until,
+    fn bars(&mut self, height: f64) {
+        for Bar { client, hold } in &self.it.bars {
+            let x = self.x(Place::Client(*client));
+            let [granted, certain, believed] = [hold.ok.time, hold.certain, hold.believed]
+                .map(|time| self.between_rows(time, height));
+
+            let token = (hold.fence).map_or(String::new(), |f| format!(" with token {f}"));
+            let mut tip = format!("holds the lock{token} from {}", seconds(hold.ok.time));
+            if hold.certain < i64::MAX {
+                tip += &format!(" to {}", seconds(hold.certain));
+            }
+            self.out += &marks::bar("held", x, granted, certain, &tip);
+
+            if believed > certain {
+                let tip = format!(
+                    "believes that it holds the lock, until {}",
                     seconds(hold.believed)
-                ));
+                );
+                self.out += &marks::bar("over", x, certain, believed, &tip);
             }
         }
     }

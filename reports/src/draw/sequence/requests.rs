@@ -3,8 +3,9 @@
 
 use fencepost_checker::fold::{Grant, Stamp};
 
-use super::model::{Client, Hold, Place, Row, Sequence, Tone, Weight, What};
+use super::model::{Bar, Client, Place, Row, Sequence, Tone, Weight, What};
 use crate::explain::suite::excerpt;
+use crate::read::scan::holds::Hold;
 use crate::read::suite::Effect;
 use crate::words::of;
 
@@ -14,7 +15,7 @@ pub(crate) fn requests(rows: &[excerpt::Row], grants: &[Grant], service: &str) -
         (Some(first), Some(last)) => (first.end, last.end),
         _ => (0, 0),
     };
-    let visible = |g: &&Grant| g.ok.time <= end && g.certain_until().max(believed(g)) >= start;
+    let visible = |g: &&Grant| g.ok.time <= end && Hold::of(g).until() >= start;
     let grants: Vec<(char, &Grant)> = (grants.iter().filter(visible))
         .filter_map(|g| Some((process(&g.who.actor()?), g)))
         .collect();
@@ -34,7 +35,7 @@ pub(crate) fn requests(rows: &[excerpt::Row], grants: &[Grant], service: &str) -
         name: format!("client {}", title(*name)),
         caption: if *name == 'A' { "under test" } else { "rival" }.into(),
     });
-    let holds = grants.iter().map(|(name, g)| hold(lane(*name), g));
+    let bars = grants.iter().map(|(name, g)| bar(lane(*name), g));
     let drawn = rows.iter().flat_map(|row| {
         let gap = (row.cut_before > 0).then(|| {
             let text = format!("({} not shown)", of(row.cut_before, "line"));
@@ -47,25 +48,16 @@ pub(crate) fn requests(rows: &[excerpt::Row], grants: &[Grant], service: &str) -
         clients: clients.collect(),
         service: service.into(),
         rows: drawn.collect(),
-        holds: holds.collect(),
+        bars: bars.collect(),
         ..Sequence::default()
     }
 }
 
-pub(super) fn hold(client: usize, g: &Grant) -> Hold {
-    Hold {
+pub(super) fn bar(client: usize, grant: &Grant) -> Bar {
+    Bar {
         client,
-        from: g.ok,
-        until: Some(g.certain_until()).filter(|time| *time < i64::MAX),
-        believed: believed(g),
-        fence: g.fence,
-        lock: g.name.clone(),
-        is_exclusive: g.mode == fencepost_history::Mode::Exclusive,
+        hold: Hold::of(grant),
     }
-}
-
-fn believed(grant: &Grant) -> i64 {
-    grant.end.map_or(grant.believed.time, |(_, at)| at.time)
 }
 
 /// `A` for both `A` and `A2`, because requests are attributed to processes.

@@ -1,12 +1,12 @@
 //! Builds the sequence diagram of a run's violation. It turns the operations, grants and faults
 //! around the violation into rows, and drops the least important rows if there are too many.
 
-use fencepost_checker::fold::{F, Grant, Stamp, Who};
+use fencepost_checker::fold::{End, F, Grant, Stamp, Who};
 use fencepost_checker::verdict::{Culprit, Role};
 use fencepost_history::body::worker_named;
 use fencepost_history::{Event, FaultKind, Process, Refusal};
 
-use super::model::{Client, Hold, Place, Row, Sequence, Span, Tone, Weight, What};
+use super::model::{Bar, Client, Place, Row, Sequence, Span, Tone, Weight, What};
 use super::{evidence, requests, servers};
 use crate::explain::fault_effects::suffered;
 use crate::read::Run;
@@ -55,6 +55,7 @@ pub(crate) fn rows(run: &Run, exhibit: &Exhibit) -> Option<Sequence> {
     rows.extend(held.iter().filter_map(|g| it.lease_end(g)));
     for grant in &held {
         it.renewal(grant, &mut rows);
+        it.end_of_use(grant, &mut rows);
     }
     for told in &run.scan.faults {
         it.fault(told, &mut rows);
@@ -78,10 +79,10 @@ pub(crate) fn rows(run: &Run, exhibit: &Exhibit) -> Option<Sequence> {
     }
 
     let failure = exhibit.finding.iter().flat_map(|case| &case.failure).next();
-    let holds = held.iter().filter_map(|g| it.hold(g));
+    let bars = held.iter().filter_map(|g| it.bar(g));
     let store = rows.iter().any(|r| touches(r, Place::Store));
     Some(Sequence {
-        holds: holds.collect(),
+        bars: bars.collect(),
         clients: it.clients.iter().map(|(_, lane)| lane.clone()).collect(),
         service: match run.service_name() {
             "" => "lock service".into(),
@@ -212,8 +213,8 @@ impl Excerpt<'_> {
         ours && act.op.invoke.index <= self.last && act.end() >= self.first
     }
 
-    fn hold(&self, g: &Grant) -> Option<Hold> {
-        Some(requests::hold(self.client(g.process, None)?, g))
+    fn bar(&self, g: &Grant) -> Option<Bar> {
+        Some(requests::bar(self.client(g.process, None)?, g))
     }
 
     fn act(&self, act: &Act, client: usize, rows: &mut Vec<Row>) {
@@ -292,7 +293,7 @@ impl Excerpt<'_> {
             (F::Acquire | F::Renew, Answer::Refused(why)) => {
                 (refused(why), Tone::Plain, Weight::Rest)
             }
-            (F::Read | F::Renew, Answer::Ok) => ("ok".into(), Tone::Plain, Weight::Rest),
+            (F::Renew, Answer::Ok) => ("ok".into(), Tone::Plain, Weight::Rest),
             (_, Answer::Ok) => ("ok".into(), Tone::Plain, Weight::Side),
             (_, Answer::Refused(why)) => (refused(why), Tone::Unsure, Weight::Side),
             (_, Answer::Unknown) => ("no response".into(), Tone::Unsure, Weight::Side),
@@ -303,8 +304,13 @@ impl Excerpt<'_> {
     fn granted(&self, act: &Act) -> String {
         let made = |g: &&Grant| Some(g.ok) == act.answered && g.process == act.op.process;
         let grant = self.exhibit.close.grants.iter().find(made);
-        let lease = grant.and_then(|g| g.ttl);
-        let lease = lease.map_or(String::new(), |t| format!(" for {}", about(t)));
+        let lease = match grant.and_then(|g| g.ttl) {
+            Some(ttl) if grant.is_some_and(Grant::may_share_older_lease) => {
+                format!(" for up to {}", about(ttl))
+            }
+            Some(ttl) => format!(" for {}", about(ttl)),
+            None => String::new(),
+        };
         format!("granted{lease}{}", with(grant.and_then(|g| g.fence)))
     }
 
@@ -381,6 +387,36 @@ impl Excerpt<'_> {
         }
     }
 
+    /// Shows why a bar ends, if that happens during the trace and has no row yet.
+    fn end_of_use(&self, g: &Grant, rows: &mut Vec<Row>) {
+        let (Some((how, at)), Some(client)) = (g.end, self.client(g.process, None)) else {
+            return;
+        };
+        let text = match how {
+            End::Released => "begins its release",
+            End::Lost => "reports that it lost the lock",
+            // The fault that ended a worker has a row of its own.
+            End::Closed | End::Exited => return,
+        };
+
+        let is_in_trace = self.exhibit.span().is_some_and(|(_, end)| at.time <= end);
+        // A row between a write and its response would split the arrow that matters most.
+        let mut writes = self.exhibit.close.acts.iter().filter(|act| act.writes());
+        let is_writing = writes.any(|act| {
+            act.op.grant == Some(g.id) && (act.op.invoke.index..act.end()).contains(&at.index)
+        });
+        if is_in_trace && !is_writing && rows.iter().all(|row| !row.events.contains(&at.index)) {
+            rows.push(Row {
+                at,
+                what: What::Note(Place::Client(client)),
+                text: text.into(),
+                tone: Tone::Plain,
+                weight: Weight::Main,
+                events: vec![at.index],
+            });
+        }
+    }
+
     /// The earliest possible expiry of a lease, if the trace cites it or the client had not
     /// released the lock by then.
     fn lease_end(&self, g: &Grant) -> Option<Row> {
@@ -390,13 +426,18 @@ impl Excerpt<'_> {
             .earliest_expiry()
             .filter(|time| is_cited(*time) || g.release.is_none_or(|r| *time < r.time))?;
         let (_, after) = self.exhibit.span()?;
+        let why = if g.may_share_older_lease() {
+            ", whose session may be older than its grant"
+        } else {
+            ""
+        };
         (expiry <= after).then(|| Row {
             at: Stamp {
-                index: g.ok.index,
+                index: g.renewed.map_or(g.ok, |(_, response)| response).index,
                 time: expiry,
             },
             what: What::Note(Place::Service),
-            text: format!("earliest possible expiry for {name}"),
+            text: format!("earliest possible expiry for {name}{why}"),
             tone: Tone::Unsure,
             weight: Weight::Story,
             events: Vec::new(),

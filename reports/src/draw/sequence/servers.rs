@@ -5,7 +5,7 @@ use fencepost_checker::fold::Grant;
 use fencepost_history::FaultKind;
 
 use super::model::{Client, Place, Sequence, Span, Tone, What};
-use super::requests::{at, hold};
+use super::requests::{at, bar};
 use crate::explain::suite::server_story::{RIVALS, Row};
 use crate::read::scan::Scan;
 use crate::read::suite::{Effect, LineKind};
@@ -21,7 +21,7 @@ pub(crate) fn servers(rows: &[Row], grants: &[Grant], servers: usize, scan: &Sca
     lanes.dedup();
     let lane = |actor: &str| lanes.iter().position(|name| *name == actor);
     let holds = grants.iter().filter(|grant| grant.ok.time <= end);
-    let holds = holds.filter_map(|grant| Some(hold(lane(&grant.who.actor()?)?, grant)));
+    let bars = holds.filter_map(|grant| Some(bar(lane(&grant.who.actor()?)?, grant)));
     let mut drawn = Vec::new();
     for row in rows {
         let line = &row.line;
@@ -63,7 +63,7 @@ pub(crate) fn servers(rows: &[Row], grants: &[Grant], servers: usize, scan: &Sca
         has_only_servers: true,
         spans: spans(scan, servers),
         rows: drawn,
-        holds: holds.collect(),
+        bars: bars.collect(),
         ..Sequence::default()
     }
 }

@@ -92,9 +92,9 @@ impl<'a> Late<'a> {
         }
     }
 
-    /// States when the rival acquired the lock, the write's result, and the lease's earliest
-    /// expiry.
-    pub(super) fn account(&self, naming: Naming) -> String {
+    /// States, in order of time, the writer's fault, the earliest expiry of its lease, the rival's
+    /// grant and the write's result.
+    pub(super) fn account(&self, naming: Naming, last: i64) -> String {
         let (writer, rival) = name_pair(naming, self.held.who, self.rival.who);
         let (held, at) = (self.held, seconds(self.at().time));
         let write = format!("a write by {writer}{}", token(held.fence));
@@ -106,16 +106,21 @@ impl<'a> Late<'a> {
             ),
             (false, None) => format!("the store accepted {write}"),
         };
+
+        let fault = self.fault.map_or(String::new(), |fault| {
+            let began = seconds(fault.sure.unwrap_or(fault.start).time);
+            format!("At {began}, {writer} {}. ", suffered(fault, last))
+        });
         let expiry = held.ttl.and(held.earliest_expiry());
         let expiry = expiry.filter(|time| *time <= self.rival.ok.time);
         let expiry = expiry.map_or(String::new(), |time| {
             format!(
-                " The earliest possible expiry of the writer's lease was {}.",
+                "The lease of {writer} may have expired at {}. ",
                 seconds(time)
             )
         });
         format!(
-            "At {}, {rival}{} acquired lock {}. At {at}, {result}.{expiry}",
+            "{fault}{expiry}At {}, {rival}{} acquired lock {}. At {at}, {result}.",
             seconds(self.rival.ok.time),
             token(self.rival.fence),
             quoted(&held.name),

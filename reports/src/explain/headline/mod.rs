@@ -246,7 +246,7 @@ fn overwritten(run: &Run, exhibit: &Exhibit, late: &Late<'_>) -> Headline {
         ..Headline::new(
             Tone::Bad,
             format!("{client} {what}."),
-            late.account(run.naming()),
+            late.account(run.naming(), run.scan.last),
         )
     }
 }
@@ -258,7 +258,7 @@ fn saved(run: &Run, late: &Late<'_>) -> Headline {
     );
     Headline {
         remedy: Some(remedy::PROTECTED),
-        ..Headline::new(Tone::Good, what, late.account(run.naming()))
+        ..Headline::new(Tone::Good, what, late.account(run.naming(), run.scan.last))
     }
 }
 

@@ -27,7 +27,7 @@ impl Grade {
     pub(crate) fn label(self) -> &'static str {
         match self {
             Grade::Safe => "✓ Safe",
-            Grade::NeedsTokens => "▲ Needs tokens",
+            Grade::NeedsTokens => "▲ Needs fencing",
             Grade::Unsafe => "✗ Unsafe",
             Grade::Failed => "! Failed",
             Grade::NotTested => "? Not tested",
@@ -297,7 +297,7 @@ fn data(late: LateWrites, has_tokens: bool, tokens_rise: bool) -> (Grade, &'stat
     } else if !tokens_rise {
         (Grade::Unsafe, "Tokens repeat or go back")
     } else if late.stopped > 0 {
-        (Grade::NeedsTokens, "Data damaged unless fenced")
+        (Grade::NeedsTokens, "Has tokens, which the store must check")
     } else {
         (Grade::Failed, "No late write tested the tokens")
     }

@@ -440,10 +440,10 @@ pub(crate) fn basis(results: &Results) -> Option<String> {
 pub(crate) fn lists(results: &Results) -> Option<String> {
     let ran = results.cases.iter().filter(|case| case.folder.is_some());
     let lengths: Vec<usize> = ran.filter_map(|case| case.list_length).collect();
-    let longest = of(*lengths.iter().max()?, "action");
+    let longest = of(*lengths.iter().max()?, "step");
     Some(format!(
-        "{} of up to {longest} ran.",
-        of(lengths.len(), "generated list")
+        "The test also tried {} in which clients acquire, renew, wait and release, each of up to {longest}.",
+        of(lengths.len(), "different order")
     ))
 }
 

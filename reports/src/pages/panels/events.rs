@@ -6,6 +6,7 @@ use fencepost_history::{Event, EventType, Process, Value};
 use super::Panel;
 use crate::ReportError;
 use crate::read::events::plain;
+use crate::read::timeline::lock_label;
 use crate::read::{Run, evidence};
 use crate::words::{clip, count, seconds};
 
@@ -26,7 +27,7 @@ const MAX_TEXT: usize = 700;
 <div class="wide tall"><table class="events">
 <thead><tr><th scope="col" class="num">Index</th><th scope="col">Time</th><th scope="col">Process</th><th scope="col">Type</th><th scope="col">Operation</th><th scope="col">Lock</th><th scope="col">Value</th></tr></thead>
 <tbody>
-{% for e in rows %}<tr id="e{{ e.index }}"{% if e.pointed %} class="pointed"{% endif %}><td class="num">{% if e.pointed %}<span class="dot" title="evidence">●</span> {% endif %}{{ e.index }}</td><td class="when">{{ e.when }}</td><td>{{ e.process }}</td><td>{{ e.kind }}</td><td>{{ e.f }}</td><td>{{ e.key }}</td><td><code>{{ e.value }}</code>{% if !e.error.is_empty() %} <span class="error">{{ e.error }}</span>{% endif %}</td></tr>
+{% for e in rows %}<tr id="e{{ e.index }}" data-at="{{ e.time }}" data-lock="{{ e.lock }}"{% if e.pointed %} class="pointed"{% endif %}><td class="num">{% if e.pointed %}<span class="dot" title="evidence">●</span> {% endif %}{{ e.index }}</td><td class="when">{{ e.when }}</td><td>{{ e.process }}</td><td>{{ e.kind }}</td><td>{{ e.f }}</td><td>{{ e.key }}</td><td><code>{{ e.value }}</code>{% if !e.error.is_empty() %} <span class="error">{{ e.error }}</span>{% endif %}</td></tr>
 {% endfor %}</tbody></table></div>
 "##
 )]
@@ -40,6 +41,9 @@ struct Body {
 struct Row {
     index: u64,
     pointed: bool,
+    time: i64,
+    /// The name of its lock in the timeline.
+    lock: String,
     when: String,
     process: String,
     kind: &'static str,
@@ -74,6 +78,8 @@ fn row(event: &Event, pointed: bool) -> Row {
     Row {
         index: event.index,
         pointed,
+        time: event.time,
+        lock: lock_label(event.key.as_deref().unwrap_or_default()),
         when: seconds(event.time),
         process: match &event.process {
             Process::Client(id) => id.to_string(),

@@ -28,6 +28,7 @@ struct Body<'a> {
     name: String,
     diagrams: String,
     has_server_lanes: bool,
+    has_leases: bool,
     left_out: Option<String>,
     steps: Vec<Step<'a>>,
     command: Option<String>,
@@ -60,7 +61,11 @@ fn of_exhibit<'a>(run: &Run, exhibit: &'a Exhibit, number: usize) -> Body<'a> {
         story.steps.iter().position(same).map(|n| n + 1)
     };
     let diagram = sequence::rows(run, exhibit).unwrap_or_default();
-    let draw = |narrow| sequence::draw(&diagram, narrow, &step_of, &|index| run.shows(index));
+    let draw = |narrow| {
+        sequence::draw(&diagram, narrow, &step_of, &|index| {
+            run.links(exhibit, index)
+        })
+    };
     let diagrams = (!diagram.rows.is_empty()).then(|| draw(false) + &draw(true));
 
     let suffix = if number == 1 {
@@ -74,7 +79,7 @@ fn of_exhibit<'a>(run: &Run, exhibit: &'a Exhibit, number: usize) -> Body<'a> {
         time: step.time,
         when: seconds(step.time),
         text: &step.text,
-        linked: run.shows(step.index),
+        linked: run.links(exhibit, step.index),
     });
 
     Body {
@@ -84,6 +89,7 @@ fn of_exhibit<'a>(run: &Run, exhibit: &'a Exhibit, number: usize) -> Body<'a> {
         name: clip(run.name(), 60) + &suffix,
         diagrams: diagrams.unwrap_or_default(),
         has_server_lanes: !diagram.servers.is_empty(),
+        has_leases: run.facts.system.lease,
         left_out: match diagram.left_out {
             0 => None,
             1 => Some("1 call".into()),

@@ -4,6 +4,7 @@
 //! the zoomable view.
 
 use askama::Template;
+use fencepost_checker::verdict::Moment;
 use fencepost_history::F;
 
 use super::Panel;
@@ -11,9 +12,9 @@ use crate::ReportError;
 use crate::draw::server_lanes;
 use crate::draw::svg::esc;
 use crate::read::scan::receipts::Told;
-use crate::read::timeline::Timeline;
+use crate::read::timeline::{Timeline, lock_label};
 use crate::read::{Run, evidence};
-use crate::words::{clip, count, rate, seconds, without_padding};
+use crate::words::{clip, count, rate, seconds};
 
 pub(crate) const PANEL: Panel = Panel {
     id: "run",
@@ -31,13 +32,13 @@ pub(crate) const PANEL: Panel = Panel {
 <figcaption>{% if !lanes.is_empty() %}Each server has a lane, in which its faults are purple. {{ leadership }} {% endif %}The bars show grants per second, with a peak of {{ most }}. Faults are shaded, and red marks are violations. The run has {{ total }} events.{% if !dropped.is_empty() %} {{ dropped }}{% endif %}</figcaption>
 <div class="window" hidden>
 <form class="tools"><label>Lock <input name="lock" list="locks" size="14" autocomplete="off" spellcheck="false"></label><datalist id="locks"></datalist>
-<label>Find <input name="find" size="16" placeholder="event, lock or worker" autocomplete="off" spellcheck="false"></label>
+<label>Find <input name="find" size="21" placeholder="event, fault, lock, worker" autocomplete="off" spellcheck="false"></label>
 <button type="button" data-move="-1" aria-label="Earlier">←</button><button type="button" data-move="1" aria-label="Later">→</button>
 <button type="button" data-zoom="0.5">Zoom in</button><button type="button" data-zoom="2">Zoom out</button><button type="button" data-zoom="0">Whole run</button>{% if told %}<button type="button" data-zoom="story">Violation</button>{% endif %}</form>
 <div class="stage" tabindex="0" role="group" aria-label="Operations in the window. Arrow keys move it, plus and minus zoom, Enter goes to the next operation."></div>
 <p class="detail" role="status"></p>
 <ul class="legend">
-<li><i class="k held"></i> holds the lock</li><li><i class="k over"></i> uses the lock, but its lease may have expired</li><li><i class="k wait"></i> waits</li><li><i class="k ok"></i> write accepted</li><li><i class="k read"></i> read</li><li><i class="k no">✗</i> refused</li><li><i class="k stale">◆</i> accepted too late</li><li><i class="k unknown">?</i> outcome unknown</li></ul>
+<li><i class="k stale">▼</i> violation</li><li><i class="k held"></i> holds the lock</li><li><i class="k over"></i> still uses the lock, but may have lost it{% if is_self_renewing %} (the library does not report its renewals){% endif %}</li><li><i class="k wait"></i> waits</li><li><i class="k ok"></i> write accepted</li><li><i class="k read"></i> read</li><li><i class="k no">✗</i> refused</li><li><i class="k stale">◆</i> accepted too late</li><li><i class="k unknown">?</i> outcome unknown</li></ul>
 </div>
 <template id="run-data">{{ data|safe }}</template>
 </figure>
@@ -54,6 +55,7 @@ struct Body {
     total: String,
     dropped: String,
     told: bool,
+    is_self_renewing: bool,
     data: String,
 }
 
@@ -82,7 +84,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
     let body = Body {
         from: focus.from,
         to: focus.to,
-        lock: clip(&without_padding(&focus.lock), 120),
+        lock: lock_label(&focus.lock),
         lanes: server_lanes::lanes(run),
         leadership: server_lanes::leadership(run).unwrap_or_default(),
         strip,
@@ -90,6 +92,7 @@ fn body(run: &Run) -> Result<Option<String>, ReportError> {
         total: count(scan.events),
         dropped: kept.unwrap_or_default(),
         told: run.lead().is_some(),
+        is_self_renewing: run.facts.system.self_renewing,
         data: timeline.pack(&scan.fold, scan.last),
     };
     Ok(Some(body.render()?))
@@ -110,9 +113,18 @@ fn strip(run: &Run) -> (String, f64) {
     );
     for (n, (fault, from, to)) in faults.iter().enumerate() {
         let title = esc(&fault.title());
+        let stamps = [
+            Some(fault.fault.start),
+            fault.fault.sure,
+            fault.fault.heal,
+            fault.fault.end,
+        ];
+        let events = Vec::from_iter(stamps.iter().flatten().map(|at| at.index.to_string()));
         shapes += &format!(
-            "<rect class=\"band\" data-a=\"{from}\" data-b=\"{to}\" x=\"{:.3}\" y=\"0\" width=\"{:.3}\" height=\"60\"><title>{title}, \
+            "<rect class=\"band\" data-id=\"{}\" data-events=\"{}\" data-a=\"{from}\" data-b=\"{to}\" x=\"{:.3}\" y=\"0\" width=\"{:.3}\" height=\"60\"><title>{title}, \
              {} to {}</title></rect>",
+            esc(&fault.fault.id),
+            events.join(" "),
             x(*from),
             (x(*to) - x(*from)).max(0.15),
             seconds(*from),
@@ -140,9 +152,11 @@ fn strip(run: &Run) -> (String, f64) {
             (b - a) * 0.9
         );
     }
-    for (time, what) in violations(run) {
+    for Mark { moment, what } in violations(run) {
+        let (time, lock) = (moment.time, moment.lock.unwrap_or_default());
         texts += &format!(
-            "<span class=\"harm\" style=\"left:{:.2}%\" title=\"At {}: {}\">▼</span>",
+            "<span class=\"harm\" data-at=\"{time}\" data-lock=\"{}\" style=\"left:{:.2}%\" title=\"At {}: {}\">▼</span>",
+            esc(&lock_label(&lock)),
             x(time),
             seconds(time),
             esc(&what)
@@ -164,22 +178,45 @@ fn strip(run: &Run) -> (String, f64) {
     (strip, most as f64 * 1e9 / all.width as f64)
 }
 
-/// The time and a description of each violation to mark. What no lock can prevent gets no mark.
-fn violations(run: &Run) -> Vec<(i64, String)> {
-    let cases = run.exhibits.iter().flat_map(|exhibit| &exhibit.finding);
-    let failures = cases.flat_map(|case| &case.failure);
-    let of_findings: Vec<_> = failures
-        .map(|f| (f.time, f.headline().to_owned()))
-        .collect();
-    if !of_findings.is_empty() {
-        return of_findings;
-    }
+/// A violation on the strip and in the zoomable view.
+struct Mark {
+    moment: Moment,
+    what: String,
+}
 
-    let violated = run.verdicts.iter().flat_map(|verdicts| verdicts.violated());
-    violated
-        .filter(|check| !check.is_unavoidable())
-        .filter_map(|check| Some((check.time()?, format!("{} is violated.", check.name))))
-        .collect()
+/// The violations to mark. What no lock can prevent gets no mark.
+fn violations(run: &Run) -> Vec<Mark> {
+    let cases = run.exhibits.iter().flat_map(|exhibit| &exhibit.finding);
+    let failures = Vec::from_iter(cases.flat_map(|case| &case.failure));
+    let mut marks = Vec::from_iter(failures.iter().map(|failure| Mark {
+        moment: Moment {
+            time: failure.time,
+            lock: failure.lock.clone(),
+        },
+        what: failure.headline().into(),
+    }));
+
+    for check in run.verdicts.iter().flat_map(|verdicts| verdicts.violated()) {
+        let what = match failures.iter().find(|failure| failure.check == check.name) {
+            Some(failure) => failure.headline().into(),
+            None if failures.is_empty() && !check.is_unavoidable() => {
+                format!("{} is violated.", check.name)
+            }
+            None => continue,
+        };
+        let details = &check.result.details;
+        let example = check.time().map(|time| Moment {
+            time,
+            lock: details.grants.last().map(|grant| grant.lock.clone()),
+        });
+        for moment in example.into_iter().chain(details.moments.iter().cloned()) {
+            if marks.iter().all(|mark| mark.moment.time != moment.time) {
+                let what = String::clone(&what);
+                marks.push(Mark { moment, what });
+            }
+        }
+    }
+    marks
 }
 
 /// The interval between ticks: 1, 2 or 5 times a power of ten, giving at most ten intervals.

@@ -1,35 +1,67 @@
-//! Lists every period in which a client held a lock, for the plots and the timeline of a report.
+//! Describes every period in which a client held a lock. The sequence diagrams, the timeline and
+//! the plots all draw a hold from this one description, so that they agree.
 
-use fencepost_checker::fold::{Fold, Grant, GrantId, KeyId, Stamp, Who};
+use fencepost_checker::fold::{End, Fold, Grant, GrantId, KeyId, Stamp, Who};
+use fencepost_history::Mode;
 
+/// A client holds its lock from `ok` to `certain`. If `believed` is later, the client went on using
+/// the lock until then, but may have lost it.
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Hold {
     pub id: GrantId,
     pub asked: i64,
     pub ok: Stamp,
-    /// The end of the valid hold. `believed` is when the client stopped claiming the lock.
-    pub until: Option<i64>,
+    /// It is `i64::MAX` if nothing in the history ends the hold.
+    pub certain: i64,
     pub believed: i64,
-    /// The time until which the client provably held the lock.
-    certain: i64,
+    /// How and when the client stopped using the lock.
+    pub end: Option<(End, Stamp)>,
     pub key: KeyId,
     pub who: Who,
     pub fence: Option<u64>,
+    pub is_exclusive: bool,
 }
 
 impl Hold {
-    fn of(grant: &Grant) -> Hold {
+    pub(crate) fn of(grant: &Grant) -> Hold {
         let ended = grant.end.map_or(grant.believed.time, |(_, at)| at.time);
         Hold {
             id: grant.id,
             asked: grant.acquire.time,
             ok: grant.ok,
-            until: grant.held_until(),
+            // A lease can have run out before its grant arrives.
+            certain: end_of_right(grant).max(grant.ok.time),
             believed: ended.max(grant.believed.time),
-            certain: grant.certain_until(),
+            end: grant.end,
             key: grant.key,
             who: lane(grant.who),
             fence: grant.fence,
+            is_exclusive: grant.mode == Mode::Exclusive,
         }
+    }
+
+    /// The end of both its parts.
+    pub(crate) fn until(&self) -> i64 {
+        self.certain.max(self.believed)
+    }
+
+    /// The start and the end of the time that it shares with a hold which it excludes.
+    pub(crate) fn conflict(&self, other: &Hold) -> Option<(i64, i64)> {
+        let excludes = self.key == other.key && (self.is_exclusive || other.is_exclusive);
+        let from = self.ok.time.max(other.ok.time);
+        let to = self.until().min(other.until());
+        (excludes && from < to).then_some((from, to))
+    }
+}
+
+/// When the client's right to the lock may have ended. A worker that reports a loss only knows that
+/// it was after its last check. If the lease could have expired by then, that is the one end shown.
+fn end_of_right(grant: &Grant) -> i64 {
+    let certain = grant.certain_until();
+    let is_last_check = grant.lost.is_some_and(|checked| checked.time == certain);
+    match (grant.earliest_expiry(), grant.end) {
+        (Some(expiry), Some((_, ended))) if is_last_check && expiry <= ended.time => expiry,
+        _ => certain,
     }
 }
 

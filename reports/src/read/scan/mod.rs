@@ -104,6 +104,14 @@ impl Default for Scan {
     }
 }
 
+/// Whether the store accepted a write after its lock had passed to another client. Unlike the
+/// store's log, this needs no tokens.
+fn is_accepted_late(op: &Op, kind: EventType, fold: &Fold) -> bool {
+    let is_accepted = kind == EventType::Ok && op.f.changes();
+    let grant = (op.grant.filter(|_| is_accepted)).and_then(|id| fold.any_grant(id));
+    grant.is_some_and(|grant| fold.late_write(&grant, op.act).is_some())
+}
+
 impl Scan {
     /// Adds the next event. `fold` is the state after it.
     pub fn push(&mut self, event: &Event, seen: &Seen, fold: &Fold, store: &Store) {
@@ -113,7 +121,9 @@ impl Scan {
         match &seen.what {
             What::Invoked(process) => self.invoked(*process, event, fold),
             What::Done(op, kind) => {
-                (self.operations).push(&Operation::done(op, *kind, seen, store.late(op)));
+                let late_accepted = (store.late(op).map(|late| late.accepted))
+                    .or_else(|| is_accepted_late(op, *kind, fold).then_some(true));
+                (self.operations).push(&Operation::done(op, *kind, seen, late_accepted));
                 self.done(op, *kind, event, fold);
             }
             What::Fault(number) => {

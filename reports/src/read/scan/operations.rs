@@ -5,8 +5,6 @@ use fencepost_checker::fold::{F, GrantId, KeyId, Op, Seen, Stamp, Who};
 use fencepost_history::EventType;
 use serde::{Deserialize, Serialize};
 
-use crate::read::store::Late;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     Ok,
@@ -49,7 +47,12 @@ impl Operation {
         }
     }
 
-    pub(crate) fn done(op: &Op, kind: EventType, seen: &Seen, late: Option<Late>) -> Operation {
+    pub(crate) fn done(
+        op: &Op,
+        kind: EventType,
+        seen: &Seen,
+        late_accepted: Option<bool>,
+    ) -> Operation {
         Operation {
             response: Some(seen.now),
             outcome: match kind {
@@ -58,7 +61,7 @@ impl Operation {
                 EventType::Info | EventType::Invoke => Outcome::Unknown,
             },
             granted: seen.granted,
-            late_accepted: late.map(|late| late.accepted),
+            late_accepted,
             ..Operation::open(op)
         }
     }

@@ -1,0 +1,173 @@
+//! Tests that a run's page shows only what happened, over generated histories in which a service
+//! sometimes grants a held lock.
+
+use std::collections::BTreeMap;
+
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use regex_lite::Regex;
+use serde_json::{Value, json};
+
+use crate::history::History;
+
+const LOCKS: [&str; 2] = ["L", "M"];
+const WORKERS: usize = 3;
+
+/// A history, and the first and the last millisecond of the hold of each token.
+#[derive(Default)]
+pub struct Generated {
+    history: History,
+    holds: BTreeMap<u64, (u64, u64)>,
+    /// The lock and the token that each worker holds.
+    holding: [Option<(&'static str, u64)>; WORKERS],
+    pub double_grants: usize,
+}
+
+impl Generated {
+    pub fn new(seed: u64) -> Generated {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut generated = Generated::default();
+        for _ in 0..30 {
+            generated.history.ms += rng.random_range(0..200);
+            let worker = rng.random_range(0..WORKERS);
+            let lock = LOCKS[rng.random_range(0..LOCKS.len())];
+            let is_held = (generated.holding.iter().flatten()).any(|(held, _)| *held == lock);
+
+            match generated.holding[worker] {
+                Some(hold) if rng.random_bool(0.5) => generated.renew(worker, hold),
+                Some(hold) => generated.release(worker, hold),
+                None if is_held && rng.random_bool(0.7) => {}
+                None => {
+                    generated.double_grants += usize::from(is_held);
+                    generated.acquire(worker, lock);
+                }
+            }
+        }
+        generated
+    }
+
+    fn push(&mut self, process: Value, (kind, f): (&str, &str), lock: &str, value: Value) {
+        let event = json!({"process": process, "type": kind, "f": f, "key": lock, "value": value});
+        self.history = std::mem::take(&mut self.history).push(event);
+    }
+
+    fn acquire(&mut self, worker: usize, lock: &'static str) {
+        let token = self.holds.len() as u64 + 1;
+        let request = json!({"worker": worker, "ttl_ms": 10_000});
+        self.push(json!(worker), ("invoke", "acquire"), lock, request);
+        self.push(json!(worker), ("ok", "acquire"), lock, grant(worker, token));
+
+        self.holds.insert(token, (self.history.ms, u64::MAX));
+        self.holding[worker] = Some((lock, token));
+    }
+
+    /// The worker dates its renewal by the last event, which can be that of any lock.
+    fn renew(&mut self, worker: usize, (lock, token): (&str, u64)) {
+        let last = self.history.events.last().unwrap();
+        let mut value = grant(worker, token);
+        value["after"] = json!({"index": last["index"], "time": last["time"]});
+        value["ok"] = json!(true);
+        self.push(json!(format!("w{worker}")), ("info", "renew"), lock, value);
+    }
+
+    fn release(&mut self, worker: usize, (lock, token): (&str, u64)) {
+        let request = grant(worker, token);
+        self.push(json!(worker), ("invoke", "release"), lock, request);
+        self.holds.get_mut(&token).unwrap().1 = self.history.ms;
+
+        self.push(
+            json!(worker),
+            ("ok", "release"),
+            lock,
+            json!({"held": true}),
+        );
+        self.holding[worker] = None;
+    }
+
+    /// A checked folder with its `report.html`.
+    pub fn reported(&self) -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        let run = json!({"format": 1, "status": "complete", "lease": {"ttl_ms": 10_000},
+            "system": {"name": "redis", "lease": true, "fence": true}});
+        let events = self.history.events.iter();
+        let history: String = events.map(|event| format!("{event}\n")).collect();
+        std::fs::write(folder.path().join("run.json"), run.to_string()).unwrap();
+        std::fs::write(folder.path().join("history.jsonl"), history).unwrap();
+
+        let verdict = fencepost_checker::judge::judge(folder.path()).unwrap();
+        std::fs::write(folder.path().join("verdict.json"), verdict.to_json()).unwrap();
+        fencepost_reports::render(folder.path()).unwrap();
+        folder
+    }
+}
+
+fn grant(worker: usize, token: u64) -> Value {
+    json!({"worker": worker, "owner": format!("o{token}"), "fence": token, "ttl_ms": 10_000})
+}
+
+/// The numbers that each match of `pattern` captures.
+fn numbers<const N: usize>(pattern: &str, text: &str) -> Vec<[f64; N]> {
+    let pattern = Regex::new(pattern).unwrap();
+    let matches = pattern.captures_iter(text);
+    Vec::from_iter(matches.map(|found| found.extract::<N>().1.map(|n| n.parse().unwrap())))
+}
+
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let (_, rest) = text.split_once(start).unwrap();
+    rest.split_once(end).unwrap().0
+}
+
+fn assert_bars_lie_within_holds(generated: &Generated, diagram: &str) {
+    let rows = numbers(r#"class="time" x="28" y="([\d.]+)">([\d.]+) s"#, diagram);
+    let bars = numbers(
+        r#"class="held"[^>]* y="([\d.]+)"[^>]* height="([\d.]+)"[^>]*><title>[a-z ]+ (\d+)"#,
+        diagram,
+    );
+    assert!(bars.len() >= 2 && !rows.is_empty(), "{diagram}");
+
+    for [top, height, token] in bars {
+        let (from, to) = generated.holds[&(token as u64)];
+        for [y, seconds] in &rows {
+            let is_covered = (top - 0.2..top + height + 0.2).contains(y);
+            let ms = (seconds * 1e3).round() as u64;
+            assert!(
+                !is_covered || (from..=to).contains(&ms),
+                "token {token} at {ms} ms"
+            );
+        }
+    }
+}
+
+fn assert_links_stay_on_the_lock(generated: &Generated, article: &str) {
+    let lock = between(article, "acquires lock &#34;", "&#34;");
+    let links = numbers(r##"href="#e(\d+)""##, article);
+    assert!(links.len() >= 2, "{article}");
+
+    for [index] in links {
+        assert_eq!(generated.history.events[index as usize]["key"], lock);
+    }
+}
+
+#[test]
+fn bars_links_and_marks_match_the_history() {
+    let mut checked = 0;
+    for seed in 0..60 {
+        println!("seed {seed}");
+        let generated = Generated::new(seed);
+        if generated.double_grants == 0 {
+            continue;
+        }
+        let folder = generated.reported();
+        let html = std::fs::read_to_string(folder.path().join("report.html")).unwrap();
+
+        let article = between(&html, "<article id=\"finding-1\">", "</article>");
+        assert_bars_lie_within_holds(&generated, between(article, "<svg", "</svg>"));
+        assert_links_stay_on_the_lock(&generated, article);
+        assert_eq!(
+            html.matches("class=\"harm\"").count(),
+            generated.double_grants
+        );
+        checked += 1;
+    }
+    assert!(checked > 40, "only {checked} histories have a violation");
+}
