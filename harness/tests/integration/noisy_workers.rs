@@ -188,7 +188,7 @@ fn a_system_file_needs_no_client_if_the_command_line_has_a_worker() {
             told(&out)
         );
     }
-    let line = "run healthy --system s.toml --worker mine --param own=1 --plan";
+    let line = "run healthy --system s.toml --worker cat --param own=1 --plan";
     let out = command(dir.path(), line).output().unwrap();
     assert_eq!(code(&out), 0, "{}", told(&out));
 }

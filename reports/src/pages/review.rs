@@ -17,6 +17,7 @@ use crate::explain::whose_store;
 use crate::pages::comparison::overload_mark;
 use crate::pages::report::shown;
 use crate::pages::summary::md;
+use crate::pages::terminal::Digest;
 use crate::pages::{files, link};
 use crate::read::batch::row::{Came, Planned, Row};
 use crate::read::metadata::shell_line;
@@ -131,7 +132,7 @@ pub fn write(folder: &Path) -> Result<Overview, ReportError> {
     let entries = page.rows.iter().flat_map(|row| &row.entries);
     for case in entries.filter_map(|entry| case_folder(&entry.cell)) {
         if !case.join("report.html").exists() {
-            crate::render(&case)?;
+            Digest::render(&case, Pass::default())?;
         }
     }
 
