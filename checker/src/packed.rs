@@ -59,8 +59,7 @@ impl<T: Serialize + DeserializeOwned> Packed<T> {
     pub fn push(&mut self, record: &T) -> usize {
         let start = self.tail.len();
         self.tail.extend(0u32.to_le_bytes());
-        let encoded = postcard::to_extend(record, std::mem::take(&mut self.tail));
-        self.tail = encoded.expect(SYMMETRIC);
+        postcard::to_extend(record, &mut self.tail).expect(SYMMETRIC);
         let (length, record) = self.tail[start..].split_at_mut(size_of::<u32>());
         length.copy_from_slice(&(record.len() as u32).to_le_bytes());
         self.len += 1;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use fencepost_systems::host::docker::inspect_image;
 use fencepost_systems::host::namespace::{self, DISABLED_BY, Isolation, NetNs};
 use fencepost_systems::host::spawn::find_program;
 use fencepost_systems::host::{HostError, docker};
@@ -39,7 +40,7 @@ pub(crate) async fn examine() -> Vec<Finding> {
     if let Ok(engine) = &engine {
         for recipe in RECIPES {
             let tag = recipe.tag();
-            let there = engine.inspect_image(&tag).await.is_ok();
+            let there = inspect_image(engine, &tag).await.is_ok();
             all.push(finding(
                 &format!("image {}", recipe.name),
                 there

@@ -44,7 +44,7 @@ impl Backup {
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&[0; 4]);
-        let mut bytes = postcard::to_extend(self, bytes).map_err(io::Error::other)?;
+        postcard::to_extend(self, &mut bytes).map_err(io::Error::other)?;
         let crc = crc32fast::hash(&bytes[HEAD..]);
         bytes[8..HEAD].copy_from_slice(&crc.to_le_bytes());
         Ok(bytes)

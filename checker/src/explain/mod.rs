@@ -90,7 +90,7 @@ pub(crate) fn explain<O>(
 
     let events = |&i: &usize| {
         let o = &ops[i];
-        let stamps = [Some(o.call), Some(o.ret).filter(|_| !o.is_optional())];
+        let stamps = [Some(o.call), (!o.is_optional()).then_some(o.ret)];
         stamps.into_iter().flatten().map(index)
     };
     let mut list: Vec<u64> = at.iter().flat_map(events).collect();

@@ -123,7 +123,7 @@ pub(crate) fn picture<O>(
                 BEFORE => -1,
                 _ => place(o.call),
             },
-            ret: Some(o.ret).filter(|_| !o.is_optional()).map(place),
+            ret: (!o.is_optional()).then(|| place(o.ret)),
             called: tell.call(&o.op),
             answered: match o.is_optional() {
                 true => "unknown outcome".into(),

@@ -104,8 +104,8 @@ impl TellState<u32> for Locks {
     }
 }
 
-impl TellState<SmallVec<[(u32, u32); 2]>> for Locks {
-    fn state(&self, holds: &SmallVec<[(u32, u32); 2]>) -> Json {
+impl TellState<SmallVec<(u32, u32), 2>> for Locks {
+    fn state(&self, holds: &SmallVec<(u32, u32), 2>) -> Json {
         let hold = |&(owner, weight): &(u32, u32)| {
             let weight = if weight == u32::MAX {
                 json!("all")
@@ -118,8 +118,8 @@ impl TellState<SmallVec<[(u32, u32); 2]>> for Locks {
     }
 }
 
-impl TellState<SmallVec<[(u32, u32, u32); 2]>> for Locks {
-    fn state(&self, holds: &SmallVec<[(u32, u32, u32); 2]>) -> Json {
+impl TellState<SmallVec<(u32, u32, u32), 2>> for Locks {
+    fn state(&self, holds: &SmallVec<(u32, u32, u32), 2>) -> Json {
         let hold = |&(owner, x, s): &(u32, u32, u32)| json!({"owner": self.owner(owner), "exclusive": x, "shared": s});
         json!({"holds": holds.iter().map(hold).collect::<Vec<_>>()})
     }
@@ -198,7 +198,7 @@ pub(crate) struct Strings {
     pub initial: Arc<str>,
 }
 
-type Texts = SmallVec<[(u32, Option<Arc<str>>); 1]>;
+type Texts = SmallVec<(u32, Option<Arc<str>>), 1>;
 
 impl TellState<Texts> for Strings {
     /// Null stands for any string that no later read observes.

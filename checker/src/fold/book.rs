@@ -9,7 +9,7 @@ use super::grant::{Grant, GrantId};
 
 #[derive(Default)]
 pub(super) struct Book {
-    pub live: SmallVec<[GrantId; 2]>,
+    pub live: SmallVec<GrantId, 2>,
     /// The grants that ended last, in the order in which they ended.
     pub recent: VecDeque<GrantId>,
     /// All grants, in the order of their responses.

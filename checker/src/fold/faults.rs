@@ -180,7 +180,7 @@ impl Faults {
     /// order in which they began.
     pub fn affecting(&self, scope: Scope, from: i64, to: i64) -> impl Iterator<Item = &Fault> {
         let ended = self.ended.iter().rev().take_while(|(end, _)| from <= *end);
-        let mut positions = SmallVec::<[usize; 16]>::from_slice(&self.open);
+        let mut positions = SmallVec::<usize, 16>::from(&self.open[..]);
         positions.extend(ended.map(|(_, position)| *position));
         positions.sort_unstable();
 

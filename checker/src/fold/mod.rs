@@ -118,7 +118,7 @@ pub struct Seen {
     /// The grant that a worker reported as lost, and a lower bound on when it noticed that.
     pub lost: Option<(GrantId, Stamp)>,
     /// The grants that this event proves their workers believed in.
-    pub beliefs: SmallVec<[Belief; 2]>,
+    pub beliefs: SmallVec<Belief, 2>,
     /// The previous grant of the lock that had the token of the new grant.
     pub(crate) same_token: Option<GrantId>,
     /// The event's body. Calls and grants are not included, because they have moved into the fold.

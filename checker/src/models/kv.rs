@@ -36,7 +36,7 @@ impl Model for Kv {
     type Op = KvOp;
     /// The string of each written key, by key number. `None` if no future read can observe it, so
     /// that only a put matters.
-    type State = SmallVec<[(u32, Option<Arc<str>>); 1]>;
+    type State = SmallVec<(u32, Option<Arc<str>>), 1>;
 
     fn initial(&self) -> Self::State {
         SmallVec::new()

@@ -53,7 +53,7 @@ pub struct Owned {
 impl Model for Owned {
     type Op = LockOp;
     /// The owner and weight of each grant, sorted by owner.
-    type State = SmallVec<[(u32, u32); 2]>;
+    type State = SmallVec<(u32, u32), 2>;
 
     fn initial(&self) -> Self::State {
         SmallVec::new()
@@ -137,7 +137,7 @@ pub struct ReentrantShared;
 impl Model for ReentrantShared {
     type Op = LockOp;
     /// Owner, exclusive depth and shared depth, by owner.
-    type State = SmallVec<[(u32, u32, u32); 2]>;
+    type State = SmallVec<(u32, u32, u32), 2>;
 
     fn initial(&self) -> Self::State {
         SmallVec::new()

@@ -16,7 +16,7 @@ type Hash = foldhash::fast::RandomState;
 /// The configurations visited during one return, each with the smallest sets of optional operations
 /// that reach it.
 pub(super) struct Visited<const W: usize> {
-    least: HashMap<Config<W>, SmallVec<[u32; 2]>, Hash>,
+    least: HashMap<Config<W>, SmallVec<u32, 2>, Hash>,
     /// The maximum number of sets kept for each configuration.
     keep: usize,
     /// Whether a configuration was rejected because of that limit.

@@ -6,7 +6,7 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 /// A multiset as sorted (class, count) pairs. Set number 0 is the empty set.
-type Set = SmallVec<[(u32, u32); 3]>;
+type Set = SmallVec<(u32, u32), 3>;
 
 pub(super) struct Used {
     by_set: HashMap<Set, u32, foldhash::fast::RandomState>,

@@ -8,6 +8,7 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use fencepost_checker::exit;
 use fencepost_secrets::out::raw;
+use fencepost_systems::host::docker::inspect_image;
 use fencepost_systems::host::{HostError, docker};
 use fencepost_systems::images::{self, AGENT, Image, RECIPES, Recipe, Say};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -112,7 +113,7 @@ async fn list(json: bool) -> Result<(), HostError> {
     let mut rows = Vec::new();
     for recipe in RECIPES {
         let tag = recipe.tag();
-        let built = engine.inspect_image(&tag).await.is_ok();
+        let built = inspect_image(&engine, &tag).await.is_ok();
         rows.push((recipe, tag, built));
     }
     if json {

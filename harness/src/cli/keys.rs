@@ -121,6 +121,7 @@ fn field_name(line: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use fencepost_systems::scenario::Scenario;
     use serde_json::{Value, json};
 

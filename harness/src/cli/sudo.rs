@@ -10,6 +10,7 @@ use std::process::Command;
 use std::{env, fs, io};
 
 use fencepost_systems::host::caller::{CALLER_VAR, Caller};
+use walkdir::os::unix::MetadataExt as _;
 
 /// The first argument of the process that `sudo` starts. The pid of `sudo` follows it.
 const RESUME: &str = "--resume-after-sudo";

@@ -6,14 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use parking_lot::Mutex;
+use raftlock_client::crypto_provider;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair,
     KeyUsagePurpose, SanType,
 };
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
@@ -78,7 +78,7 @@ impl Authority {
     /// Builds the TLS configuration of a server, with a certificate for this address.
     pub fn server_config(&self, address: IpAddr) -> ServerConfig {
         let key = PrivatePkcs8KeyDer::from(self.server_key.serialize_der());
-        ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        ServerConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .expect(INFALLIBLE)
             .with_no_client_auth()
@@ -90,7 +90,7 @@ impl Authority {
     pub fn client_config(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(self.issuer.der().clone()).expect(INFALLIBLE);
-        ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .expect(INFALLIBLE)
             .with_root_certificates(roots)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use fencepost_nemesis::ProcId;
+use fencepost_systems::host::docker::inspect_image;
 use fencepost_systems::host::{
     self, DataFate, Host, HostError, HostKind, HostOptions, NodeSpec, OwnImage, docker,
 };
@@ -80,7 +81,7 @@ async fn live(host: &Arc<dyn Host>, system: &dyn System, kind: HostKind) -> Resu
         for spec in &specs {
             let tag = tag(spec);
             let engine = docker::engine().await.unwrap();
-            if engine.inspect_image(&tag).await.is_err() {
+            if inspect_image(&engine, &tag).await.is_err() {
                 return Err(format!("no image {tag}"));
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! Verified by reading the bytes back.
 
-use std::fs::{File, Metadata};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
@@ -16,7 +16,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
-use walkdir::WalkDir;
+use walkdir::{Metadata, WalkDir};
 
 use super::kill::Kill;
 use super::layered::{blocking, reached};

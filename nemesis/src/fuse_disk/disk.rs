@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
-    FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, RenameFlags, Request,
+    FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, Owner, RenameFlags, SetAttr,
     TimeOrNow,
 };
 use parking_lot::Mutex;
@@ -249,33 +249,33 @@ impl Disk {
     /// Creates a directory entry with `make`, owned by the user who sent the request.
     pub(crate) fn make(
         &self,
-        req: &Request,
+        owner: Owner,
         parent: INodeNo,
         name: &OsStr,
         make: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<FileAttr> {
         self.add(parent, name, make)?;
-        self.made(req, parent, name)
+        self.made(owner, parent, name)
     }
 
-    fn made(&self, req: &Request, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
+    fn made(&self, owner: Owner, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
         let path = self.inodes.place(parent)?.below(name);
-        std::os::unix::fs::lchown(path, Some(req.uid()), Some(req.gid()))?;
+        std::os::unix::fs::lchown(path, Some(owner.uid), Some(owner.gid))?;
         self.inodes.enter(parent, name)
     }
 
     pub(crate) fn create_file(
         &self,
-        req: &Request,
+        owner: Owner,
         (parent, name): (INodeNo, &OsStr),
         mode: u32,
         flags: i32,
     ) -> io::Result<(FileAttr, FileHandle, FopenFlags)> {
         let mut options = File::options();
-        options.read(true).write(true).mode(mode & 0o7777);
+        options.read(true).write(true).mode(mode);
         options.create(true).create_new(flags & libc::O_EXCL != 0);
         let file = self.add(parent, name, |path| options.open(path))?;
-        let attr = self.made(req, parent, name)?;
+        let attr = self.made(owner, parent, name)?;
         let probe = name == PROBE;
         // A probe must reach the disk rather than the page cache.
         let how = match probe {
@@ -285,7 +285,7 @@ impl Disk {
         Ok((attr, self.handles.add(Handle::File { file, probe }), how))
     }
 
-    pub(crate) fn change(&self, ino: INodeNo, change: &Change) -> io::Result<FileAttr> {
+    pub(crate) fn change(&self, ino: INodeNo, change: &SetAttr) -> io::Result<FileAttr> {
         let place = self.inodes.place(ino)?;
         let path = place.path();
         if change.uid.is_some() || change.gid.is_some() {
@@ -293,7 +293,7 @@ impl Disk {
         }
         // Set the mode after the owner, because changing the owner clears the set-user-id bits.
         if let Some(mode) = change.mode {
-            fs::set_permissions(&path, Permissions::from_mode(mode & 0o7777))?;
+            fs::set_permissions(&path, Permissions::from_mode(mode.bits().into()))?;
         }
         if let Some(size) = change.size {
             let shrinks = size < place.metadata()?.len();
@@ -308,13 +308,13 @@ impl Disk {
             file.set_len(size)?;
         }
         let mut times = FileTimes::new();
-        if let Some(at) = change.accessed {
+        if let Some(at) = change.atime {
             times = times.set_accessed(moment(at));
         }
-        if let Some(at) = change.modified {
+        if let Some(at) = change.mtime {
             times = times.set_modified(moment(at));
         }
-        if change.accessed.is_some() || change.modified.is_some() {
+        if change.atime.is_some() || change.mtime.is_some() {
             File::open(&path)?.set_times(times)?;
         }
         Ok(self.inodes.attr(&place.metadata()?))
@@ -337,15 +337,6 @@ impl Disk {
         }
         Ok(all)
     }
-}
-
-pub(crate) struct Change {
-    pub mode: Option<u32>,
-    pub uid: Option<u32>,
-    pub gid: Option<u32>,
-    pub size: Option<u64>,
-    pub accessed: Option<TimeOrNow>,
-    pub modified: Option<TimeOrNow>,
 }
 
 fn moment(at: TimeOrNow) -> SystemTime {

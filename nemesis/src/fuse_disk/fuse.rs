@@ -7,19 +7,19 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::SystemTime;
 
 use fuser::{
-    BsdFileFlags, Errno, FileHandle, Filesystem, FopenFlags, INodeNo, KernelConfig, LockOwner,
-    OpenAccMode, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, INodeNo, KernelConfig,
+    LockOwner, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
+    SecurityContext, SetAttr, WriteFlags,
 };
-use nix::sys::stat::{Mode, SFlag, mknod};
+use nix::sys::stat::{self, SFlag, mknod};
 use parking_lot::Mutex;
 
 use super::breakpoint::Mutation;
 use super::control::CONTROL;
-use super::disk::{BORN, CONTROL_INO, Change, Disk, TTL, control};
+use super::disk::{BORN, CONTROL_INO, Disk, TTL, control};
 use super::handles::Handle;
 use super::rule::Op;
 use super::rules::Fate;
@@ -59,28 +59,11 @@ impl Filesystem for Disk {
         &self,
         _: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        accessed: Option<TimeOrNow>,
-        modified: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        change: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
-        let change = Change {
-            mode,
-            uid,
-            gid,
-            size,
-            accessed,
-            modified,
-        };
         match self.change(ino, &change) {
             Ok(attr) => reply.attr(&TTL, &attr),
             Err(e) => reply.error(e.into()),
@@ -96,44 +79,59 @@ impl Filesystem for Disk {
 
     fn mknod(
         &self,
-        req: &Request,
+        _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        kind: FileType,
+        mode: Mode,
+        _: Mode,
         device: u32,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let kind = SFlag::from_bits_truncate(mode & libc::S_IFMT);
-        let mode = Mode::from_bits_truncate(mode & 0o7777);
+        let kind = match kind {
+            FileType::NamedPipe => SFlag::S_IFIFO,
+            FileType::CharDevice => SFlag::S_IFCHR,
+            FileType::BlockDevice => SFlag::S_IFBLK,
+            FileType::Directory => SFlag::S_IFDIR,
+            FileType::RegularFile => SFlag::S_IFREG,
+            FileType::Symlink => SFlag::S_IFLNK,
+            FileType::Socket => SFlag::S_IFSOCK,
+        };
+        let mode = stat::Mode::from_bits_truncate(mode.bits().into());
         let make = |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
-        entered(self.make(req, parent, name, make), reply);
+        entered(self.make(owner, parent, name, make), reply);
     }
 
     fn mkdir(
         &self,
-        req: &Request,
+        _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        mode: Mode,
+        _: Mode,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let mode = Mode::from_bits_truncate(mode & 0o7777);
+        let mode = stat::Mode::from_bits_truncate(mode.bits().into());
         let make = |path: &Path| Ok(nix::unistd::mkdir(path, mode)?);
-        entered(self.make(req, parent, name, make), reply);
+        entered(self.make(owner, parent, name, make), reply);
     }
 
     fn symlink(
         &self,
-        req: &Request,
+        _: &Request,
         parent: INodeNo,
         name: &OsStr,
         target: &Path,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let make = |path: &Path| std::os::unix::fs::symlink(target, path);
-        entered(self.make(req, parent, name, make), reply);
+        entered(self.make(owner, parent, name, make), reply);
     }
 
     fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
@@ -164,6 +162,7 @@ impl Filesystem for Disk {
         newparent: INodeNo,
         newname: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let rename = || {
@@ -174,7 +173,7 @@ impl Filesystem for Disk {
         ended(rename(), reply);
     }
 
-    fn open(&self, _: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, ino: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
         if ino == CONTROL_INO {
             let handle = self.handles.add(Handle::Control(Mutex::default()));
             return reply.opened(handle, FopenFlags::FOPEN_DIRECT_IO);
@@ -194,15 +193,18 @@ impl Filesystem for Disk {
 
     fn create(
         &self,
-        req: &Request,
+        _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
-        flags: i32,
+        mode: Mode,
+        _: Mode,
+        flags: OpenFlags,
+        _: bool,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        match self.create_file(req, (parent, name), mode, flags) {
+        match self.create_file(owner, (parent, name), mode.bits().into(), flags.0) {
             Ok((attr, handle, how)) => reply.created(&TTL, &attr, BORN, handle, how),
             Err(e) => reply.error(e.into()),
         }
@@ -313,7 +315,7 @@ impl Filesystem for Disk {
         handle: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let allocate = || {
@@ -325,7 +327,7 @@ impl Filesystem for Disk {
             let (offset, length) = (offset.cast_signed(), length.cast_signed());
             let file = file.as_raw_fd();
             // SAFETY: a plain system call on a descriptor that `open` holds.
-            match unsafe { libc::fallocate(file, mode, offset, length) } {
+            match unsafe { libc::fallocate(file, mode.bits(), offset, length) } {
                 0 => Ok(()),
                 _ => Err(io::Error::last_os_error()),
             }

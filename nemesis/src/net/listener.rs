@@ -18,7 +18,7 @@ const CLOSING: Duration = Duration::from_secs(1);
 
 fn service_address(p: &Proc) -> Option<SocketAddr> {
     let is_server = matches!(p.id, ProcId::Node(_));
-    Some(SocketAddr::new(p.addr?, p.port?)).filter(|_| is_server)
+    is_server.then_some(SocketAddr::new(p.addr?, p.port?))
 }
 
 fn escaped(p: &Proc, addr: SocketAddr) -> Reason {

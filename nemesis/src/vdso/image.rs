@@ -58,7 +58,7 @@ impl Image {
     /// Offset of an exported function.
     pub(crate) fn symbol(&self, name: &str) -> Option<usize> {
         let (mut symtab, mut strtab) = (None, None);
-        for entry in self.segment(2)?.chunks_exact(16) {
+        for entry in self.segment(2)?.as_chunks::<16>().0 {
             let (tag, value) = (u64_at(entry, 0)?, usize::try_from(u64_at(entry, 8)?).ok()?);
             match tag {
                 5 => strtab = Some(value),
@@ -68,7 +68,7 @@ impl Image {
         }
         let (symtab, strtab) = (symtab?, strtab?);
         // Linkers place the string table directly after the symbol table.
-        for sym in self.bytes.get(symtab..strtab)?.chunks_exact(24) {
+        for sym in self.bytes.get(symtab..strtab)?.as_chunks::<24>().0 {
             let at = strtab + u32_at(sym, 0)? as usize;
             let text = self.bytes.get(at..)?;
             let text = &text[..text.iter().position(|b| *b == 0)?];

@@ -272,6 +272,10 @@ struct Failed {
 impl Asked {
     /// Retries until the lock is granted or `until` has passed. If a response was lost or the lock
     /// is moving, it continues until `give_up`.
+    #[expect(
+        clippy::result_large_err,
+        reason = "it is returned once for each acquire"
+    )]
     async fn run(&self, give_up: Moment) -> Result<u64, Failed> {
         let mut pause = Pause::default();
         // Once a response is lost, a later rejection does not prove that the earlier request had no

@@ -68,7 +68,7 @@ pub use self::client::{Client, Guard};
 pub use self::error::{CallError, Outcome, Retry, Taken};
 pub use self::options::ClientOptions;
 pub use self::routes::BucketMap;
-pub use self::secure::Security;
+pub use self::secure::{Security, crypto_provider};
 pub use self::stream::{Event, Stream};
 pub use self::streams::Streams;
 pub use self::trouble::explain;

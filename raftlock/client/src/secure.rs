@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::error::{CallError, Retry};
@@ -25,13 +26,21 @@ fn refused(what: impl ToString) -> CallError {
     CallError::local("config", what, Retry::No)
 }
 
+/// The cryptography of every TLS connection. It has no post-quantum key exchange.
+#[expect(
+    deprecated,
+    reason = "the other provider adds a large C library to each first build"
+)]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 impl Security {
     /// Builds the TLS configuration, which trusts only the configured authority.
     pub(crate) fn tls(&self) -> Result<Arc<ClientConfig>, CallError> {
         let roots = self.ca.as_deref().map(pem::authorities).transpose();
         let roots = roots.map_err(refused)?.unwrap_or_else(RootCertStore::empty);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
+        let config = ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .map_err(refused)?
             .with_root_certificates(roots)

@@ -65,7 +65,7 @@ impl Phase {
     pub(super) fn answered(&self) {
         let _ = self
             .now
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
                 (now != STREAM).then_some(HEAD)
             });
     }

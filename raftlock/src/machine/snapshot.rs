@@ -4,8 +4,10 @@
 //! groups (`Moves`), and all other state (`Image`). Format 3, the oldest, has only the `Image`.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io;
 
+use postcard::SerializerError;
 use serde::{Deserialize, Serialize};
 
 use super::moves::Moves;
@@ -46,13 +48,13 @@ struct ImageRef<'a> {
 
 impl Machine {
     /// Serialises the whole state with postcard. Equal states produce the same bytes.
-    pub fn to_bytes(&self) -> Result<Vec<u8>, postcard::Error> {
+    pub fn to_bytes(&self) -> Result<Vec<u8>, SerializerError<Infallible, Infallible>> {
         let mut locks: Vec<_> = self.locks.iter().collect();
         locks.sort_unstable_by(|left, right| left.0.cmp(right.0));
         let mut sessions: Vec<_> = self.sessions.iter().map(|(id, one)| (*id, one)).collect();
         sessions.sort_unstable_by_key(|(id, _)| *id);
-        let head = match self.format {
-            Some(format) => postcard::to_stdvec(&(NAMED, format, &self.moves))?,
+        let mut bytes = match self.format {
+            Some(format) => postcard::to_vec(&(NAMED, format, &self.moves))?,
             None => Vec::new(),
         };
         let image = ImageRef {
@@ -65,7 +67,8 @@ impl Machine {
             sessions,
             map: &self.map,
         };
-        postcard::to_extend(&image, head)
+        postcard::to_extend(&image, &mut bytes)?;
+        Ok(bytes)
     }
 
     /// Reads what [`Machine::to_bytes`] wrote. Fails if the data is corrupt or from a newer

@@ -157,9 +157,8 @@ impl Engine {
             Input::HungUp(peer) => replica.raft().hung_up(peer),
             Input::Synced(count) => replica.raft().synced(count.map_err(io::Error::other)?),
             Input::Propose(batch, outcome) => {
-                let bytes =
-                    postcard::to_extend(&batch, Vec::with_capacity(64 * (batch.ops.len() + 1)))
-                        .map_err(io::Error::other)?;
+                let mut bytes = Vec::with_capacity(64 * (batch.ops.len() + 1));
+                postcard::to_extend(&batch, &mut bytes).map_err(io::Error::other)?;
                 match replica.raft().propose(Blob(bytes.into())) {
                     Ok(id) => self.proposals.push_back((id, batch, outcome)),
                     Err(leader) => _ = outcome.send(Err(ProposeError::NotLeader(leader))),
@@ -232,7 +231,7 @@ impl Engine {
         done: impl FnOnce(Result<(), String>) + Send + 'static,
     ) -> io::Result<()> {
         let id = self.parts.replica.raft().id();
-        let records: postcard::Result<_> = writes
+        let records: Result<_, _> = writes
             .iter()
             .filter(|write| !(flaw::active(Flaw::ForgetVote) && matches!(write, Write::Vote(_))))
             .map(|write| records::encode(id, self.parts.group, write))

@@ -112,7 +112,7 @@ impl Link {
     /// Keeps the connection up as long as the replica is a member.
     async fn maintain(self: Arc<Self>, book: Arc<PeerBook>, transport: Arc<dyn Transport>) {
         let mut told = BTreeSet::new();
-        for turn in 0_usize.. {
+        for turn in (0..usize::MAX).cycle() {
             let known = book.roster.addresses(self.target);
             let Some(addr) = known.get(turn % known.len().max(1)) else {
                 sleep(REDIAL).await;

@@ -4,27 +4,31 @@
 //! An entry is its term and index, one byte for its kind, and its content up to the end of the
 //! record. A vote is the term, an optional candidate, and one byte that is no longer read.
 
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::io;
 
 use crate::consensus::{Blob, Entry, LogId, Payload, Vote, Write};
 use crate::wal::{Record, RecordKind};
+
+type EncodeError = postcard::SerializerError<Infallible, Infallible>;
 
 const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
 /// Encodes a Raft write that replica `id` makes in a group.
-pub(crate) fn encode(id: u64, group: u32, write: &Write) -> postcard::Result<Record> {
+pub(crate) fn encode(id: u64, group: u32, write: &Write) -> Result<Record, EncodeError> {
     let (kind, index, payload) = match write {
         // The format requires a candidate, so "no vote" is stored as a vote for itself. After a
         // restart the replica then grants no vote in that term, which is always safe.
         Write::Vote(vote) => {
             let written = (vote.term, vote.voted_for.or(Some(id)), false);
-            (RecordKind::Vote, 0, postcard::to_stdvec(&written)?)
+            (RecordKind::Vote, 0, postcard::to_vec(&written)?)
         }
         Write::Entry(entry) => (RecordKind::Entry, entry.id.index, entry_bytes(entry)?),
         Write::Truncate(from) => (RecordKind::Truncate, *from, Vec::new()),
-        Write::Purge(upto) => (RecordKind::Purge, upto.index, postcard::to_stdvec(upto)?),
+        Write::Purge(upto) => (RecordKind::Purge, upto.index, postcard::to_vec(upto)?),
     };
     Ok(Record {
         group,
@@ -34,12 +38,12 @@ pub(crate) fn encode(id: u64, group: u32, write: &Write) -> postcard::Result<Rec
     })
 }
 
-fn entry_bytes(Entry { id, payload }: &Entry) -> postcard::Result<Vec<u8>> {
+fn entry_bytes(Entry { id, payload }: &Entry) -> Result<Vec<u8>, EncodeError> {
     match payload {
-        Payload::Blank => postcard::to_stdvec(&(id, BLANK)),
-        Payload::Membership(members) => postcard::to_stdvec(&(id, MEMBERSHIP, members)),
+        Payload::Blank => postcard::to_vec(&(id, BLANK)),
+        Payload::Membership(members) => postcard::to_vec(&(id, MEMBERSHIP, members)),
         Payload::Command(command) => {
-            let mut bytes = postcard::to_stdvec(&(id, COMMAND))?;
+            let mut bytes = postcard::to_vec(&(id, COMMAND))?;
             bytes.extend_from_slice(&command.0);
             Ok(bytes)
         }
@@ -56,13 +60,13 @@ pub(crate) fn decode(records: Vec<Record>) -> io::Result<Vec<Write>> {
 }
 
 /// The error for a record that has a valid checksum but cannot be decoded.
-pub(crate) fn undecodable(index: u64, error: &postcard::Error) -> io::Error {
+pub(crate) fn undecodable(index: u64, error: &impl Display) -> io::Error {
     io::Error::other(format!(
         "record {index} cannot be decoded: {error}; another version wrote it"
     ))
 }
 
-fn write_of(record: &Record) -> postcard::Result<Option<Write>> {
+fn write_of(record: &Record) -> anyhow::Result<Option<Write>> {
     let bytes = &record.payload[..];
     Ok(Some(match record.kind {
         RecordKind::Vote => {
@@ -75,7 +79,7 @@ fn write_of(record: &Record) -> postcard::Result<Option<Write>> {
                 BLANK => Payload::Blank,
                 COMMAND => Payload::Command(Blob(rest.into())),
                 MEMBERSHIP => Payload::Membership(postcard::from_bytes(rest)?),
-                _ => return Err(postcard::Error::DeserializeBadEnum),
+                _ => anyhow::bail!("entry kind {kind} is unknown"),
             };
             Write::Entry(Entry { id, payload })
         }

@@ -49,7 +49,7 @@ impl SnapshotFile {
             return Ok(());
         }
         // The format has a name field here, which is unused.
-        let meta = postcard::to_stdvec(&(meta, "")).map_err(io::Error::other)?;
+        let meta = postcard::to_vec(&(meta, "")).map_err(io::Error::other)?;
         let mut bytes = Vec::with_capacity(HEAD + meta.len() + machine.len());
         bytes.extend_from_slice(MAGIC);
         bytes.extend_from_slice(&[0; 4]);

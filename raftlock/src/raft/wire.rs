@@ -119,13 +119,15 @@ pub(crate) struct Response {
 pub(crate) fn frame<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(256);
     bytes.extend([0; 4]);
-    closed(postcard::to_extend(message, bytes).map_err(io::Error::other)?)
+    postcard::to_extend(message, &mut bytes).map_err(io::Error::other)?;
+    closed(bytes)
 }
 
 /// Encodes a handshake as a frame.
 pub(crate) fn greeting(hello: &Hello) -> io::Result<Vec<u8>> {
-    let bytes = postcard::to_extend(hello, vec![0; 4]).map_err(io::Error::other)?;
-    closed(postcard::to_extend(&hello.more, bytes).map_err(io::Error::other)?)
+    let mut bytes = vec![0; 4];
+    postcard::to_extend(&(hello, &hello.more), &mut bytes).map_err(io::Error::other)?;
+    closed(bytes)
 }
 
 fn closed(mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
@@ -177,7 +179,7 @@ pub(crate) async fn read_greeting(from: &mut (impl AsyncRead + Unpin)) -> io::Re
     Ok(hello)
 }
 
-fn invalid(error: postcard::Error) -> io::Error {
+fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 

@@ -58,13 +58,9 @@ impl<T: Clone> Live<T> {
     }
 }
 
-fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
 /// Builds the TLS acceptor for clients. They authenticate with access tokens, not certificates.
 pub(crate) fn acceptor(files: &ClientTls) -> io::Result<TlsAcceptor> {
-    let config = ServerConfig::builder_with_provider(provider())
+    let config = ServerConfig::builder_with_provider(raftlock_client::crypto_provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .with_no_client_auth()
@@ -96,16 +92,19 @@ impl MutualTls {
 
     fn ends(files: &PeerTls) -> io::Result<(TlsAcceptor, TlsConnector)> {
         let roots = Arc::new(pem::authorities(&files.ca)?);
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
-            .build()
-            .map_err(|error| bad(&files.ca, error))?;
-        let server = ServerConfig::builder_with_provider(provider())
+        let verifier = WebPkiClientVerifier::builder_with_provider(
+            Arc::clone(&roots),
+            raftlock_client::crypto_provider(),
+        )
+        .build()
+        .map_err(|error| bad(&files.ca, error))?;
+        let server = ServerConfig::builder_with_provider(raftlock_client::crypto_provider())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_client_cert_verifier(verifier)
             .with_single_cert(pem::certificates(&files.cert)?, pem::key(&files.key)?)
             .map_err(|error| bad(&files.cert, error))?;
-        let client = ClientConfig::builder_with_provider(provider())
+        let client = ClientConfig::builder_with_provider(raftlock_client::crypto_provider())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_root_certificates(roots)

@@ -386,7 +386,7 @@ async fn answers(peer: SocketAddr) -> bool {
         "",
         None::<&str>,
     );
-    let hello = postcard::to_stdvec(&hello).unwrap();
+    let hello = postcard::to_vec(&hello).unwrap();
     let mut socket = TcpStream::connect(peer).await.unwrap();
     let length = (hello.len() as u32).to_le_bytes();
     let _ = socket.write_all(&[&length[..], &hello].concat()).await;

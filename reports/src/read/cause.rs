@@ -121,7 +121,7 @@ pub(crate) fn steps(run: &Run, exhibit: &Exhibit) -> Vec<Step> {
     let mut known = exhibit.story.steps.iter().map(|s| s.index);
     let told = known.any(|i| i == act.op.invoke.index || Some(i) == act.answered.map(|a| a.index));
     let killed = killed.map(|(fault, at)| (at, format!("{} of {worker}", fault.fault)));
-    let steps = [Some((at, text)).filter(|_| !told), killed];
+    let steps = [(!told).then_some((at, text)), killed];
     let steps = steps.into_iter().flatten();
     let step = |(at, text): (Stamp, String)| Step {
         index: at.index,

@@ -56,7 +56,7 @@ impl Pass {
         gathered.store.log = judged.observed.log;
         let pass = Pass {
             gathered: judged.is_plain.then_some((gathered, judged.observed.fold)),
-            findings: Some(findings).filter(|_| !judged.run.is_test_case()),
+            findings: (!judged.run.is_test_case()).then_some(findings),
         };
         Ok((judged.verdict, pass))
     }

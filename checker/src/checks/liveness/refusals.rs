@@ -73,7 +73,7 @@ pub(super) struct Streak {
 #[derive(Default)]
 pub(super) struct Refusals {
     /// The invocation indexes of the open acquires, oldest first.
-    open: SmallVec<[u64; 4]>,
+    open: SmallVec<u64, 4>,
     last_response: u64,
     last_owner: Option<u64>,
     handoffs: u64,

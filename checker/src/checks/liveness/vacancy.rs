@@ -38,10 +38,10 @@ pub(super) struct Vacancy {
 
 #[derive(Default)]
 struct Lock {
-    holders: SmallVec<[GrantId; 2]>,
+    holders: SmallVec<GrantId, 2>,
     last_holder: Option<GrantId>,
     /// The workers that have requested it, sorted.
-    workers: SmallVec<[u32; 4]>,
+    workers: SmallVec<u32, 4>,
     /// Its longest lease, in nanoseconds.
     ttl: i64,
     prolonged: Option<(Stamp, &'static str)>,

@@ -48,7 +48,7 @@ fn a_state_counts_once_with_its_entry_and_what_it_holds_outside_itself() {
 
 #[test]
 fn every_set_counts_twice_and_as_large_as_the_newest() {
-    let inline = size_of::<SmallVec<[(u32, u32); 3]>>() + 8;
+    let inline = size_of::<SmallVec<(u32, u32), 3>>() + 8;
     for (classes, spilled) in [(3u32, 0), (4, size_of::<[(u32, u32); 4]>())] {
         let mut used = Used::new();
         let sets = (0..classes).fold(0, |set, class| used.add(set, class)) as usize + 1;

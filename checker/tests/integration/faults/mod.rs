@@ -50,7 +50,7 @@ fn shape(rng: &mut Rng) -> Shape {
 fn hunt<O: Object>(model: &str, object: &O, make: impl Fn(&mut Rng) -> Vec<Event>) {
     let (mut illegal, mut fine, mut alone, mut later, mut seed) = (0, 0, 0, 0, 0u64);
     let register = model.ends_with("register") || model == "fenced-register:raise";
-    let start = Some(&Value::Int(0)).filter(|_| register);
+    let start = register.then_some(&Value::Int(0));
     while illegal < wanted() {
         seed += 1;
         assert!(seed < 400 * wanted(), "{model}: too few faults");

@@ -1,11 +1,13 @@
 //! Populates, wipes and snapshots a node's data directory. All hosts share this code, and pass a
 //! path by which this process can reach the directory.
 
-use std::os::unix::fs::{MetadataExt, lchown, symlink};
+use std::fs::Permissions;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::Path;
 use std::{fs, io};
 
 use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::{DataFate, FileSpec, HostError};
 
@@ -111,7 +113,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         let target = to.join(entry.path().strip_prefix(from).map_err(io::Error::other)?);
         if meta.is_dir() {
             fs::create_dir_all(&target)?;
-            fs::set_permissions(&target, meta.permissions())?;
+            fs::set_permissions(&target, Permissions::from_mode(meta.mode()))?;
         } else if meta.is_file() {
             match fs::copy(entry.path(), &target) {
                 Err(e) if vanished(&e) => continue,

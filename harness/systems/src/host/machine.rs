@@ -107,8 +107,8 @@ impl Machine {
             None => self.namespace(spec.id).await?,
         };
         let launch = Launch {
-            hosts: Some(super::register::hosts_file(&self.options.run_id))
-                .filter(|_| matches!(spec.id, UnitId::Worker(_))),
+            hosts: matches!(spec.id, UnitId::Worker(_))
+                .then(|| super::register::hosts_file(&self.options.run_id)),
             run_id: &self.options.run_id,
             program: &spec.program,
             args: &spec.args,

@@ -31,7 +31,10 @@ pub(super) fn make_bridge(name: &str, addr: Ipv4Addr, prefix: u8) -> Result<(), 
             .execute()
             .await?;
         let index = index_of(&h, name).await?;
-        h.address().add(index, addr.into(), prefix).execute().await
+        h.address()
+            .add_ip(index, addr.into(), prefix)
+            .execute()
+            .await
     });
     made.map_err(|e| failed(format!("bridge {name}"), &e))
 }
@@ -40,7 +43,7 @@ pub(super) fn make_bridge(name: &str, addr: Ipv4Addr, prefix: u8) -> Result<(), 
 pub(super) fn remove_link(name: &str) -> Result<(), HostError> {
     let removed = netlink_aside(async |h| {
         let index = index_of(&h, name).await?;
-        h.link().del(index).execute().await
+        h.link().del_ifindex(index).execute().await
     });
     removed.map_err(|e| failed(format!("removing {name}"), &e))
 }
@@ -55,7 +58,7 @@ pub(super) fn plug(ns: &NetNs, at: &Plug<'_>) -> Result<(), HostError> {
         netlink(async |h| {
             up_loopback(&h).await?;
             let index = index_of(&h, peer).await?;
-            let link = LinkUnspec::new_with_index(index).name("eth0");
+            let link = LinkUnspec::new_with_ifindex(index).name("eth0");
             let link = link.address(hardware(at.addr)).build();
             h.link().set(link).execute().await?;
             up_with_address(&h, index, at.addr, at.prefix).await
@@ -73,7 +76,7 @@ pub(super) fn take_link(
 ) -> Result<(), HostError> {
     let here = NetNs::open("/proc/self/ns/net".into())?;
     let give = async |h: Handle| {
-        let link = LinkUnspec::new_with_index(index_of(&h, "eth0").await?);
+        let link = LinkUnspec::new_with_ifindex(index_of(&h, "eth0").await?);
         let link = link.setns_by_pid(std::process::id()).name(name);
         h.link().set(link.build()).execute().await
     };
@@ -99,10 +102,10 @@ async fn join_bridge(h: Handle, ns: &NetNs, at: &Plug<'_>, peer: &str) -> Result
         .await?;
     let index = index_of(&h, peer).await?;
     let fd = std::os::fd::AsFd::as_fd(ns).as_raw_fd();
-    let moved = LinkUnspec::new_with_index(index).setns_by_fd(fd).build();
+    let moved = LinkUnspec::new_with_ifindex(index).setns_by_fd(fd).build();
     h.link().set(moved).execute().await?;
     let index = index_of(&h, &at.veth).await?;
-    let joined = LinkUnspec::new_with_index(index)
+    let joined = LinkUnspec::new_with_ifindex(index)
         .controller(bridge)
         .up()
         .build();
@@ -111,21 +114,21 @@ async fn join_bridge(h: Handle, ns: &NetNs, at: &Plug<'_>, peer: &str) -> Result
 
 async fn up_with_address(h: &Handle, index: u32, addr: Ipv4Addr, prefix: u8) -> Result<(), Error> {
     h.address()
-        .add(index, addr.into(), prefix)
+        .add_ip(index, addr.into(), prefix)
         .execute()
         .await?;
-    let link = LinkUnspec::new_with_index(index).up().build();
+    let link = LinkUnspec::new_with_ifindex(index).up().build();
     h.link().set(link).execute().await
 }
 
 async fn up_loopback(h: &Handle) -> Result<(), Error> {
     let index = index_of(h, "lo").await?;
-    let link = LinkUnspec::new_with_index(index).up().build();
+    let link = LinkUnspec::new_with_ifindex(index).up().build();
     h.link().set(link).execute().await
 }
 
 async fn index_of(h: &Handle, name: &str) -> Result<u32, Error> {
-    let mut found = h.link().get().match_name(name.to_string()).execute();
+    let mut found = h.link().dump().match_name(name).execute();
     let link = found.try_next().await?;
     link.map(|l| l.header.index).ok_or(Error::RequestFailed)
 }

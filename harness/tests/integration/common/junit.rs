@@ -41,8 +41,7 @@ type Attributes = Vec<(String, String)>;
 
 fn attributes(tag: &BytesStart) -> Attributes {
     let one = |a: quick_xml::events::attributes::Attribute| {
-        let value = String::from_utf8(a.value.to_vec()).unwrap();
-        (String::from_utf8(a.key.as_ref().to_vec()).unwrap(), value)
+        (a.key.as_ref().to_owned(), a.value.into_owned())
     };
     tag.attributes().map(|a| one(a.unwrap())).collect()
 }
@@ -92,7 +91,7 @@ pub fn valid(text: &str) -> usize {
             Event::Eof => break,
             _ => continue,
         };
-        let name = String::from_utf8(tag.name().as_ref().to_vec()).unwrap();
+        let name = tag.name().as_ref().to_owned();
         let has = attributes(tag);
         let (_, within, must, may) = RULES
             .iter()

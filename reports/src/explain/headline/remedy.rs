@@ -220,7 +220,7 @@ pub fn of(check: &str, run: &Run) -> Option<Remedy> {
 /// trace shows the request that is to blame.
 pub(super) fn of_exhibit(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
     if run.facts.store.own.is_some() && checks::OF_THE_STORE.contains(&&*exhibit.check.name) {
-        return Some(TEST_OWN_STORE).filter(|_| !run.facts.is_test_case());
+        return (!run.facts.is_test_case()).then_some(TEST_OWN_STORE);
     }
     let role = exhibit.details().operation.map(|op| op.role);
     if exhibit.is_unclear() && !matches!(role, Some(Role::StaleRelease | Role::StaleRenewal)) {

@@ -7,7 +7,7 @@
 //! there.
 
 use std::collections::HashSet;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -22,7 +22,8 @@ use fencepost_nemesis::fuse_disk::breakpoint::{
 };
 use serde_json::json;
 use tokio::time::sleep;
-use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
+use walkdir::{Metadata, WalkDir};
 
 use super::aim::{Aim, Pass};
 use super::audit::Through;

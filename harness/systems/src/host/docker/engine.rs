@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bollard::Docker as Engine;
 use bollard::errors::Error;
-use bollard::models::{Mount, MountType};
+use bollard::models::{ImageInspect, Mount, MountType};
+use bollard::query_parameters::InspectImageOptions;
 use tokio::net::UnixStream;
 
 use super::config::{Endpoint, variable};
@@ -129,6 +130,13 @@ async fn unsupported(engine: &Engine) -> Option<(&'static str, &'static str)> {
     } else {
         None
     }
+}
+
+/// Describes an image, or fails if the engine does not have it.
+pub async fn inspect_image(engine: &Engine, name: &str) -> Result<ImageInspect, Error> {
+    engine
+        .inspect_image(name, None::<InspectImageOptions>)
+        .await
 }
 
 pub(crate) fn docker_error(what: &str, e: &Error) -> HostError {

@@ -15,6 +15,7 @@ use futures_util::{Stream, StreamExt};
 use nix::sys::signal::Signal;
 
 use super::engine::docker_error;
+use crate::host::docker::inspect_image;
 use crate::host::machine::KILL_WITHIN;
 use crate::host::ran::{OUTPUT, late};
 use crate::host::spawn::{self, RUN_VAR, open_log};
@@ -105,9 +106,7 @@ impl Exec<'_> {
         let options = None::<InspectContainerOptions>;
         let container = self.engine.inspect_container(self.container, options).await;
         let image = container.map_err(failed)?.image.unwrap_or_default();
-        let config = self
-            .engine
-            .inspect_image(&image)
+        let config = inspect_image(self.engine, &image)
             .await
             .map_err(failed)?
             .config;

@@ -43,7 +43,7 @@ mod shipped;
 mod volumes;
 
 pub(super) use self::engine::DATA;
-pub use self::engine::{LABEL, engine, supported_engine, volume};
+pub use self::engine::{LABEL, engine, inspect_image, supported_engine, volume};
 pub(crate) use self::engine::{NO_SELINUX_LABEL, docker_error};
 pub(super) use self::exec::{Exec, in_words};
 pub(super) use self::network::{bridge_name, create_overlay, gone};

@@ -12,6 +12,7 @@ use bollard::models::{ContainerCreateBody, HealthConfig, HostConfig};
 use nix::sys::signal::Signal;
 
 use super::{DATA, Docker, docker_error, idle, in_words, volumes};
+use crate::host::docker::inspect_image;
 use crate::host::machine::blocking;
 use crate::host::project::{Condition, Container, Project, Role, Source};
 use crate::host::unprivileged::NOBODY;
@@ -239,7 +240,7 @@ impl Docker {
         let Some((project, own)) = self.shipped(id).filter(|_| spec.program.is_empty()) else {
             return Ok(Resolved::default());
         };
-        let found = self.engine.inspect_image(image).await;
+        let found = inspect_image(&self.engine, image).await;
         let config = found
             .map_err(|e| docker_error(image, &e))?
             .config

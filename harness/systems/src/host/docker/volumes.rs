@@ -17,6 +17,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 
 use crate::host::machine::blocking;
 use crate::host::project::{Project, Source, Volume};

@@ -13,6 +13,7 @@ use tokio_util::bytes::Bytes;
 
 use super::pull::pull;
 use crate::host::HostError;
+use crate::host::docker::inspect_image;
 use crate::host::images::Say;
 
 /// Returns the name of a base image for this Debian release, pulling or building it if necessary.
@@ -20,7 +21,7 @@ pub(super) async fn ensure(docker: &Docker, suite: &str, say: &Say) -> Result<St
     let ours = format!("fencepost/debian:{suite}");
     let theirs = format!("debian:{suite}-slim");
     for name in [&ours, &theirs] {
-        if docker.inspect_image(name).await.is_ok() {
+        if inspect_image(docker, name).await.is_ok() {
             return Ok(name.clone());
         }
     }

@@ -17,6 +17,7 @@ use futures_util::StreamExt;
 use self::pull::pull;
 use super::engine::{NO_SELINUX_LABEL, docker_error};
 use crate::host::HostError;
+use crate::host::docker::inspect_image;
 use crate::host::images::{AGENT, Image, OURSELVES, Recipe, SCRIPT, Say, fnv};
 
 mod base;
@@ -37,7 +38,7 @@ const MARK: &str = "fencepost-version: ";
 /// package fails to install.
 pub async fn ensure(docker: &Docker, recipe: &Recipe<'_>, say: &Say) -> Result<Image, HostError> {
     let tag = recipe.tag();
-    if let Ok(found) = docker.inspect_image(&tag).await {
+    if let Ok(found) = inspect_image(docker, &tag).await {
         return Ok(describe(&tag, found));
     }
     say.line(&format!("building the image of {} (once)", recipe.name));
@@ -50,7 +51,7 @@ pub async fn ensure(docker: &Docker, recipe: &Recipe<'_>, say: &Say) -> Result<I
         ..ContainerCreateBody::default()
     };
     build(docker, recipe.name, body, &base, &tag, say).await?;
-    let made = docker.inspect_image(&tag).await;
+    let made = inspect_image(docker, &tag).await;
     made.map(|i| describe(&tag, i))
         .map_err(|e| docker_error(&tag, &e))
 }
@@ -68,7 +69,7 @@ pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
     // A swarm tries to pull an image before starting it. This one runs with privileges, so its name
     // must not resolve to a public registry.
     let tag = format!("localhost/fencepost-agent:{hash:016x}");
-    if docker.inspect_image(&tag).await.is_err() {
+    if inspect_image(docker, &tag).await.is_err() {
         let base = ensure(docker, &AGENT, say).await?.name;
         let body = ContainerCreateBody {
             cmd: Some(["cp", "/.fencepost", OURSELVES].map(Into::into).into()),
@@ -89,7 +90,7 @@ pub async fn agent(docker: &Docker, say: &Say) -> Result<Image, HostError> {
 /// # Errors
 /// If the image is not present and cannot be pulled.
 pub async fn named(docker: &Docker, name: &str, say: &Say) -> Result<Image, HostError> {
-    if docker.inspect_image(name).await.is_err() {
+    if inspect_image(docker, name).await.is_err() {
         pull(docker, name, say)
             .await
             .map_err(|reason| HostError::Unavailable {
@@ -98,7 +99,7 @@ pub async fn named(docker: &Docker, name: &str, say: &Say) -> Result<Image, Host
                 hint: "check its name, run `docker login` if it is private, or leave out --image to use one built from Debian packages".into(),
             })?;
     }
-    let found = docker.inspect_image(name).await;
+    let found = inspect_image(docker, name).await;
     found
         .map(|i| describe(name, i))
         .map_err(|e| docker_error(name, &e))
