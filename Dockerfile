@@ -3,7 +3,7 @@
 #   docker run --rm -v "$PWD:/work" fencepost run kleppmann-pause
 # Network faults need namespaces and packet filters: add --privileged, or
 #   --cap-add NET_ADMIN --cap-add SYS_ADMIN --cap-add SYS_PTRACE --security-opt seccomp=unconfined
-ARG RUST=rust:1.95-slim-trixie
+ARG RUST=rust:1.100-slim-trixie
 ARG DEBIAN=debian:trixie-slim
 
 FROM ${RUST} AS build

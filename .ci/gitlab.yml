@@ -12,7 +12,7 @@
 #
 #   image: { name: registry.example.com/fencepost, entrypoint: [""] }
 .fencepost:
-  image: rust:1.95
+  image: rust:1.100
   variables:
     GIT_SUBMODULE_STRATEGY: recursive
     FENCEPOST_DIR: fencepost

@@ -4,7 +4,7 @@
     python3 .ci/checker-mutants --only fast/ --budget inf # with the slow tests too
     python3 .ci/checker-mutants --again --apart           # everything, believing no earlier result: for a figure to quote
 
-Wants Linux, Python 3.11, `cargo install cargo-mutants --version 27.1.0 --locked` and `pip install tree-sitter tree-sitter-rust`.
+Wants Linux, Python 3.15, `cargo install cargo-mutants --version 27.1.0 --locked` and `pip install tree-sitter tree-sitter-rust`.
 
 cargo-mutants lists the mutants. All are compiled into one copy under target/checker-mutants, each behind a switch, and each is tried
 with the tests that reach its switch. A result is kept until the mutant's function changes, or the test, or what the test names in its own

@@ -17,4 +17,9 @@ jobs:
         run: |
           docker run --rm --privileged --init --volume /var/lib/docker \
             --volume "$(command -v micromamba):/usr/local/bin/micromamba:ro" --volume "$PWD:/source:ro" \
-            rust:1.95-bookworm sh -ec 'cp -R /source /fencepost; rustup component add clippy rustfmt; /fencepost/.ci/run'
+            rust:1.100-bookworm sh -ec '
+              micromamba create --yes --prefix /opt/languages --override-channels --channel conda-forge \
+                python=3.15 go=1.27 openjdk=25 maven=3.10 nodejs=26
+              cp -R /source /fencepost
+              rustup component add clippy rustfmt
+              PATH=/opt/languages/bin:$PATH /fencepost/.ci/run'

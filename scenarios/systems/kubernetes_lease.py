@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import secrets
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from fencepost_worker import Acquire, Held, Lock, Setup, choose, run
 from kubernetes_api import Lease, Leases, lease_name
@@ -43,7 +43,7 @@ class WallClock(Leases):
 
     def is_free(self, lease: Lease) -> bool:
         spec = lease["spec"]
-        renewed = datetime.strptime(spec["renewTime"], "%Y-%m-%dT%H:%M:%S.%fZ").replace(tzinfo=timezone.utc)
+        renewed = datetime.strptime(spec["renewTime"], "%Y-%m-%dT%H:%M:%S.%fZ").replace(tzinfo=UTC)
         return not spec.get("holderIdentity") or bool(time.time() - renewed.timestamp() > spec["leaseDurationSeconds"])
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs `fencepost test` on published lock libraries, and prints or rewrites the tables of workloads/gallery/README.md.
 
-It needs Python 3.11 or later. The exit code is 1 if a release could not be installed or has no verdict.
+It needs Python 3.15, and `python3.11` for the releases. The exit code is 1 if a release could not be installed or has no verdict.
 A finding or a missed bug is reported in the tables only.
 """
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs `fencepost test` on each client of clients.toml, and prints the results as Markdown.
 
-Run it with Python 3.11 or later, after installing requirements.txt. The exit code is 1 if a correct client
+Run it with Python 3.15 or later, after installing requirements.txt. The exit code is 1 if a correct client
 does not pass, a test ends without a verdict, or a finding has a wrong fix.
 A missed bug is reported in the table only.
 """

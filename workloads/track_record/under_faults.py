@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs `fencepost run --faults` on each client of clients.toml, and prints the share of bugs that it finds.
 
-Run it with Python 3.11 or later, after installing requirements.txt. The exit code is 1 if a correct client
+Run it with Python 3.15 or later, after installing requirements.txt. The exit code is 1 if a correct client
 does not pass, or a run ends without a verdict. A missed bug is only reported.
 """
 

@@ -6,18 +6,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from threading import Event
 from time import monotonic
-from typing import TypeVar
 
 from fencepost_worker import Acquire, Held, Lock, Setup, run
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, NoNodeError, SessionMovedError
 
-T = TypeVar("T")
 # After either error the session lives on, and so do its nodes.
 INTERRUPTED = (ConnectionLoss, SessionMovedError)
 
 
-def retried(request: Callable[[], T]) -> T:
+def retried[T](request: Callable[[], T]) -> T:
     """Repeats a request until it gets a response or the session expires. kazoo queues it while it reconnects."""
     while True:
         with suppress(*INTERRUPTED):

@@ -7,9 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any, TypeVar
-
-Entry = TypeVar("Entry")
+from typing import Any
 
 
 class CatalogError(Exception):
@@ -30,7 +28,7 @@ class Release:
     """A command that is the lock needs none."""
     args: tuple[str, ...] = ()
     python: str = ""
-    """The interpreter's version, if the release cannot run on the one that runs the gallery."""
+    """The interpreter's version, if the release cannot run on the gallery's default."""
     jars: tuple[str, ...] = ()
     features: tuple[str, ...] = ()
     probe: tuple[str, ...] = ()
@@ -116,7 +114,7 @@ def parse_pair(fields: dict[str, Any], folder: Path) -> Pair:
     return Pair(buggy=buggy, fixed=fixed, **fields)
 
 
-def read_entries(file: Path, kind: str, parse: Callable[[dict[str, Any], Path], Entry]) -> list[Entry]:
+def read_entries[Entry](file: Path, kind: str, parse: Callable[[dict[str, Any], Path], Entry]) -> list[Entry]:
     try:
         tables = tomllib.loads(file.read_text()).get(kind, [])
     except (OSError, tomllib.TOMLDecodeError) as error:

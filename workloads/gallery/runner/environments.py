@@ -6,13 +6,15 @@ import re
 import shlex
 import shutil
 import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 
 from timed_run import KITS
 
 from .catalog import Release
+
+# Many of the releases are years old, and do not run on the current Python.
+RELEASES_PYTHON = "3.11"
 
 
 class InstallError(Exception):
@@ -42,7 +44,7 @@ def cached(release: Release, cache: Path, install: Callable[[Release, Path], Non
 
 
 def install_from_pypi(release: Release, folder: Path) -> None:
-    call(f"python{release.python}" if release.python else sys.executable, "-m", "venv", folder)
+    call(f"python{release.python or RELEASES_PYTHON}", "-m", "venv", folder)
     call(folder / "bin/python", "-m", "pip", "install", "--quiet", release.requirement, *release.pins)
 
 
@@ -65,7 +67,7 @@ def install_from_maven(release: Release, folder: Path) -> None:
         "<project><modelVersion>4.0.0</modelVersion><groupId>gallery</groupId><artifactId>adapter</artifactId>"
         f"<version>1</version><dependencies>{dependencies}</dependencies></project>"
     )
-    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
     call("mvn", "-q", "-B", goal, "-DoutputDirectory=jars", cwd=folder)
 
 

@@ -3,7 +3,7 @@
 import resource
 from collections.abc import Callable, Iterator
 
-from .sampling import Outcome, Process, with_samples
+from .sampling import Process, with_samples
 
 
 def peak_bytes(samples: Iterator[list[Process]]) -> int:
@@ -12,6 +12,6 @@ def peak_bytes(samples: Iterator[list[Process]]) -> int:
     return max(pages, default=0) * resource.getpagesize()
 
 
-def with_peak_memory(work: Callable[[], Outcome]) -> tuple[Outcome, int]:
+def with_peak_memory[Outcome](work: Callable[[], Outcome]) -> tuple[Outcome, int]:
     """Calls `work`, and also returns the most bytes that this process's descendants used together meanwhile."""
     return with_samples(work, peak_bytes)

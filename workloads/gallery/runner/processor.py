@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from .sampling import Outcome, Process, with_samples
+from .sampling import Process, with_samples
 
 
 def role(pid: int) -> str:
@@ -34,6 +34,6 @@ def own_share(samples: Iterator[list[Process]]) -> float:
     return ticks["fencepost"] / max(ticks.total(), 1)
 
 
-def with_own_share(work: Callable[[], Outcome]) -> tuple[Outcome, float]:
+def with_own_share[Outcome](work: Callable[[], Outcome]) -> tuple[Outcome, float]:
     """Calls `work`, and also returns the share of its CPU time that the servers did not use while they ran."""
     return with_samples(work, own_share)

@@ -7,11 +7,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 SAMPLE_SECONDS = 0.25
-Outcome = TypeVar("Outcome")
-Figure = TypeVar("Figure")
 
 
 @dataclass(frozen=True)
@@ -38,7 +35,7 @@ def descendants() -> Iterator[Process]:
             yield child
 
 
-def with_samples(work: Callable[[], Outcome], summarise: Callable[[Iterator[list[Process]]], Figure]) -> tuple[Outcome, Figure]:
+def with_samples[Outcome, Figure](work: Callable[[], Outcome], summarise: Callable[[Iterator[list[Process]]], Figure]) -> tuple[Outcome, Figure]:
     """Calls `work`, and also returns what `summarise` makes of the samples that are taken meanwhile."""
     finished = threading.Event()
 

@@ -1,3 +1,7 @@
+      - uses: actions/setup-python@v6
+        with:
+          # This must be a Python that runs your project.
+          python-version: "3.15"
       - name: Install the project's dependencies
         run: |
           python3 -m venv "$RUNNER_TEMP/venv"

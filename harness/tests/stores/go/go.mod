@@ -1,6 +1,6 @@
 module storetest
 
-go 1.19
+go 1.27
 
 require fencepost v0.0.0
 

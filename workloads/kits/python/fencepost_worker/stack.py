@@ -44,8 +44,8 @@ def is_standard(file: str) -> bool:
 
 
 def function_name(frame: FrameType) -> str:
-    """A lambda or a comprehension is named after the function that contains it, from Python 3.11 on."""
-    parts: list[str] = getattr(frame.f_code, "co_qualname", "").split(".")
+    """A lambda or a comprehension is named after the function that contains it."""
+    parts = frame.f_code.co_qualname.split(".")
     return next((part for part in reversed(parts) if part.isidentifier()), frame.f_code.co_name)
 
 
