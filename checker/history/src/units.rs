@@ -72,9 +72,11 @@ pub fn size(text: &str) -> Result<u64, UnitError> {
     if explicit.ends_with(['k', 'm', 'g', 't']) {
         explicit += "ib";
     }
+    // A fraction without a unit, such as `1.5`, is a mistake.
+    let has_unit = explicit.ends_with(char::is_alphabetic);
     match explicit.parse() {
         // `bytesize` saturates instead of reporting an overflow.
-        Ok(ByteSize(bytes)) if bytes < u64::MAX => Ok(bytes),
+        Ok(ByteSize(bytes)) if has_unit && bytes < u64::MAX => Ok(bytes),
         _ => Err(UnitError::Size(text.into())),
     }
 }

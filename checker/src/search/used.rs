@@ -57,6 +57,7 @@ impl Used {
             Ok(i) => next[i].1 += 1,
             Err(i) => next.insert(i, (class, 1)),
         }
+        next.shrink_to_fit();
         let fresh = self.sets.len() as u32;
         let number = *self.by_set.entry(next.clone()).or_insert(fresh);
         if number == fresh {
