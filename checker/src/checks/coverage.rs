@@ -75,7 +75,7 @@ impl Coverage {
         }
         if let Some(error) = &self.connection_limit {
             let reason = format!(
-                "the server had no connection left ({error}): raise its limit, or run with fewer clients, and check that your client closes its connections"
+                "the server had no connection left ({error}): raise its limit, or lower `workers` or `clients` in the scenario, and check that your client closes its connections"
             );
             gaps.push(Untested::new("connections", reason));
         }

@@ -1,6 +1,7 @@
 //! Lays out what the user sees: the HTML, Markdown and JUnit files, and the text for a terminal.
 //! This is the last of the crate's four stages: `read`, `explain`, `draw` and `pages`.
 
+mod code;
 mod comparison;
 pub(crate) mod files;
 mod finding_text;

@@ -7,6 +7,7 @@ use crate::explain::headline::remedy::Remedy;
 use crate::explain::outcome::{finding, outcome, verdict};
 use crate::explain::questions::{self, Question};
 use crate::explain::{headline, run_findings, whose_store};
+use crate::pages::code::with_code;
 use crate::pages::panels;
 use crate::read::Run;
 use crate::words::{Tone, clip, count, span};

@@ -14,6 +14,7 @@ use crate::explain::suite::aliases::with_lock_alias;
 use crate::explain::suite::findings::Finding;
 use crate::explain::suite::server_story;
 use crate::explain::whose_store;
+use crate::pages::code::with_code;
 use crate::pages::comparison::overload_mark;
 use crate::pages::report::shown;
 use crate::pages::summary::md;

@@ -24,6 +24,12 @@ fn summary_reads_well() {
 }
 
 #[test]
+fn command_in_an_answer_is_shown_as_code() {
+    let html = rendered(example("L0").path(), "report.html");
+    assert!(html.contains("see <code>fencepost explain testing-a-store</code>"));
+}
+
+#[test]
 fn junit_has_a_case_per_check() {
     let folder = example("L0");
     insta::assert_snapshot!(rendered(folder.path(), "junit.xml"));

@@ -6,12 +6,12 @@ use askama::Template;
 
 use crate::ReportError;
 use crate::draw::sequence;
-use crate::draw::svg::esc;
 use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::aliases::with_lock_alias;
 use crate::explain::suite::findings::{self, Finding};
 use crate::explain::suite::grid::{Grid, grid};
 use crate::explain::suite::{remarks, server_logs};
+use crate::pages::code::with_code;
 use crate::pages::report::{COPY_AND_SAVE_JS, shown};
 use crate::pages::{files, link};
 use crate::read::metadata::{shell_line, worker_command};
@@ -91,18 +91,6 @@ fn write_case_report(dir: &Path, finding: &Finding<'_>) -> Result<Run, String> {
     let run = Run::load(&folder, Pass::default()).map_err(|e| e.to_string())?;
     files::write_run(&folder, &run).map_err(|e| e.to_string())?;
     Ok(run)
-}
-
-/// Escapes a text, and turns the parts between its backticks into code.
-fn with_code(text: &str) -> String {
-    if !text.matches('`').count().is_multiple_of(2) {
-        return esc(text);
-    }
-    let part = |(nth, part): (usize, &str)| match nth % 2 {
-        0 => esc(part),
-        _ => format!("<code>{}</code>", esc(part)),
-    };
-    text.split('`').enumerate().map(part).collect()
 }
 
 fn seconds(nanos: &i64) -> f64 {

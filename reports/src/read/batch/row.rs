@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fencepost_checker::checks::reproduced;
+use fencepost_checker::checks::{DOUBLE_HOLDER, is_limit_of_leases, reproduced};
 use fencepost_checker::exit;
 use fencepost_checker::tried::Tried;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
@@ -14,6 +14,9 @@ use serde::{Deserialize, Serialize};
 use crate::read::batch::limits::{Figures, Limit, Measured};
 pub use crate::read::verdict::EXCUSED;
 use crate::read::verdict::excused;
+
+const LIMIT_OF_LEASES: &str =
+    "a fault hid the loss of a lock from its holder, which no lock can prevent";
 
 /// The prefix of the notes in [`Row::undemanded`] that say what a run left untested.
 pub const UNTESTED: &str = "not tested: ";
@@ -345,7 +348,13 @@ impl Row {
     pub fn said(&self) -> String {
         let broke = self.checks.iter().filter(|(_, v)| **v == Verdict::Violated);
         let named = |name: &&str| !self.reason.contains(name);
-        let broke: Vec<&str> = broke.map(|(n, _)| n.as_str()).filter(named).collect();
+        let mut broke: Vec<&str> = broke.map(|(n, _)| n.as_str()).filter(named).collect();
+        let has_violations = !broke.is_empty();
+        // Beside a pass, the names of these checks would read like accepted bugs.
+        let shows_limit = self.outcome == Came::WELL && broke.iter().any(|n| is_limit_of_leases(n));
+        if shows_limit {
+            broke.retain(|name| !is_limit_of_leases(name) && *name != DOUBLE_HOLDER);
+        }
         let label = if self.outcome == Came::WELL && self.planned.test.is_some() {
             "violated only in findings"
         } else if self.outcome == Came::WELL && !self.reason.is_empty() {
@@ -360,7 +369,7 @@ impl Row {
             false => Some(format!("{label}: {}", broke.join(", "))),
         };
         // If a check was violated, also state why that was tolerated.
-        let tolerated = if broke.is_some() {
+        let tolerated = if has_violations {
             &self.undemanded[..]
         } else {
             &[]
@@ -369,6 +378,7 @@ impl Row {
         let parts = reason
             .into_iter()
             .chain(broke)
+            .chain(shows_limit.then(|| LIMIT_OF_LEASES.to_owned()))
             .chain(tolerated.iter().cloned());
         let thresholds = self.measured.iter().filter_map(Measured::complaint);
         let parts: Vec<String> = if self.fails_by_threshold() {
@@ -438,6 +448,21 @@ mod tests {
             let placed = ORDER.contains(code) || [exit::OK, exit::USAGE].contains(code);
             assert!(placed, "{name} has no place in ORDER");
         }
+    }
+
+    #[test]
+    fn a_pass_does_not_list_the_limits_of_leases_as_violations() {
+        let mut row = row(Came::WELL);
+        let violated = ["double-holder", "double-holder.limit", "lease-overrun"];
+        row.checks = violated.map(|name| (name.into(), Verdict::Violated)).into();
+        assert_eq!(row.said(), LIMIT_OF_LEASES);
+
+        row.checks
+            .insert("double-holder.service".into(), Verdict::Violated);
+        assert_eq!(
+            row.said(),
+            format!("allowed violations: double-holder.service; {LIMIT_OF_LEASES}")
+        );
     }
 
     #[test]
