@@ -4,7 +4,7 @@ const { randomUUID } = require("node:crypto");
 const { once } = require("node:events");
 const net = require("node:net");
 const path = require("node:path");
-const readline = require("node:readline");
+const { Readable } = require("node:stream");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { inspect } = require("node:util");
 
@@ -325,7 +325,7 @@ class Client {
     /** @type {net.Socket} */
     const socket = net.connect({ host, port, noDelay: true }).on("error", () => socket.destroy());
     await once(socket, "connect").catch((error) => Promise.reject(new NoEffect(`connect to the store: ${error.message}`)));
-    return { socket, lines: readline.createInterface(socket)[Symbol.asyncIterator]() };
+    return { socket, lines: linesOf(socket) };
   }
 
   // Sends nothing under a grant that is known to have ended.
@@ -470,8 +470,8 @@ function run(openLock, store) {
 
   process.stdout.write = process.stderr.write.bind(process.stderr);
   // Without `close`, nothing is released, as in a crash. Exit handlers could release a lock.
-  const input = readline.createInterface(process.stdin).on("close", () => process.removeAllListeners("exit").exit(0));
-  input.on("line", async (line) => {
+  const input = Readable.from(linesOf(process.stdin)).on("close", () => process.removeAllListeners("exit").exit(0));
+  input.on("data", async (line) => {
     const request = parse(line);
     const { id } = request;
     if ("throw" in request) return throwers.get(clients[request.throw].lock.release)?.();
@@ -487,6 +487,17 @@ function run(openLock, store) {
     }
     signals.delete(id);
   });
+}
+
+// `node:readline` also ends a line at U+2028 and U+2029, which a JSON string may contain.
+/** @param {Readable} stream @returns {AsyncGenerator<string>} */
+async function* linesOf(stream) {
+  let unfinished = "";
+  for await (const text of stream.setEncoding("utf8")) {
+    const lines = (unfinished + text).split("\n");
+    unfinished = lines.pop() ?? "";
+    yield* lines;
+  }
 }
 
 /** @type {typeof import("./fencepost.cjs").callbackLock} */
