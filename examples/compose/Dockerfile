@@ -1,6 +1,7 @@
 FROM scratch
 COPY rootfs /
 COPY --chown=7400:7400 rootfs/empty /var/lib/raftlock
+ENV LD_LIBRARY_PATH=/libraries
 USER 7400:7400
 VOLUME /var/lib/raftlock
 ENTRYPOINT ["/fencepost", "node", "raftlock", "--listen=0.0.0.0:7420", "--data=/var/lib/raftlock", \
