@@ -8,13 +8,13 @@ ARG DEBIAN=debian:trixie-slim
 
 FROM ${RUST} AS build
 COPY . /src
-RUN cargo build --profile prebuilt --locked --manifest-path /src/Cargo.toml -p fencepost -p raftlock
+RUN cargo build --release --locked --manifest-path /src/Cargo.toml -p fencepost -p raftlock
 
 FROM ${DEBIAN}
 RUN apt-get update -q \
  && apt-get install -qy --no-install-recommends ca-certificates iproute2 iptables nftables python3 \
  && rm -rf /var/lib/apt/lists/*
-COPY --from=build /src/target/prebuilt/fencepost /usr/local/bin/fencepost
-COPY --from=build /src/target/prebuilt/raftlock /usr/local/bin/raftlock
+COPY --from=build /src/target/release/fencepost /usr/local/bin/fencepost
+COPY --from=build /src/target/release/raftlock /usr/local/bin/raftlock
 WORKDIR /work
 ENTRYPOINT ["fencepost"]

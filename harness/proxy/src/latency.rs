@@ -6,8 +6,6 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::LocalBoxFuture;
-
 use super::Proxy;
 
 const REQUEST: &[u8] = b"*4\r\n$3\r\nSET\r\n$6\r\norders\r\n$4\r\na1f3\r\n$2\r\nNX\r\n";
@@ -19,12 +17,7 @@ const ROUNDS: usize = 10_000;
 ///
 /// # Errors
 /// If a loopback connection fails.
-pub fn medians() -> LocalBoxFuture<'static, io::Result<[Duration; 2]>> {
-    // Boxing compiles the future in this crate, and not in the unoptimised command.
-    Box::pin(measure_medians())
-}
-
-async fn measure_medians() -> io::Result<[Duration; 2]> {
+pub async fn medians() -> io::Result<[Duration; 2]> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let server = listener.local_addr()?;
     std::thread::spawn(move || {

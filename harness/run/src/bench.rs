@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use fencepost_workloads::locks::client::{BoxedLock, CallError, LockClient, Want};
 use fencepost_workloads::protocol::Mode;
-use futures_util::future::LocalBoxFuture;
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -103,12 +102,7 @@ impl Outcome {
 }
 
 /// Runs every client until the plan's end, and closes their sessions.
-pub fn drive(clients: Vec<BoxedLock>, plan: Plan) -> LocalBoxFuture<'static, Outcome> {
-    // Boxing compiles the future in this crate, and not in the unoptimised command.
-    Box::pin(drive_all(clients, plan))
-}
-
-async fn drive_all(clients: Vec<BoxedLock>, plan: Plan) -> Outcome {
+pub async fn drive(clients: Vec<BoxedLock>, plan: Plan) -> Outcome {
     let begin = Instant::now() + plan.warm;
     let mut running = JoinSet::new();
     for (number, client) in clients.into_iter().enumerate() {

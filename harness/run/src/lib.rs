@@ -40,7 +40,6 @@ use fencepost_history::Status;
 use fencepost_nemesis::schedule::Scheduler;
 use fencepost_testbed::record::LogLimiter;
 use fencepost_testbed::{RunError, signals};
-use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 
 use self::core::{Command, Ending, Progress};
@@ -53,15 +52,7 @@ use self::setup::Setup;
 ///
 /// # Errors
 /// If the run did not reach its load, or its folder cannot be checked.
-pub fn run(
-    options: Options,
-    progress: Arc<Progress>,
-) -> LocalBoxFuture<'static, Result<Report, RunError>> {
-    // Boxing compiles the future in this crate, and not in the unoptimised command.
-    Box::pin(run_scenario(options, progress))
-}
-
-async fn run_scenario(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
+pub async fn run(options: Options, progress: Arc<Progress>) -> Result<Report, RunError> {
     let mut setup = Setup::open(&options).await?;
     let mut signals = signals::listen();
     let logs = LogLimiter::start(setup.folder.file("logs"));

@@ -38,7 +38,6 @@ use fencepost_systems::images::Say;
 use fencepost_systems::system::System;
 use fencepost_testbed::record::{FolderError, LogLimiter, RunFolder};
 use fencepost_testbed::{RunError, Testbed};
-use futures_util::future::LocalBoxFuture;
 use indicatif::ProgressBar;
 
 pub use self::cases::NO_SYSTEM;
@@ -51,22 +50,12 @@ pub use self::options::Options;
 pub use self::rendezvous::Rendezvous;
 pub use self::schedule::SURVEY;
 
-/// Runs a test, and returns its folder and its results. The caller must save the results.
+/// Runs the server cases or the client cases in a new folder, and returns it with the results. They
+/// include what the user asked for but the test did not cover. The caller must save them.
 ///
 /// # Errors
 /// If the service or the worker does not start. Everything that was started is stopped.
-pub fn run<'a>(
-    options: Options,
-    system: Option<&'a Arc<dyn System>>,
-    bar: &'a ProgressBar,
-) -> LocalBoxFuture<'a, Result<(PathBuf, Results), RunError>> {
-    // Boxing compiles the future in this crate, and not in the unoptimised command.
-    Box::pin(run_test(options, system, bar))
-}
-
-/// Creates the test's folder, runs the server cases or the client cases in it, and then reports
-/// what the user asked for but the test did not cover.
-async fn run_test(
+pub async fn run(
     options: Options,
     system: Option<&Arc<dyn System>>,
     bar: &ProgressBar,

@@ -18,7 +18,6 @@ use fencepost_nemesis::env::DataDir;
 use fencepost_nemesis::far::{Station, Wire};
 use fencepost_nemesis::{Env, Proc, ProcId, Reason};
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -42,12 +41,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// If the agent cannot start.
-pub fn serve(brief: &Brief, base: Ipv4Addr, index: usize) -> BoxFuture<'_, Result<(), HostError>> {
-    // Boxing compiles the future in this crate, and not in the unoptimised command.
-    Box::pin(serve_engine(brief, base, index))
-}
-
-async fn serve_engine(brief: &Brief, base: Ipv4Addr, index: usize) -> Result<(), HostError> {
+pub async fn serve(brief: &Brief, base: Ipv4Addr, index: usize) -> Result<(), HostError> {
     let (mut task, mut pem) = (BufReader::new(tokio::io::stdin()), Vec::new());
     task.read_until(0, &mut pem)
         .await
