@@ -119,7 +119,11 @@ class ConsulTokens(unittest.TestCase):
         self.assertEqual(lock.server, 1)
 
     def test_an_expired_session_is_not_renewed(self) -> None:
-        self.assertFalse(consul((404, None)).renew(kit.Held("mine")))
+        self.assertFalse(consul((404, None), (200, [])).renew(kit.Held("mine")))
+
+    def test_a_session_that_a_new_leader_has_not_loaded_is_renewed(self) -> None:
+        alive = (200, [{"ID": "mine"}])
+        self.assertTrue(consul((404, None), alive, alive).renew(kit.Held("mine")))
 
 
 class Untried(unittest.TestCase):
