@@ -319,6 +319,12 @@
 
     const lock = run.locks.findIndex((l) => l.toLowerCase() === want);
     if (lock >= 0) { return center((view.from + view.to) / 2, lock); }
+
+    // A name such as `pause` can fit several faults, so each search leads to the next.
+    const named = faults.filter((f) => `${f.name.toLowerCase()} `.startsWith(`${want} `));
+    const following = named.find((f) => found && (f.from + f.to) / 2 > found.at) ?? named[0];
+    if (following) return showFault(following, following.events[0]);
+
     const mine = (i) => { const name = run.lanes[run.op.what[i] >> 8].toLowerCase(); return name === want || name.startsWith(`${want},`); };
     const after = chosen >= 0 ? chosen + 1 : run.op.start.findIndex((t) => t >= view.from);
     for (let n = 0; n < run.ops; n++) {

@@ -110,7 +110,7 @@ fn print_compose_steps(toolchain: Option<&Toolchain>) {
         ),
     }
     println!(
-        "Read {SYSTEM_FILE}, fill in any TODO, and run the gate:\n\n    fencepost ci --sudo\n"
+        "Read {SYSTEM_FILE}, fill it in if it has a TODO, and run the gate, which needs Docker:\n\n    fencepost ci --sudo\n"
     );
 }
 

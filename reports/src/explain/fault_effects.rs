@@ -9,9 +9,36 @@ use crate::read::exhibit::Exhibit;
 use crate::read::scan::receipts::Told;
 use crate::words::{about, clip, list};
 
+/// The most faults that fit in a headline.
+const MOST_CAUSES: usize = 2;
+
 /// What the fault that explains the exhibit best has done, if there is such a fault.
 pub(crate) fn of_cause(run: &Run, exhibit: &Exhibit) -> Option<String> {
     of_suspect(run, exhibit, exhibit.prime_suspect()?)
+}
+
+/// What the faults that a headline names have done. A finding's fault was chosen by comparing its
+/// violations. An allowed violation had no such comparison, so each kind of suspect is named.
+pub(crate) fn of_causes(run: &Run, exhibit: &Exhibit) -> Option<String> {
+    if exhibit.is_finding() {
+        return of_cause(run, exhibit);
+    }
+
+    let mut named: Vec<&Suspect> = Vec::new();
+    for suspect in exhibit.suspects.iter().filter(|suspect| suspect.is_near) {
+        if named.iter().all(|other| other.kind != suspect.kind) {
+            named.push(suspect);
+        }
+    }
+    if named.len() > MOST_CAUSES {
+        return None;
+    }
+
+    named.sort_by_key(|suspect| suspect.start.index);
+    let effects = named
+        .iter()
+        .filter_map(|suspect| of_suspect(run, exhibit, suspect));
+    effects.reduce(|earlier, later| format!("{earlier}, and {later}"))
 }
 
 pub(crate) fn of_suspect(run: &Run, exhibit: &Exhibit, suspect: &Suspect) -> Option<String> {

@@ -239,7 +239,7 @@ fn load(run: &Run) -> String {
         Some(_) => !run.facts.has_missed_rate(),
         None => measured.served() >= expected * RATE_HELD,
     };
-    let verdict = if is_held { "Held" } else { "NOT held" };
+    let verdict = if is_held { "Reached" } else { "NOT reached" };
     let period = if measured.between_faults {
         " without faults"
     } else {

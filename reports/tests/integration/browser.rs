@@ -98,6 +98,9 @@ fn find_leads_to_the_event_and_its_link_stays() {
         "pause of",
     );
 
+    find(&mut page, "999999", "does not have event 999999");
+    find(&mut page, "pause", "pause of worker 0");
+
     let step = page.eval("document.querySelector('.steps a.ev').textContent");
     find(&mut page, step.as_str().unwrap(), "acquire by worker 0");
 

@@ -195,6 +195,22 @@ fn a_monotonic_clock_is_not_advised_if_another_fault_struck_the_servers_too() {
 }
 
 #[test]
+fn an_expected_violation_names_each_kind_of_suspect() {
+    let receipt = json!({"node:0": {"4711": {"wall_ms": 3_600_000.0, "monotonic_ms": 1.5}}});
+    let history = start()
+        .acquire(0)
+        .inject("pause", &["node:1"], json!({}))
+        .inject("clock", &["node:0"], receipt)
+        .acquire(1);
+    let expect = json!({"expect": {"double-holder.service": "violated", "linearizable": "any"}});
+
+    let lines = history.report_with(expect).lines;
+
+    assert_has(&lines.what, "server 1 was paused");
+    assert_has(&lines.what, "and the clock of server 0 was set forward");
+}
+
+#[test]
 fn a_clock_that_was_set_back_is_blamed_for_its_heal() {
     let receipt = json!({"node:0": {"4711": {"wall_ms": -3_600_000.0, "monotonic_ms": 1.5}}});
     let held = start().inject("clock", &["node:0"], receipt).acquire(0);
@@ -234,6 +250,21 @@ fn fencing_is_not_advised_if_the_tokens_repeat() {
 
         let remedy = history.report().lines.remedy;
         assert_eq!(remedy.contains("Protect your data"), is_advised, "{remedy}");
+    }
+}
+
+#[test]
+fn a_store_is_not_said_to_check_tokens_that_the_lock_lacks() {
+    for (fence, caption) in [(true, ">checks tokens<"), (false, ">gets no tokens<")] {
+        let folder = tempfile::tempdir().unwrap();
+        let example = example::Example::kleppmann("L0");
+        example.write(folder.path());
+        let mut run = example.meta();
+        run["system"]["fence"] = json!(fence);
+        run["store"]["fenced"] = json!(true);
+        std::fs::write(folder.path().join("run.json"), run.to_string()).unwrap();
+
+        assert!(render(folder.path()).html.contains(caption), "{caption}");
     }
 }
 

@@ -8,7 +8,7 @@ use super::templates::GATE;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InitError {
     #[error(
-        "this folder has no Compose file; name a lock service with --system, or a file with --compose-file"
+        "name your lock service with --system (see `fencepost list systems`), or its Compose file with --compose-file"
     )]
     NoSystem,
     #[error("cannot find the Compose file {0}; check --compose-file")]

@@ -229,7 +229,7 @@ fn notes(verdict: &VerdictFile, waiver: Option<Waiver>, is_server_case: bool) ->
     } else if is_server_case {
         return Vec::new();
     } else if violated(checks::LEASE_OVERRUN) {
-        "A client that was paused past its lease sent a late write, and Fencepost's store rejected its fencing token."
+        "A client that was paused past its lease sent a late write, and Fencepost's store rejected its fencing token. That tests the lock's tokens, and no store of yours."
     } else if violated(checks::DOUBLE_HOLDER_LIMIT) {
         "A client that was paused or disconnected still believed that it held the lock after another client had acquired it. No lock can prevent this."
     } else if violated(checks::LOST_EARLY) {

@@ -89,11 +89,10 @@ pub(crate) fn rows(run: &Run, exhibit: &Exhibit) -> Option<Sequence> {
             name => clip(name, 24),
         },
         store: store.then(|| {
-            let fenced = run.facts.store.fenced;
-            if fenced {
-                "checks tokens"
-            } else {
-                "no token check"
+            match run.facts.store.fenced {
+                true if run.facts.system.fence => "checks tokens",
+                true => "gets no tokens",
+                false => "no token check",
             }
             .into()
         }),

@@ -155,7 +155,7 @@ fn with_cause(run: &Run, exhibit: &Exhibit) -> String {
     let is_near = exhibit
         .prime_suspect()
         .is_some_and(|suspect| suspect.is_near);
-    match fault_effects::of_cause(run, exhibit).filter(|_| is_near) {
+    match fault_effects::of_causes(run, exhibit).filter(|_| is_near) {
         Some(effect) if is_lost_grant && is_on_servers && !is_stale => {
             format!("{}, after {effect}.", what.trim_end_matches('.'))
         }

@@ -24,10 +24,10 @@ const MAX_TEXT: usize = 700;
     ext = "html",
     source = r##"
 <p class="small">The table shows {{ pointed }} events that the checks cite{% if around > 0 %}, and {{ around }} nearby events on the same lock{% endif %}. All {{ total }} events are in <code>history.jsonl</code>.</p>
-<div class="wide tall"><table class="events">
+<div class="wide tall"><table class="events stacked">
 <thead><tr><th scope="col" class="num">Index</th><th scope="col">Time</th><th scope="col">Process</th><th scope="col">Type</th><th scope="col">Operation</th><th scope="col">Lock</th><th scope="col">Value</th></tr></thead>
 <tbody>
-{% for e in rows %}<tr id="e{{ e.index }}" data-at="{{ e.time }}" data-lock="{{ e.lock }}"{% if e.pointed %} class="pointed"{% endif %}><td class="num">{% if e.pointed %}<span class="dot" title="evidence">●</span> {% endif %}{{ e.index }}</td><td class="when">{{ e.when }}</td><td>{{ e.process }}</td><td>{{ e.kind }}</td><td>{{ e.f }}</td><td>{{ e.key }}</td><td><code>{{ e.value }}</code>{% if !e.error.is_empty() %} <span class="error">{{ e.error }}</span>{% endif %}</td></tr>
+{% for e in rows %}<tr id="e{{ e.index }}" data-at="{{ e.time }}" data-lock="{{ e.lock }}"{% if e.pointed %} class="pointed"{% endif %}><td class="num inline">{% if e.pointed %}<span class="dot" title="evidence">●</span> {% endif %}{{ e.index }}</td><td class="when inline">{{ e.when }}</td><td class="inline" data-label="Process">{{ e.process }}</td><td class="inline">{{ e.kind }}</td><td class="inline">{{ e.f }}</td><td data-label="Lock">{{ e.key }}</td><td><code>{{ e.value }}</code>{% if !e.error.is_empty() %} <span class="error">{{ e.error }}</span>{% endif %}</td></tr>
 {% endfor %}</tbody></table></div>
 "##
 )]

@@ -18,9 +18,9 @@ pub(crate) const PANEL: Panel = Panel {
     ext = "html",
     source = r##"
 {% if !command.is_empty() %}<p>To repeat the run:</p><pre class="command">{{ command }}</pre>{% endif %}
-<p>To check this folder and write its report again, on any machine:</p>
-<pre class="command">fencepost check DIR
-fencepost report DIR</pre>
+<p>To check the run and write its report again, on any machine, run these commands in its folder:</p>
+<pre class="command">fencepost check .
+fencepost report .</pre>
 <p class="small">The seed fixes the schedule of the load and the faults, but not the service's timing.</p>
 {% if !facts.is_empty() %}<table class="facts"><caption>Versions</caption><tbody>
 {% for (name, value) in facts %}<tr><th scope="row">{{ name }}</th><td>{{ value }}</td></tr>
