@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
 from threading import Event, Thread
-from time import monotonic
+from time import monotonic, sleep
 from typing import Any, ClassVar, Protocol
 
 from .lock import Acquire, Held, Lock, Setup
@@ -120,7 +120,7 @@ class Elector(Lock):
     def acquire(self, ask: Acquire) -> Held | None:
         campaign, end = Campaign(ask), monotonic() + ask.wait
         stop = self.start(ask, campaign)
-        while not campaign._elected.wait(0.005):
+        while not campaign._elected.is_set():
             late, is_refused = monotonic() - end, campaign._is_refused()
             patience = self.setup.timeout if campaign._has_requests else (ask.ttl or self.setup.timeout) / 4
             if (is_refused and late >= 0) or late > patience or ask.cancelled.is_set():
@@ -128,6 +128,7 @@ class Elector(Lock):
                 if is_refused and not campaign._elected.is_set():
                     return None
                 raise TimeoutError("the candidate was stopped, and may have been elected")
+            sleep(0.005)
         resigned: Future[Any] = Future()
 
         def resign() -> None:

@@ -11,6 +11,7 @@ from threading import Condition, Thread
 from time import monotonic
 from typing import Any, Callable, Optional
 
+from .alarm import wait_until
 from .lines import Lines
 from .lock import Held, NoEffect
 from .monitor import Monitor
@@ -158,7 +159,7 @@ class Grants:
                         grant.renew_at = math.inf
                         self.renewals.submit(self.renew, grant)
                 self.wakes = min((min(g.renew_at, g.deadline) for g in self.live.values()), default=math.inf)
-                self.changed.wait(None if math.isinf(self.wakes) else max(0.0, self.wakes - monotonic()))
+                wait_until(self.changed, self.wakes)
 
     def renew(self, grant: Grant) -> None:
         sent, after = monotonic(), self.lines.last_read

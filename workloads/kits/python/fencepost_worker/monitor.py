@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from threading import Condition, Event, Thread
 from time import monotonic
 
+from .alarm import alarm_at, wait_until
 from .lines import Lines
 from .lock import NoEffect
 
@@ -40,7 +41,8 @@ class Monitor:
     def poll(self, is_live: Callable[[], bool]) -> None:
         logged = False
         while True:
-            self.wake.wait(INTERVAL)
+            with alarm_at(monotonic() + INTERVAL, self.wake.set):
+                self.wake.wait()
             with self.progress:
                 self.wake.clear()
                 if not is_live():
@@ -76,7 +78,7 @@ class Monitor:
         with self.progress:
             while self.checked < ping:
                 end = until if self.calling_since is None else min(until, self.calling_since + PATIENCE)
-                if not self.progress.wait(max(0.0, end - monotonic())):
+                if not wait_until(self.progress, end):
                     return
 
 

@@ -1,0 +1,47 @@
+"""The kit never gives `threading` a timeout, which some builds of Python measure on the wall clock."""
+
+import threading
+import unittest
+from unittest.mock import patch
+
+from fencepost_worker import Held, Lock
+from test_modes import Library, Session
+
+TIMEOUT_OF_SESSION = 19
+
+
+class Plain(Lock):
+    def acquire(self, ask):
+        return None if ask.key == "busy" else Held(ask.key, ttl=ask.ttl)
+
+
+class Monitored(Library):
+    def is_held(self, held):
+        return False
+
+
+class Waits(unittest.TestCase):
+    def setUp(self):
+        self.timeouts = []
+        wait = threading.Condition.wait
+
+        def record(condition, timeout=None):
+            if timeout and timeout < TIMEOUT_OF_SESSION:
+                self.timeouts.append(timeout)
+            return wait(condition, timeout)
+
+        self.enterContext(patch.object(threading.Condition, "wait", record))
+
+    def test_a_busy_lock_is_retried(self):
+        response = Session(Plain).call("acquire", key="busy", wait_ms=100)
+        self.assertEqual((response["error"], self.timeouts), ("busy", []))
+
+    def test_a_lease_ends(self):
+        session = Session(Plain)
+        session.call("acquire", key="a", ttl_ms=200)
+        self.assertEqual((session.lines.get(timeout=20)["reason"], self.timeouts), ("deadline", []))
+
+    def test_a_library_is_polled(self):
+        session = Session(Monitored)
+        session.call("acquire", key="a")
+        self.assertEqual((session.lines.get(timeout=20)["reason"], self.timeouts), ("is_held is false", []))
