@@ -8,6 +8,7 @@ pub(super) mod herd;
 mod losses;
 pub(super) mod lost_early;
 mod refusals;
+mod retransmissions;
 pub(super) mod returns_in_time;
 pub(super) mod servers;
 pub(super) mod serving;

@@ -10,6 +10,7 @@ use fencepost_history::{EventType, F, FaultKind, RunFile};
 use smallvec::SmallVec;
 
 use super::fault_free::{ANY_WORKER, FaultFree};
+use super::retransmissions::{Retransmissions, blocks_packets, is_network_faulty};
 use crate::checks::Cx;
 use crate::fold::{Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Scope, Stamp, What};
 
@@ -49,10 +50,7 @@ struct Lock {
     orphan: Option<(GrantId, Mode, Stamp)>,
     /// The last acquire or release of unknown outcome.
     uncertain: Option<Stamp>,
-    /// The invocation of the first acquire of unknown outcome that a network fault still blocks.
-    blocked_since: Option<i64>,
-    /// Until when an acquire that a network fault blocked may still reach the service.
-    retransmitted_by: Option<i64>,
+    retransmissions: Retransmissions,
     /// When its last exclusive grant was requested. That grant proves that no older request blocks
     /// it.
     last_exclusive: Stamp,
@@ -60,33 +58,7 @@ struct Lock {
     has_failed_in_fault: bool,
 }
 
-/// TCP's first retransmission timeout on a new connection, in nanoseconds.
-const FIRST_RETRANSMISSION: i64 = 1_000_000_000;
-
-fn blocks_packets(fault: &Fault) -> bool {
-    matches!(fault.kind, Some(FaultKind::Cut | FaultKind::Packets)) && !fault.is_proxy()
-}
-
-/// Whether a network fault has not been healed yet. The end of one fault does not free a request
-/// that another still blocks.
-fn is_network_faulty(fold: &Fold, now: Stamp) -> bool {
-    let mut faults = fold.faults.affecting(Scope::Any, now.time, now.time);
-    faults.any(|fault| blocks_packets(fault) && fault.end.is_none())
-}
-
 impl Lock {
-    /// A network fault has ended. TCP doubles its wait after each retransmission, even for a closed
-    /// socket, so a request can arrive as long after the heal as it was blocked before it.
-    fn unblock(&mut self, healed: i64) {
-        let latest = |sent: i64| {
-            let backoff = healed
-                .saturating_sub(sent)
-                .saturating_add(FIRST_RETRANSMISSION);
-            healed.saturating_add(backoff)
-        };
-        self.retransmitted_by = self.retransmitted_by.max(self.blocked_since.map(latest));
-    }
-
     fn abandon(&mut self, g: &Grant, now: Stamp, cause: &'static str) {
         self.holders.retain(|id| *id != g.id);
         self.orphan = Some((g.id, g.mode, now));
@@ -184,7 +156,8 @@ impl Vacancies {
             lock.orphan.map(|(.., at)| after(at, timeout)),
             // A session that stays open can keep an unreported grant forever.
             lock.uncertain.map(|at| after(at, lease)),
-            lock.retransmitted_by
+            lock.retransmissions
+                .latest_arrival
                 .map(|at| Some(at.saturating_add(lease?))),
         ];
         let mut leftovers = leftovers.into_iter().flatten();
@@ -241,19 +214,7 @@ impl Vacancies {
                 let lock = self.lock(op.key);
                 lock.uncertain = Some(now);
                 lock.prolonged = Some((now, "an acquire ended with an unknown outcome"));
-                let faults = cx
-                    .fold
-                    .faults
-                    .affecting(Scope::Any, op.invoke.time, now.time);
-                for fault in faults.filter(|fault| blocks_packets(fault)) {
-                    lock.blocked_since.get_or_insert(op.invoke.time);
-                    if let Some(healed) = fault.end {
-                        lock.unblock(healed.time);
-                    }
-                }
-                if !is_network_faulty(cx.fold, now) {
-                    lock.blocked_since = None;
-                }
+                lock.retransmissions.add(cx.fold, op, now);
             }
             // An acquire that a proxy interrupted may be the first to leave something behind.
             What::Done(op, EventType::Fail) if op.f == F::Acquire && self.is_unused(op.key) => {
@@ -279,8 +240,7 @@ impl Vacancies {
                 if blocks_packets(fault) && fault.end == Some(now) {
                     let is_still_faulty = is_network_faulty(cx.fold, now);
                     for lock in &mut self.locks {
-                        lock.unblock(now.time);
-                        lock.blocked_since.take_if(|_| !is_still_faulty);
+                        lock.retransmissions.heal(fault, now, is_still_faulty);
                     }
                 }
             }

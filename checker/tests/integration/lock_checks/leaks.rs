@@ -166,6 +166,24 @@ fn the_heal_of_another_partition_does_not_free_a_blocked_acquire() {
 }
 
 #[test]
+fn a_second_partition_of_its_worker_can_block_an_acquire_again() {
+    let refused_after = |worker, begins| {
+        let s = script().fault_on("cut", "worker:0").acq(0).t(1000).info(0);
+        let s = s.t(4000).fault_off("cut", "worker:0");
+        let s = s
+            .t(begins)
+            .fault_on("cut", worker)
+            .t(10_000)
+            .fault_off("cut", worker);
+        let s = cycle(cycle(s, 1, 17_000), 2, 17_100);
+        s.t(18_000).acq(5).t(18_001).fail(5, "busy")
+    };
+    refused_after("worker:0", 8000).clean();
+    refused_after("worker:0", 9500).violates(LEAK);
+    refused_after("worker:3", 8000).violates(LEAK);
+}
+
+#[test]
 fn a_lock_that_was_granted_twice_is_no_leak_while_one_holder_is_left() {
     let twice = script().grant(0, "a", 1).t(10).grant(1, "b", 2);
     let refused = twice
