@@ -10,6 +10,10 @@ use crate::fold::{Fault, Fold, Op, Scope, Stamp};
 /// TCP's first retransmission timeout on a new connection, in nanoseconds.
 const FIRST_RETRANSMISSION: i64 = 1_000_000_000;
 
+/// How long after its sending a later fault can still delay a request, in nanoseconds. Linux
+/// abandons a closed socket after eight retransmissions, which take about 100 s on a fast network.
+const LONGEST_REPEATED_DELAY: i64 = 120_000_000_000;
+
 pub(super) fn blocks_packets(fault: &Fault) -> bool {
     matches!(fault.kind, Some(FaultKind::Cut | FaultKind::Packets)) && !fault.is_proxy()
 }
@@ -43,7 +47,12 @@ impl Blocked {
         let backoff = healed
             .saturating_sub(self.sent)
             .saturating_add(FIRST_RETRANSMISSION);
-        healed.saturating_add(backoff)
+        let arrival = healed.saturating_add(backoff);
+
+        // Without this limit, each partition would double the time in which a leak is excused.
+        let limit = self.sent.saturating_add(LONGEST_REPEATED_DELAY);
+        self.arrives_by
+            .map_or(arrival, |earlier| arrival.min(limit).max(earlier))
     }
 }
 

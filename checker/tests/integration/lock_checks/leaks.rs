@@ -184,6 +184,23 @@ fn a_second_partition_of_its_worker_can_block_an_acquire_again() {
 }
 
 #[test]
+fn repeated_partitions_do_not_excuse_a_leak_for_ever() {
+    let mut s = script().fault_on("cut", "worker:0").acq(0).t(1000).info(0);
+    s = s.t(4000).fault_off("cut", "worker:0");
+    for begins in [8000, 20_000, 40_000, 80_000, 160_000, 320_000] {
+        s = s.t(begins).fault_on("cut", "worker:0");
+        s = s.t(begins + 2000).fault_off("cut", "worker:0");
+    }
+
+    let s = cycle(cycle(s, 1, 400_000), 2, 400_100);
+    s.t(401_000)
+        .acq(5)
+        .t(401_001)
+        .fail(5, "busy")
+        .violates(LEAK);
+}
+
+#[test]
 fn a_lock_that_was_granted_twice_is_no_leak_while_one_holder_is_left() {
     let twice = script().grant(0, "a", 1).t(10).grant(1, "b", 2);
     let refused = twice
