@@ -5,8 +5,10 @@ from __future__ import annotations
 import traceback
 from collections.abc import Callable
 from threading import Event, Lock, Thread
+from time import monotonic
 from typing import Any
 
+from .alarm import alarm_at
 from .lock import NoEffect
 from .settle import settled
 
@@ -31,6 +33,14 @@ class Cancellation:
             if interrupt is not None and self.requested.is_set():
                 raise NoEffect("cancelled")
             self.interrupt = interrupt
+
+    def pause(self, seconds: float) -> None:
+        """Waits between two attempts. A request to cancel ends the wait."""
+        is_over = Event()
+        self.arm(is_over.set)
+        with alarm_at(monotonic() + seconds, is_over.set):
+            is_over.wait()
+        self.arm(None)
 
     def call(self, acquire: Callable[[], Any], cancel: Callable[[], Any]) -> Any:
         """Runs a blocking acquire. A request to cancel it runs `cancel` on another thread."""

@@ -163,7 +163,7 @@ class Client:
                 raise NoEffect("cancelled")
             if left <= 0 or is_only_call:
                 raise NoEffect("busy")
-            sleep(min(left, self.rules.retry * random.uniform(0.5, 1.5)))
+            cancellation.pause(min(left, self.rules.retry * random.uniform(0.5, 1.5)))
         held.key = r["key"]
         previous = self.granted.get(held.key)
         if not held.owner:

@@ -1,18 +1,27 @@
-"""The kit never gives `threading` a timeout, which some builds of Python measure on the wall clock."""
+"""During a run, the kit gives `threading` no timeout, because some builds of Python measure it on the wall clock."""
 
 import threading
 import unittest
+from typing import ClassVar
 from unittest.mock import patch
 
 from fencepost_worker import Held, Lock
 from test_modes import Library, Session
 
+# The tests themselves wait up to 20 s for a line, which must not be recorded.
 TIMEOUT_OF_SESSION = 19
 
 
 class Plain(Lock):
     def acquire(self, ask):
         return None if ask.key == "busy" else Held(ask.key, ttl=ask.ttl)
+
+
+class Cancellable(Plain):
+    promises: ClassVar = {"cancellable": True}
+
+    def cancel(self, ask):
+        pass
 
 
 class Monitored(Library):
@@ -35,6 +44,17 @@ class Waits(unittest.TestCase):
     def test_a_busy_lock_is_retried(self):
         response = Session(Plain).call("acquire", key="busy", wait_ms=100)
         self.assertEqual((response["error"], self.timeouts), ("busy", []))
+
+    def test_a_cancellation_ends_the_pause_between_attempts(self):
+        session = Session(Cancellable)
+
+        def cancel_during_a_long_pause(*_):
+            session.send(cancel=session.id)
+            return 100_000
+
+        with patch("random.uniform", cancel_during_a_long_pause):
+            session.start("acquire", key="busy", wait_ms=600_000)
+            self.assertEqual(session.response()["error"], "cancelled")
 
     def test_a_lease_ends(self):
         session = Session(Plain)
