@@ -5,7 +5,7 @@ import unittest
 from typing import ClassVar
 from unittest.mock import patch
 
-from fencepost_worker import Held, Lock
+from fencepost_worker import Elector, Held, Lock
 from test_modes import Library, Session
 
 # The tests themselves wait up to 20 s for a line, which must not be recorded.
@@ -27,6 +27,16 @@ class Cancellable(Plain):
 class Monitored(Library):
     def is_held(self, held):
         return False
+
+
+class Hanging(Library):
+    def is_held(self, held):
+        threading.Event().wait()
+
+
+class NeverElected(Elector):
+    def start(self, ask, campaign):
+        return lambda: None
 
 
 class Waits(unittest.TestCase):
@@ -65,3 +75,13 @@ class Waits(unittest.TestCase):
         session = Session(Monitored)
         session.call("acquire", key="a")
         self.assertEqual((session.lines.get(timeout=20)["reason"], self.timeouts), ("is_held is false", []))
+
+    def test_a_ping_stops_waiting_for_a_library(self):
+        session = Session(Hanging)
+        session.call("acquire", key="a")
+        self.assertEqual((session.claims(), self.timeouts), ([], []))
+
+    def test_a_campaign_is_given_up(self):
+        response = Session(NeverElected).call("acquire", key="a", ttl_ms=200)
+        self.assertIn("the candidate was stopped", response["error"])
+        self.assertEqual(self.timeouts, [])
