@@ -116,17 +116,12 @@ impl Available {
 
     /// Counts an operation other than an acquire. A valid refusal is not a failure.
     fn other(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
-        // A library may raise an error if it is asked to release a grant that has ended.
+        // A library may raise an error if it is asked about a grant that has ended.
         let has_ended = |g: &Grant| g.end.is_some_and(|(_, at)| at.index < op.invoke.index);
+        let grant = op.grant.and_then(|id| cx.fold.grant(id));
         let what = match op.f {
-            F::Release
-                if op
-                    .grant
-                    .and_then(|id| cx.fold.grant(id))
-                    .is_some_and(has_ended) =>
-            {
-                return;
-            }
+            _ if grant.is_some_and(|grant| grant.unattended) => return,
+            F::Release if grant.is_some_and(has_ended) => return,
             F::Release => "release",
             F::Renew => "renewal",
             F::Read => "read",

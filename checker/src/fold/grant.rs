@@ -60,6 +60,9 @@ pub struct Grant {
     pub ttl: Option<i64>,
     /// Whether the grant has a TTL, and its library renews it without reporting the renewals.
     pub(crate) self_renewing: bool,
+    /// Whether its worker renews it only on request, so that its lease may run out without a
+    /// fault.
+    pub(crate) unattended: bool,
     /// Without a TTL, the bounds come from the server's limit on idle sessions, if it has one.
     pub(super) lease: Option<LeaseBounds>,
     /// The sending and the response of the renewal that the earliest expiry rests on.

@@ -71,8 +71,24 @@ pub(crate) struct LockView {
 
 /// The known fields of a lock event's value.
 const MEMBERS: &[&str] = &[
-    "owner", "fence", "mode", "weight", "held", "released", "locked", "ttl_ms", "after", "worker",
-    "wait_ms", "permits", "due", "acquired", "granted", "ok", "ttl",
+    "owner",
+    "fence",
+    "mode",
+    "weight",
+    "held",
+    "released",
+    "locked",
+    "ttl_ms",
+    "after",
+    "worker",
+    "wait_ms",
+    "permits",
+    "due",
+    "acquired",
+    "granted",
+    "ok",
+    "ttl",
+    "unattended",
 ];
 
 /// Decodes acquire, release and held.

@@ -166,6 +166,7 @@ type request struct {
 	Work                        int    `json:"work_ms"`
 	Timeout                     int    `json:"timeout_ms"`
 	WithClients                 bool   `json:"with_clients"`
+	Unattended                  bool
 	Protocol, Worker, Clients   int
 	System                      service
 	Store                       struct {
@@ -306,7 +307,7 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 	case r.Op == "ping":
 	case r.Op == "init":
 		err := w.init(r, open)
-		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point, "stack", "client-stacks"}, "deadline": w.checksDeadline()}
+		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point, "stack", "client-stacks", "unattended"}, "deadline": w.checksDeadline()}
 		if store := w.storeSpec; store != nil {
 			hello["store"] = object{"name": store.Name, "blind_writes": store.BlindWrites, "without_lock": open == nil}
 		}
@@ -814,7 +815,7 @@ func (c *client) acquire(r *request) error {
 			return err
 		} else if held != nil {
 			held.Key = r.Key
-			c.begin(r.ID, held, sent, after, lost)
+			c.begin(r, held, sent, after, lost)
 			return nil
 		} else if isOnlyCall || !time.Now().Before(until) {
 			return NoEffect("busy")
@@ -826,7 +827,7 @@ func (c *client) acquire(r *request) error {
 	}
 }
 
-func (c *client) begin(id int, held *Held, sent time.Time, after int, lost *loss) {
+func (c *client) begin(r *request, held *Held, sent time.Time, after int, lost *loss) {
 	until := c.libraryDeadline(held)
 	c.w.Lock()
 	defer c.w.Unlock()
@@ -844,7 +845,9 @@ func (c *client) begin(id int, held *Held, sent time.Time, after int, lost *loss
 	if held.TTL != 0 {
 		value["ttl_ms"] = held.TTL.Milliseconds()
 	}
-	if lock, ok := c.lock.(Holder); ok && c.w.selfRenewing() {
+	if r.Unattended {
+		delete(c.w.live, g.id)
+	} else if lock, ok := c.lock.(Holder); ok && c.w.selfRenewing() {
 		g.monitor = &monitor{lock: lock, confirmed: after, wake: make(chan bool, 1), next: make(chan bool)}
 		go g.poll()
 	} else if held.TTL != 0 && !c.w.selfRenewing() {
@@ -852,7 +855,7 @@ func (c *client) begin(id int, held *Held, sent time.Time, after int, lost *loss
 		go g.expire()
 		go g.watch(sent)
 	}
-	c.w.say(object{"id": id, "type": "ok", "value": value})
+	c.w.say(object{"id": r.ID, "type": "ok", "value": value})
 	if lost.reason != nil {
 		g.loseAfter(*lost.reason, after)
 	}

@@ -589,7 +589,7 @@ public final class Fencepost {
         cancellable = Boolean.TRUE.equals(promises.get("cancellable"));
         reentrant = Boolean.TRUE.equals(promises.get("reentrant"));
         waits = Boolean.TRUE.equals(promises.get("waits"));
-        var points = new ArrayList<>(List.of(POINT, "stack", "client-stacks"));
+        var points = new ArrayList<>(List.of(POINT, "stack", "client-stacks", "unattended"));
         if (clients.get(0).lock instanceof CallbackLock) {
             points.add("throw");
         }
@@ -1038,7 +1038,7 @@ public final class Fencepost {
             synchronized (Fencepost.this) {
                 var grant = new Grant(held, identify(held), this, sent, libraryDeadline);
                 granted.put(held.key, grant);
-                var before = live.put(grant.id, grant);
+                var before = Boolean.TRUE.equals(r.get("unattended")) ? null : live.put(grant.id, grant);
                 grant.depth += before == null ? 0 : before.depth;
                 grant.first = before == null ? grant : before.first;
                 grant.checked = grant.confirmed = after;

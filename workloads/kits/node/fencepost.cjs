@@ -208,7 +208,7 @@ class Client {
 
   // It responds by itself, so that no event about the grant can come first.
   /** @param {Json} request */
-  async acquire({ id, key, mode, permits = 1, ttl_ms, wait_ms }) {
+  async acquire({ id, key, mode, permits = 1, ttl_ms, wait_ms, unattended }) {
     const [end, cancellation] = [performance.now() + wait_ms, new AbortController()];
     const { signal } = cancellation;
     if (this.lock.promises?.cancellable) signals.set(id, () => cancellation.abort());
@@ -224,6 +224,7 @@ class Client {
       const grant = await this.lock.acquire({ key, ttl: ttl_ms ?? 0, wait, mode, permits, signal, stamp, queued, lose: report });
       if (grant) {
         const { held, name } = (loss.hold = this.begin(this.identify(key, grant, ttl_ms ?? 0), sent, after));
+        if (unattended) live.delete(holdId(claim(loss.hold)));
         say({ id, type: "ok", value: { owner: name, fence: held.fence, ttl_ms: Math.round(held.ttl) || null, after } });
         return loss.reason === undefined ? undefined : lose(loss.hold, loss.reason, after);
       }
@@ -430,7 +431,7 @@ async function init(request, { openLock, store: spec }) {
 
   const { lock, checksDeadline } = clients[0];
   const name = path.basename(process.argv[1] ?? "node");
-  const points = throwers.has(lock.release) ? [POINT, "throw"] : [POINT];
+  const points = throwers.has(lock.release) ? [POINT, "unattended", "throw"] : [POINT, "unattended"];
   const hello = { protocol: 1, name, clients: 256, points, deadline: checksDeadline, promises: lock.promises ?? {} };
   if (!spec) return hello;
 

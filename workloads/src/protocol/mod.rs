@@ -29,3 +29,6 @@ pub const VERSION: u32 = 1;
 
 /// The point in a write or add at which a worker can be asked to stop.
 pub const BEFORE_STORE_WRITE: &str = "before-store-write";
+
+/// The entry in `points` by which a worker declares that it can leave a grant unattended.
+pub const UNATTENDED: &str = "unattended";

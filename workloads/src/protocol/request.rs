@@ -97,6 +97,10 @@ pub struct Acquire {
     /// Capacity of a semaphore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub permits: Option<u32>,
+    /// The worker neither renews nor claims the grant, so the controller decides when it is
+    /// renewed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unattended: bool,
 }
 
 /// Identifies a grant in a request. These are all the fields of `release` and `read`.

@@ -78,7 +78,7 @@ async fn acquire(state: Arc<State>, client: Arc<Client>, number: u32, id: u64, a
         Ok(grant) => grant,
         Err(e) => return state.reply(id, failed(e)),
     };
-    let stop = state.insert(number, grant.clone());
+    let stop = (!a.unattended).then(|| state.insert(number, grant.clone()));
     state.reply(
         id,
         Answer::Granted(Granted {
@@ -89,7 +89,9 @@ async fn acquire(state: Arc<State>, client: Arc<Client>, number: u32, id: u64, a
             after: state.read_before(grant.sent),
         }),
     );
-    watchdog::watch(state, client, grant, stop).await;
+    if let Some(stop) = stop {
+        watchdog::watch(state, client, grant, stop).await;
+    }
 }
 
 async fn renew(state: &State, client: &Client, r: Renew) -> Result<Answer, CallError> {

@@ -12,7 +12,9 @@ use super::ops;
 use super::state::{Client, State, signals};
 use crate::locks::client::{ConfError, LockContext};
 use crate::locks::{self, seeded};
-use crate::protocol::{Answer, BEFORE_STORE_WRITE, Hello, Init, Op, Promises, Reply, VERSION};
+use crate::protocol::{
+    Answer, BEFORE_STORE_WRITE, Hello, Init, Op, Promises, Reply, UNATTENDED, VERSION,
+};
 use crate::stores;
 use crate::stores::store::StoreContext;
 use crate::wire::pipeline::Pipeline;
@@ -136,7 +138,7 @@ impl Session {
             protocol: VERSION,
             name: kind.name.into(),
             clients: MAX_CLIENTS,
-            points: vec![BEFORE_STORE_WRITE.into()],
+            points: vec![BEFORE_STORE_WRITE.into(), UNATTENDED.into()],
             deadline: behaviour.deadline_check && behaviour.own_deadline,
             promises: Promises::default(),
         }))

@@ -37,6 +37,7 @@ fn call(f: F, v: &Value) -> Call {
             "ttl_ms" => call.ttl_ms = v.as_f64(),
             "wait_ms" => call.wait_ms = v.as_f64().unwrap_or_default(),
             "permits" => call.permits = v.as_u64(),
+            "unattended" => call.unattended = v.as_bool() == Some(true),
             "due" => call.due = v.as_i64(),
             "value" if f == F::Write => call.value = v.clone(),
             "element" if f == F::Add => call.value = v.clone(),

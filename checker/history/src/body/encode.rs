@@ -110,6 +110,9 @@ fn encode_call(call: Call) -> Value {
                 .map(|n| (w.permits.clone(), Value::Int(n.into()))),
         );
         m.extend(call.due.map(|t| (w.due.clone(), Value::Int(t.into()))));
+        if call.unattended {
+            m.push(("unattended".into(), Value::Bool(true)));
+        }
         return Value::Map(m);
     }
     m.push((w.owner.clone(), call.owner));

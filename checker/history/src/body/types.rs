@@ -130,6 +130,8 @@ pub struct Call {
     pub due: Option<i64>,
     /// The capacity of the semaphore.
     pub permits: Option<u64>,
+    /// Whether the worker leaves the grant of this acquire alone, and renews it only on request.
+    pub unattended: bool,
     /// The value that is written or added.
     pub value: Value,
     /// The value that the writer had read.

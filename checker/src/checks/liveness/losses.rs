@@ -150,7 +150,7 @@ pub(super) fn should_last(grant: &Grant, renews: bool, time: i64) -> bool {
         (None, expiry) => expiry.is_none_or(|end| time < end),
         _ if grant.self_renewing => true,
         // A worker that counts the lease from the start of a long wait has little of it left.
-        (Some(ttl), _) if renews => grant.ok.time - grant.asked.time < ttl / 2,
+        (Some(ttl), _) if renews && !grant.unattended => grant.ok.time - grant.asked.time < ttl / 2,
         (Some(ttl), expiry) => expiry.is_some_and(|end| time < end - ttl / 2),
     }
 }

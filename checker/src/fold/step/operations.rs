@@ -159,6 +159,7 @@ impl Fold {
             ok: seen.now,
             ttl,
             self_renewing: self.self_renewing && ttl.is_some(),
+            unattended: op.unattended,
             lease,
             renewed: None,
             defended: None,

@@ -22,6 +22,8 @@ pub(crate) struct Arrivals {
     locks: u32,
     rng: ChaCha8Rng,
     drawn: u64,
+    /// The number of arrivals that fell into a silence.
+    skipped: u64,
     next: Option<Arrival>,
     start: i64,
     /// The cycles that are due, but have not been given to a client yet.
@@ -37,6 +39,7 @@ impl Arrivals {
             locks,
             rng: ChaCha8Rng::seed_from_u64(seed),
             drawn: 0,
+            skipped: 0,
             next: None,
             start: 0,
             waiting: VecDeque::new(),
@@ -74,6 +77,12 @@ impl Arrivals {
         !self.waiting.is_empty()
     }
 
+    /// Drops the waiting cycles, which then do not count as due.
+    pub(crate) fn skip(&mut self) {
+        self.skipped += self.waiting.len() as u64;
+        self.waiting.clear();
+    }
+
     /// The number of due cycles that wait for a client.
     pub(crate) fn backlog(&self) -> usize {
         self.waiting.len()
@@ -91,7 +100,7 @@ impl Arrivals {
 
     /// The number of arrivals that have been due so far.
     pub(crate) fn due(&self) -> u64 {
-        self.drawn.saturating_sub(1)
+        self.drawn.saturating_sub(1 + self.skipped)
     }
 }
 

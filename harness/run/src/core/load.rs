@@ -17,6 +17,9 @@ use super::holders::Holders;
 use super::slot::{Next, Role};
 use super::timers::Timers;
 
+/// How long a client's pause is prolonged at a time during a silence, in nanoseconds.
+const SILENT_PAUSE: i64 = 50_000_000;
+
 /// The reason for a client's timer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
@@ -30,6 +33,8 @@ pub(crate) struct Load {
     pub clients: Clients,
     pub figures: Figures,
     pub holders: Arc<Holders>,
+    /// Whether a situation keeps new cycles from beginning.
+    pub is_silent: bool,
     arrivals: Arrivals,
     /// When the load took its current rate.
     rate_since: i64,
@@ -45,6 +50,7 @@ impl Load {
             figures: Figures::new(cfg.takes_turns),
             cfg,
             holders,
+            is_silent: false,
             rate_since: 0,
             waits: Timers::default(),
         }
@@ -78,6 +84,7 @@ impl Load {
 
     /// Stops scheduling new cycles, and makes elected leaders release their lock.
     pub(crate) fn stop(&mut self) {
+        self.is_silent = false;
         self.arrivals.stop();
         self.clients.end_terms(|_| true);
     }
@@ -113,6 +120,10 @@ impl Load {
         if !self.arrivals.come(now) {
             return None;
         }
+        if self.is_silent {
+            self.arrivals.skip();
+            return None;
+        }
         let slot = self.clients.free(stopped)?;
         let op = match self.clients.again(slot, now) {
             Some(again) => again,
@@ -130,6 +141,10 @@ impl Load {
                 Wait::Work => {
                     let next = self.clients.worked(slot, process);
                     next.and_then(|next| self.proceed(slot, next, now))
+                }
+                Wait::Pause if self.is_silent => {
+                    self.waits.set(now + SILENT_PAUSE, (wait, slot, process));
+                    None
                 }
                 Wait::Pause if under_load && self.clients[slot].process == process => {
                     self.clients.story_cycle(slot, now)

@@ -362,6 +362,7 @@ impl Core {
             fault.and_then(|at| router.phases.in_load(at)),
             router.phases.due(now),
             is_scripted.then_some(now + SCRIPT_TICK),
+            router.situations.due(now),
         ];
         let next = due.into_iter().flatten().min().unwrap_or(now + WATCH);
         Duration::from_nanos((next - now).clamp(0, WATCH) as u64)

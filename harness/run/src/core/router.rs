@@ -15,7 +15,7 @@ use fencepost_nemesis::Report;
 use fencepost_nemesis::schedule::{Action, Cue, CueKind};
 use fencepost_testbed::record::events;
 use fencepost_testbed::worker::{Heard, WorkerError};
-use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Hello, Op, OpName, WorkerEvent};
+use fencepost_workloads::protocol::{Answer, Hello, Op, OpName, WorkerEvent};
 use tokio::sync::oneshot;
 
 use super::api::Early;
@@ -99,6 +99,11 @@ impl Router {
                 }
             }
         }
+
+        if self.load.is_silent != self.situations.want_silence() {
+            self.load.is_silent = self.situations.want_silence();
+            self.measure_rate(false);
+        }
     }
 
     fn run_audit(&mut self, now: i64) {
@@ -159,7 +164,7 @@ impl Router {
         let completion = events::completion(s.process, f, &s.key, answer, after);
         let stamp = self.recording.record(completion);
         self.workers.answered(s.worker, op, answer);
-        self.scripted.answered(slot, &s.key, op, answer);
+        self.scripted.answered(slot, &s.key, op, answer, stamp.time);
         self.audit.answered(s, op, answer, stamp.time);
         if op == OpName::Write {
             self.mid_write.answered(slot, answer);
@@ -267,11 +272,7 @@ impl Router {
             return self.worker_failed(worker, &e);
         }
         self.schedule.worker_has(worker as u32, &hello.points);
-        let can_stop = hello
-            .points
-            .iter()
-            .any(|point| **point == *BEFORE_STORE_WRITE);
-        self.scripted.greeted(worker, hello.clients, can_stop);
+        self.scripted.greeted(worker, hello);
         let begun = self.phases.now() > Phase::Setup;
         self.load.revive(worker, hello.clients, begun, now);
     }
@@ -403,7 +404,12 @@ impl Router {
             let actions = self.schedule.ended(report, holds, self.since_load());
             self.act(actions);
         }
-        let is_faulted = report.status == FaultStatus::Started || self.schedule.is_faulted();
+        self.measure_rate(report.status == FaultStatus::Started);
+    }
+
+    /// Leaves the faults and the silences out of the run's rate.
+    fn measure_rate(&mut self, is_fault_starting: bool) {
+        let is_faulted = is_fault_starting || self.schedule.is_faulted() || self.load.is_silent;
         let throughput = &mut self.load.figures.between_faults;
         throughput.set_faulted(is_faulted, self.recording.now());
     }

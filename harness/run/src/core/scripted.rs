@@ -4,10 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_history::Refusal;
+use fencepost_history::stamp::millis;
 use fencepost_nemesis::schedule::Action;
 use fencepost_systems::scenario::situation::Client;
 use fencepost_workloads::protocol::{
-    Acquire, Answer, BEFORE_STORE_WRITE, Hold, Item, Mode, Op, OpName, Renew, Write,
+    Acquire, Answer, BEFORE_STORE_WRITE, Hello, Hold, Item, Mode, Op, OpName, Renew, UNATTENDED,
+    Write,
 };
 use foldhash::HashMap;
 
@@ -29,6 +32,8 @@ pub(crate) struct Request {
 pub(crate) enum Call {
     /// Tries the lock once, with this lease.
     Acquire(Arc<str>, Duration),
+    /// Like `Acquire`, for a grant that its worker must not renew.
+    UnattendedAcquire(Arc<str>, Duration),
     Read(Hold),
     Write(Hold),
     /// A write that stops just before it reaches the store.
@@ -48,12 +53,17 @@ pub(crate) struct Actor {
     pub exists: bool,
     /// Whether its worker can stop a write before it reaches the store.
     pub can_stop: bool,
+    /// Whether its worker can leave the renewals of a grant to the script.
+    pub can_leave_unattended: bool,
     /// How often its worker has exited.
     pub exits: u32,
     /// The response to its last operation, if there was one.
     pub response: Option<Answer>,
     /// Its last grant, which it keeps after a release or a loss.
     pub grant: Option<Hold>,
+    /// When that grant arrived, and the length of its lease, in nanoseconds.
+    pub granted_at: i64,
+    pub lease: i64,
     /// Whether it has yet to send a release for that grant.
     pub must_release: bool,
     /// Whether its worker has reported the loss of that grant.
@@ -104,9 +114,12 @@ impl Scripted {
                 is_idle: false,
                 exists: true,
                 can_stop: false,
+                can_leave_unattended: false,
                 exits: 0,
                 response: None,
                 grant: None,
+                granted_at: 0,
+                lease: 0,
                 must_release: false,
                 has_lost: false,
                 stopped_write: None,
@@ -139,10 +152,16 @@ impl Scripted {
         }
     }
 
-    /// Handles a worker's response to `init`. It supports the clients below `carries`.
-    pub(crate) fn greeted(&mut self, worker: usize, carries: u32, can_stop: bool) {
+    /// Handles a worker's response to `init`.
+    pub(crate) fn greeted(&mut self, worker: usize, hello: &Hello) {
+        let has = |point: &str| hello.points.iter().any(|own| **own == *point);
+        let facts = self.cfg.promised.facts();
+        let is_renewed_by_worker = facts.lease && !facts.self_renewing;
+
         for actor in self.of_worker(worker) {
-            (actor.exists, actor.can_stop) = (actor.number < carries, can_stop);
+            actor.exists = actor.number < hello.clients;
+            actor.can_stop = has(BEFORE_STORE_WRITE);
+            actor.can_leave_unattended = is_renewed_by_worker && has(UNATTENDED);
         }
     }
 
@@ -174,6 +193,7 @@ impl Scripted {
         let actor = &mut self.actors[request.actor];
         (actor.is_idle, actor.response) = (false, None);
 
+        let unattended = matches!(request.call, Call::UnattendedAcquire(..));
         let mut write = |hold: Hold, stop_at: Option<&str>| {
             let write = Write {
                 hold: hold.clone(),
@@ -187,7 +207,7 @@ impl Scripted {
             Call::Write(hold) => write(hold, None),
             Call::StoppedWrite(hold) => write(hold, Some(BEFORE_STORE_WRITE)),
             Call::Read(hold) => (hold.key.clone(), Op::Read(hold)),
-            Call::Acquire(lock, ttl) => {
+            Call::Acquire(lock, ttl) | Call::UnattendedAcquire(lock, ttl) => {
                 actor.ttl_ms = self.cfg.promised.lease(ttl.as_millis() as u64);
                 let acquire = Acquire {
                     client: actor.number,
@@ -196,6 +216,7 @@ impl Scripted {
                     ttl_ms: actor.ttl_ms,
                     wait_ms: 0,
                     permits: None,
+                    unattended,
                 };
                 (lock, Op::Acquire(acquire))
             }
@@ -211,8 +232,15 @@ impl Scripted {
         (actor.slot, lock, op)
     }
 
-    /// Handles the response to any client's operation on `lock`.
-    pub(crate) fn answered(&mut self, slot: usize, lock: &Arc<str>, op: OpName, answer: &Answer) {
+    /// Handles the response to any client's operation on `lock`, which was recorded at `at`.
+    pub(crate) fn answered(
+        &mut self,
+        slot: usize,
+        lock: &Arc<str>,
+        op: OpName,
+        answer: &Answer,
+        at: i64,
+    ) {
         if let Answer::Granted(granted) = answer {
             self.longest_lease = self.longest_lease.max(granted.ttl_ms.unwrap_or(0));
         }
@@ -229,6 +257,7 @@ impl Scripted {
                     fence: granted.fence,
                 });
                 (actor.must_release, actor.has_lost) = (true, false);
+                (actor.granted_at, actor.lease) = (at, granted.ttl_ms.map_or(0, millis));
                 actor.last_read = None;
             }
             Answer::Value(value) => actor.last_read = value.clone(),
@@ -330,6 +359,37 @@ impl Rival {
         Some(Request {
             actor: self.actor,
             call,
+        })
+    }
+}
+
+/// A holder that renews its unattended grant again and again.
+pub(crate) struct Renewer {
+    pub actor: ActorId,
+    /// The pause before each renewal, in nanoseconds.
+    every: i64,
+    due: Option<i64>,
+}
+
+impl Renewer {
+    pub(crate) fn new(actor: ActorId, every: i64) -> Renewer {
+        let due = None;
+        Renewer { actor, every, due }
+    }
+
+    /// The next renewal, if it is due. There is none once the service has ended the grant.
+    pub(crate) fn next(&mut self, scripted: &Scripted, now: i64) -> Option<Request> {
+        let holder = &scripted[self.actor];
+        let has_ended =
+            matches!(&holder.response, Some(Answer::Fail(why)) if Refusal::NotHeld.is(why));
+        if has_ended || !holder.is_idle || now < *self.due.get_or_insert(now + self.every) {
+            return None;
+        }
+
+        self.due = None;
+        Some(Request {
+            actor: self.actor,
+            call: Call::Renew(holder.grant.clone()?),
         })
     }
 }

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use fencepost_history::body::FaultStatus;
 use fencepost_history::{Milestone, SituationEnd};
@@ -19,7 +18,7 @@ use fencepost_systems::scenario::situation::{Client, Situation, Step};
 use fencepost_workloads::protocol::{Answer, Hold};
 
 use super::api::Settings;
-use super::scripted::{ActorId, Call, Request, Rival, Scripted};
+use super::scripted::{ActorId, Call, Renewer, Request, Rival, Scripted};
 use super::warm_up::is_served;
 
 /// The pause before an acquire is tried again, in nanoseconds.
@@ -78,6 +77,17 @@ impl Situations {
 
     pub(crate) fn are_over(&self) -> bool {
         self.waiting.is_empty() && self.running.is_empty()
+    }
+
+    /// Whether the load must begin no new cycles.
+    pub(crate) fn want_silence(&self) -> bool {
+        self.running.iter().any(|running| running.is_silent)
+    }
+
+    /// The next moment for which a step waits.
+    pub(crate) fn due(&self, now: i64) -> Option<i64> {
+        let moments = self.running.iter().map(|each| each.attempt.not_before);
+        moments.filter(|moment| *moment > now).min()
     }
 
     /// The next thing to do, if there is one now.
@@ -221,6 +231,8 @@ struct Running {
     position: usize,
     attempt: Attempt,
     contenders: Vec<Contender>,
+    renewers: Vec<Renewer>,
+    is_silent: bool,
     /// The locks that a contender has been granted since the last injection.
     taken: BTreeSet<Arc<str>>,
     faults: Vec<Fault>,
@@ -233,9 +245,17 @@ impl Running {
         let clients = situation.steps.iter().filter_map(Step::client);
         let actors: BTreeSet<ActorId> = clients.map(|client| scripted.find(client)).collect();
 
+        let is_impossible_renewal = |step: &Step| match step {
+            Step::RenewAt { client, .. } => !scripted[scripted.find(*client)].can_leave_unattended,
+            _ => false,
+        };
         let missing = actors.iter().find(|actor| !scripted[**actor].exists);
         let end = if situation.needs_lease && !shared.cfg.promised.facts().lease {
             Some(SituationEnd::NotApplicable("the lock has no lease".into()))
+        } else if situation.steps.iter().any(is_impossible_renewal) {
+            Some(SituationEnd::NotApplicable(
+                "only the worker decides when a lease is renewed".into(),
+            ))
         } else {
             missing.map(|actor| {
                 let worker = scripted[*actor].name.worker;
@@ -254,6 +274,8 @@ impl Running {
                 ..Attempt::default()
             },
             contenders: Vec::new(),
+            renewers: Vec::new(),
+            is_silent: false,
             taken: BTreeSet::new(),
             faults: Vec::new(),
             end,
@@ -262,8 +284,10 @@ impl Running {
 
     fn next(&mut self, shared: &mut Shared, scripted: &mut Scripted, now: i64) -> Option<Effect> {
         while self.end.is_none() {
-            let request = self.contend(shared, scripted, now);
-            if let Some(request) = request.or_else(|| self.release_after_loss(scripted)) {
+            let request = (self.contend(shared, scripted, now))
+                .or_else(|| (self.renewers.iter_mut()).find_map(|own| own.next(scripted, now)))
+                .or_else(|| self.release_after_loss(scripted));
+            if let Some(request) = request {
                 return Some(Effect::Request(request));
             }
             let Some(step) = self.situation.steps.get(self.position).cloned() else {
@@ -352,16 +376,27 @@ impl Running {
     ) -> Poll {
         let usual_ttl = shared.cfg.ttl;
         match step {
-            Step::Acquire { client, lock, ttl } => {
+            Step::Acquire {
+                client,
+                lock,
+                ttl,
+                unattended,
+            } => {
                 let ttl = ttl
                     .as_ref()
                     .map_or(usual_ttl, |own| longest(own, usual_ttl));
                 let is_granted = |answer: &Answer| matches!(answer, Answer::Granted(_));
-                self.acquire(scripted, *client, (lock, ttl), is_granted, now)
+                let call = if *unattended && scripted[scripted.find(*client)].can_leave_unattended {
+                    Call::UnattendedAcquire(lock.as_str().into(), ttl)
+                } else {
+                    Call::Acquire(lock.as_str().into(), ttl)
+                };
+                self.acquire(scripted, *client, call, is_granted, now)
             }
             Step::Try { client, lock } => {
                 let actor = scripted.find(*client);
-                match self.acquire(scripted, *client, (lock, usual_ttl), is_served, now) {
+                let call = Call::Acquire(lock.as_str().into(), usual_ttl);
+                match self.acquire(scripted, *client, call, is_served, now) {
                     Poll::Done => (scripted[actor].due_release()).map_or(Poll::Done, |call| {
                         Poll::DoneAfter(Effect::Request(Request { actor, call }))
                     }),
@@ -408,6 +443,23 @@ impl Running {
             Step::Renew { client } => self.call(scripted, *client, Call::Renew),
             Step::Release { client } => self.call(scripted, *client, Call::Release),
             Step::StartRenew { client } => self.start(scripted, *client, Call::Renew),
+            Step::RenewAt { client, age } => {
+                let holder = &scripted[scripted.find(*client)];
+                let wait = (holder.lease as f64 * age) as i64;
+                self.attempt.not_before = holder.granted_at.saturating_add(wait);
+                if now < self.attempt.not_before {
+                    return Poll::Pending;
+                }
+                self.start(scripted, *client, Call::Renew)
+            }
+            Step::KeepRenewing { client, every } => {
+                // Otherwise the worker renews the grant, and two renewals at once could conflict.
+                let actor = scripted.find(*client);
+                if scripted[actor].can_leave_unattended {
+                    self.renewers.push(Renewer::new(actor, shared.nanos(every)));
+                }
+                Poll::Done
+            }
             Step::StartRelease { client } => self.start(scripted, *client, Call::Release),
             Step::AwaitResponse { client } => done_if(scripted[scripted.find(*client)].is_idle),
             Step::Inject {
@@ -428,6 +480,10 @@ impl Running {
                 done_if((shared.leaders.iter()).any(|leader| targets().all(|hit| hit != leader)))
             }
             Step::Heal { fault } => self.heal(fault.as_deref()),
+            Step::Silence {} => {
+                self.is_silent = true;
+                Poll::Done
+            }
             Step::Wait { time } => done_if(now - self.attempt.began >= shared.nanos(time)),
         }
     }
@@ -437,7 +493,7 @@ impl Running {
         &mut self,
         scripted: &Scripted,
         client: Client,
-        (lock, ttl): (&str, Duration),
+        acquire: Call,
         wanted: fn(&Answer) -> bool,
         now: i64,
     ) -> Poll {
@@ -461,7 +517,7 @@ impl Running {
         // A client has one grant at a time, so it first releases an earlier one.
         let release = scripted[actor].due_release();
         attempt.is_open = release.is_none();
-        let call = release.unwrap_or_else(|| Call::Acquire(lock.into(), ttl));
+        let call = release.unwrap_or(acquire);
         Poll::Needs(Effect::Request(Request { actor, call }))
     }
 
@@ -632,6 +688,10 @@ fn time_limit(step: &Step, shared: &Shared, scripted: &Scripted) -> i64 {
         Step::AwaitLeader {} => (cfg.recovery + cfg.first_grant()).saturating_mul(ELECTION_FACTOR),
         Step::Inject { .. } | Step::Heal { .. } => FAULT_TIME,
         Step::Wait { .. } => i64::MAX,
+        Step::RenewAt { client, age } => {
+            let wait = scripted[scripted.find(*client)].lease as f64 * age;
+            (cfg.recovery + cfg.patience()).saturating_add(wait as i64)
+        }
         _ => cfg.recovery + cfg.patience(),
     }
 }

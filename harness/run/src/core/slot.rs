@@ -192,6 +192,7 @@ impl Slot {
             ttl_ms: self.ask.ttl_ms,
             wait_ms: self.ask.wait_ms,
             permits: self.ask.permits,
+            unattended: false,
         })
     }
 

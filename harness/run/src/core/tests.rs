@@ -569,7 +569,7 @@ fn the_audit_allows_for_the_longest_lease_of_any_lock() {
         after: None,
     });
 
-    scripted.answered(0, &"other".into(), OpName::Acquire, &granted);
+    scripted.answered(0, &"other".into(), OpName::Acquire, &granted, 0);
 
     assert_eq!(scripted.time_to_free(), 10_000_000_000);
 }

@@ -13,6 +13,8 @@ use super::types::{Scenario, longest};
 
 /// The most clients that situations may use in one worker.
 const MAX_CLIENTS: u32 = 64;
+/// The most leases for which a `renew-at` step may wait.
+const MAX_AGE: f64 = 10.0;
 
 impl Scenario {
     fn steps(&self) -> impl Iterator<Item = &Step> {
@@ -117,6 +119,26 @@ fn validate_step(step: &Step, earlier: &[Step], workers: u32) -> Result<(), Stri
                 "uses client {client}, which is a rival by then; use another client"
             ));
         }
+        if own().any(|other| matches!(other, Step::KeepRenewing { .. })) {
+            return Err(format!(
+                "uses client {client}, which keeps renewing by then; use another client"
+            ));
+        }
+        let is_unattended = |other: &Step| {
+            matches!(
+                other,
+                Step::Acquire {
+                    unattended: true,
+                    ..
+                }
+            )
+        };
+        let times_renewals = matches!(step, Step::RenewAt { .. } | Step::KeepRenewing { .. });
+        if times_renewals && !own().any(is_unattended) {
+            return Err(format!(
+                "needs a grant that its worker does not renew; let client {client} `acquire` one with `unattended = true`"
+            ));
+        }
         let needs_grant = !matches!(
             step,
             Step::Acquire { .. } | Step::Try { .. } | Step::Contend { .. }
@@ -144,6 +166,9 @@ fn validate_step(step: &Step, earlier: &[Step], workers: u32) -> Result<(), Stri
         || Err("waits for a rival, so let a client `contend` for its locks first".into());
     match step {
         Step::Contend { locks, .. } if locks.is_empty() => Err("needs `locks`".into()),
+        Step::RenewAt { age, .. } if !(0.0..=MAX_AGE).contains(age) => Err(format!(
+            "has the age {age}; write a share of the lease from 0 to {MAX_AGE}, such as 0.99"
+        )),
         Step::AwaitGrant { lock } if !is_contended(lock) => no_rival(),
         Step::AwaitTries { locks } if !locks.iter().all(is_contended) => no_rival(),
         Step::Heal { fault: Some(fault) } if !is_injected(fault) => Err(format!(
@@ -185,6 +210,14 @@ mod tests {
             ("{ do = 'heal', fault = 'pause' }", "no earlier step"),
             ("{ do = 'heal', for = '1s' }", "`for`"),
             ("{ do = 'await-grant', lock = 'x' }", "`contend`"),
+            (
+                "{ do = 'renew-at', client = '0/0', age = 1 }",
+                "`unattended = true`",
+            ),
+            (
+                "{ do = 'acquire', client = '1/0', lock = 'x', unattended = true }, { do = 'renew-at', client = '1/0', age = nan }",
+                "a share of the lease",
+            ),
             (acquire, "in the same round"),
         ] {
             let text = format!(

@@ -33,6 +33,10 @@ pub enum Step {
         lock: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ttl: Option<Span>,
+        /// Asks the worker not to renew the grant, so that the later steps decide when it is
+        /// renewed.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        unattended: bool,
     },
     /// Tries the lock until it is granted or busy, and releases a grant.
     Try {
@@ -82,6 +86,17 @@ pub enum Step {
     StartRenew {
         client: Client,
     },
+    /// Sends the renewal of an unattended grant once this share of its lease has passed, and does
+    /// not wait for the response.
+    RenewAt {
+        client: Client,
+        age: f64,
+    },
+    /// Renews an unattended grant again and again, until the service refuses or the situation ends.
+    KeepRenewing {
+        client: Client,
+        every: Span,
+    },
     /// Sends a release, and does not wait for its response.
     StartRelease {
         client: Client,
@@ -104,6 +119,8 @@ pub enum Step {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         fault: Option<String>,
     },
+    /// Keeps the load from beginning further cycles, until the situation ends.
+    Silence {},
     Wait {
         #[serde(rename = "for")]
         time: Span,
@@ -170,6 +187,8 @@ impl Step {
             | Step::Renew { client }
             | Step::Release { client }
             | Step::StartRenew { client }
+            | Step::RenewAt { client, .. }
+            | Step::KeepRenewing { client, .. }
             | Step::StartRelease { client }
             | Step::AwaitResponse { client } => Some(*client),
             Step::AwaitGrant { .. }
@@ -177,6 +196,7 @@ impl Step {
             | Step::Inject { .. }
             | Step::AwaitLeader {}
             | Step::Heal { .. }
+            | Step::Silence {}
             | Step::Wait { .. } => None,
         }
     }
@@ -204,7 +224,7 @@ impl Step {
         match self {
             Step::Acquire { ttl, .. } => ttl.iter().collect(),
             Step::Contend { every, hold, .. } => vec![every, hold],
-            Step::Wait { time } => vec![time],
+            Step::Wait { time } | Step::KeepRenewing { every: time, .. } => vec![time],
             _ => Vec::new(),
         }
     }

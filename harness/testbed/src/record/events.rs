@@ -57,6 +57,7 @@ pub fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Opt
         Op::Acquire(a) => {
             (call.mode, call.permits) = (a.mode, a.permits.map(u64::from));
             (call.ttl_ms, call.wait_ms) = (millis(a.ttl_ms), a.wait_ms as f64);
+            call.unattended = a.unattended;
             return Some(invoke(&a.key, call));
         }
         Op::Renew(r) => {
@@ -340,6 +341,7 @@ mod tests {
             ttl_ms: Some(2000),
             wait_ms: 500,
             permits: None,
+            unattended: false,
         });
         assert_eq!(
             line(invocation(2, 7, &acquire, Some(9)).unwrap()),

@@ -178,7 +178,8 @@ class Client:
             if previous is not None and self.grants.is_live(previous) and not self.rules.reentrant:
                 grant.enclosing = previous
             self.granted[held.key] = loss.grant = grant
-            self.grants.add(grant)
+            if not r.get("unattended"):
+                self.grants.add(grant)
             if self.monitored:
                 self.grants.monitor(grant, lambda: self.holder.confirm(lambda: bool(settled(self.lock.is_held(grant.held)))), after)
             value = {"owner": grant.name, "fence": held.fence, "ttl_ms": millis(held.ttl), "after": after}

@@ -118,7 +118,7 @@ class Worker:
             traceback.print_exc()
             return {"type": "fail", "error": f"{self.make.__name__}: {type(e).__name__}: {e}"}
         name = getattr(self.make, "name", self.make.__name__)
-        points = [POINT, "stack", "client-stacks"]
+        points = [POINT, "stack", "client-stacks", "unattended"]
         if issubclass(self.make, CallbackLock):
             points.append("throw")
         hello = {"protocol": 1, "name": name, "clients": 256, "points": points, "deadline": rules.deadline_check}

@@ -186,7 +186,7 @@ impl<L: Lock> Client<L> {
             locked(&self.loss.reason).take();
             if let Some(mut held) = self.shared.lock.acquire(&ask)? {
                 held.id = self.identify(&held);
-                self.begin(Arc::new(held), &ask);
+                self.begin(Arc::new(held), &ask, request["unattended"] == true);
                 return Ok(());
             }
             let left = end.saturating_duration_since(Instant::now());
@@ -213,7 +213,7 @@ impl<L: Lock> Client<L> {
     }
 
     /// Responds to an acquire, and keeps its grant.
-    fn begin(&mut self, held: Arc<Held<L::Guard>>, ask: &Acquire) {
+    fn begin(&mut self, held: Arc<Held<L::Guard>>, ask: &Acquire, is_unattended: bool) {
         self.held.insert(held.key.clone(), held.clone());
         let ((sent, after), id) = (*locked(&ask.call.stamp), ask.call.id);
         let (shared, probed) = (self.shared.clone(), held.clone());
@@ -234,7 +234,9 @@ impl<L: Lock> Client<L> {
             confirmed: after,
         };
         let (hold, is_leased) = (grant.hold, grant.deadline.is_some());
-        state.live.insert(held.id.clone(), grant);
+        if !is_unattended {
+            state.live.insert(held.id.clone(), grant);
+        }
         let value = json!({"owner": held.id.1, "fence": held.fence, "ttl_ms": held.ttl_ms(), "after": after});
         state.write(&json!({"id": id, "type": "ok", "value": value}));
         if let Some(reason) = locked(&ask.loss.reason)

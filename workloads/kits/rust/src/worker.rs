@@ -202,7 +202,7 @@ impl Worker {
             .map(|name| name.trim_end_matches('>'));
         let deadline =
             request["system"]["params"]["deadline_check"] != false && !self.has_chosen_tokens();
-        let mut hello = json!({"protocol": 1, "name": name, "clients": 256, "points": [POINT], "deadline": deadline, "promises": promises});
+        let mut hello = json!({"protocol": 1, "name": name, "clients": 256, "points": [POINT, "unattended"], "deadline": deadline, "promises": promises});
 
         if let Some(store) = &self.store {
             let without_lock = TypeId::of::<L>() == TypeId::of::<NoLock>();

@@ -46,6 +46,7 @@ pub(super) async fn nest(case: &mut ClientCase) -> Result<Proved, Stop> {
         ttl_ms: case.lock.ttl.map(|ttl| ttl.as_millis() as u64),
         wait_ms: case.lock.least_wait.as_millis() as u64,
         permits: None,
+        unattended: false,
     });
     let began = now();
     let connections = case.proxy().capture().accepted;

@@ -282,6 +282,7 @@ impl Recorder {
                 ttl_ms: client.ttl.map(|ttl| (ttl * leases).as_millis() as u64),
                 wait_ms: wait.as_millis() as u64,
                 permits: (mode == Mode::Semaphore).then_some(PERMITS),
+                unattended: false,
             }),
             Request::Renew { ttl } => Op::Renew(Renew {
                 hold: hold()?,

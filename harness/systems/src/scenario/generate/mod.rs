@@ -7,6 +7,7 @@
 mod clients;
 mod list;
 mod schedule;
+mod script;
 mod situations;
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,7 @@ impl FaultList {
         let mut scenario = Scenario {
             name: format!("faults-{self}").replace(',', "-"),
             about: format!("Clients of several kinds share locks under the faults `{self}`."),
-            workers: situations::WORKERS,
+            workers: script::WORKERS,
             audited: true,
             take_turns: *self != FaultList::Named(Vec::new()),
             ..Scenario::default()

@@ -1,32 +1,28 @@
 //! Writes the situations of a generated scenario: a fixed set for each named fault, which no seed
 //! changes (harness/embedded/topics/situations.md).
-//!
-//! The workers have the same parts as in `forms.toml`. Worker 0 is paused, worker 1 is killed and
-//! worker 2 is partitioned. Worker 3 is never faulted, so it has the rivals.
 
 use std::time::Duration;
 
 use fencepost_nemesis::schedule::{Plan, Span};
-use fencepost_nemesis::{ProcId, Target, Targets};
+use fencepost_nemesis::{Target, Targets};
 
 use super::list::{FaultName, Possible};
-use crate::scenario::situation::{Client, Situation, Step};
-
-/// The number of workers.
-pub(super) const WORKERS: u32 = 4;
-const PAUSED: u32 = 0;
-const KILLED: u32 = 1;
-const PARTITIONED: u32 = 2;
-const RIVALS: u32 = 3;
+use super::script::{Hold, KILLED, PARTITIONED, PAUSED, RIVALS, Rounds, Script, worker};
+use crate::scenario::situation::{Situation, Step};
 
 /// The most servers that get a holder and a rival of their own.
 const MAX_SERVERS: usize = 5;
-/// The clients that are in the middle of an operation when their worker is paused or killed.
-const BUSY_CLIENTS: usize = 6;
 /// A lease that outlasts an election or a restart without a renewal, as a multiple of the usual
 /// one.
 const LONG_LEASE: f64 = 3.0;
 const BRIEFLY: Span = Span::Fixed(Duration::from_millis(100));
+/// The ages at which leases are renewed in `late-renewal`, as shares of the lease. They are dense
+/// just after its end, because a service notices an expiry only at its next sweep. Each row is
+/// tried with leases of its own.
+const AGES: [[f64; 6]; 2] = [
+    [0.993, 1.003, 1.013, 1.023, 1.033, 1.067],
+    [0.999, 1.008, 1.018, 1.028, 1.04, 1.133],
+];
 
 pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
     let forms = |name: FaultName| {
@@ -46,11 +42,18 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
     undisturbed.extend(cut_off.is_none().then_some(PARTITIONED));
     rounds.begin();
     renewal(&mut rounds, &undisturbed);
+    late_renewal(&mut rounds);
     if pause.is_some() {
         paused_holder(&mut rounds, cut_off);
     }
     if let Some(partition) = cut_off {
-        cut_off_holder(&mut rounds, partition);
+        let is_reset =
+            |form: &&Plan| form.target == partition.target && form.params.contains_key("how");
+        cut_off_holder(
+            &mut rounds,
+            partition,
+            forms(FaultName::Partition).find(is_reset),
+        );
     }
 
     // Each fault on the servers gets a round, so that a violation has only one possible cause.
@@ -58,6 +61,7 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
         rounds.begin();
         let about = "The leader changes while new, long and renewed locks are held, and one holder is dead.";
         dead_holder(&mut rounds, "new-leader", about, Some(failover));
+        in_silence(&mut rounds, "new-leader", "The leader changes", failover);
     }
     if let Some(partition) = form(FaultName::Partition, Target::Leader) {
         rounds.begin();
@@ -75,11 +79,20 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
             None => "A holder dies.",
         };
         dead_holder(&mut rounds, "restart", about, kill_all);
+        if let Some(kill_all) = kill_all {
+            in_silence(&mut rounds, "restart", "All servers restart", kill_all);
+        }
     }
     if let Some(power_cut) = forms(FaultName::PowerCut).next() {
         rounds.begin();
         let about = "A holder dies, and the servers lose power while locks are held.";
         dead_holder(&mut rounds, "power-cut", about, Some(power_cut));
+        in_silence(
+            &mut rounds,
+            "power-cut",
+            "The servers lose power",
+            power_cut,
+        );
     }
     if let Some(jump) = form(FaultName::Clock, worker(PARTITIONED)) {
         rounds.begin();
@@ -92,10 +105,6 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
     }
 
     rounds.situations
-}
-
-fn worker(number: u32) -> Target {
-    Target::Proc(ProcId::Worker(number))
 }
 
 /// Exposes renewals that extend nothing.
@@ -113,6 +122,30 @@ fn renewal(rounds: &mut Rounds, other_workers: &[u32]) {
     script.push([Step::AwaitTries { locks }]);
 
     script.finish(false);
+}
+
+/// Exposes a service that confirms a renewal, and then ends the lease because it had expired.
+fn late_renewal(rounds: &mut Rounds) {
+    let about = "Leases are renewed at moments around their end, and a rival then tries each lock.";
+    let mut script = rounds.script("late-renewal", about);
+
+    let holders = AGES[0].map(|_| script.client(KILLED));
+    let rival = script.client(RIVALS);
+    for (row, ages) in AGES.iter().enumerate() {
+        let locks = holders
+            .map(|client| script.hold_unattended(client, &format!("{row}-{}", client.number)));
+        let renewals = holders.into_iter().zip(*ages);
+        script.push(renewals.map(|(client, age)| Step::RenewAt { client, age }));
+        script.push(holders.map(|client| Step::AwaitResponse { client }));
+
+        script.wait(BRIEFLY);
+        script.push(locks.map(|lock| Step::Try {
+            client: rival,
+            lock,
+        }));
+    }
+
+    script.finish(true);
 }
 
 /// Exposes a missing or non-atomic owner check, a revived lock and an unfenced read or write.
@@ -223,19 +256,23 @@ fn pause_between_requests(script: &mut Script<'_>, partition: &Plan) -> [Hold; 2
     [releasing, renewing]
 }
 
-/// Exposes a client without a deadline.
-fn cut_off_holder(rounds: &mut Rounds, partition: &Plan) {
-    let about =
-        "A holder is partitioned from every server for two leases, and a rival takes its lock.";
+/// Exposes a client without a deadline, and one that takes a connection error for a renewal.
+fn cut_off_holder(rounds: &mut Rounds, partition: &Plan, reset: Option<&Plan>) {
+    let about = "A holder is partitioned from every server until a rival takes its lock. Its packets are dropped at first, and its connections are reset the second time.";
     let mut script = rounds.script("partitioned-holder", about);
 
-    let lock = script.hold(PARTITIONED, "held", None).lock;
-    script.inject(partition);
-    script.contend(RIVALS, std::slice::from_ref(&lock));
-    script.wait(Span::Ttl(1.8));
-    script.push([Step::AwaitGrant { lock }]);
-    script.wait(Span::Ttl(0.2));
-    script.heal();
+    // A dropped request must first time out, whereas a reset one fails at once.
+    let dropped = Some((partition, "held", 1.8));
+    let refused = reset.map(|reset| (reset, "reset", 1.0));
+    for (form, name, leases) in dropped.into_iter().chain(refused) {
+        let lock = script.hold(PARTITIONED, name, None).lock;
+        script.inject(form);
+        script.contend(RIVALS, std::slice::from_ref(&lock));
+        script.wait(Span::Ttl(leases));
+        script.push([Step::AwaitGrant { lock }]);
+        script.wait(Span::Ttl(0.2));
+        script.heal();
+    }
 
     script.finish(false);
 }
@@ -250,12 +287,24 @@ fn isolated_leader(rounds: &mut Rounds, partition: &Plan) {
     let free = script.lock("free");
     locks.push(free.clone());
 
+    // These holders renew all the time, so one renewal comes just before the old leader notices.
+    let mut eager = Vec::new();
+    for server in 0..script.servers() {
+        let client = script.client(PARTITIONED);
+        eager.push(script.hold_unattended(client, &format!("eager-{server}")));
+        let every = Span::Ttl(0.01);
+        script.push([Step::KeepRenewing { client, every }]);
+    }
+
     script.inject(&Plan {
         target: Targets(vec![Target::Leader, worker(PARTITIONED)]),
         ..partition.clone()
     });
     script.contend_through_every_server(PARTITIONED, &[free]);
     script.contend_through_every_server(RIVALS, &locks);
+    for lock in eager {
+        script.rival(RIVALS, vec![lock], 0.01, 0.1);
+    }
     // A new leader may restart every lease, so those that the old one renews end a lease later.
     script.push([Step::AwaitLeader {}]);
     script.wait(Span::Ttl(1.2));
@@ -320,7 +369,27 @@ fn dead_holder(rounds: &mut Rounds, name: &str, about: &str, on_servers: Option<
     script.finish(false);
 }
 
-/// Exposes leases that follow the wall clock.
+/// Exposes state that the service rebuilds from the locks that are held, such as its counter of
+/// tokens. Under load, the newest grant is almost always still held. `event` describes the fault.
+fn in_silence(rounds: &mut Rounds, name: &str, event: &str, on_servers: &Plan) {
+    rounds.begin();
+    let about =
+        format!("{event} while the load is silent, and the newest grant has been released.");
+    let mut script = rounds.script(&format!("{name}-in-silence"), &about);
+
+    script.push([Step::Silence {}]);
+    script.wait(BRIEFLY);
+    let lock = script.use_and_release(PAUSED, "released");
+
+    script.inject(on_servers);
+    script.wait(BRIEFLY);
+    script.heal();
+    script.try_once(lock);
+
+    script.finish(false);
+}
+
+/// Exposes leases that follow the wall clock, and tokens that an idle lock forgets after an hour.
 fn clock_jump(rounds: &mut Rounds, jump: &Plan) {
     let about = "The servers' clocks move forward and back while locks are held.";
     let mut script = rounds.script("clock-jump", about);
@@ -328,9 +397,11 @@ fn clock_jump(rounds: &mut Rounds, jump: &Plan) {
     let mut locks = script.hold_through_every_server(PAUSED, "before");
     locks.push(script.hold(PAUSED, "long", Some(LONG_LEASE)).lock);
     script.contend_through_every_server(RIVALS, &locks);
+    let idle = script.use_and_release(PAUSED, "idle");
     script.inject(jump);
     script.wait(Span::Ttl(0.25));
 
+    script.try_once(idle);
     let during = script.hold(PAUSED, "during", None).lock;
     script.heal();
     script.push([Step::AwaitTries { locks }]);
@@ -353,177 +424,4 @@ fn client_clock_jump(rounds: &mut Rounds, jump: &Plan) {
     script.try_once(lock);
 
     script.finish(false);
-}
-
-/// Collects the situations, and gives those of one round different clients.
-struct Rounds {
-    servers: usize,
-    round: u32,
-    /// How many clients of each worker the current round uses.
-    used: [u32; WORKERS as usize],
-    situations: Vec<Situation>,
-}
-
-impl Rounds {
-    fn new(servers: usize) -> Rounds {
-        Rounds {
-            servers,
-            round: 0,
-            used: Default::default(),
-            situations: Vec::new(),
-        }
-    }
-
-    fn begin(&mut self) {
-        self.round += 1;
-        self.used = Default::default();
-    }
-
-    fn script(&mut self, name: &str, about: &str) -> Script<'_> {
-        let situation = Situation {
-            name: name.into(),
-            about: about.into(),
-            round: self.round,
-            ..Situation::default()
-        };
-        Script {
-            rounds: self,
-            situation,
-        }
-    }
-}
-
-/// A lock, and the client that has acquired it.
-#[derive(Clone)]
-struct Hold {
-    client: Client,
-    lock: String,
-}
-
-/// A situation that is being written.
-struct Script<'a> {
-    rounds: &'a mut Rounds,
-    situation: Situation,
-}
-
-impl Script<'_> {
-    fn push(&mut self, steps: impl IntoIterator<Item = Step>) {
-        self.situation.steps.extend(steps);
-    }
-
-    /// A client of `worker` that this round has not used yet.
-    fn client(&mut self, worker: u32) -> Client {
-        let used = &mut self.rounds.used[worker as usize];
-        let number = *used;
-        *used += 1;
-        Client { worker, number }
-    }
-
-    /// The name of a lock that no other situation uses.
-    fn lock(&self, name: &str) -> String {
-        format!("{}-{name}", self.situation.name)
-    }
-
-    fn hold(&mut self, worker: u32, name: &str, leases: Option<f64>) -> Hold {
-        self.acquire(worker, self.lock(name), leases)
-    }
-
-    fn acquire(&mut self, worker: u32, lock: String, leases: Option<f64>) -> Hold {
-        let client = self.client(worker);
-        self.push([Step::Acquire {
-            client,
-            lock: lock.clone(),
-            ttl: leases.map(Span::Ttl),
-        }]);
-        Hold { client, lock }
-    }
-
-    /// A worker chooses a client's first server by its number, so consecutive clients reach all.
-    fn hold_through_every_server(&mut self, worker: u32, name: &str) -> Vec<String> {
-        (0..self.rounds.servers)
-            .map(|server| self.hold(worker, &format!("{name}-{server}"), None).lock)
-            .collect()
-    }
-
-    /// Adds a rival. `every` and `hold` are multiples of the lease.
-    fn rival(&mut self, worker: u32, locks: Vec<String>, every: f64, hold: f64) {
-        let step = Step::Contend {
-            client: self.client(worker),
-            locks,
-            every: Span::Ttl(every),
-            hold: Span::Ttl(hold),
-        };
-        self.push([step]);
-    }
-
-    fn contend(&mut self, worker: u32, locks: &[String]) {
-        self.rival(worker, locks.to_vec(), 0.03, 0.1);
-    }
-
-    fn contend_through_every_server(&mut self, worker: u32, locks: &[String]) {
-        let mut locks = locks.to_vec();
-        for _ in 0..self.rounds.servers {
-            self.contend(worker, &locks);
-            locks.rotate_left(1);
-        }
-    }
-
-    /// Makes clients acquire and release their locks as fast as they can, so that a fault on their
-    /// worker strikes between the requests of one operation. Returns the locks.
-    fn keep_busy(&mut self, worker: u32) -> Vec<String> {
-        let locks: Vec<String> = (0..BUSY_CLIENTS)
-            .map(|number| self.lock(&format!("busy-{number}")))
-            .collect();
-        for lock in &locks {
-            self.rival(worker, vec![lock.clone()], 0.0, 0.0);
-        }
-        self.wait(Span::Ttl(0.1));
-        locks
-    }
-
-    /// Lets a client take the lock if it becomes free, and keep it. The script does not wait for
-    /// that.
-    fn take_when_free(&mut self, worker: u32, lock: String) {
-        self.rival(worker, vec![lock], 0.05, 2.0);
-    }
-
-    /// Tries a lock that has no rival.
-    fn try_once(&mut self, lock: String) {
-        let client = self.client(RIVALS);
-        self.push([Step::Try { client, lock }]);
-    }
-
-    fn inject(&mut self, plan: &Plan) {
-        self.push(plan.fault.iter().map(|fault| Step::Inject {
-            fault: fault.clone(),
-            target: plan.target.clone(),
-            params: plan.params.clone(),
-        }));
-        self.push(plan.with.iter().map(|piece| Step::Inject {
-            fault: piece.fault.clone(),
-            target: piece.target.clone(),
-            params: piece.params.clone(),
-        }));
-    }
-
-    fn inject_on_worker(&mut self, fault: &str, number: u32) {
-        self.inject(&Plan {
-            fault: Some(fault.into()),
-            target: Targets(vec![worker(number)]),
-            ..Plan::default()
-        });
-    }
-
-    fn heal(&mut self) {
-        self.push([Step::Heal { fault: None }]);
-    }
-
-    fn wait(&mut self, time: Span) {
-        self.push([Step::Wait { time }]);
-    }
-
-    fn finish(mut self, needs_lease: bool) {
-        self.situation.needs_lease = needs_lease;
-        self.rounds.situations.push(self.situation);
-    }
 }

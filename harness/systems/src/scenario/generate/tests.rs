@@ -99,18 +99,27 @@ fn no_seed_or_duration_changes_the_situations() {
     };
 
     for (list, wanted) in [
-        ("none", "renewal"),
-        ("packets", "renewal"),
-        ("client-pause", "renewal paused-holder"),
-        ("client-partition", "renewal partitioned-holder"),
-        ("client-clock", "renewal rival-clock-jump"),
-        ("pause", "renewal paused-holder paused-leader"),
-        ("partition", "renewal partitioned-holder isolated-leader"),
+        ("none", "renewal late-renewal"),
+        ("packets", "renewal late-renewal"),
+        ("client-pause", "renewal late-renewal paused-holder"),
+        (
+            "client-partition",
+            "renewal late-renewal partitioned-holder",
+        ),
+        ("client-clock", "renewal late-renewal rival-clock-jump"),
+        ("pause", "renewal late-renewal paused-holder paused-leader"),
+        (
+            "partition",
+            "renewal late-renewal partitioned-holder isolated-leader",
+        ),
         (
             "failover,clock",
-            "renewal new-leader rival-clock-jump clock-jump",
+            "renewal late-renewal new-leader new-leader-in-silence rival-clock-jump clock-jump",
         ),
-        ("kill,power-cut", "renewal restart power-cut"),
+        (
+            "kill,power-cut",
+            "renewal late-renewal restart restart-in-silence power-cut power-cut-in-silence",
+        ),
     ] {
         let first = situations(list, 1);
         let names: Vec<&str> = first.iter().map(|each| each.name.as_str()).collect();

@@ -48,6 +48,7 @@ impl Terms {
             ttl_ms: self.init.ttl_ms,
             wait_ms,
             permits: None,
+            unattended: false,
         }
     }
 
