@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fencepost_testkit::needs::require;
 
-use crate::common::{code, fencepost, json, told, unwrapped};
+use crate::common::{code, command, fencepost, history, json, repo, told, unwrapped};
 
 const SHORT: &str = "--rate 5 --best-effort --duration 1s";
 
@@ -19,6 +19,19 @@ fn violation(line: &str, check: &str) -> String {
     let result = &verdict["checks"][check];
     assert_eq!(result["verdict"], "violated", "{}", told(&out));
     result["reason"].as_str().unwrap().into()
+}
+
+/// Runs a lock of workers/stateful_locks.py, and returns the exit code and the output.
+fn run_python_lock(faults: &str, lock: &str) -> (i32, String) {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let line = format!("run --system redis --faults {faults} {SHORT} -- python3 -B");
+
+    let mut run = command(dir.path(), &line);
+    run.arg(repo("harness/tests/workers/stateful_locks.py"));
+    run.env("PYTHONPATH", repo("workloads/kits/python"));
+    let out = run.arg(lock).output().unwrap();
+    (code(&out), unwrapped(&out))
 }
 
 #[test]
@@ -77,4 +90,38 @@ fn only_the_users_file_waives_a_restart_that_loses_locks() {
     );
     assert_eq!(code(&out), 0, "{}", told(&out));
     assert!(unwrapped(&out).contains("Waived by `durable = false`"));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn a_renewal_at_the_end_of_a_lease_must_count() {
+    let (code, text) = run_python_lock("none", "ConfirmsLateRenewal");
+    assert!(code == 1 && text.contains("late-renewal-"), "{text}");
+
+    let (code, text) = run_python_lock("none", "Renews");
+    assert!(code == 0 && text.contains("2 of 2 situations"), "{text}");
+}
+
+#[test]
+#[ignore = "needs python3, redis-server and root"]
+fn a_reset_is_no_renewal() {
+    let (code, text) = run_python_lock("client-partition", "TakesResetForRenewal");
+    assert!(code == 1 && text.contains("Two clients held"), "{text}");
+}
+
+#[test]
+fn a_silence_stops_the_load_and_costs_no_rate() {
+    let dir = tempfile::tempdir().unwrap();
+    let scenario = "load = { rate = 20, duration = '2s' }
+        situations = [{ name = 'quiet', steps = [{ do = 'silence' }, { do = 'wait', for = '2s' }] }]";
+    std::fs::write(dir.path().join("own.toml"), scenario).unwrap();
+
+    let out = fencepost(dir.path(), "run own.toml --out run");
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let events = history(&dir.path().join("run"));
+    let mut parts = events.split(|event| event["f"] == "situation").skip(1);
+    let has_acquire = |part: &[serde_json::Value]| part.iter().any(|event| event["f"] == "acquire");
+    assert_eq!(parts.next().map(has_acquire), Some(false));
+    assert_eq!(parts.next().map(has_acquire), Some(true));
 }

@@ -130,6 +130,13 @@ fn renewals_must_end_with_the_release() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_renewal_must_not_revive_a_deleted_lock() {
+    let phrases = ["Two clients held", "At each renewal, check"];
+    assert_finds("RevivesDeletedLock", "operator-deletes-lock", &phrases);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn a_client_restarts_under_its_old_identity() {
     let phrases = ["Two clients held", "starts again"];
     assert_finds("TrustsOwnName", "reclaim/2/interleave", &phrases);

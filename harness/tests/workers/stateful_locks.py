@@ -221,4 +221,37 @@ class NeverStopsWatchdog(Watchdog):
         return Correct.release(self, held)
 
 
+class Renews(Correct):
+    def renew(self, held):
+        return bool(self.call("EVAL", RENEW, 1, held.key, held.owner, round(held.ttl * 1000)))
+
+
+class RevivesDeletedLock(Renews):
+    def renew(self, held):
+        return super().renew(held) or bool(self.call("SET", held.key, held.owner, "NX", "PX", round(held.ttl * 1000)))
+
+
+class TakesResetForRenewal(Renews):
+    def renew(self, held):
+        try:
+            return super().renew(held)
+        except ConnectionError:
+            return True
+
+
+class ConfirmsLateRenewal(Renews):
+    """Confirms a renewal just after the expiry, as a service does that has already decided to end the lease."""
+
+    def acquire(self, ask):
+        if held := super().acquire(ask):
+            held.handle = time.monotonic() + ask.ttl
+        return held
+
+    def renew(self, held):
+        if super().renew(held):
+            held.handle = time.monotonic() + held.ttl
+            return True
+        return time.monotonic() < held.handle + 0.1
+
+
 run(globals()[sys.argv[1]])

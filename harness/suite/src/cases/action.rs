@@ -178,6 +178,10 @@ pub(crate) enum Action {
     Restart,
     /// An operator ends client A's hold. The evidence is the server's response.
     Intervene(Intervention),
+    /// If client A still has the lock that an operator has deleted, the operator deletes it again,
+    /// and client C takes it over. That tells a renewal which creates the lock again from a lock
+    /// that has several keys.
+    DeleteAgain,
     /// Waits until client A reports the loss of its lock, or has had a whole lease to renew it.
     AwaitRenewal,
     /// The servers run each of their maintenance tasks, such as a compaction of their history.
@@ -219,7 +223,7 @@ impl Action {
             }
             Skew(_) | ReturnNextDay | Restart => Trigger::ClockOrRestart,
             ReleaseAgain(_) | Nest => Trigger::Misuse,
-            Intervene(_) | Maintain => Trigger::Operator,
+            Intervene(_) | DeleteAgain | Maintain => Trigger::Operator,
             _ => return None,
         })
     }

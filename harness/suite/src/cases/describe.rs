@@ -155,6 +155,7 @@ fn of_rest(action: &Action) -> String {
         Action::Restart => "All servers are killed and restarted".into(),
         Action::Intervene(Intervention::Delete) => "An operator deletes A's lock".into(),
         Action::Intervene(_) => "An operator ends A's session".into(),
+        Action::DeleteAgain => "If A still has the lock, the operator deletes it again".into(),
         Action::AwaitRenewal => "A reports the loss, or has a lease in which to renew".into(),
         Action::Maintain => "The servers run their maintenance tasks".into(),
         Action::BeginWrite => "A begins a write, and stops just before the store".into(),

@@ -156,14 +156,16 @@ impl Model {
         }
 
         self.lost.append(&mut self.holds);
-        Ok(vec![
-            Intervene(intervention),
-            AwaitRenewal,
-            TakeOver(C),
+        let mut actions = vec![Intervene(intervention), AwaitRenewal, TakeOver(C)];
+        if intervention == Intervention::Delete {
+            actions.push(DeleteAgain);
+        }
+        actions.extend([
             SkipUnlessHolds(C, STILL_TAKEN),
             Notice,
             Release(C, Name::Lock),
-        ])
+        ]);
+        Ok(actions)
     }
 
     /// Applies an acquire that must be granted, because no holder and no waiter is in its way.

@@ -127,6 +127,8 @@ pub(crate) struct Seen {
     /// Whether a rival had to wait for the lock during the last fault, which shows that the
     /// previous lease has ended.
     pub(super) has_outlasted: bool,
+    /// What each intervention of an operator has removed.
+    pub(super) removed: Vec<String>,
 }
 
 /// One running client case. One task owns it.

@@ -10,10 +10,10 @@ use fencepost_reports::suite::{LineKind, ProofKind, TraceLine};
 use fencepost_systems::system::Intervention;
 
 use super::case::ClientCase;
-use super::{noise, probes};
-use crate::cases::Actor::A;
+use super::{calls, noise, probes};
+use crate::cases::Actor::{A, C};
 use crate::cases::INTERVENTION;
-use crate::driver::proof::{Proved, Round, Stop};
+use crate::driver::proof::{Proved, Round, Stop, already};
 use crate::driver::workers::now;
 
 /// Has an operator end client A's hold, and records that as a fault that is healed at once.
@@ -31,12 +31,33 @@ pub(super) async fn intervene(
     if let Ok(removed) = &removed {
         let text = format!("has its hold ended by an operator, who removes {removed}");
         add_trace_event(case, text);
+        case.seen.removed.push(removed.clone());
     }
 
     let evidence = removed.map(|removed| format!("the operator removed {removed}"));
     let evidence = case.recorder.confirm_fault(Some(fault), evidence);
     case.recorder.heal_fault(Some(fault), || {});
     evidence
+}
+
+/// Deletes the lock a second time if client A still has it, and lets client C take it over.
+pub(super) async fn delete_again(case: &mut ClientCase) -> Result<Proved, Stop> {
+    // Some servers that need such hooks, like MinIO, create a deleted lock even for a correct
+    // conditional renewal.
+    if case.holds(C) || !case.holds(A) || case.lock.operator.has_built_in_hooks {
+        return Ok(already("no second deletion is needed"));
+    }
+
+    intervene(case, Intervention::Delete).await?;
+
+    // If the same key was there again, A has had its chance to notice the loss. Another key may be
+    // the first that matters.
+    if !matches!(&case.seen.removed[..], [.., first, second] if first == second) {
+        await_renewal(case).await?;
+    }
+    let proof = probes::take_over(case, C).await?;
+    calls::synchronise(case, A, now()).await?;
+    Ok(proof)
 }
 
 /// Ends client A's hold, and describes what was removed.

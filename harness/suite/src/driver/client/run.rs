@@ -221,6 +221,7 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::ReturnNextDay => age::return_next_day(case).await,
         Action::Restart => faults::restart(case).await,
         Action::Intervene(intervention) => operator::intervene(case, *intervention).await,
+        Action::DeleteAgain => operator::delete_again(case).await,
         Action::AwaitRenewal => operator::await_renewal(case).await,
         Action::Maintain => operator::maintain(case).await,
         Action::BeginWrite => writes::begin_write(case).await,
