@@ -69,7 +69,7 @@ fn holders(run: &Run) -> String {
     }
     if let Some(limit) = violation(run, checks::DOUBLE_HOLDER_LIMIT) {
         return format!(
-            "Only when a fault hid the end of a lease from its holder ({}), which no lock can prevent.",
+            "Only because a fault hid the end of a lease from its holder, which no lock can prevent. That happened {}.",
             times(limit.count)
         );
     }
@@ -276,7 +276,7 @@ fn outcomes(measured: &Rate) -> String {
     };
 
     let mut sentences = format!(
-        "{} got their lock, and {} found it busy.",
+        "Of those cycles, {} got their lock, and {} found it busy.",
         share(measured.granted),
         share(measured.busy)
     );

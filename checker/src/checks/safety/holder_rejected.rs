@@ -38,7 +38,7 @@ fn is_current(fold: &Fold, grant: &Grant, now: Stamp) -> bool {
 fn story(fold: &Fold, grant: &Grant, op: &Op, done: Stamp) -> Finding {
     let (who, verb, token) = (grant.who(), op.f.name(), with_token(op.fence));
     Finding::new(format!(
-        "the store rejected a {verb}{token}, although {who} held lock {:?} and no higher token had been granted",
+        "the store rejected a {verb}{token}, although {who} held lock {:?} and no higher token had been granted for that lock",
         op.name
     ))
     .granted(grant)

@@ -69,7 +69,7 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
             )
         });
     let partial = (!selection.is_empty()).then_some(partial);
-    let skipped = "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed. If the finding is about a lock, accepting it lets them run too.";
+    let skipped = "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed. Accepting a finding lets the cases of a lock run too, but not those of a store.";
     partial
         .into_iter()
         .chain(results.skipped_larger.then(|| skipped.into()))

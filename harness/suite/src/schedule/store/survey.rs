@@ -16,7 +16,7 @@ const NEEDS_LOCK: &str = "the store rejected every write, although each holder h
 
 const NEEDS_TOKENS: &str = "the store checks fencing tokens, but the worker's lock returns none. Make the lock return its token, or test the store without the lock (see `fencepost explain testing-a-store`)";
 
-const NEVER_WORKED: &str = "A store can reach only the address that its setup gives it, such as `setup.store_address()`. That is the lock's service, unless --store names another";
+const NEVER_WORKED: &str = "Check that the store connects to the address in its setup, and name another service with --store if it needs one. If the call hangs, check that every read and write commits its transaction";
 
 /// Records the store's requests in `bench`, and returns where the tokens of its cases come from.
 pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
@@ -54,7 +54,7 @@ async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunErr
     driver.try_out(&trial()).await;
     let writes = driver.responses(F::Write);
     if writes.is_empty() {
-        require_no_error(&driver, holders)?;
+        require_no_error(bench, &driver, holders)?;
     }
 
     if !bench.store.without_lock {
@@ -67,19 +67,23 @@ async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunErr
     if writes.contains(&Answer::Done) {
         return Ok(false);
     }
-    require_no_error(&driver, holders)?;
+    require_no_error(bench, &driver, holders)?;
     Err(RunError::Wrong(NEEDS_LOCK.into()))
 }
 
 async fn rehearse(bench: &Bench<'_>, holders: &Holders) -> Result<Requests, RunError> {
     let mut driver = bench.driver(holders, None).undisturbed();
     driver.try_out(&rehearsal()).await;
-    require_no_error(&driver, holders)?;
+    require_no_error(bench, &driver, holders)?;
     Ok(Access::REHEARSED.into_iter().zip(driver.sent).collect())
 }
 
 /// A rejection may be a bug that the cases report, but after an error they could show nothing.
-fn require_no_error(driver: &StoreDriver<'_>, holders: &Holders) -> Result<(), RunError> {
+fn require_no_error(
+    bench: &Bench<'_>,
+    driver: &StoreDriver<'_>,
+    holders: &Holders,
+) -> Result<(), RunError> {
     if let Some(failure) = &driver.recorder.failure {
         return Err(RunError::Setup(failure.clone()));
     }
@@ -93,7 +97,8 @@ fn require_no_error(driver: &StoreDriver<'_>, holders: &Holders) -> Result<(), R
     let mut message = holders.of(call.actor).explain(&what);
     let mut calls = driver.recorder.calls.iter();
     if call.f == F::Read && calls.all(|call| !matches!(call.result, Some((_, Answer::Value(_))))) {
-        message += &format!(". {NEVER_WORKED}");
+        let service = (bench.store.service.as_ref()).unwrap_or(&bench.lock.facts.name);
+        message += &format!(". The store's service is {service}. {NEVER_WORKED}");
     }
     Err(RunError::Setup(message))
 }
