@@ -11,7 +11,8 @@ use zstd::bulk::{Compressor, Decompressor};
 /// The size from which a block is compressed, in bytes. Reading one record decompresses its whole
 /// block.
 const BLOCK: usize = 8 << 10;
-const LEVEL: i32 = 1;
+/// A negative level only removes repetitions, which is where these records have most to gain.
+const LEVEL: i32 = -1;
 
 const SYMMETRIC: &str = "invariant: a record decodes as it was encoded";
 

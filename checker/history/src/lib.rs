@@ -54,7 +54,8 @@ pub use self::fault::{FaultKind, Serves, UnknownKind};
 pub use self::milestone::{Milestone, SituationEnd};
 pub use self::printable::{hostile, printable, without_colours};
 pub use self::read::{
-    History, Reader, Reading, Record, Shape, import, read_bytes, read_file, read_path,
+    History, Reader, Reading, Record, Shape, events_from, import, read_bytes, read_file, read_path,
+    select,
 };
 pub use self::run::{Expected, HostKind, Mode, RunFile, Status, Workload, salvage};
 pub use self::stamp::Stamp;

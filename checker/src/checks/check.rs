@@ -12,6 +12,7 @@ pub struct Cx<'a> {
     pub run: &'a RunFile,
     /// The state after this event.
     pub fold: &'a Fold,
+    /// The event of a client may come without its `value`, which `seen` has in typed form.
     pub event: &'a Event,
     pub seen: &'a Seen,
 }
@@ -29,10 +30,19 @@ impl From<CheckResult> for Answers {
     }
 }
 
+/// A part of a check that needs the whole events, and not the state of the locks. It can therefore
+/// run on the thread that reads the history, ahead of the other parts.
+pub(crate) type Follower = Box<dyn FnMut(&Event) + Send>;
+
 /// A check of a lock history. It sees each event once, in order.
 pub trait Check: Send {
     /// Processes the next event.
     fn event(&mut self, cx: &Cx<'_>);
+
+    /// The check's [`Follower`], if it has one. It has seen every event before [`Check::finish`].
+    fn follower(&self) -> Option<Follower> {
+        None
+    }
 
     /// Returns the results, after the last event.
     fn finish(self: Box<Self>, run: &RunFile, fold: &Fold) -> Answers;

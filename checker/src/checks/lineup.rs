@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_history::{Event, RunFile};
+use fencepost_history::{Body, Event, RunFile};
 
+use super::check::Follower;
 use super::registry::{CHECKS, OF_THE_STORE};
 use super::{Answers, Check, Cx, Entry, Finding, New};
 use crate::fold::{Fold, Seen};
@@ -19,6 +20,7 @@ pub struct Lineup {
     run: RunFile,
     fold: Fold,
     checks: Vec<(&'static str, Box<dyn Check>)>,
+    followers: Vec<Follower>,
     /// For each check, how many certain violations `news` has already reported.
     asked: Vec<u64>,
 }
@@ -48,6 +50,7 @@ impl Lineup {
         Lineup {
             run: run.clone(),
             fold: Fold::new(run),
+            followers: Vec::from_iter(checks.iter().filter_map(|(_, check)| check.follower())),
             asked: vec![0; checks.len()],
             checks,
         }
@@ -56,9 +59,23 @@ impl Lineup {
     /// Processes the next event in history order, and returns its interpretation. The checks do not
     /// see an event that no sequential client could have caused.
     pub fn event(&mut self, event: &Event) -> Seen {
-        let seen = self.fold.step(event);
+        self.decoded_event(event, Body::decode(event))
+    }
+
+    /// Hands the followers over to a caller, which must then show them every event itself.
+    pub(crate) fn take_followers(&mut self) -> Vec<Follower> {
+        std::mem::take(&mut self.followers)
+    }
+
+    /// Like [`Lineup::event`], for an event whose body has been decoded.
+    pub(crate) fn decoded_event(&mut self, event: &Event, body: Body) -> Seen {
+        let seen = self.fold.step_decoded(event, body);
         if seen.odd.is_some() {
             return seen;
+        }
+
+        for follower in &mut self.followers {
+            follower(event);
         }
         let cx = Cx {
             run: &self.run,

@@ -35,6 +35,11 @@ impl Book {
     pub(super) fn add(&mut self, grant: &Grant) {
         let highest = self.all.last().map(|line| line.highest).max(grant.fence);
         self.live.push(grant.id);
+
+        // Doubling would waste a third of the memory of a history with many locks.
+        if self.all.len() == self.all.capacity() {
+            self.all.reserve_exact(self.all.len() / 4 + 2);
+        }
         self.all.push(Line {
             granted: grant.ok.index,
             highest: highest.unwrap_or(0),

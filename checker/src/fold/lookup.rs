@@ -195,10 +195,10 @@ impl Fold {
         }
 
         let last_of_client = match by {
-            By::Client(process) => self.last_granted.get(&(key, process)),
+            By::Client(process) => self.known.last_of_process(key, process),
             By::Worker(_) => None,
         };
-        let own = last_of_client.and_then(|id| self.any_grant(*id));
+        let own = last_of_client.and_then(|id| self.any_grant(id));
         let own = (own.as_deref()).filter(|grant| fits(grant) && (is_nameless || is_own(grant)));
         let id = match own.or(first) {
             Some(grant) => grant.id,

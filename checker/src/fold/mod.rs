@@ -113,6 +113,8 @@ pub struct Seen {
     /// A successful renewal: its grant, when it was sent, and whether the lease had already
     /// expired.
     pub renewed: Option<(GrantId, Stamp, bool)>,
+    /// The length of the lease that this renewal has reported, in milliseconds.
+    pub(crate) renewed_ttl_ms: Option<f64>,
     /// When a renewal of an unknown grant was sent.
     pub renewed_unknown: Option<Stamp>,
     /// The grant that a worker reported as lost, and a lower bound on when it noticed that.
@@ -121,6 +123,8 @@ pub struct Seen {
     pub beliefs: SmallVec<Belief, 2>,
     /// The previous grant of the lock that had the token of the new grant.
     pub(crate) same_token: Option<GrantId>,
+    /// The token of the new grant, if it was below zero.
+    pub(crate) negative_fence: Option<i64>,
     /// The event's body. Calls and grants are not included, because they have moved into the fold.
     pub said: Body,
 }
@@ -163,8 +167,6 @@ pub struct Fold {
     names: Vec<Arc<str>>,
     books: Vec<Book>,
     grants: Grants,
-    /// The last grant of each lock to each process, for an operation that does not name its grant.
-    last_granted: HashMap<(KeyId, u64), GrantId, foldhash::fast::FixedState>,
     /// A token has gone backwards, so tokens no longer show the order of grants.
     pub disordered: bool,
     pairs: Pairs<Op>,
@@ -210,7 +212,6 @@ impl Fold {
             names: Vec::new(),
             books: Vec::new(),
             grants: Grants::default(),
-            last_granted: HashMap::default(),
             disordered: false,
             pairs: Pairs::default(),
             last_claims: HashMap::new(),
@@ -381,10 +382,12 @@ impl Seen {
             odd: None,
             granted: None,
             renewed: None,
+            renewed_ttl_ms: None,
             renewed_unknown: None,
             lost: None,
             beliefs: SmallVec::new(),
             same_token: None,
+            negative_fence: None,
             said: Body::Other,
         }
     }

@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 
 use fencepost_history::body::{Body, FaultStatus, Phase, Told};
 use fencepost_history::{
-    Event, EventType, F, ReadError, Reader, Refusal, RunFile, Status, Warning, read_path,
+    Event, EventType, F, Process, ReadError, Reader, Record, Refusal, RunFile, Status, Value,
+    Warning, read_path, select,
 };
 
 use self::asked::Asked;
@@ -45,6 +46,7 @@ pub trait Observer {
     fn store(&mut self, _: &StoreOp) {}
 
     /// Receives the next event, what the checker took it to mean, and the locks' state after it.
+    /// The event of a client may come without its `value`.
     fn event(&mut self, _: &Event, _: &Seen, _: &Fold) {}
 }
 
@@ -130,9 +132,7 @@ pub fn judge_in_full(folder: &Path, observer: &mut dyn Observer) -> Result<Judge
     }
     let mut judged = judging.finish(&run);
     stamp_stories(&mut judged.verdict, |indexes| {
-        let reader = Reader::open(&history).ok();
-        let events = reader.map(|reader| reader.select(indexes));
-        let events = events.into_iter().flatten();
+        let events = select(&history, indexes);
         events.map(|event| (event.index, event.time)).collect()
     });
     judged.is_plain = plain;
@@ -154,7 +154,7 @@ where
             let what = "the index does not increase; sort the events by index";
             Err(ReadError::malformed(position, what))
         } else {
-            judging.event(event, position, &mut ())
+            judging.event(event, Body::decode(event), position, &mut ())
         };
         if let Err(error) = checked {
             judging.malformed = Some(error.to_string());
@@ -282,6 +282,7 @@ impl Judging {
     fn event(
         &mut self,
         event: &Event,
+        body: Body,
         line: u64,
         observer: &mut dyn Observer,
     ) -> Result<(), ReadError> {
@@ -296,12 +297,10 @@ impl Judging {
             }
             return Ok(());
         }
-        if F::Fault.is(&event.f)
-            && let Body::Fault(told) = Body::decode(event)
-        {
-            known_kind(&told).map_err(|what| ReadError::malformed(line, what))?;
+        if let Body::Fault(told) = &body {
+            known_kind(told).map_err(|what| ReadError::malformed(line, what))?;
         }
-        let seen = self.lineup.event(event);
+        let seen = self.lineup.decoded_event(event, body);
         if let Some(why) = seen.odd {
             return Err(ReadError::malformed(line, why));
         }
@@ -329,10 +328,28 @@ impl Judging {
 
     fn stream(&mut self, path: &Path, observer: &mut dyn Observer) -> Result<(), Stop> {
         let mut reader = Reader::open(path).map_err(Stop::Read)?;
-        let result = read_ahead(&mut reader, |records| {
+        let (mut followers, known_until) = (self.lineup.take_followers(), self.known_until);
+
+        // The reading thread does all that needs an event's general value, and frees it while it is
+        // still in that core's cache.
+        let decoded = reader.by_ref().map(move |record| {
+            let Record {
+                mut event, line, ..
+            } = record?;
+            if event.time <= known_until {
+                followers.iter_mut().for_each(|follower| follower(&event));
+            }
+
+            let body = Body::decode(&event);
+            if matches!(event.process, Process::Client(_)) {
+                event.value = Value::Null;
+            }
+            Ok((event, body, line))
+        });
+        let result = read_ahead(decoded, |records| {
             for record in records {
-                let record = record.map_err(Stop::Read)?;
-                let checked = self.event(&record.event, record.line, observer);
+                let (event, body, line) = record.map_err(Stop::Read)?;
+                let checked = self.event(&event, body, line, observer);
                 checked.map_err(|_| Stop::Sequence)?;
             }
             Ok(())
@@ -363,7 +380,7 @@ impl Judging {
                 .push("history.jsonl is not in the order of index; it was sorted".into());
         }
         for (event, line) in history.events.iter().zip(&history.lines) {
-            if let Err(e) = judging.event(event, *line, &mut ()) {
+            if let Err(e) = judging.event(event, Body::decode(event), *line, &mut ()) {
                 judging.stop(&e);
                 break;
             }

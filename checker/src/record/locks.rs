@@ -214,6 +214,7 @@ impl PendingAcquire {
         let granted = Granted {
             owner: grant.owner.clone(),
             fence: token,
+            negative_fence: None,
             ttl_ms: Some(self.0.ttl_ms),
             after: None,
         };

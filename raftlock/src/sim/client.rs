@@ -260,6 +260,7 @@ impl Client {
         let granted = Body::Granted(Granted {
             owner: fencepost_history::Value::Str(owner.as_str().into()),
             fence: Some(token),
+            negative_fence: None,
             ttl_ms: Some(Some(ttl_ms as f64)),
             after: None,
         });

@@ -37,9 +37,7 @@ pub(crate) fn events(path: &Path, mut each: impl FnMut(Event)) -> Vec<String> {
 
 /// The events with these indexes, as far as the history can be read.
 pub(crate) fn select(path: &Path, indexes: BTreeSet<u64>) -> BTreeMap<u64, Event> {
-    let reader = Reader::open(path).ok();
-    let events = reader.map(|reader| reader.select(indexes));
-    let events = events.into_iter().flatten();
+    let events = fencepost_history::select(path, indexes);
     events.map(|event| (event.index, event)).collect()
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fencepost_checker::Report;
 use fencepost_checker::checks::{self, is_modelled, pictured};
-use fencepost_history::{Event, Process, Reader, names};
+use fencepost_history::{Event, Process, events_from, names};
 
 use super::events::select;
 use super::exhibit::Exhibit;
@@ -94,16 +94,13 @@ fn read_context(run: &Run) -> BTreeMap<u64, Event> {
     let (Some(first), Some(last)) = (steps.clone().min(), steps.max()) else {
         return BTreeMap::new();
     };
-    let Ok(mut reader) = Reader::open(&run.history) else {
-        return BTreeMap::new();
-    };
 
     let lock = run.focus.as_ref().map(|f| &*f.lock).unwrap_or_default();
     let is_related = |event: &Event| match &event.process {
         Process::Client(_) => event.key.as_deref().unwrap_or_default() == lock,
         Process::Named(name) => &**name == names::NEMESIS || event.key.as_deref() == Some(lock),
     };
-    std::iter::from_fn(|| reader.next_from(first))
+    events_from(&run.history, first)
         .take_while(|event| event.index <= last)
         .filter(|event| is_related(event) && !run.scan.shown.contains_key(&event.index))
         .take(MAX_CONTEXT)
@@ -126,6 +123,6 @@ pub(crate) fn contradiction(run: &Run) -> Option<Report> {
     let operations = run.scan.operations.iter().filter(|op| op.key == key);
     let indexes = operations.flat_map(|op| op.indexes());
     let indexes = BTreeSet::from_iter(indexes.filter(|index| index <= last));
-    let events = Reader::open(&run.history).ok()?.select(indexes);
+    let events = fencepost_history::select(&run.history, indexes);
     pictured(&run.facts, events.filter(is_modelled))
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::types::*;
 use crate::fault::{FaultKind, Serves};
+use crate::names::NEGATIVE_FENCE;
 use crate::run::Mode;
 use crate::stamp::{Stamp, within};
 use crate::{Event, EventType, Process, Value};
@@ -55,6 +56,7 @@ fn answer(f: F, e: &Event) -> Body {
         (F::Acquire, EventType::Ok) => Body::Granted(Granted {
             owner: v.get("owner").cloned().unwrap_or_default(),
             fence: v.get("fence").and_then(Value::as_u64),
+            negative_fence: v.get(NEGATIVE_FENCE).and_then(Value::as_i64),
             ttl_ms: match v.get("ttl_ms") {
                 Some(Value::Null) => Some(None),
                 told => told.and_then(Value::as_f64).map(Some),

@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 use super::types::*;
 use crate::Value;
 use crate::fault::UnknownKind;
+use crate::names::NEGATIVE_FENCE;
 use crate::stamp::Stamp;
 
 impl Body {
@@ -19,6 +20,8 @@ impl Body {
                 let mut m = vec![(w.owner.clone(), g.owner), (w.fence.clone(), int(g.fence))];
                 m.extend(g.ttl_ms.map(|ttl| (w.ttl_ms.clone(), number(ttl))));
                 m.extend(stamped(g.after));
+                let negative = g.negative_fence.map(|token| Value::Int(token.into()));
+                m.extend(negative.map(|token| (NEGATIVE_FENCE.into(), token)));
                 Value::Map(m)
             }
             Body::Renewed { ttl_ms } => Value::Map(vec![(w.ttl_ms.clone(), number(ttl_ms))]),

@@ -145,6 +145,8 @@ pub struct Call {
 pub struct Granted {
     pub owner: Value,
     pub fence: Option<u64>,
+    /// The token, if it was below zero. `fence` is then `None`.
+    pub negative_fence: Option<i64>,
     /// The granted TTL. `None` if the response does not state it, and `Some(None)` if there is no
     /// lease.
     pub ttl_ms: Option<Option<f64>>,

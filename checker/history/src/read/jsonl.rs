@@ -25,7 +25,7 @@ struct Jsonl {
 }
 
 /// The index of a line that begins with it, as Fencepost's own lines do.
-fn leading_index(line: &[u8]) -> Option<u64> {
+pub(super) fn leading_index(line: &[u8]) -> Option<u64> {
     let rest = line.strip_prefix(br#"{"index":"#)?;
     let digits = rest.split(|byte| *byte == b',').next()?;
     str::from_utf8(digits).ok()?.parse().ok()

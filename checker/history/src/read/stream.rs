@@ -94,21 +94,10 @@ impl Reader {
 
     /// The first further event with this index or a higher one. The lines of a run's history that
     /// come before it are not parsed. Returns `None` at the end of the file, and at an error.
-    pub fn next_from(&mut self, index: u64) -> Option<Event> {
+    pub(super) fn next_from(&mut self, index: u64) -> Option<Event> {
         self.events.skip_to(index);
         let mut events = self.map_while(Result::ok).map(|record| record.event);
         events.find(|event| event.index >= index)
-    }
-
-    /// The events with these indexes, which must increase.
-    pub fn select(mut self, indexes: impl IntoIterator<Item = u64>) -> impl Iterator<Item = Event> {
-        let mut ahead: Option<Event> = None;
-        indexes.into_iter().filter_map(move |index| {
-            if ahead.as_ref().is_none_or(|event| event.index < index) {
-                ahead = self.next_from(index);
-            }
-            ahead.take_if(|event| event.index == index)
-        })
     }
 
     /// The warnings so far.

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use fencepost_history::{RunFile, Value, names};
+use fencepost_history::{RunFile, names};
 use hashbrown::HashMap;
 
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural, unknown};
@@ -98,14 +98,11 @@ impl OneCounter {
 
 impl FenceMonotonic {
     /// Reports a token below zero. `earlier` is the grant whose token it should have exceeded.
-    fn negative(&mut self, fold: &Fold, earlier: Option<&Grant>, b: &Grant, token: &Value) {
-        let mut text = Vec::new();
-        fencepost_history::json::write_value(&mut text, token);
+    fn negative(&mut self, fold: &Fold, earlier: Option<&Grant>, b: &Grant, token: i64) {
         let finding = Finding::new(format!(
-            "{} was granted lock {:?} with token {}, but a fencing token must not be negative",
+            "{} was granted lock {:?} with token {token}, but a fencing token must not be negative",
             b.who(),
-            b.name,
-            String::from_utf8_lossy(&text)
+            b.name
         ));
 
         let finding = earlier.into_iter().fold(finding, Finding::granted);
@@ -120,7 +117,7 @@ impl FenceMonotonic {
         let floor = (floor.into_iter().chain(waited(fold, b))).max_by_key(|a| a.fence);
         let Some(fence) = b.fence else {
             self.fenceless += 1;
-            if let Some(token) = cx.event.value.get(names::NEGATIVE_FENCE) {
+            if let Some(token) = cx.seen.negative_fence {
                 let earlier = floor.and_then(|floor| floor.grant(fold));
                 self.negative(fold, earlier.as_ref(), b, token);
             } else if cx.run.fence_declared {

@@ -6,10 +6,13 @@
 //! The model's checker has a limit on the number of states that it explores, but no time limit, so
 //! the verdict is the same on every machine.
 
+use std::sync::{Arc, Mutex, PoisonError};
+
 use fencepost_history::{Event, F, Process, RunFile};
 use hashbrown::HashMap;
 
 use super::overlapping_grants::OverlappingGrants;
+use crate::checks::check::Follower;
 use crate::checks::finding::{Findings, Otherwise, not_applicable, plural, result, unknown};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::engine::LockHistory;
@@ -33,7 +36,8 @@ const OWNER: usize = 10;
 type Answer = Result<Report, CheckError>;
 
 struct Linearizable {
-    history: Option<LockHistory>,
+    /// The operations for the model, if one fits. The follower collects them.
+    history: Arc<Mutex<Option<LockHistory>>>,
     model: Result<String, &'static str>,
     /// The numbers of grants with and without a token.
     fences: u64,
@@ -74,8 +78,9 @@ pub(crate) fn model_of(run: &RunFile) -> Result<String, &'static str> {
 
 impl Linearizable {
     fn new(run: &RunFile) -> Self {
+        let history = (model_of(run).ok()).map(|model| LockHistory::new(model, options()));
         Linearizable {
-            history: (model_of(run).ok()).map(|model| LockHistory::new(model, options())),
+            history: Arc::new(Mutex::new(history)),
             model: model_of(run),
             fences: 0,
             fenceless: 0,
@@ -196,11 +201,9 @@ impl Check for Linearizable {
         if let Some(overlapping) = &mut self.overlapping {
             overlapping.event(cx);
         }
-        let e = cx.event;
-        let Some(history) = self.history.as_mut().filter(|_| is_modelled(e)) else {
+        if self.model.is_err() {
             return;
-        };
-        history.push(e);
+        }
 
         if let Some(granted) = cx.seen.granted.and_then(|id| cx.fold.grant(id)) {
             match granted.fence {
@@ -209,6 +212,7 @@ impl Check for Linearizable {
             }
         }
         if let What::Invoked(p) = cx.seen.what
+            && is_modelled(cx.event)
             && let Some(op) = cx.fold.open(p).filter(|op| op.worker.is_some())
         {
             self.workers
@@ -217,8 +221,24 @@ impl Check for Linearizable {
         }
     }
 
+    fn follower(&self) -> Option<Follower> {
+        let history = self.history.clone();
+        Some(Box::new(move |event| {
+            if is_modelled(event)
+                && let Some(history) = &mut *history.lock().unwrap_or_else(PoisonError::into_inner)
+            {
+                history.push(event);
+            }
+        }))
+    }
+
     fn finish(mut self: Box<Self>, _: &RunFile, fold: &Fold) -> Answers {
-        let answer = match (&self.model, self.history.take()) {
+        let history = self
+            .history
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        let answer = match (&self.model, history) {
             (Err(why), _) => not_applicable(why),
             (Ok(model), _) if self.fenceless > 0 && model.contains("fenced") => match self.fences {
                 0 => not_applicable("no grant has a fencing token"),

@@ -203,8 +203,7 @@ impl Check for RevokedEarly {
             && let Some(g) = fold.grant(id)
         {
             self.confirmed += 1;
-            let reported = cx.event.value.get("ttl_ms").and_then(|ttl| ttl.as_f64());
-            self.renews(cx, g, sent, reported);
+            self.renews(cx, g, sent, cx.seen.renewed_ttl_ms);
         }
         match (&cx.seen.what, &cx.seen.said) {
             (What::Done(op, kind), _) if op.f == F::Acquire => self.decide(cx, op, *kind),

@@ -109,6 +109,9 @@ struct StaleFence {
     /// `lost-update` finds the harm if that does any.
     checks_reads: bool,
     locks: Vec<Lock>,
+    /// The empty lists of the locks that have no open operation. Few locks have one at a time, so
+    /// sharing the lists keeps them in the processor's cache.
+    spare_lists: Vec<Vec<Open>>,
     /// The suspects that have returned, by their lock and the hash of their value.
     suspects: HashMap<(KeyId, u64), Suspect>,
     stale_writes: Findings,
@@ -141,6 +144,10 @@ impl StaleFence {
         self.has_accesses |= !op.last;
         self.has_tokens |= op.fence.is_some();
 
+        if self.lock(op.key).open.capacity() == 0 {
+            self.lock(op.key).open = self.spare_lists.pop().unwrap_or_default();
+        }
+
         let lock = self.lock(op.key);
         if op.f.changes() {
             lock.highest_sent = lock.highest_sent.max(op.fence.unwrap_or(0));
@@ -160,6 +167,10 @@ impl StaleFence {
             return;
         };
         let (open, highest_sent) = (lock.open.swap_remove(position), lock.highest_sent);
+        if lock.open.is_empty() {
+            let list = std::mem::take(&mut lock.open);
+            self.spare_lists.push(list);
+        }
 
         if let Body::Values { value, .. } = &cx.seen.said {
             self.value_was_read(cx, op, value_hash(value), open.newest_write);

@@ -5,6 +5,7 @@
 use std::hash::BuildHasher;
 
 use fencepost_history::{EventType, Refusal, RunFile, Value};
+use hashbrown::HashMap;
 
 use super::unreturned_grants::UnreturnedGrants;
 use crate::checks::finding::{Findings, holds_if, plural, with_token};
@@ -25,9 +26,14 @@ struct UnheldWrite {
     findings: Findings,
     pending: UnreturnedGrants,
     writes: u64,
-    /// The sum of the [`mark`]s of the log's writes, minus those of the history's writes under
-    /// known grants. It is 0 if the two sets match.
-    unexplained: u64,
+    /// For each group of [`mark`]s, their sum over the log's writes, minus that over the history's
+    /// writes under known grants. A group in which the two sets match has no entry.
+    unexplained: HashMap<u16, u64, foldhash::fast::FixedState>,
+}
+
+/// The group of a mark. The second pass over the log examines only the groups that do not match.
+fn group(mark: u64) -> u16 {
+    (mark >> 54) as u16
 }
 
 /// Hash of the grant that a write names.
@@ -36,14 +42,22 @@ fn mark(key: &str, owner: &Value, fence: Option<u64>) -> u64 {
 }
 
 impl UnheldWrite {
+    /// Adds `amount` to the sum of a group.
+    fn balance(&mut self, group: u16, amount: u64) {
+        let sum = self.unexplained.entry(group).or_default();
+        *sum = sum.wrapping_add(amount);
+        if *sum == 0 {
+            self.unexplained.remove(&group);
+        }
+    }
+
     fn written(&mut self, cx: &Cx<'_>, op: &Op) {
         self.writes += 1;
         let nameless = op.owner == Value::Null && op.fence.is_none();
         let known = cx.fold.known.contains(op.key, &op.owner, op.fence);
         if nameless || known {
             let mark = mark(&op.name, &op.owner, op.fence);
-            self.unexplained = self.unexplained.wrapping_sub(mark);
-            return;
+            return self.balance(group(mark), mark.wrapping_neg());
         }
         let unknown = cx.fold.unknown_acquire(op.key);
         let may = unknown.is_some_and(|u| u.index < cx.seen.now.index);
@@ -83,16 +97,17 @@ impl Check for UnheldWrite {
     fn store(&mut self, line: &StoreOp) {
         if line.f.changes() {
             let mark = mark(&line.key, &line.owner, line.fence);
-            self.unexplained = self.unexplained.wrapping_add(mark);
+            self.balance(group(mark), mark);
         }
     }
 
     fn asks_store(&self, _: &Fold) -> bool {
-        self.unexplained != 0
+        !self.unexplained.is_empty()
     }
 
     fn store_again(&mut self, fold: &Fold, line: &StoreOp) {
-        if !matches!(line.f, F::Write | F::Add) {
+        let mark = mark(&line.key, &line.owner, line.fence);
+        if !line.f.changes() || !self.unexplained.contains_key(&group(mark)) {
             return;
         }
         let nameless = line.owner == Value::Null && line.fence.is_none();

@@ -15,8 +15,14 @@ impl Fold {
     /// Processes the next event. An event that no sequential client could have caused is skipped,
     /// and reported in [`Seen::odd`].
     pub fn step(&mut self, e: &Event) -> Seen {
+        self.step_decoded(e, Body::decode(e))
+    }
+
+    /// Like [`Fold::step`], for an event whose body has been decoded. The `value` of a client's
+    /// event is not read.
+    pub(crate) fn step_decoded(&mut self, e: &Event, body: Body) -> Seen {
         let mut seen = Seen::nothing(e);
-        match (&e.process, Body::decode(e)) {
+        match (&e.process, body) {
             (Process::Client(p), Body::Call(call)) => {
                 seen.odd = self.invoke(*p, e, call, &mut seen).err();
             }

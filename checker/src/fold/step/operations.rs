@@ -122,6 +122,7 @@ impl Fold {
             named => named,
         };
         let fence = granted.fence;
+        seen.negative_fence = granted.negative_fence;
         let ttl = self.granted_ttl(op, granted.ttl_ms);
         let asked = try_sent(op, granted.after, seen.now);
         // A keepalive before the acquire may have started the lease of its session.
@@ -134,8 +135,7 @@ impl Fold {
         let lease = length.map(|length| LeaseBounds::new(sent, seen.now, length));
         let entered = self.entered_again(op, &owner, fence);
         let id = entered.unwrap_or(self.grants.next_id());
-        seen.same_token = self.known.insert(id, op.key, &owner, fence);
-        self.last_granted.insert((op.key, op.process), id);
+        seen.same_token = self.known.insert(id, op.key, op.process, &owner, fence);
         if entered.is_some() {
             return self.reenter(id, fence, lease);
         }
@@ -309,6 +309,7 @@ impl Fold {
             return;
         };
         let lapsed = !g.certain_at(now);
+        seen.renewed_ttl_ms = ttl;
         let ttl = ttl.map(nanos).or(g.ttl);
         if let (Some(mut lease), Some(ttl)) = (g.lease, ttl)
             && lease.renew(sent, ttl - (self.margin)(ttl))

@@ -210,7 +210,7 @@ fn of_more_than_64_live_grants_those_that_lapsed_are_ended() {
 #[test]
 fn every_bit_of_a_fence_tells_it_from_one_that_was_returned() {
     let mut known = Known::default();
-    known.insert(0, 0, &Value::Null, Some(0));
+    known.insert(0, 0, 0, &Value::Null, Some(0));
     for bit in 0..64 {
         assert!(!known.contains(0, &Value::Null, Some(1 << bit)));
     }

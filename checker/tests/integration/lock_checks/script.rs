@@ -196,6 +196,7 @@ impl Script {
         let granted = Granted {
             owner: text(owner),
             fence: Some(fence),
+            negative_fence: None,
             ttl_ms: Some(Some(1000.0)),
             after: None,
         };

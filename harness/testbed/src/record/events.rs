@@ -98,12 +98,7 @@ pub fn completion(
         Answer::Info(e) => (EventType::Info, Body::Done, Some(e.clone())),
         ok => (EventType::Ok, answered(ok, after), None),
     };
-    let mut event = of_client(process, kind, f, key, body);
-    if let (Answer::Granted(granted), Value::Map(fields)) = (answer, &mut event.value)
-        && let Some(token) = granted.negative_fence
-    {
-        fields.push((names::NEGATIVE_FENCE.into(), Value::Int(token.into())));
-    }
+    let event = of_client(process, kind, f, key, body);
     Event { error, ..event }
 }
 
@@ -112,6 +107,7 @@ fn answered(answer: &Answer, after: Option<Stamp>) -> Body {
         Answer::Granted(g) => Body::Granted(Granted {
             owner: Value::Str(g.owner.clone()),
             fence: number(g.fence),
+            negative_fence: g.negative_fence,
             ttl_ms: Some(millis(g.ttl_ms)),
             after,
         }),

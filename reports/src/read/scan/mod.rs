@@ -15,13 +15,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_checker::fold::{F, Fold, KeyId, Op, Seen, Stamp, What};
-use fencepost_checker::packed::Packed;
 use fencepost_history::body::{Body, Phase};
 use fencepost_history::{Event, EventType, Milestone, Process, RunFile, SituationEnd, Value};
 
 use self::holds::Holds;
 use self::latency::Latencies;
-use self::operations::Operation;
+use self::operations::{Operation, Operations};
 use self::outage::Outages;
 use self::periods::Parts;
 use self::receipts::{Receipts, Told};
@@ -65,7 +64,7 @@ pub struct Scan {
     /// A lock that a worker used when the first fault hit that worker.
     pub hit: Option<KeyId>,
     /// All operations in the order of their responses, and then those without one.
-    pub(crate) operations: Packed<Operation>,
+    pub(crate) operations: Operations,
     holds: OnceCell<Holds>,
     /// The events that the verdicts cite, by index.
     pub shown: BTreeMap<u64, Event>,
@@ -95,7 +94,7 @@ impl Default for Scan {
             exits: Vec::new(),
             locks: Vec::new(),
             hit: None,
-            operations: Packed::default(),
+            operations: Operations::default(),
             holds: OnceCell::new(),
             shown: BTreeMap::new(),
             receipts: Receipts::default(),

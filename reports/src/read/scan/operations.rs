@@ -2,6 +2,7 @@
 //! verdict, and is known only after the last event.
 
 use fencepost_checker::fold::{F, GrantId, KeyId, Op, Seen, Stamp, Who};
+use fencepost_checker::packed::Packed;
 use fencepost_history::EventType;
 use serde::{Deserialize, Serialize};
 
@@ -75,5 +76,70 @@ impl Operation {
     /// The index of its response, or `u64::MAX` if it has none.
     pub(crate) fn end(&self) -> u64 {
         self.response.map_or(u64::MAX, |response| response.index)
+    }
+}
+
+/// All operations of a run. Each is stored as its difference from the one before, in which the
+/// numbers are small.
+#[derive(Default)]
+pub(crate) struct Operations {
+    differences: Packed<Operation>,
+    last: Base,
+}
+
+/// The last response, and the last grant that was made.
+#[derive(Clone, Copy, Default)]
+struct Base {
+    response: Stamp,
+    grant: GrantId,
+}
+
+impl Base {
+    fn after(self, op: &Operation) -> Base {
+        Base {
+            response: op.response.unwrap_or(self.response),
+            grant: op.granted.unwrap_or(self.grant),
+        }
+    }
+}
+
+fn minus(a: Stamp, b: Stamp) -> Stamp {
+    Stamp {
+        index: a.index.wrapping_sub(b.index),
+        time: a.time.wrapping_sub(b.time),
+    }
+}
+
+fn plus(a: Stamp, b: Stamp) -> Stamp {
+    Stamp {
+        index: a.index.wrapping_add(b.index),
+        time: a.time.wrapping_add(b.time),
+    }
+}
+
+impl Operations {
+    pub(crate) fn push(&mut self, op: &Operation) {
+        let (before, after) = (self.last, self.last.after(op));
+        self.differences.push(&Operation {
+            response: op.response.map(|at| minus(at, before.response)),
+            granted: op.granted.map(|id| id.wrapping_sub(before.grant)),
+            invoke: minus(after.response, op.invoke),
+            grant: op.grant.map(|id| after.grant.wrapping_sub(id)),
+            ..*op
+        });
+        self.last = after;
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Operation> {
+        let mut base = Base::default();
+        self.differences.iter().map(move |mut op| {
+            op.response = op.response.map(|step| plus(base.response, step));
+            op.granted = op.granted.map(|step| base.grant.wrapping_add(step));
+
+            base = base.after(&op);
+            op.invoke = minus(base.response, op.invoke);
+            op.grant = op.grant.map(|distance| base.grant.wrapping_sub(distance));
+            op
+        })
     }
 }
