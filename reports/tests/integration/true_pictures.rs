@@ -163,6 +163,10 @@ fn bars_links_and_marks_match_the_history() {
         let article = between(&html, "<article id=\"finding-1\">", "</article>");
         assert_bars_lie_within_holds(&generated, between(article, "<svg", "</svg>"));
         assert_links_stay_on_the_lock(&generated, article);
+        assert!(
+            article.contains("class=\"both\""),
+            "the overlap is not shaded"
+        );
         assert_eq!(
             html.matches("class=\"harm\"").count(),
             generated.double_grants

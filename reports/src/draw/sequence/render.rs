@@ -64,9 +64,7 @@ pub(crate) fn draw(
         height += ROW.max(LINE * pen.side_label(row).len() as f64 + 10.0);
     }
     height += 14.0 + if has_side_labels { LINE } else { 0.0 };
-    if has_side_labels {
-        pen.overlaps(height);
-    }
+    pen.overlaps(height);
     pen.lanes(height);
     pen.spans(height);
     pen.bars(height);
@@ -259,7 +257,7 @@ impl Pen<'_> {
                 let bottom = (self.between_rows(to, height) + MARGIN).min(height);
                 self.add(format_args!(
                     "<rect class=\"both\" y=\"{top:.1}\" width=\"{width}\" height=\"{:.1}\">\
-                     <title>two clients hold the lock</title></rect>",
+                     <title>two clients hold or use the lock</title></rect>",
                     bottom - top
                 ));
             }
