@@ -49,6 +49,23 @@ fn released_run_folders_are_reported_and_get_the_same_verdict() {
     }
 }
 
+#[test]
+fn a_check_that_changes_the_verdict_replaces_the_reports() {
+    let dir = unpack(RELEASES[0]);
+    let run = dir.path().join("dead-holder");
+    let is_unchecked = |name: &str| {
+        let report = std::fs::read_to_string(run.join(name)).unwrap();
+        report.contains("Not checked yet")
+    };
+
+    std::fs::remove_file(run.join("verdict.json")).unwrap();
+    expect_code(dir.path(), "report dead-holder", 0);
+    assert!(is_unchecked("report.html") && is_unchecked("summary.md"));
+
+    expect_code(&run, "check .", 0);
+    assert!(!is_unchecked("report.html") && !is_unchecked("summary.md"));
+}
+
 /// Runs a command in `dir`, and returns what it printed.
 fn expect_code(dir: &Path, line: &str, expected: i32) -> String {
     let output = fencepost(dir, line);

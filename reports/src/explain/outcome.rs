@@ -44,7 +44,7 @@ pub(crate) fn verdict(run: &Run) -> Option<&'static str> {
 /// What the outcome needs besides the headline, such as a failure of the harness.
 pub(crate) fn finding(run: &Run) -> String {
     let Some(verdicts) = &run.verdicts else {
-        return "No verdict.json was found: check this folder with `fencepost check`.".into();
+        return "No verdict.json was found: run `fencepost check .` in this folder.".into();
     };
     let mut sentences = Vec::new();
     let failure = run.facts.failure.as_deref().unwrap_or_default();

@@ -61,7 +61,7 @@ fn holders(run: &Run) -> String {
     if let Some(client) = violation(run, checks::DOUBLE_HOLDER_CLIENT) {
         let often = times(client.count);
         sentences.push(format!(
-            "A client kept using a lock that it had lost {often}."
+            "A client kept using a lock after losing it, which happened {often}."
         ));
     }
     if !sentences.is_empty() {
@@ -227,7 +227,7 @@ fn load(run: &Run) -> String {
     let measured = run.figures.rate;
     let Some(measured) = measured.filter(|rate| rate.seconds > 0.0 && rate.cycles() > 0.0) else {
         return format!(
-            "Not measured between the faults. The whole run reached {} of {target} cycles/s.",
+            "The rate between the faults is not known. The whole run reached {} of {target} cycles/s.",
             rate(run.figures.achieved_rate)
         );
     };

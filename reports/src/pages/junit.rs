@@ -25,7 +25,7 @@ pub fn junit(run: &Run) -> Result<String, ReportError> {
     if let Some(verdicts) = &run.verdicts {
         suite.add_test_cases(verdicts.checks.iter().map(|check| of_check(check, run)));
     } else {
-        let why = "no verdict.json: check the folder with `fencepost check`";
+        let why = "no verdict.json: run `fencepost check .` in the folder";
         suite.add_test_case(case("verdict", name, error(why)));
     }
     if let Some(why) = &run.facts.failure {

@@ -384,7 +384,7 @@ fn code(line: &str) -> String {
 const LEGEND: [&str; 5] = [
     "Safe: the event provably happened while a lock was held, and no second client got that lock while it was held. Needs fencing: two clients held it, but the lock has fencing tokens, and a store that checks them protected the data. Unsafe: the lock broke, and it has no tokens, or they did not protect the data. Failed: the lock stopped working, or it broke and no late write tested its tokens.",
     "Data is damaged if an old holder's write arrives after a new holder's, and the store accepts both. An unfenced store always does.",
-    "Unavailable: the time from the event to the next grant, of the same lock after a holder's event and of a new lock otherwise. Clients poll, so it is an upper bound. \"Until repair\" means that nothing was granted while the event lasted. Server events also hold locks with a lease of 120 s, to see whether they survive.",
+    "Unavailable: the time from the event to the next grant. If the event strikes a holder, that is a grant of its lock, and otherwise of a new lock. Clients poll, so it is an upper bound. \"Until repair\" means that nothing was granted while the event lasted. Server events also hold locks with a lease of 120 s, to see whether they survive.",
     "A cell with a count depends on a race inside the service. It was tried several times, and the worst try gives its grade. A safe cell is evidence and not a proof.",
     "A grade holds only for the candidate's settings. The command \"fencepost explain services\" lists the defaults. For example, the built-in Redis, Sentinel and Redlock keep nothing on disk unless the parameter \"aof\" is set.",
 ];

@@ -164,8 +164,10 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
         Err(e @ JudgeError::Read { .. }) => return fail(exit::USAGE, e),
         Err(e) => return fail(exit::MALFORMED, e),
     };
+    let (path, text) = (dir.join("verdict.json"), verdict.to_json());
+    let has_changed = !std::fs::read(&path).is_ok_and(|saved| saved == text.as_bytes());
     // A read-only folder can still be checked.
-    let written = write_whole(&dir.join("verdict.json"), verdict.to_json());
+    let written = write_whole(&path, &text);
     if let Err(e) = &written {
         eprintln!("warning: verdict.json: {e}");
     }
@@ -177,14 +179,29 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
         }
     }
 
-    if json {
-        raw(verdict.to_json().trim_end())
+    // The digest is read from verdict.json, so it would be stale if that was not written.
+    let digest = if written.is_err() {
+        None
+    } else if has_changed && has_reports(dir) {
+        let rendered = Digest::render(dir, pass);
+        rendered.inspect_err(|e| eprintln!("warning: {e}")).ok()
+    } else if json {
+        None
     } else {
-        // The digest is read from verdict.json, so it would be stale if that was not written.
-        let digest = written.ok().and_then(|()| Digest::read(dir, pass).ok());
+        Digest::read(dir, pass).ok()
+    };
+
+    if json {
+        raw(text.trim_end())
+    } else {
         show::saved_run(dir, &digest.unwrap_or_default(), &verdict, &[], verbose);
     }
     ExitCode::from(code)
+}
+
+/// Whether the folder has reports that Fencepost wrote, which must agree with its verdict.
+fn has_reports(dir: &Path) -> bool {
+    dir.join("report.html").is_file() && outputs::check_files(dir, &outputs::REPORTS).is_ok()
 }
 
 /// Checks history files. `ours` is true for the history of a run folder.

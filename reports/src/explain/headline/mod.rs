@@ -51,7 +51,7 @@ impl Headline {
 pub fn of(run: &Run) -> Headline {
     if run.verdicts.is_none() {
         let what = "This run has not been checked yet.";
-        let how = "Check the folder with `fencepost check`.";
+        let how = "Run `fencepost check .` in its folder.";
         return Headline::new(Tone::Unsure, what, how);
     }
 
@@ -283,7 +283,7 @@ fn broken(run: &Run, check: &Check) -> String {
             format!("Two clients held one lock at once{why}.")
         }
         checks::DOUBLE_HOLDER_CLIENT if details.faults.iter().any(|fault| !fault.servers) => "A client kept using a lock that it no longer held, for longer than its fault can explain.".into(),
-        checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client kept using a lock that it no longer held, although no fault of its own had delayed it.".into(),
+        checks::DOUBLE_HOLDER_CLIENT | checks::DOUBLE_HOLDER => "A client kept using a lock that it no longer held, although no fault had delayed that client.".into(),
         checks::DOUBLE_HOLDER_LIMIT => "A client still believed that it held a lock that another client had acquired: no lease can prevent that.".into(),
         checks::FENCE_MONOTONIC if details.grants.iter().any(|g| g.fence.is_none()) => "A grant had no valid fencing token, so a store cannot identify its holder.".into(),
         checks::FENCE_MONOTONIC => format!("The fencing tokens of {service} did not increase: a store that checks them cannot identify the current holder."),
