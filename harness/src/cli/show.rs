@@ -5,8 +5,8 @@ use std::path::Path;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{LineStyle, Table};
+use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
-use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::{Expected, VerdictFile};
 use fencepost_reports::row::{Came, Row};
 use fencepost_reports::terminal::{self, Context, Digest};
@@ -169,16 +169,15 @@ pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
     for note in summary::excused(rows) {
         wrapped("Note: ", &note);
     }
-    let tokenless = |row: &&Row| row.undemanded.iter().any(|why| why.starts_with(NO_TOKEN));
+    let tokenless = |row: &&Row| row.planned.test.is_none() && row.lacks_tokens();
     let tokenless = rows.iter().filter(tokenless).count();
-    if tokenless > 0 {
-        let text = format!(
-            "{NO_TOKEN} ({tokenless} of {} runs). The token checks do not apply, and a paused client can still overwrite data.",
-            rows.len()
-        );
-        wrapped("Warning: ", &text);
-    }
     let mut tally = format!("{}.", summary::tally(rows));
+    if tokenless > 0 {
+        tally += &format!(
+            " In {}, the lock had no fencing tokens, so a paused client can still overwrite data.",
+            plural(tokenless as u64, "run")
+        );
+    }
     if results.compared().iter().any(Compared::is_worse) {
         tally += " The results are worse than the baseline.";
     } else if results.compared().iter().any(Compared::is_gap) {

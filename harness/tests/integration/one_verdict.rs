@@ -68,3 +68,16 @@ fn a_correct_client_passes_every_command() {
     let shrunk = fencepost(dir, "shrink by-name --out shrunk");
     assert_eq!(code(&shrunk), 2, "{}", told(&shrunk));
 }
+
+#[test]
+#[ignore = "needs redis-server"]
+fn the_result_of_a_batch_says_that_a_lock_has_no_fencing() {
+    require(&["redis-server"]);
+    let folder = tempfile::tempdir().unwrap();
+
+    let line = "matrix --systems redlock,redis --scenarios kleppmann-pause";
+    let said = stdout(&fencepost(folder.path(), line));
+
+    let (_, result) = said.rsplit_once("\nPASS").expect(&said);
+    assert!(result.contains("In 1 run, the lock had no"), "{said}");
+}

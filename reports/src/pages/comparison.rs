@@ -27,17 +27,12 @@ pub(super) const PROMISED: [&str; 7] = [
 /// that outlives its lease, so that counts too.
 pub(crate) fn broken(row: &Row) -> Vec<&str> {
     let violated = |name: &&str| row.checks.get(*name) == Some(&Verdict::Violated);
-    let overrun = lacks_tokens(row).then_some(checks::DOUBLE_HOLDER_LIMIT);
+    let overrun = row.lacks_tokens().then_some(checks::DOUBLE_HOLDER_LIMIT);
     PROMISED
         .into_iter()
         .chain(overrun)
         .filter(violated)
         .collect()
-}
-
-fn lacks_tokens(row: &Row) -> bool {
-    row.promises.as_ref().is_some_and(|facts| !facts.fence)
-        || row.undemanded.iter().any(|why| why.starts_with(NO_TOKEN))
 }
 
 /// Whether a run shows that the service is safe under its faults.
@@ -68,7 +63,7 @@ pub(crate) fn why_untested(row: &Row) -> Option<String> {
     }
     let has_lease = row.promises.as_ref().is_some_and(|facts| facts.lease);
     let pauses_holder = situations().any(|s| s.fault == "pause" && s.hit == Hit::Holder);
-    (has_lease && pauses_holder && lacks_tokens(row))
+    (has_lease && pauses_holder && row.lacks_tokens())
         .then(|| "The lock has no tokens, and no pause came just before a write.".into())
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fencepost_checker::checks::{DOUBLE_HOLDER, is_limit_of_leases, reproduced};
 use fencepost_checker::exit;
+use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::tried::Tried;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_history::run::{Facts, OwnStore};
@@ -258,6 +259,12 @@ pub struct Row {
 }
 
 impl Row {
+    /// Whether the lock promises no fencing tokens, or returned none.
+    pub fn lacks_tokens(&self) -> bool {
+        self.promises.as_ref().is_some_and(|facts| !facts.fence)
+            || self.undemanded.iter().any(|why| why.starts_with(NO_TOKEN))
+    }
+
     /// The notes on what the run left untested.
     pub fn gaps(&self) -> impl Iterator<Item = &String> {
         self.undemanded
