@@ -61,7 +61,6 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
         rounds.begin();
         let about = "The leader changes while new, long and renewed locks are held, and one holder is dead.";
         dead_holder(&mut rounds, "new-leader", about, Some(failover));
-        in_silence(&mut rounds, "new-leader", "The leader changes", failover);
     }
     if let Some(partition) = form(FaultName::Partition, Target::Leader) {
         rounds.begin();

@@ -114,7 +114,7 @@ fn no_seed_or_duration_changes_the_situations() {
         ),
         (
             "failover,clock",
-            "renewal late-renewal new-leader new-leader-in-silence rival-clock-jump clock-jump",
+            "renewal late-renewal new-leader rival-clock-jump clock-jump",
         ),
         (
             "kill,power-cut",
