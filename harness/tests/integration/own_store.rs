@@ -181,7 +181,7 @@ fn store_that_never_works_is_no_finding() {
             "run healthy --duration 2s --rate 10 --best-effort",
             "store ever succeeded",
         ),
-        ("test", "unless --store names another"),
+        ("test", "The store's service is raftlock"),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let line = format!("{line} --system redis --store raftlock -- {worker}");
