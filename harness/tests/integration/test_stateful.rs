@@ -132,7 +132,9 @@ fn renewals_must_end_with_the_release() {
 #[ignore = "needs python3 and redis-server"]
 fn a_renewal_must_not_revive_a_deleted_lock() {
     let phrases = ["Two clients held", "At each renewal, check"];
-    assert_finds("RevivesDeletedLock", "operator-deletes-lock", &phrases);
+    for lock in ["RevivesDeletedLock", "RevivesAheadOfRival"] {
+        assert_finds(lock, "operator-deletes-lock", &phrases);
+    }
 }
 
 #[test]

@@ -231,6 +231,23 @@ class RevivesDeletedLock(Renews):
         return super().renew(held) or bool(self.call("SET", held.key, held.owner, "NX", "PX", round(held.ttl * 1000)))
 
 
+class RevivesAheadOfRival(RevivesDeletedLock):
+    """When a rival first finds a lock deleted, its request is slower than the holder's next renewal."""
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self.refused, self.delayed = set(), set()
+
+    def acquire(self, ask):
+        if ask.key in self.refused - self.delayed and not self.call("EXISTS", ask.key):
+            self.delayed.add(ask.key)
+            time.sleep(ask.ttl / 2)
+        held = super().acquire(ask)
+        if not held:
+            self.refused.add(ask.key)
+        return held
+
+
 class TakesResetForRenewal(Renews):
     def renew(self, held):
         try:

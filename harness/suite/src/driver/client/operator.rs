@@ -16,6 +16,9 @@ use crate::cases::INTERVENTION;
 use crate::driver::proof::{Proved, Round, Stop, already};
 use crate::driver::workers::now;
 
+/// How often the operator deletes a lock again that its holder keeps creating.
+const MAX_DELETIONS: usize = 4;
+
 /// Has an operator end client A's hold, and records that as a fault that is healed at once.
 pub(super) async fn intervene(
     case: &mut ClientCase,
@@ -40,7 +43,7 @@ pub(super) async fn intervene(
     evidence
 }
 
-/// Deletes the lock a second time if client A still has it, and lets client C take it over.
+/// Deletes the lock again if client A still has it, and lets client C take it over.
 pub(super) async fn delete_again(case: &mut ClientCase) -> Result<Proved, Stop> {
     // Some servers that need such hooks, like MinIO, create a deleted lock even for a correct
     // conditional renewal.
@@ -48,13 +51,23 @@ pub(super) async fn delete_again(case: &mut ClientCase) -> Result<Proved, Stop> 
         return Ok(already("no second deletion is needed"));
     }
 
-    intervene(case, Intervention::Delete).await?;
+    // A renewal can create the lock again before C's request arrives. The next deletion then comes
+    // just after that renewal, which leaves C the whole time until the following one.
+    for _ in 0..MAX_DELETIONS {
+        intervene(case, Intervention::Delete).await?;
 
-    // If the same key was there again, A has had its chance to notice the loss. Another key may be
-    // the first that matters.
-    if !matches!(&case.seen.removed[..], [.., first, second] if first == second) {
-        await_renewal(case).await?;
+        // If the same key was there again, A has had its chance to notice the loss. Another key may
+        // be the first that matters.
+        if !matches!(&case.seen.removed[..], [.., first, second] if first == second) {
+            await_renewal(case).await?;
+        }
+
+        let outcome = probes::pursue(case, C, case.name.clone(), now()).await?;
+        if outcome.is_grant() || !case.holds(A) {
+            break;
+        }
     }
+
     let proof = probes::take_over(case, C).await?;
     calls::synchronise(case, A, now()).await?;
     Ok(proof)
