@@ -2,6 +2,7 @@
 
 use fencepost_checker::checks;
 
+use crate::kind::Kind;
 use crate::failure::Failure;
 
 /// The checks whose violations no delay can cause.
@@ -30,7 +31,7 @@ pub fn is_summary(check: &str) -> bool {
 
 /// Whether one violation can explain another on the same lock.
 pub fn can_cause(cause: &Failure, effect: &Failure) -> bool {
-    let is_of_tokens = |failure: &Failure| failure.key().symptom == "token-order";
+    let is_of_tokens = |failure: &Failure| failure.key().kind == Kind::TokenOrder;
     if is_of_tokens(cause) {
         // Wrong tokens defeat the store, and misorder the grants. They do not change who holds a
         // lock.

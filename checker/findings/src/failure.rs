@@ -87,7 +87,31 @@ pub struct Failure {
     /// run, the kind that explains it best, or all kinds that explain it equally well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// In a server case, the last crash point before it.
+    #[serde(flatten)]
+    pub server: ServerCause,
+    /// The lock whose trace shows the violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<String>,
+    /// Present if a call never returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hang: Option<Hang>,
+    /// What tells it from other failures with its symptom, such as the cause of a crash. It has no
+    /// line numbers, times or ids, so it survives an unrelated edit. Earlier releases record none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
+    /// The other checks that its lock violated, and that this violation can explain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub consequences: Vec<String>,
+    /// In a run, and in the case [`ALL_FAULTS`] of a server test, its evidence and the faults that
+    /// could have caused it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<Box<Incident>>,
+}
+
+/// What the servers went through before a violation. It is empty unless the case tests the servers.
+#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ServerCause {
+    /// The last crash point before the violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash_point: Option<CrashPoint>,
     /// What the last power cut before it has lost.
@@ -96,32 +120,15 @@ pub struct Failure {
     /// The name of each server in its Compose project.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<String>,
-    /// The lock whose trace shows the violation.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lock: Option<String>,
     /// Completes "The service does not promise …", if such a promise would rule the failure out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unpromised: Option<String>,
-    /// Present if a call never returned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hang: Option<Hang>,
-    /// What tells it from other failures with its symptom, such as the cause of a crash. It has no
-    /// line numbers, times or ids, so it survives an unrelated edit. Earlier releases record none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fingerprint: Option<String>,
     /// The commonest response of a service that failed while no fault was active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response: Option<String>,
-    /// The kinds in `fault` that only the audit injected, to make another server the leader.
+    /// The kinds in [`Failure::fault`] that only the audit injected, to make another server the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub audit_faults: Vec<String>,
-    /// The other checks that its lock violated, and that this violation can explain.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub consequences: Vec<String>,
-    /// In a run, and in the case [`ALL_FAULTS`] of a server test, its evidence and the faults that
-    /// could have caused it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub incident: Option<Box<Incident>>,
 }
 
 impl Failure {

@@ -1,11 +1,11 @@
 //! Derives what tells a violation from others with the same symptom. A fingerprint must survive an
 //! unrelated edit, so it has no line numbers, request numbers, times or ids.
 
-use fencepost_checker::checks;
 use fencepost_checker::verdict::CheckResult;
 use fencepost_history::body::{Body, FaultStatus, NodeExit, worker_named};
 use fencepost_history::{Event, F, Process};
 
+use crate::kind::Kind;
 use crate::failure::Failure;
 
 const ENDS: &str = "ends by itself";
@@ -36,8 +36,8 @@ pub fn of(
         ));
     }
     let mut later = later.filter(|event| event.key.as_deref() == lock);
-    let has_ended = match failure.key().symptom {
-        checks::DOUBLE_HOLDER_CLIENT => {
+    let has_ended = match failure.key().kind {
+        Kind::StaleClaim => {
             let holder = check.details.grants.first()?.who.worker;
             let has_ended = later.any(|event| reports_loss(event, holder));
             if !has_ended && is_released_early(events, failure.time, lock, holder) {
@@ -45,7 +45,7 @@ pub fn of(
             }
             has_ended
         }
-        "stays-taken" => later.any(|event| matches!(Body::decode(event), Body::Granted(_))),
+        Kind::StaysTaken => later.any(|event| matches!(Body::decode(event), Body::Granted(_))),
         _ => return None,
     };
     Some(if has_ended { ENDS } else { LASTS }.into())

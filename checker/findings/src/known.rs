@@ -15,7 +15,8 @@ use crate::evidence::{GapCause, Trigger};
 use crate::failure::{ALL_FAULTS, Failure, NO_FAULT, SERVICE};
 use crate::incident::{Incident, is_on_client};
 use crate::results::{CaseResult, CaseStatus, Known, RUN, Results};
-use crate::symptoms::Key;
+use crate::kind::Kind;
+use crate::same_bug::Key;
 
 /// The symptom with which an entry accepts cases that the lock never reaches.
 pub const NOT_REACHED: &str = CaseStatus::NotReached.name();
@@ -130,7 +131,7 @@ impl Entry {
     fn of(system: &str, case: &CaseResult) -> Entry {
         let failure = case.failure.as_ref();
         let mut entry = Entry {
-            symptom: failure.map_or(NOT_REACHED, Failure::key_name).into(),
+            symptom: failure.map_or(NOT_REACHED, |failure| failure.key_kind().name()).into(),
             operation: None,
             triggers: BTreeSet::new(),
             fault: failure.and_then(needed_faults),
@@ -197,6 +198,10 @@ impl Entry {
         }
     }
 
+    fn kind(&self) -> Kind<'_> {
+        Kind::named(&self.symptom)
+    }
+
     fn is_for(&self, system: &str) -> bool {
         self.system.as_ref().is_none_or(|own| own == system)
     }
@@ -235,25 +240,25 @@ impl Entry {
                     NO_FAULT => struck.is_empty() || !self.seen_in.is_empty(),
                     kinds => kinds.split('+').all(|kind| struck.contains(&kind)),
                 };
-                return has_faults && Key::of(&self.symptom, had) == failure.key();
+                return has_faults && Key::of(self.kind(), had) == failure.key();
             }
             // That run has every kind of fault, so it can show any bug of a server case.
             (Some(_), None) if case.id == ALL_FAULTS => {
-                return Key::of(&self.symptom, &failure.method) == failure.key();
+                return Key::of(self.kind(), &failure.method) == failure.key();
             }
             (None, None) => {}
             _ => return false,
         }
         let operation = self.operation.as_deref().unwrap_or(&failure.method);
         if self.triggers.is_empty() {
-            let has_symptom = [failure.symptom_name(), &failure.check].contains(&&*self.symptom);
+            let has_symptom = self.kind() == failure.kind() || self.symptom == failure.check;
             return has_symptom && operation == failure.method;
         }
         // Only after a release does a stale claim have the key of two holders.
-        if self.operation.is_none() && self.symptom == checks::DOUBLE_HOLDER_CLIENT {
-            return failure.key_name() == self.symptom;
+        if self.operation.is_none() && self.kind() == Kind::StaleClaim {
+            return failure.key_kind() == Kind::StaleClaim;
         }
-        Key::of(&self.symptom, operation) == failure.key()
+        Key::of(self.kind(), operation) == failure.key()
     }
 
     /// An entry covers its symptom in a run only where its fault could have caused it.
@@ -263,10 +268,10 @@ impl Entry {
             return false;
         }
 
-        let has_symptom = Key::of(&self.symptom, RUN).symptom == failure.key().symptom
+        let has_symptom = Key::of(self.kind(), RUN).kind == failure.key().kind
             || self.symptom == failure.check;
         match self.fault.as_deref() {
-            None => has_symptom || self.symptom == failure.symptom_name(),
+            None => has_symptom || self.kind() == failure.kind(),
             Some(NO_FAULT) => {
                 has_symptom && (incident.suspects.is_empty() || !self.seen_in.is_empty())
             }

@@ -20,12 +20,13 @@ pub mod gaps;
 mod grouping;
 pub mod incident;
 pub mod json;
+pub mod kind;
 pub mod known;
 mod noise;
 mod results;
 pub mod run;
+mod same_bug;
 mod source;
-pub mod symptoms;
 
 pub use self::crash_points::{CrashPoint, Reached};
 pub use self::error::ReportError;
@@ -33,7 +34,7 @@ pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Link, Proof, ProofKind, Step, Tally, Trigger,
 };
 pub use self::failure::{
-    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, STALE_RESPONSE, STORE,
+    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, ServerCause, STALE_RESPONSE, STORE,
     STRAY_REQUESTS, name_servers,
 };
 pub use self::noise::{ClockStep, Delay, Noise};
@@ -42,4 +43,5 @@ pub use self::results::{
     RunSummary, ServerSummary,
 };
 pub use self::source::{Frame, Hang, Source};
-pub use self::symptoms::Key;
+pub use self::same_bug::Key;
+pub use self::kind::Kind;

@@ -142,8 +142,8 @@ fn describe_symptom(name: &str) -> Option<String> {
     // These checks are not the checker's, so only their symptoms describe them.
     let own_checks = [CLIENT_CRASH, STALE_RESPONSE, STRAY_REQUESTS];
     let own = own_checks.contains(&name).then(|| failure_of(name));
-    let name = own.as_ref().map_or(name, Failure::symptom_name);
-    if !Failure::SYMPTOMS.contains(&name) {
+    let name = own.as_ref().map_or(name, |failure| failure.kind().name());
+    if !fencepost_findings::Kind::symptom_names().contains(&name) {
         return None;
     }
     let checks = result_names().chain(own_checks);
@@ -154,7 +154,7 @@ fn describe_symptom(name: &str) -> Option<String> {
         failures.push(failure);
     }
     let mut checks_by_headline: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for failure in failures.iter().filter(|f| f.symptom_name() == name) {
+    for failure in failures.iter().filter(|f| f.kind().name() == name) {
         let checks = checks_by_headline.entry(failure.headline()).or_default();
         checks.push(format!("`{}`", failure.check));
     }

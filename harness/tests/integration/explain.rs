@@ -72,7 +72,7 @@ fn the_names_that_a_test_prints_are_explained() {
 
 #[test]
 fn every_symptom_of_a_known_finding_has_a_meaning() {
-    for name in fencepost_reports::suite::Failure::SYMPTOMS {
+    for name in fencepost_findings::Kind::symptom_names() {
         let text = output(&format!("explain {name}"));
         assert!(text.starts_with(&format!("# Symptom {name}\n")), "{text}");
         assert!(text.contains(". Detected by `"), "{text}");

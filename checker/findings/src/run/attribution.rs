@@ -24,8 +24,8 @@ struct Class {
 impl Class {
     /// What two classes have in common if one bug can explain both.
     fn signature(&self) -> (String, Option<String>) {
-        let symptom = self.failure.key().symptom;
-        (symptom.into(), self.failure.fingerprint.clone())
+        let kind = self.failure.key().kind;
+        (kind.name().into(), self.failure.fingerprint.clone())
     }
 
     /// The check, and what it blames.

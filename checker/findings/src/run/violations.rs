@@ -8,6 +8,7 @@ use fencepost_checker::judge::Judged;
 use fencepost_checker::verdict::{CheckResult, Role, Symptom};
 use fencepost_history::stamp::millis;
 
+use crate::kind::Kind;
 use crate::causes::{can_cause, is_safety, is_summary};
 use crate::failure::Failure;
 use crate::incident::{has_overdue_holder, has_paused_acquire, time_of};
@@ -56,7 +57,7 @@ impl Occurrence {
             let is_missing = grant.fence.is_none() && self.example.details.at.is_none();
             return is_missing.then(|| NO_TOKEN.into());
         }
-        if self.failure.key().symptom != "two-holders" {
+        if self.failure.key().kind != Kind::TwoHolders {
             return None;
         }
 

@@ -16,8 +16,8 @@ use crate::cli::show::wrapped;
 /// instead.
 fn is_pervasive_in(other: &Results, case: &CaseResult) -> bool {
     let passed: Vec<&CaseResult> = other.with_status(CaseStatus::Passed).collect();
-    let symptom = case.failure.as_ref().map(Failure::symptom_name);
-    let is_alike = |old: &Failure| old.trigger.is_none() && Some(old.symptom_name()) == symptom;
+    let symptom = case.failure.as_ref().map(Failure::kind);
+    let is_alike = |old: &Failure| old.trigger.is_none() && Some(old.kind()) == symptom;
     let is_pervasive = |cases: &Vec<&CaseResult>| {
         cases.len() > passed.len() && cases[0].failure.as_ref().is_some_and(is_alike)
     };

@@ -8,6 +8,7 @@
 //! the client already does. In the texts, to "promise" something is to declare it as a property of
 //! the lock.
 
+use fencepost_findings::Kind;
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Role;
 use fencepost_history::names;
@@ -35,9 +36,8 @@ const LATE_RESPONSES: &[&str] = &["delay-response", "slow-response", "slow-serve
 const INTERLEAVINGS: &[&str] = &["interleave", "interleave-cycle"];
 
 impl Diagnosis {
-    /// Whether the failure has this symptom, as named in a file of known findings.
-    fn shows(&self, symptom: &str) -> bool {
-        self.failure.symptom_name() == symptom
+    fn shows(&self, kind: Kind<'_>) -> bool {
+        self.failure.kind() == kind
     }
 
     /// Whether `operation` is blamed for the failure.
@@ -52,17 +52,17 @@ impl Diagnosis {
 
     /// A client went on claiming a lock that it had lost.
     fn is_stale_claim(&self) -> bool {
-        self.failure.check == checks::DOUBLE_HOLDER_CLIENT && self.shows("two-holders")
+        self.failure.check == checks::DOUBLE_HOLDER_CLIENT && self.shows(Kind::TwoHolders)
     }
 
     /// Whether `operation` let a second client acquire the lock, or took it from its holder.
     fn breaks_exclusion(&self, operation: Operation) -> bool {
-        self.failure.key() == Key::of("two-holders", operation.method())
+        self.failure.key() == Key::of(Kind::TwoHolders, operation.method())
     }
 
     /// Whether clients could not acquire the lock after `operation`, although nobody held it.
     fn blocks(&self, operation: Operation) -> bool {
-        let is_blocked = self.shows("stays-taken") || self.shows("refused");
+        let is_blocked = self.shows(Kind::StaysTaken) || self.shows(Kind::Refused);
         is_blocked && self.is_in(operation) && !self.ends_in_late_grant
     }
 }
@@ -93,21 +93,21 @@ const FIXES: &[Fix] = &[
     Fix {
         name: "refuse-or-count-nesting",
         fits: |d| {
-            let is_miscounted = d.shows("two-holders") || d.shows("stays-taken");
+            let is_miscounted = d.shows(Kind::TwoHolders) || d.shows(Kind::StaysTaken);
             d.case.ends_with("nested-acquire") && is_miscounted && d.fault.is_none()
         },
         text: "Refuse an acquire by the holder, and leave its hold as it is. Or count the holds, free the lock at the last release, and promise `reentrant`.",
     },
     Fix {
         name: "check-lock-at-renewal",
-        fits: |d| d.follows(&[INTERVENTION]) && d.shows("two-holders") && d.is_in(Renew),
+        fits: |d| d.follows(&[INTERVENTION]) && d.shows(Kind::TwoHolders) && d.is_in(Renew),
         text: "At each renewal, check that the lock itself still belongs to this client. If the lock or its session is gone, tell the holder at once.",
     },
     Fix {
         name: "release-after-exception",
         fits: |d| {
             d.case == "work-throws"
-                && (d.blocks(Release) || d.shows("hang"))
+                && (d.blocks(Release) || d.shows(Kind::Hang))
                 && !d.precautions.releases
         },
         text: "If the work throws, stop renewing and release the lock, for example in a `finally` block.",
@@ -124,12 +124,12 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "promise-fifo",
-        fits: |d| d.shows("unfair") && d.fault.is_none(),
+        fits: |d| d.shows(Kind::Unfair) && d.fault.is_none(),
         text: "If the lock is not meant to serve waiters in order, promise `fifo` as false.",
     },
     Fix {
         name: "wait-until-timeout",
-        fits: |d| d.shows("early-timeout"),
+        fits: |d| d.shows(Kind::EarlyTimeout),
         text: "Keep trying until the wait is over. If the lock cannot wait at all, promise `waits` as false.",
     },
     Fix {
@@ -139,24 +139,24 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "keep-counter",
-        fits: |d| d.shows("token-order") && d.follows(&[names::NEXT_DAY]),
+        fits: |d| d.shows(Kind::TokenOrder) && d.follows(&[names::NEXT_DAY]),
         text: "Never let the counter of fencing tokens expire. Your store remembers the last token for longer than any lease.",
     },
     Fix {
         name: "token-with-grant",
         fits: |d| {
-            d.failure.assumes_token_order || (d.shows("token-order") && d.follows(INTERLEAVINGS))
+            d.failure.assumes_token_order || (d.shows(Kind::TokenOrder) && d.follows(INTERLEAVINGS))
         },
         text: "Keep one counter for each lock, and increment it in the same atomic step that grants the lock.",
     },
     Fix {
         name: "server-clock",
-        fits: |d| d.follows(&[names::WALL_CLOCK]) && (d.shows("two-holders") || d.shows("lost")),
+        fits: |d| d.follows(&[names::WALL_CLOCK]) && (d.shows(Kind::TwoHolders) || d.shows(Kind::Lost)),
         text: "Let the server decide when a lease has expired, and keep the client's deadline on a monotonic clock. If your clocks are synchronised, promise `synchronised_clocks`.",
     },
     Fix {
         name: "majority-of-all",
-        fits: |d| d.follows(&["minority"]) && d.uses_quorum && d.shows("two-holders"),
+        fits: |d| d.follows(&["minority"]) && d.uses_quorum && d.shows(Kind::TwoHolders),
         text: "Require a majority of all servers, including those that cannot be reached.",
     },
     Fix {
@@ -172,7 +172,7 @@ const FIXES: &[Fix] = &[
     Fix {
         name: "token-per-hold",
         fits: |d| {
-            let is_lost_to_refusal = d.shows("lost") && d.is_in(Acquire) && d.fault.is_none();
+            let is_lost_to_refusal = d.shows(Kind::Lost) && d.is_in(Acquire) && d.fault.is_none();
             let frees_next_hold = d.breaks_exclusion(Release) && d.follows(&["late-request"]);
             is_lost_to_refusal || (frees_next_hold && !d.precautions.varies_token)
         },
@@ -180,7 +180,7 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "report-release",
-        fits: |d| d.shows("not-owner") && d.is_in(Release),
+        fits: |d| d.shows(Kind::NotOwner) && d.is_in(Release),
         text: "Report a release as successful only if the server confirms that this client held the lock. If the result is unknown, return null.",
     },
     Fix {
@@ -192,7 +192,7 @@ const FIXES: &[Fix] = &[
         name: "count-from-request",
         fits: |d| {
             let is_late = d.follows(LATE_RESPONSES) && d.role != Some(Role::StaleRenewal);
-            d.shows("two-holders") && !d.is_in(Release) && (is_late || d.counts_from_response)
+            d.shows(Kind::TwoHolders) && !d.is_in(Release) && (is_late || d.counts_from_response)
         },
         text: "Count the lease from when the first request was sent, not from the response. Fail an operation that ends after that lease, and tell the holder when it ends without a renewal.",
     },
@@ -203,13 +203,13 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "renew-every-hold",
-        fits: |d| d.shows("lost") && d.is_in(Renew) && d.is_later_hold && d.was_silent,
+        fits: |d| d.shows(Kind::Lost) && d.is_in(Renew) && d.is_later_hold && d.was_silent,
         text: "After the fault, the client no longer renewed a new grant. Start a renewal for every grant, whatever became of the last one.",
     },
     Fix {
         name: "retry-renewal",
         fits: |d| {
-            d.shows("lost")
+            d.shows(Kind::Lost)
                 && d.is_in(Renew)
                 && !d.is_later_hold
                 && !d.precautions.retries
@@ -221,7 +221,7 @@ const FIXES: &[Fix] = &[
     Fix {
         name: "error-is-no-renewal",
         fits: |d| {
-            d.breaks_exclusion(Renew) && d.follows(ERRORS) && !d.shows("lost") && !d.uses_quorum
+            d.breaks_exclusion(Renew) && d.follows(ERRORS) && !d.shows(Kind::Lost) && !d.uses_quorum
         },
         text: "Report a renewal as successful only if the server has confirmed it. An error extends nothing.",
     },
@@ -243,7 +243,7 @@ const FIXES: &[Fix] = &[
     Fix {
         name: "check-own-entry",
         fits: |d| {
-            d.shows("two-holders") && d.is_in(Acquire) && d.follows(&["pause"]) && d.hit_acquire
+            d.shows(Kind::TwoHolders) && d.is_in(Acquire) && d.follows(&["pause"]) && d.hit_acquire
         },
         text: "After a wait, check that this client's own entry or session still exists before reporting a grant.",
     },
@@ -276,7 +276,7 @@ const FIXES: &[Fix] = &[
     Fix {
         name: "retry-clean-up",
         fits: |d| {
-            d.shows("stays-taken")
+            d.shows(Kind::StaysTaken)
                 && d.follows(&["drop-request", "silent-request", "error-reply"])
                 && !d.precautions.retries
                 && !d.is_in(Renew)
@@ -291,7 +291,7 @@ const FIXES: &[Fix] = &[
     Fix {
         name: "undo-refused",
         fits: |d| {
-            d.shows("stays-taken") && d.is_in(Acquire) && d.fault.is_none() && d.follows_refusal
+            d.shows(Kind::StaysTaken) && d.is_in(Acquire) && d.fault.is_none() && d.follows_refusal
         },
         text: "An acquire that gave up has left something on the server. Before it returns, remove its place in the queue, and release the lock if that was granted at the last moment.",
     },
@@ -305,7 +305,7 @@ const FIXES: &[Fix] = &[
         fits: |d| {
             let hang = d.failure.hang.as_ref();
             let sleeps_on = hang.is_some_and(|hang| hang.missed_release && !hang.is_loop);
-            (sleeps_on || d.shows("missed-wakeup") || d.shows("refused"))
+            (sleeps_on || d.shows(Kind::MissedWakeup) || d.shows(Kind::Refused))
                 && d.follows(&["interleave"])
         },
         text: "Check the lock again after subscribing to its release, so that a release in between is not missed.",

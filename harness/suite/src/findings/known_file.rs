@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use fencepost_checker::checks::result_names;
+use fencepost_findings::Kind;
 use fencepost_findings::incident::RUN_KINDS;
 use fencepost_findings::known::{Entry, KnownFindings, NOT_REACHED};
-use fencepost_findings::{Failure, NO_FAULT, RUN, STORE};
+use fencepost_findings::{NO_FAULT, RUN, STORE};
 use fencepost_systems::{refusal, system};
 
 use super::gaps::{REMAINING, SEARCH};
@@ -64,9 +65,9 @@ pub fn parse(name: &str, text: &str) -> Result<KnownFindings, String> {
 
 /// Describes what is wrong with the entry, if it could never match a failure.
 fn mistake(entry: &Entry) -> Option<String> {
-    let mut symptoms = Failure::SYMPTOMS.iter().copied().chain(result_names());
+    let mut symptoms = Kind::symptom_names().into_iter().chain(result_names());
     if entry.symptom != NOT_REACHED && !symptoms.any(|name| name == entry.symptom) {
-        let names = Failure::SYMPTOMS.join(", ");
+        let names = Kind::symptom_names().join(", ");
         return Some(format!(
             "has the unknown symptom {:?}; use {names}, {NOT_REACHED} or the name of a check",
             entry.symptom

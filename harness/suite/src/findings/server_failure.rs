@@ -33,7 +33,7 @@ pub(super) fn describe(
         failure.check = checks::DOUBLE_HOLDER_SERVICE.into();
     }
     failure.symptom = result.details.symptom;
-    failure.response = evidence
+    failure.server.response = evidence
         .response
         .clone()
         .filter(|_| check == checks::SERVERS_RUN_ON);
@@ -42,13 +42,13 @@ pub(super) fn describe(
     // Record the last crash point and the last power cut before the failure. A crash point is a
     // disk operation at which a server was made to crash.
     let mut points = evidence.crash_points.iter();
-    failure.crash_point = points.rfind(|point| point.time <= failure.time).cloned();
+    failure.server.crash_point = points.rfind(|point| point.time <= failure.time).cloned();
     let last_cut = evidence
         .power_cuts
         .iter()
         .rfind(|(time, _)| *time <= failure.time);
-    failure.lost = last_cut.map(|(_, lost)| lost.clone());
-    failure.services.clone_from(&evidence.services);
+    failure.server.lost = last_cut.map(|(_, lost)| lost.clone());
+    failure.server.services.clone_from(&evidence.services);
 
     // Name the kinds of fault before the failure, as in `kill+partition`. The case's own come
     // first. They are followed by those that the audit, the final check of all locks, injected to
@@ -58,7 +58,7 @@ pub(super) fn describe(
     for (time, kind) in &evidence.audit_faults {
         if *time <= failure.time && !all_kinds.contains(&kind.as_str()) {
             all_kinds.push(kind);
-            failure.audit_faults.push(kind.clone());
+            failure.server.audit_faults.push(kind.clone());
         }
     }
     failure.fault = Some(if all_kinds.is_empty() {
@@ -68,7 +68,7 @@ pub(super) fn describe(
     });
 
     // If a lost write would explain the failure, name the guarantee that would have prevented it.
-    failure.unpromised = unpromised(run, &case_kinds)
+    failure.server.unpromised = unpromised(run, &case_kinds)
         .filter(|_| failure.is_loss())
         .map(Into::into);
     failure

@@ -307,7 +307,7 @@ fn broken(run: &Run, check: &Check) -> String {
         checks::RETURNS_IN_TIME => "A call to the lock did not return in time, although its worker was responsive.".into(),
         checks::FREED_IN_TIME_WAKEUP => "A waiting client was granted a released lock too late.".into(),
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN | checks::FREED_IN_TIME_LEAK => "A lock stayed unavailable although no client held it.".into(),
-        _ if let Some(symptom) = details.symptom => fencepost_findings::symptoms::symptom(symptom).into(),
+        _ if let Some(symptom) = details.symptom => fencepost_findings::kind::symptom(symptom).into(),
         // An overtaken waiter has a rival's grant beside its own.
         checks::FAIR if details.grants.len() == 1 => "A waiting client was granted a released lock too late.".into(),
         checks::FAIR => "A client was overtaken in the queue of a service that promises first come, first served.".into(),

@@ -4,6 +4,7 @@
 use fencepost_checker::checks::{self};
 use fencepost_checker::fold::F;
 use fencepost_checker::verdict::{Details, FaultRecord, Role, Symptom};
+use fencepost_findings::Kind;
 use fencepost_findings::incident::{has_overdue_holder, has_paused_acquire, is_on_client};
 use fencepost_history::{FaultKind, HostKind};
 
@@ -232,7 +233,7 @@ pub(super) fn of_exhibit(run: &Run, exhibit: &Exhibit) -> Option<Remedy> {
 fn next_step(run: &Run, exhibit: &Exhibit) -> Remedy {
     let mut failures = exhibit.finding.iter().flat_map(|case| &case.failure);
     let failure = failures.next();
-    let symptom = failure.map_or("", |failure| failure.key().symptom);
+    let kind = failure.map(|failure| failure.key().kind);
     let fault = failure.and_then(|failure| failure.faults().pop());
     let is_after_servers = fault.is_some_and(|kind| !is_on_client(kind));
     let has_server_suspect =
@@ -250,21 +251,21 @@ fn next_step(run: &Run, exhibit: &Exhibit) -> Remedy {
         SERVICE_LOST_GRANT
     };
 
-    match symptom {
+    match kind {
         _ if exhibit.check.name == checks::LOST_UPDATE => UNDER_LOCK,
         _ if exhibit.check.name == checks::STALE_FENCE_ACCEPTED => STORE,
-        "two-holders" if is_after_servers => lost_grant,
-        "two-holders" if has_overdue_holder(exhibit.details()) => PAUSED_ACQUIRE,
-        "two-holders" if has_paused_acquire(exhibit.details()) => PAUSED_ACQUIRE,
-        "two-holders" if fault.is_some() && has_server_suspect => lost_grant,
-        "two-holders" if fault.is_some() => CLIENT_MISREAD,
-        "two-holders" if exhibit.details().symptom == Some(Symptom::Lost) => RENEW_IN_FULL,
-        "two-holders" => ATOMIC,
-        "token-order" if is_after_servers => COUNTER,
-        "token-order" => COUNT,
-        "stays-taken" => FREE,
-        "crash" => CRASH,
-        "hang" => TIMEOUT,
+        Some(Kind::TwoHolders) if is_after_servers => lost_grant,
+        Some(Kind::TwoHolders) if has_overdue_holder(exhibit.details()) => PAUSED_ACQUIRE,
+        Some(Kind::TwoHolders) if has_paused_acquire(exhibit.details()) => PAUSED_ACQUIRE,
+        Some(Kind::TwoHolders) if fault.is_some() && has_server_suspect => lost_grant,
+        Some(Kind::TwoHolders) if fault.is_some() => CLIENT_MISREAD,
+        Some(Kind::TwoHolders) if exhibit.details().symptom == Some(Symptom::Lost) => RENEW_IN_FULL,
+        Some(Kind::TwoHolders) => ATOMIC,
+        Some(Kind::TokenOrder) if is_after_servers => COUNTER,
+        Some(Kind::TokenOrder) => COUNT,
+        Some(Kind::StaysTaken) => FREE,
+        Some(Kind::Crash) => CRASH,
+        Some(Kind::Hang) => TIMEOUT,
         _ => READ_LOGS,
     }
 }

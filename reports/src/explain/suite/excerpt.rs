@@ -1,6 +1,7 @@
 //! Cuts the request trace of a failed `fencepost test` case down to the few rows that a report
 //! shows. It keeps what led to the failure, joins each result to its request, and folds loops.
 
+use fencepost_findings::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_history::printable;
@@ -275,8 +276,8 @@ fn is_set_up(line: &TraceLine, trace: &[TraceLine]) -> bool {
 /// operation that succeeded.
 fn earlier_refusals<'a>(trace: &'a [TraceLine], failure: &Failure) -> Vec<&'a TraceLine> {
     let mut refusals: Vec<&TraceLine> = Vec::new();
-    let is_loss = failure.symptom_name() == "lost";
-    if is_loss || ["stays-taken", "refused", "unfair"].contains(&failure.symptom_name()) {
+    let is_loss = failure.kind() == Kind::Lost;
+    if is_loss || [Kind::StaysTaken, Kind::Refused, Kind::Unfair].contains(&failure.kind()) {
         let latest_first = trace.iter().rev();
         let earlier = latest_first.skip_while(|line| !is_loss && line.kind != LineKind::Result);
         for line in earlier.filter(|line| line.kind == LineKind::Refusal) {

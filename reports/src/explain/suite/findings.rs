@@ -139,13 +139,13 @@ impl<'a> Finding<'a> {
             shown.extend(Trigger::ALL);
         }
         let (mut variants, mut symptoms) =
-            (Vec::new(), BTreeSet::from([self.failure.key().symptom]));
+            (Vec::new(), BTreeSet::from([self.failure.key().kind]));
         for other in self.others.iter().copied().filter_map(Finding::of) {
             if let Some(trigger) = other.failure.trigger.filter(|t| shown.insert(*t)) {
                 let (id, description) = (&other.case.id, &other.case.description);
                 let text = format!("With {}, in {id}: {description}", phrase(trigger));
                 variants.push((text, other));
-            } else if symptoms.insert(other.failure.key().symptom) {
+            } else if symptoms.insert(other.failure.key().kind) {
                 variants.push((
                     format!(
                         "{} That probably has the same cause, and occurred in {}:",

@@ -57,16 +57,16 @@ pub(super) fn trigger_in_run(incident: &Incident) -> String {
 /// What came before the failure of a server case. `fault` has its kinds of fault.
 pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
     let faults: Vec<String> = fault.split('+').map(phrase).collect();
-    let unpromised = failure.unpromised.as_ref().map(|promise| {
+    let unpromised = failure.server.unpromised.as_ref().map(|promise| {
         format!(" The service does not promise {promise}. If you can live with that, record it with `fencepost accept`.")
     });
-    let has_lost_nothing = failure.lost.as_ref().is_some_and(Vec::is_empty);
+    let has_lost_nothing = failure.server.lost.as_ref().is_some_and(Vec::is_empty);
     let unseen_syncs = if fault.contains("power-cut") && !has_lost_nothing {
         " The simulated disk sees each `fsync`, but not the system calls `sync` and `syncfs`, so this does not apply to a server that relies on those two."
     } else {
         ""
     };
-    let lost = match failure.lost.as_deref() {
+    let lost = match failure.server.lost.as_deref() {
         None => String::new(),
         Some([]) => " The last power cut lost nothing.".into(),
         Some(lost) => format!(
@@ -78,9 +78,10 @@ pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
         "{}.{}{lost}{}",
         faults.join(", then "),
         failure
+            .server
             .crash_point
             .as_ref()
-            .map(|point| crash_point(point, &failure.services))
+            .map(|point| crash_point(point, &failure.server.services))
             .unwrap_or_default(),
         unpromised.unwrap_or(unseen_syncs.into())
     )

@@ -127,7 +127,7 @@ pub(super) fn of_finding(dir: &Path, finding: &Finding<'_>) -> Vec<String> {
         lines.extend(code.take());
     }
     // A response is not wrapped, so that it can be searched for.
-    if let Some(response) = &finding.failure.response {
+    if let Some(response) = &finding.failure.server.response {
         lines.push(format!("  Commonest response: {}", clip(response, 400)));
     }
     let trace = finding.trace(dir, TRACE_WIDTH);

@@ -140,7 +140,7 @@ async fn shorten(
 /// failure followed one of many tries, that try is a candidate too. It names no further try, so
 /// the search always ends.
 fn candidates(job: &Job, result: &CaseResult) -> Vec<ServerList> {
-    let point = (result.failure.as_ref()).and_then(|failure| failure.crash_point.as_ref());
+    let point = (result.failure.as_ref()).and_then(|failure| failure.server.crash_point.as_ref());
     let single_try = point.and_then(|point| point.case.as_ref()?.parse().ok());
 
     let mut lists = job.list.shorter();
@@ -177,10 +177,10 @@ fn fails_alike(finding: &CaseResult, other: &CaseResult) -> bool {
     let symptom = finding
         .failure
         .as_ref()
-        .map(|failure| failure.key().symptom);
+        .map(|failure| failure.key().kind);
     let new = other.with_further().filter(|other| other.known.is_none());
     new.flat_map(|other| &other.failure)
-        .any(|failure| Some(failure.key().symptom) == symptom)
+        .any(|failure| Some(failure.key().kind) == symptom)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Names the symptom of a violation, and decides which violations show the same bug.
+//! Decides whether two violations show the same bug.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,7 @@ use fencepost_checker::verdict::Symptom;
 
 use crate::results::RUN;
 use crate::{
-    ALL_FAULTS, CLIENT_CRASH, CaseResult, Failure, Frame, Hang, MANY_CALLS, NO_FAULT, SERVICE,
-    STALE_RESPONSE, STORE, STRAY_REQUESTS, Source,
+    ALL_FAULTS, CaseResult, Failure, Frame, Hang, Kind, MANY_CALLS, NO_FAULT, SERVICE, STORE, Source,
 };
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
@@ -16,12 +15,10 @@ use crate::{
 const BASIC_CASES: [&str; 3] = ["acquire", "renew", "release"];
 const TAKEOVER: &str = "takeover";
 
-const TWO_HOLDERS: &str = "two-holders";
-
 /// What the failures of one finding have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Key<'a> {
-    pub symptom: &'a str,
+    pub kind: Kind<'a>,
     /// The method that did the damage, unless the symptom has only one cause. In a server case, it
     /// is the kind of fault.
     pub method: Option<&'a str>,
@@ -30,70 +27,22 @@ pub struct Key<'a> {
 impl<'a> Key<'a> {
     /// Symptoms count as one if only the order of events decides which of them shows. For example,
     /// after a faulty release either a third client gets in, or the holder notices its loss first.
-    pub fn of(symptom: &'a str, method: &'a str) -> Key<'a> {
-        let is_stale_claim = symptom == checks::DOUBLE_HOLDER_CLIENT;
-        let symptom = match symptom {
-            _ if is_stale_claim && method == "release" => TWO_HOLDERS,
-            "lost" | "not-owner" => TWO_HOLDERS,
-            "refused" | "missed-wakeup" => STAYS_TAKEN.0,
+    pub fn of(kind: Kind<'a>, method: &'a str) -> Key<'a> {
+        let kind = match kind {
+            Kind::StaleClaim if method == "release" => Kind::TwoHolders,
+            Kind::Lost | Kind::NotOwner => Kind::TwoHolders,
+            Kind::Refused | Kind::MissedWakeup => Kind::StaysTaken,
             other => other,
         };
-        let method = (symptom != checks::DOUBLE_HOLDER_CLIENT).then_some(method);
-        Key { symptom, method }
+        let method = (kind != Kind::StaleClaim).then_some(method);
+        Key { kind, method }
     }
 }
 
-/// The name of a symptom in a file of known findings, and its headline.
-type Named = (&'static str, &'static str);
-
-const STAYS_TAKEN: Named = (
-    "stays-taken",
-    "The lock stayed taken although nobody held it.",
-);
-
 impl Failure {
-    /// What [`Failure::symptom_name`] returns, apart from the names of other checks.
-    pub const SYMPTOMS: &[&str] = &[
-        "two-holders",
-        "stays-taken",
-        "refused",
-        "lost",
-        "late-timeout",
-        "early-timeout",
-        "missed-wakeup",
-        "hang",
-        "not-owner",
-        "token-order",
-        "unfair",
-        "crash",
-        "no-recovery",
-        "stale-response",
-        "stray-requests",
-    ];
-
-    /// The name of the symptom in a file of known findings, such as `two-holders`.
-    pub fn symptom_name(&self) -> &str {
-        self.named().map_or(&self.check, |(name, _)| name)
-    }
-
-    /// The symptom in one sentence.
-    pub fn headline(&self) -> &'static str {
-        self.named()
-            .map_or_else(|| unnamed(&self.check), |(_, headline)| headline)
-    }
-
-    /// The name of its symptom for [`Key::of`]. A client that goes on claiming a lost lock has
-    /// another bug than one that is granted a held lock.
-    pub fn key_name(&self) -> &str {
-        if self.check == checks::DOUBLE_HOLDER_CLIENT && !self.assumes_token_order {
-            return &self.check;
-        }
-        self.symptom_name()
-    }
-
     /// The terminal, the reports, confirmation, known findings and `compare` all group by this.
     pub fn key(&self) -> Key<'_> {
-        Key::of(self.key_name(), self.fault.as_ref().unwrap_or(&self.method))
+        Key::of(self.key_kind(), self.fault.as_ref().unwrap_or(&self.method))
     }
 
     /// The kinds of server fault that came before it.
@@ -106,13 +55,13 @@ impl Failure {
     /// who happens to lead, so they do not tell one bug from another.
     pub fn case_faults(&self) -> Vec<&str> {
         let mut kinds = self.faults();
-        kinds.retain(|kind| !self.audit_faults.iter().any(|other| other == kind));
+        kinds.retain(|kind| !self.server.audit_faults.iter().any(|other| other == kind));
         kinds
     }
 
     /// The case's kinds of fault by their effect: a power cut that lost nothing was only a crash.
     fn effective_faults(&self) -> BTreeSet<&str> {
-        let has_lost_nothing = self.lost.as_ref().is_some_and(Vec::is_empty);
+        let has_lost_nothing = self.server.lost.as_ref().is_some_and(Vec::is_empty);
         let by_effect = |kind| match kind {
             "power-cut" if has_lost_nothing => "crash",
             other => other,
@@ -137,12 +86,12 @@ impl Failure {
             Some(_) => self.case_faults() == other.case_faults(),
             None => self.key().method == other.key().method,
         };
-        has_same_cause && self.key().symptom == other.key().symptom
+        has_same_cause && self.key().kind == other.key().kind
     }
 
     /// Whether a service that has lost an acknowledged write would explain it.
     pub fn is_loss(&self) -> bool {
-        [TWO_HOLDERS, "token-order"].contains(&self.key().symptom)
+        [Kind::TwoHolders, Kind::TokenOrder].contains(&self.key().kind)
     }
 
     /// Whether one bug probably causes both violations of a run. One bug can follow several faults,
@@ -154,35 +103,10 @@ impl Failure {
         // A grant that its client has misread stays in the service until its lease ends.
         let is_leftover = self.is_loss() && later.check == checks::FREED_IN_TIME_LEAK;
 
-        self.key().symptom == later.key().symptom
+        self.key().kind == later.key().kind
             || self.consequences.contains(&later.check)
             || is_unnoticed_loss
             || is_leftover
-    }
-
-    fn named(&self) -> Option<Named> {
-        // In a case about the store, these checks say nothing about the lock.
-        if self.method == STORE && checks::OF_THE_STORE.contains(&&*self.check) {
-            return None;
-        }
-        if self.assumes_token_order {
-            let headline = "The holder's fencing token was lower than another client's.";
-            return Some(("token-order", headline));
-        }
-        if self.symptom == Some(Symptom::NoRecovery)
-            && self.fault.is_some()
-            && self.faults().is_empty()
-        {
-            return Some(("no-recovery", "The service failed without any fault."));
-        }
-        if self.holder_was_killed {
-            let headline = "A killed holder's lock was free before its lease had ended.";
-            return Some((TWO_HOLDERS, headline));
-        }
-        if self.is_semaphore && self.check == checks::DOUBLE_HOLDER_SERVICE {
-            return Some((TWO_HOLDERS, "A semaphore had more holders than permits."));
-        }
-        self.symptom.map(of_symptom).or(of_check(&self.check))
     }
 }
 
@@ -240,7 +164,7 @@ impl CaseResult {
             && own.fault.is_some()
         {
             let has_faults = other.id == ALL_FAULTS || larger.has_faults_of(own);
-            return has_faults && own_key.symptom == other_key.symptom && self.known == other.known;
+            return has_faults && own_key.kind == other_key.kind && self.known == other.known;
         }
         let is_basic = |case: &CaseResult| BASIC_CASES.contains(&&*case.id);
         let is_contained = is_basic(self) || [TAKEOVER, MANY_CALLS].contains(&&*self.id);
@@ -254,7 +178,7 @@ impl CaseResult {
             }
         }
         let is_repeated =
-            own_key.symptom == other_key.symptom || (is_basic(self) && is_basic(other));
+            own_key.kind == other_key.kind || (is_basic(self) && is_basic(other));
         let is_alike = own_key == other_key || self.has_cause_of(other);
         let is_same_bug = (is_contained && is_repeated) || (is_alike && !self.is_apart_from(other));
         is_same_bug && self.known == other.known
@@ -307,7 +231,7 @@ impl CaseResult {
         if let Some((own_fix, other_fix)) = self.fix.as_ref().zip(other.fix.as_ref()) {
             return own_fix == other_fix;
         }
-        if own.key().symptom != others.key().symptom || own.fingerprint != others.fingerprint {
+        if own.key().kind != others.key().kind || own.fingerprint != others.fingerprint {
             return false;
         }
         let line = |case: &CaseResult| case.location()?.frames.first().cloned();
@@ -334,13 +258,13 @@ impl CaseResult {
         let is_damage = |case: &CaseResult| {
             case.failure.as_ref().is_some_and(|failure| {
                 failure.method == SERVICE
-                    && (failure.is_loss() || failure.key().symptom == STAYS_TAKEN.0)
+                    && (failure.is_loss() || failure.key().kind == Kind::StaysTaken)
             })
         };
         let failures = self.failure.as_ref().zip(other.failure.as_ref());
         let follow_same_crash = failures.is_some_and(|(a, b)| {
-            a.crash_point.is_some()
-                && b.crash_point.is_some()
+            a.server.crash_point.is_some()
+                && b.server.crash_point.is_some()
                 && a.effective_faults() == b.effective_faults()
         });
         (self.id == other.id || follow_same_crash)
@@ -356,10 +280,10 @@ impl CaseResult {
             return false;
         };
         let is_crash_after_loss = |failure: &Failure| {
-            failure.is_crash() && failure.lost.as_ref().is_some_and(|lost| !lost.is_empty())
+            failure.is_crash() && failure.server.lost.as_ref().is_some_and(|lost| !lost.is_empty())
         };
 
-        let single_try = (original.crash_point.as_ref()).and_then(|point| point.case.as_ref());
+        let single_try = (original.server.crash_point.as_ref()).and_then(|point| point.case.as_ref());
         single_try == Some(&self.id)
             && is_crash_after_loss(own)
             && is_crash_after_loss(original)
@@ -382,94 +306,6 @@ impl CaseResult {
     fn key(&self) -> Option<Key<'_>> {
         self.failure.as_ref().map(Failure::key)
     }
-}
-
-/// The symptom in one sentence.
-pub fn symptom(symptom: Symptom) -> &'static str {
-    of_symptom(symptom).1
-}
-
-fn of_symptom(symptom: Symptom) -> Named {
-    match symptom {
-        Symptom::Lost => (
-            "lost",
-            "A holder lost its lock without any fault of its own.",
-        ),
-        Symptom::Leak => STAYS_TAKEN,
-        Symptom::Timeout => (
-            "late-timeout",
-            "A wait lasted much longer than its timeout.",
-        ),
-        Symptom::EarlyTimeout => (
-            "early-timeout",
-            "A wait was refused long before its timeout.",
-        ),
-        Symptom::Wakeup => ("missed-wakeup", "A waiter slept through a release."),
-        Symptom::NoRecovery => (
-            "no-recovery",
-            "A server never served again after its faults.",
-        ),
-        _ => ("refused", "A client could not get a free lock."),
-    }
-}
-
-/// The headline of a symptom that a file of known findings calls by the name of its check.
-fn unnamed(check: &str) -> &'static str {
-    match check {
-        checks::AVAILABLE => "The lock was unavailable when it should have been available.",
-        checks::UNHELD_WRITE => "A client wrote without holding the lock.",
-        checks::STALE_FENCE_ACCEPTED => "The store accepted a write with a lower token.",
-        checks::LOST_UPDATE => "The store lost an acknowledged update.",
-        checks::REJECTED_WRITE => "A write that the store rejected took effect.",
-        checks::HOLDER_REJECTED => "The store rejected the current holder.",
-        checks::LEASE_OVERRUN => "A client wrote after its lock had passed to another client.",
-        checks::REENTRANT => "A client was refused a lock that it held itself.",
-        checks::DEADLOCK => "Clients deadlocked: each held a lock that another was waiting for.",
-        checks::LOST_EARLY => "A client abandoned a lock that it still held.",
-        _ => "A check was violated.",
-    }
-}
-
-fn of_check(check: &str) -> Option<Named> {
-    Some(match check.split('.').next().unwrap_or(check) {
-        _ if check == checks::DOUBLE_HOLDER_CLIENT => (
-            "two-holders",
-            "A client went on holding a lock that it had lost.",
-        ),
-        checks::DOUBLE_HOLDER | checks::LINEARIZABLE => {
-            ("two-holders", "Two clients held the lock at once.")
-        }
-        checks::FREED_IN_TIME => STAYS_TAKEN,
-        checks::RETURNS_IN_TIME => ("hang", "A call to the lock never returned."),
-        checks::OWNER_ONLY => (
-            "not-owner",
-            "A client released or renewed a lock that it did not hold.",
-        ),
-        checks::FENCE_MONOTONIC => (
-            "token-order",
-            "A fencing token was missing, repeated or out of order.",
-        ),
-        CLIENT_CRASH => ("crash", "The client's process crashed."),
-        STALE_RESPONSE => (
-            "stale-response",
-            "A client took a late response for that of its next request.",
-        ),
-        STRAY_REQUESTS => (
-            "stray-requests",
-            "A client kept sending requests for a lock that it had released.",
-        ),
-        checks::SERVERS_RUN_ON => ("crash", "A server crashed."),
-        checks::REVOKED_EARLY => ("lost", "The service ended a lease before its time."),
-        checks::LOST_UPDATE => (
-            TWO_HOLDERS,
-            "An update that was made under the lock was lost.",
-        ),
-        checks::STALE_FENCE_ACCEPTED => {
-            ("token-order", "The store accepted a stale fencing token.")
-        }
-        checks::FAIR => ("unfair", "A waiter lost its turn."),
-        _ => return None,
-    })
 }
 
 #[cfg(test)]
@@ -550,7 +386,7 @@ mod tests {
     fn crashes_are_grouped_by_their_fingerprint_and_not_by_their_operation() {
         let crash = |method: &str, cause: &str| {
             let mut case = CaseResult::new("case", String::new(), method);
-            let failure = Failure::new(CLIENT_CRASH, method, String::new(), 0);
+            let failure = Failure::new(crate::CLIENT_CRASH, method, String::new(), 0);
             case.failure.insert(failure).fingerprint = Some(cause.into());
             case
         };
@@ -565,7 +401,7 @@ mod tests {
             let failure = case
                 .failure
                 .insert(Failure::new(check, SERVICE, String::new(), 0));
-            (failure.fault, failure.crash_point) = (Some(fault.into()), Some(Default::default()));
+            (failure.fault, failure.server.crash_point) = (Some(fault.into()), Some(Default::default()));
             case
         };
         let lost = case(checks::DOUBLE_HOLDER_SERVICE, "crash");
@@ -573,7 +409,7 @@ mod tests {
         assert!(!lost.shares_damage_with(&case(checks::FREED_IN_TIME, "pause")));
         for (unsynced, is_one) in [(vec![], true), (vec!["9 bytes of log".to_owned()], false)] {
             let mut cut = case(checks::FENCE_MONOTONIC, "power-cut");
-            cut.failure.as_mut().expect("it has failed").lost = Some(unsynced);
+            cut.failure.as_mut().expect("it has failed").server.lost = Some(unsynced);
             assert_eq!(lost.shares_damage_with(&cut), is_one);
         }
     }
