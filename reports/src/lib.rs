@@ -18,6 +18,7 @@ use std::path::Path;
 
 pub use fencepost_findings::ReportError;
 
+pub use self::explain::batch_row::row_of;
 pub use self::explain::headline::Lines;
 pub use self::explain::suite::server_logs::is_frame;
 pub use self::explain::{headline, risk, whose_store};

@@ -23,6 +23,8 @@ pub mod json;
 pub mod kind;
 pub mod known;
 mod noise;
+mod open;
+mod outcome;
 mod results;
 pub mod run;
 mod same_bug;
@@ -38,6 +40,7 @@ pub use self::failure::{
     STRAY_REQUESTS, name_servers,
 };
 pub use self::noise::{ClockStep, Delay, Noise};
+pub use self::outcome::no_longer_occurs;
 pub use self::results::{
     CaseResult, CaseStatus, FINDINGS_FILE, Known, RESULTS_FILE, RUN, Recorded, Repeats, Results,
     RunSummary, ServerSummary,

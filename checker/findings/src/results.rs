@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
 use fencepost_history::run::{Facts, OwnStore};
 use fencepost_history::words;
@@ -324,24 +323,6 @@ impl Results {
         }
     }
 
-    /// The outcome of a run, once its known findings and gaps are set aside. It is `None` for a
-    /// test.
-    pub fn outcome(&self) -> Option<Outcome> {
-        let otherwise = self.run.as_ref()?.otherwise;
-        let is_gap = matches!(otherwise, Outcome::FaultNotApplied | Outcome::Unknown);
-        let is_accepted = is_gap && self.gaps().next().is_some() && self.missed().next().is_none();
-
-        Some(if self.new_failures().next().is_some() {
-            Outcome::Violated
-        } else if otherwise != Outcome::AsExpected && !is_accepted {
-            otherwise
-        } else if self.strict_known && !self.stale_known.is_empty() {
-            Outcome::NotSeen
-        } else {
-            Outcome::AsExpected
-        })
-    }
-
     /// Copies what a file of known findings said about `earlier`, which comes from the same folder.
     pub fn keep_known_of(&mut self, earlier: &Results) {
         let identity = |case: &CaseResult| {
@@ -393,75 +374,5 @@ impl Results {
     /// The cases that left something untested.
     pub fn gaps(&self) -> impl Iterator<Item = &CaseResult> {
         self.cases.iter().filter(|case| case.gap().is_some())
-    }
-
-    /// A finding comes first. A test has not passed if it missed a case. The tests of earlier
-    /// releases, which recorded no evidence, were allowed to miss up to half of them.
-    pub fn exit_code(&self) -> u8 {
-        if let Some(outcome) = self.outcome() {
-            return outcome.exit_code();
-        }
-
-        let count = |status| self.with_status(status).count();
-        // This count is used only after new failures have been ruled out.
-        let as_expected = count(CaseStatus::Passed) + count(CaseStatus::Failed);
-        let has_evidence = self.cases.iter().any(|case| case.evidence.is_some());
-        let may_miss = if has_evidence { 0 } else { as_expected };
-        if self.new_failures().next().is_some() {
-            exit::VIOLATED
-        } else if self.interrupted {
-            exit::INTERRUPTED
-        } else if self.failure.is_some() || count(CaseStatus::Error) > 0 {
-            exit::HARNESS
-        } else if self.missed().count() > may_miss || self.untested_method().is_some() {
-            exit::NOT_APPLIED
-        } else if count(CaseStatus::Unknown) > 0 || as_expected == 0 {
-            exit::UNKNOWN
-        } else if self.strict_known && !self.stale_known.is_empty() {
-            exit::NOT_SEEN
-        } else {
-            exit::OK
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_test_that_missed_a_whole_method_has_not_passed() {
-        let exit_code = |unreached: &str| {
-            let mut results = Results::new(Vec::new(), Facts::default());
-            for id in ["acquire", "contention", "stale-release", "release"] {
-                let mut case = CaseResult::new(id, String::new(), "release");
-                case.status = if id == unreached {
-                    CaseStatus::NotReached
-                } else {
-                    CaseStatus::Passed
-                };
-                results.cases.push(case);
-            }
-            results.exit_code()
-        };
-        assert_eq!(exit_code("stale-release"), exit::OK);
-        assert_eq!(exit_code("release"), exit::NOT_APPLIED);
-    }
-
-    #[test]
-    fn one_case_without_its_evidence_keeps_a_test_from_passing_unless_it_is_accepted() {
-        let mut results = Results::new(Vec::new(), Facts::default());
-        for (id, status) in [
-            ("acquire", CaseStatus::Passed),
-            ("release", CaseStatus::Passed),
-            ("stale-release", CaseStatus::NotReached),
-        ] {
-            let mut case = CaseResult::new(id, String::new(), "release");
-            (case.status, case.evidence) = (status, Some(Tally::default()));
-            results.cases.push(case);
-        }
-        assert_eq!(results.exit_code(), exit::NOT_APPLIED);
-        results.cases[2].known = Some(Known::default());
-        assert_eq!(results.exit_code(), exit::OK);
     }
 }

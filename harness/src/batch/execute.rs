@@ -12,7 +12,7 @@ use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
 use fencepost_findings::file::write_whole;
 use fencepost_reports::row::{Came, Not, Planned, Row};
-use fencepost_reports::{Pass, render_after};
+use fencepost_reports::{Pass, render_after, row_of};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::Command;
@@ -189,18 +189,20 @@ pub(crate) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
     if planned.test.is_some() {
         return test::left_behind(planned, dir);
     }
-    let (verdict, pass) = Pass::judge(dir).ok()?;
-    (verdict.outcome == Outcome::Violated).then(|| {
-        // The folder is kept as evidence, so it gets the same reports as a finished run.
-        let text = verdict.to_json();
-        let written = write_whole(&dir.join("verdict.json"), text).map_err(|e| e.to_string());
-        let written = written.and_then(|()| render_after(dir, pass).map_err(|e| e.to_string()));
-        let mut row = Row::judged(planned, &verdict);
-        row.reason += " (its run was killed before its end)";
-        row.reason
-            .extend(written.err().map(|e| format!("; its report: {e}")));
-        row
-    })
+    let (verdict, mut pass) = Pass::judge(dir).ok()?;
+    let mut row = row_of(planned, pass.findings()?, Some(&verdict));
+    if row.outcome != Came::Judged(Outcome::Violated) {
+        return None;
+    }
+
+    // The folder is kept as evidence, so it gets the same reports as a finished run.
+    let written = write_whole(&dir.join("verdict.json"), verdict.to_json());
+    let written = written.map_err(|e| e.to_string());
+    row.reason += " (its run was killed before its end)";
+    if let Err(e) = written.and_then(|()| render_after(dir, pass).map_err(|e| e.to_string())) {
+        row.reason += &format!("; its report: {e}");
+    }
+    Some(row)
 }
 
 #[cfg(test)]

@@ -1,80 +1,93 @@
-//! Reads the findings of a run or a test, and applies what a file of known findings says about them
-//! to the rows of a batch.
+//! Looks at the findings of all runs of a batch together: which runs show something that no other
+//! has shown, which known findings occurred, and which occurred nowhere.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use fencepost_checker::checks::plural;
 use fencepost_checker::verdict::Outcome;
 use fencepost_findings::known::KnownFindings;
-use fencepost_findings::{FINDINGS_FILE, RESULTS_FILE, Results};
-use fencepost_reports::row::{Came, Row, UNTESTED};
+use fencepost_findings::{Results, no_longer_occurs};
+use fencepost_reports::row::{Came, Row, exit_code};
 
-/// The findings in the folder of a test or a run, or `None` if `dir` is neither. A run of an
-/// earlier release has saved none, so it is checked again.
-pub(crate) fn read(dir: &Path) -> Option<Result<Results, String>> {
-    let has = |name: &str| dir.join(name).exists();
-    if has(RESULTS_FILE) {
-        Some(Results::read(dir).map_err(|e| e.to_string()))
-    } else if has(FINDINGS_FILE) {
-        Some(Results::read_run(dir).map_err(|e| e.to_string()))
-    } else if has("run.json") {
-        let derived = fencepost_findings::run::of_folder(dir);
-        Some(derived.map_err(|e| format!("{}: {e}", dir.display())))
-    } else {
-        None
-    }
+/// The saved results of a run of the batch in `dir`. A run that has not finished has none.
+fn results_of(dir: &Path, row: &Row) -> Option<Results> {
+    let run = dir.join(&row.planned.run);
+    let results = match row.planned.test {
+        Some(_) => Results::read(&run),
+        None => Results::read_run(&run),
+    };
+    results.ok()
 }
 
-/// Sets the known findings and accepted gaps of a run aside in its row.
-pub(super) fn set_known_aside(row: &mut Row, findings: &Results) {
-    let groups = findings.findings();
-    let known = groups
-        .iter()
-        .filter(|cases| cases[0].known.is_some())
-        .count();
-    let accepted = findings.gaps().filter(|gap| gap.known.is_some());
-    let accepted: Vec<String> = accepted
-        .map(|gap| format!("{UNTESTED}{}", gap.reason))
-        .collect();
-    let (Some(outcome), Some(summary)) = (findings.outcome(), &findings.run) else {
-        return;
-    };
-    if known == 0 && accepted.is_empty() {
-        return;
-    }
+/// The failed runs that are described in full, and the other failed runs. The first run that causes
+/// the batch's exit code leads. Each further one has a finding that no earlier run of its kind has.
+pub(crate) fn split_failures<'a>(dir: &Path, rows: &'a [Row]) -> (Vec<&'a Row>, Vec<&'a Row>) {
+    let code = exit_code(rows);
+    let mut failed = Vec::from_iter(rows.iter().filter(|row| row.has_failed()));
+    failed.sort_by_key(|row| row.code() != Some(code));
 
-    let new = findings
-        .new_failures()
-        .find_map(|case| case.failure.as_ref());
-    row.outcome = Came::Judged(outcome);
-    row.reason = match (new, findings.missed().next()) {
-        (Some(failure), _) => format!("{}: {}", failure.check, failure.explanation),
-        _ if outcome == Outcome::AsExpected && known == 0 => String::new(),
-        _ if outcome == Outcome::AsExpected => plural(known as u64, "known finding"),
-        (None, Some(gap)) if findings.is_whole() => gap.reason.clone(),
-        _ => summary.reason.clone(),
-    };
-    row.undemanded.extend(accepted);
+    let (mut in_full, mut others) = (Vec::new(), Vec::new());
+    let mut shown = BTreeSet::new();
+    for row in failed {
+        let mut is_new = in_full.is_empty();
+        let results = results_of(dir, row).unwrap_or_default();
+        for cases in results.findings() {
+            if cases[0].known.is_none() {
+                is_new |= shown.insert((row.planned.kind(), cases[0].title()));
+            }
+        }
+
+        if is_new {
+            in_full.push(row);
+        } else {
+            others.push(row);
+        }
+    }
+    (in_full, others)
 }
 
-/// Fails a passed run if an entry of `known` that the runs test has occurred nowhere in the batch.
-/// One run can miss a bug that depends on timing, so no run decides that by itself.
-pub(super) fn require_known(rows: &mut [Row], batch: &Path, known: &KnownFindings) {
-    let of_row = |row: &Row| read(&batch.join(&row.planned.run))?.ok();
-    let findings: Vec<Option<Results>> = rows.iter().map(of_row).collect();
-    let all: Vec<&Results> = findings.iter().flatten().collect();
+/// The headline and the reason of each known finding, with the names of the runs that had it.
+pub(super) fn known<'a>(
+    dir: &Path,
+    rows: &'a [Row],
+) -> BTreeMap<(&'static str, String), BTreeSet<&'a str>> {
+    let mut occurrences = BTreeMap::<_, BTreeSet<_>>::new();
+    for row in rows {
+        let results = results_of(dir, row).unwrap_or_default();
+        for cases in results.findings() {
+            // Several entries, each with its own reason, can cover the violations of one finding.
+            for known in cases.iter().flat_map(|case| &case.known) {
+                let reason = format!("{} {}", known.reason, known.link);
+                let runs = occurrences.entry((cases[0].headline(), reason.trim().into()));
+                runs.or_default().insert(&*row.planned.run);
+            }
+        }
+    }
+    occurrences
+}
+
+/// Reports each entry of `known` that the runs test, and that has occurred nowhere in the batch.
+/// One run can miss a bug that depends on timing, so no run decides that by itself. In strict mode
+/// the entry fails a passed run, and otherwise it is a note.
+pub(super) fn report_stale(rows: &mut [Row], dir: &Path, known: &KnownFindings) {
+    let results = Vec::from_iter(rows.iter().map(|row| results_of(dir, row)));
+    let all = Vec::from_iter(results.iter().flatten());
 
     let mut reported = Vec::new();
-    for (row, own) in rows.iter_mut().zip(&findings).rev() {
-        let Some(own) = own.as_ref().filter(|own| own.run.is_some()) else {
-            continue;
-        };
+    for (row, own) in rows.iter_mut().zip(&results).rev() {
+        let Some(own) = own else { continue };
         let mut stale = known.stale_in(&[own], &all);
         stale.retain(|entry| !reported.contains(entry));
-        if row.outcome == Came::WELL && !stale.is_empty() {
-            row.outcome = Came::Judged(Outcome::NotSeen);
-            row.reason = format!("a known finding no longer occurs: {}", stale.join("; "));
-            reported.extend(stale);
+        if stale.is_empty() || row.outcome != Came::WELL {
+            continue;
         }
+
+        let text = no_longer_occurs(&stale);
+        if known.is_strict {
+            (row.outcome, row.reason) = (Came::Judged(Outcome::NotSeen), text);
+        } else if !row.undemanded.contains(&text) {
+            row.undemanded.push(text);
+        }
+        reported.extend(stale);
     }
 }

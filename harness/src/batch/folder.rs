@@ -6,12 +6,11 @@ use std::fs;
 use std::path::Path;
 
 use fencepost_checker::checks::{self};
-use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::{Outcome, VerdictFile};
-use fencepost_findings::FINDINGS_FILE;
-use fencepost_history::run::{Facts, StoreFacts};
+use fencepost_findings::Results;
+use fencepost_history::run::Facts;
 use fencepost_nemesis::schedule::{Line, Plan, read_lines};
-use fencepost_reports::Rate;
+use fencepost_reports::{Rate, row_of};
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
 use fencepost_reports::row::{Planned, Row, UNTESTED};
 use fencepost_reports::summary::first_of;
@@ -20,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{findings, gaps, plan};
+use super::{gaps, plan};
 
 /// The fields of `run.json` that a batch needs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,8 +29,6 @@ pub struct Ran {
     /// The command that repeats the run.
     pub command: Vec<String>,
     system: Facts,
-    #[serde(default)]
-    store: StoreFacts,
     #[serde(default)]
     nodes: Option<u64>,
 }
@@ -90,25 +87,24 @@ fn never_started(schedule: &str) -> Vec<String> {
 /// If the folder lacks a file.
 pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     let (ran, verdict) = (ran(dir)?, verdict(dir)?);
-    let mut row = Row::judged(planned, &verdict);
-    if verdict.outcome == Outcome::FaultNotApplied && !ran.scenario.take_turns {
+    let results = Results::open(dir)?.ok_or_else(|| format!("{} has no results", dir.display()))?;
+    let mut row = row_of(planned, &results, Some(&verdict));
+    if results.outcome() == Outcome::FaultNotApplied && !ran.scenario.take_turns {
         let schedule = fs::read_to_string(dir.join("schedule.jsonl")).unwrap_or_default();
         row.reason.extend(never_started(&schedule));
     }
-    if dir.join(FINDINGS_FILE).exists() {
-        findings::set_known_aside(&mut row, &read(&dir.join(FINDINGS_FILE))?);
-    }
-    row.figures = figures(&read(&dir.join("latency.json"))?, dir);
-    let tokenless = verdict.warnings.iter().filter(|w| w.starts_with(NO_TOKEN));
-    row.undemanded.extend(tokenless.cloned());
+
+    row.figures = Figures {
+        version: row.figures.version,
+        ..figures(&read(&dir.join("latency.json"))?, dir)
+    };
     let untested = ran.scenario.untested.iter();
     row.undemanded
         .extend(untested.map(|note| format!("{UNTESTED}{note}")));
-    row.figures.version = Some(ran.system.version.clone());
     let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
     row.says = first_of(&summary).unwrap_or_default();
-    (row.promises, row.servers) = (Some(ran.system), ran.nodes);
-    row.own_store = ran.store.own;
+    row.servers = ran.nodes;
+
     // In the set workload, each missing element is one lost update.
     if ran.scenario.load.workload == Workload::Set {
         let lost = verdict.checks.get(checks::LOST_UPDATE);

@@ -15,6 +15,7 @@ mod results;
 pub mod summary;
 pub mod table;
 pub(crate) mod test;
+pub(crate) mod variables;
 
 pub use fencepost_reports::row::{Planned, Row, exit_code};
 

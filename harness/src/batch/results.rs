@@ -31,6 +31,22 @@ struct File {
     again: BTreeMap<String, Vec<String>>,
 }
 
+impl File {
+    fn left(&self) -> impl Iterator<Item = &Planned> {
+        let is_done = |run: &Planned| self.rows.iter().any(|row| row.planned.run == run.run);
+        self.planned.iter().filter(move |run| !is_done(run))
+    }
+
+    /// A row for each planned run. A batch that was killed then does not look as if it had passed.
+    fn rows_with_unfinished(&self) -> Vec<Row> {
+        let unfinished = self.left().map(|planned| {
+            let outcome = Came::Judged(Outcome::Interrupted);
+            Row::new(planned, outcome, "this run did not finish")
+        });
+        self.rows.iter().cloned().chain(unfinished).collect()
+    }
+}
+
 /// The name of a matrix's results file. A batch with this name also writes `matrix.html`.
 const MATRIX: &str = "matrix.json";
 
@@ -241,13 +257,7 @@ impl Results {
 
     /// The planned runs that have no result yet.
     pub fn left(&self) -> Vec<Planned> {
-        let done = |p: &Planned| self.file.rows.iter().any(|r| r.planned.run == p.run);
-        self.file
-            .planned
-            .iter()
-            .filter(|p| !done(p))
-            .cloned()
-            .collect()
+        self.file.left().cloned().collect()
     }
 
     /// Replaces the remaining runs of the plan with `more`.
@@ -275,11 +285,9 @@ impl Results {
         self.sort();
     }
 
-    /// In strict mode, fails the batch if a known finding occurred in none of its runs.
-    pub(crate) fn require_known(&mut self) {
-        if self.known.is_strict {
-            findings::require_known(&mut self.file.rows, &self.dir, &self.known);
-        }
+    /// Reports the known findings that occurred in none of the runs.
+    pub(crate) fn report_stale(&mut self) {
+        findings::report_stale(&mut self.file.rows, &self.dir, &self.known);
     }
 
     /// Compares the results with those of earlier batches.
@@ -331,12 +339,7 @@ impl Results {
             return Ok(());
         }
 
-        // If the batch is killed, these reports are what remains, and they must not show a pass.
-        let unfinished = self.left().into_iter().map(|planned| {
-            let outcome = Came::Judged(Outcome::Interrupted);
-            Row::new(&planned, outcome, "this run did not finish")
-        });
-        let rows = &Vec::from_iter(self.file.rows.iter().cloned().chain(unfinished));
+        let rows = &self.file.rows_with_unfinished();
         let compared = &self.file.compared;
         self.replace(
             "junit.xml",
@@ -344,7 +347,7 @@ impl Results {
         )?;
         self.replace(
             "summary.md",
-            &summary::with_commands(&self.title, &self.dir, rows, compared, &|p| self.command(p)),
+            &summary::summary(&self.title, &self.dir, rows, compared, &|p| self.command(p)),
         )?;
         match self.name {
             MATRIX => fencepost_reports::render_matrix(&self.dir).map_err(|e| e.to_string()),
@@ -352,12 +355,12 @@ impl Results {
         }
     }
 
-    /// Reads the rows of a results file.
+    /// Reads the rows of a results file. A run that has not finished counts as interrupted.
     ///
     /// # Errors
     /// If the file cannot be read.
     pub fn rows_of(path: &Path) -> Result<Vec<Row>, String> {
-        Ok(folder::read::<File>(path)?.rows)
+        Ok(folder::read::<File>(path)?.rows_with_unfinished())
     }
 
     pub fn json(&self) -> String {

@@ -1,38 +1,34 @@
-//! Writes the `summary.md` of a batch: how many runs passed, the first failure with its trace, and
-//! one line for each other failure.
+//! Writes the `summary.md` of a batch: how many runs passed, the notes that limit what a pass
+//! means, each distinct finding with its trace, and one line for each other failure.
 //!
 //! GitHub rejects a job summary of more than a megabyte, so each part has a size limit and states
 //! what it omits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
-use fencepost_reports::row::{Came, EXCUSED, Planned, Row, UNTESTED, exit_code};
+use fencepost_findings::gaps::{group, some_of};
+use fencepost_reports::row::{Came, Planned, Row, exit_code};
 use fencepost_reports::summary::md;
 use fencepost_reports::whose_store;
 use fencepost_reports::words::clip;
 pub use fencepost_systems::quoting::shell;
-use fencepost_testbed::worker::launch;
 
 use super::noise::Compared;
 use super::table::{HEADER, groups};
 use super::{findings, lost};
 
-/// The size limit of each of the summary's five parts, in bytes.
-const PART: usize = 200_000;
+/// The size limit of each of the summary's six parts, in bytes.
+const PART: usize = 170_000;
 /// The most characters that the summary shows of a run's reason or of a table cell.
 const REASON: usize = 1000;
-
-pub fn summary(title: &str, dir: &Path, rows: &[Row], compared: &[Compared]) -> String {
-    with_commands(title, dir, rows, compared, &Planned::command)
-}
 
 /// Gives the arguments of `fencepost` that repeat a run.
 type Command<'a> = &'a dyn Fn(&Planned) -> Vec<String>;
 
-pub(super) fn with_commands(
+pub(super) fn summary(
     title: &str,
     dir: &Path,
     rows: &[Row],
@@ -43,6 +39,8 @@ pub(super) fn with_commands(
     let well = code == exit::OK && compared.iter().all(|c| c.code() == exit::OK);
     let mark = if well { "✅" } else { "❌" };
     let gaps = if has_gaps(rows) { " (with gaps)" } else { "" };
+    let (in_full, others) = findings::split_failures(dir, rows);
+
     let parts = [
         format!(
             "# {mark} {}: {}{gaps}\n\n{}",
@@ -50,9 +48,10 @@ pub(super) fn with_commands(
             tally(rows),
             table(rows)
         ),
-        beside(compared) + &notes(rows),
-        first(dir, rows, code, command),
-        others(rows, code),
+        beside(compared) + &paragraphs(rows),
+        String::from_iter(in_full.iter().map(|row| failure(dir, row, command))),
+        other_failures(&others),
+        known_findings(dir, rows),
         retried(rows),
     ];
     parts.into_iter().map(bounded).collect()
@@ -91,32 +90,22 @@ fn beside(compared: &[Compared]) -> String {
     format!("\n| compared with the baseline | |\n|---|---|\n{lines}")
 }
 
-/// Lists what passing runs excused or left untested, each with the name of its run.
-pub(crate) fn excused(rows: &[Row]) -> Vec<String> {
-    let mut lines = Vec::new();
-    for row in rows.iter().filter(|r| r.code() == Some(exit::OK)) {
-        let (p, notes) = (&row.planned, row.undemanded.iter());
-        for note in notes.filter(|note| note.starts_with(EXCUSED) || note.starts_with(UNTESTED)) {
-            lines.push(format!(
-                "{} on {}, seed {}: {note}",
-                p.scenario, p.system, p.seed
-            ));
-        }
-    }
-    lines
+/// Each distinct note of these runs, with the runs that have it.
+pub(crate) fn notes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Vec<String> {
+    let pairs = rows.into_iter().flat_map(|row| {
+        let notes = row.undemanded.iter().chain([&row.tolerated]);
+        notes.map(|note| (note.as_str(), row.planned.run.as_str()))
+    });
+    let groups = group(pairs.filter(|(note, _)| !note.is_empty()));
+    Vec::from_iter((groups.iter()).map(|(note, runs)| format!("{}: {note}", some_of(runs))))
 }
 
-/// The summary's notes: the store, the share of lost updates, and the excused violations.
-fn notes(rows: &[Row]) -> String {
+/// The store, the share of lost updates, and the notes of all runs.
+fn paragraphs(rows: &[Row]) -> String {
     let store = Vec::from_iter(whose_store::of_batch(rows));
-    let lines = [store, lost::pooled(rows), excused(rows)].concat();
-    let lines = lines.iter().map(|line| format!("\n{}\n", md(line)));
+    let lines = [store, lost::pooled(rows), notes(rows)].concat();
+    let lines = lines.iter().map(|line| format!("\n{}\n", md(&clip(line, REASON))));
     lines.collect()
-}
-
-fn bad(rows: &[Row]) -> impl Iterator<Item = &Row> {
-    rows.iter()
-        .filter(|r| r.code().is_some_and(|c| c != exit::OK))
 }
 
 /// The `summary.md` of one run, with each heading demoted by two levels so that it can be nested.
@@ -126,44 +115,29 @@ fn own_summary(dir: &Path, run: &str) -> String {
     format!("\n{}", own.lines().map(demoted).collect::<String>())
 }
 
-/// Lists each known finding of `runs` once, with the number of runs in which it occurred.
-fn known_findings(dir: &Path, runs: &[&Row]) -> String {
-    let mut occurrences = BTreeMap::<String, BTreeSet<&str>>::new();
-    for run in runs.iter().map(|row| row.planned.run.as_str()) {
-        let Some(Ok(results)) = findings::read(&dir.join(run)) else {
-            continue;
-        };
-        for cases in results.findings() {
-            // Several entries, each with its own reason, can cover the violations of one finding.
-            for known in cases.iter().flat_map(|case| &case.known) {
-                let mut text = cases[0].headline().to_owned();
-                if !known.reason.is_empty() {
-                    text += &format!(" Reason: {}", md(&clip(&known.reason, REASON)));
-                }
-                occurrences.entry(text).or_default().insert(run);
-            }
+/// Lists each known finding once, with the number of runs in which it occurred.
+fn known_findings(dir: &Path, rows: &[Row]) -> String {
+    let mut lines = String::new();
+    for ((headline, reason), runs) in findings::known(dir, rows) {
+        lines += &format!("- {headline}");
+        if !reason.is_empty() {
+            lines += &format!(" Reason: {}", md(&clip(&reason, REASON)));
         }
+        lines += &format!(" ({})\n", plural(runs.len() as u64, "run"));
     }
-    if occurrences.is_empty() {
-        return String::new();
-    }
-
-    let lines = occurrences
-        .iter()
-        .map(|(text, runs)| format!("- {text} ({})\n", plural(runs.len() as u64, "run")));
-    format!("\n## Known findings\n\n{}", lines.collect::<String>())
+    section("Known findings", &lines)
 }
 
-/// Describes in full the first run whose outcome caused the batch's exit code.
-fn first(dir: &Path, rows: &[Row], code: u8, command: Command<'_>) -> String {
-    let Some(row) = bad(rows).find(|r| r.code() == Some(code)) else {
-        // A gate that passes still shows its known findings.
-        let with_known = rows.iter().filter(|row| !row.reason.is_empty());
-        let (tests, runs): (Vec<_>, Vec<_>) =
-            with_known.partition(|row| row.planned.test.is_some());
-        let of_tests = tests.iter().map(|row| own_summary(dir, &row.planned.run));
-        return of_tests.collect::<String>() + &known_findings(dir, &runs);
-    };
+/// Puts a heading above `body`, unless it is empty.
+fn section(heading: &str, body: &str) -> String {
+    if body.is_empty() {
+        return String::new();
+    }
+    format!("\n## {heading}\n\n{body}")
+}
+
+/// Describes a failed run in full.
+fn failure(dir: &Path, row: &Row, command: Command<'_>) -> String {
     let run = &row.planned.run;
     let mut text = format!(
         "\n## {}: {}\n\n{}\n\n",
@@ -181,18 +155,12 @@ fn first(dir: &Path, rows: &[Row], code: u8, command: Command<'_>) -> String {
     text + &format!("\n    fencepost {}\n", shell(&command(&row.planned)))
 }
 
-fn others(rows: &[Row], code: u8) -> String {
-    let told = bad(rows).find(|r| r.code() == Some(code));
-    let others = bad(rows).filter(|r| told.is_none_or(|t| t.planned.run != r.planned.run));
-    let line = |row: &Row| {
+fn other_failures(rows: &[&Row]) -> String {
+    let lines = rows.iter().map(|row| {
         let said = md(&clip(&row.said(), REASON));
         format!("- {}: {}: {said}\n", md(&row.planned.run), row.word())
-    };
-    let lines: String = others.map(line).collect();
-    match lines.is_empty() {
-        true => lines,
-        false => format!("\n## Other failures\n\n{lines}"),
-    }
+    });
+    section("Other failures", &String::from_iter(lines))
 }
 
 /// Whether a run passed although it left something untested.
@@ -235,66 +203,12 @@ fn retried(rows: &[Row]) -> String {
     )
 }
 
-/// Prefixes a worker's words with `NAME=VALUE` assignments. They replace the worker's own
-/// assignments to the same variables, which would otherwise come later and win.
-pub(crate) fn words_with_variables(assignments: &[String], words: &[String]) -> Vec<String> {
-    let is_replaced = |word: &String| {
-        let prefix = word.split_inclusive('=').next().unwrap_or_default();
-        assignments.iter().any(|given| given.starts_with(prefix))
-    };
-    let leading = words
-        .iter()
-        .take_while(|word| launch::assignment(word).is_ok());
-    let (own, command) = words.split_at(leading.count());
-
-    let kept = own.iter().filter(|word| !is_replaced(word));
-    assignments
-        .iter()
-        .chain(kept)
-        .chain(command)
-        .cloned()
-        .collect()
-}
-
-/// Like [`words_with_variables`], for a command line. It keeps the user's quoting if it can.
-pub(crate) fn with_variables(assignments: &[String], line: &str) -> String {
-    if assignments.is_empty() {
-        return line.into();
-    }
-
-    // A line with an unclosed quote is refused later.
-    let words = shlex::split(line).unwrap_or_default();
-    let merged = words_with_variables(assignments, &words);
-    if merged.len() < assignments.len() + words.len() {
-        shell(&merged)
-    } else {
-        format!("{} {line}", shell(assignments))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use fencepost_checker::verdict::Outcome;
 
     use super::*;
-
-    #[test]
-    fn a_given_variable_replaces_the_workers_own() {
-        let given = ["PATH_A=lib".to_owned()];
-        for (line, wanted) in [
-            (
-                "PATH_A=.:src PATH=x w PATH_A=1",
-                "PATH_A=lib PATH=x w PATH_A=1",
-            ),
-            ("PATH_AB=1 w", "PATH_A=lib PATH_AB=1 w"),
-        ] {
-            assert_eq!(
-                shlex::split(&with_variables(&given, line)),
-                shlex::split(wanted)
-            );
-        }
-    }
 
     /// GitHub: "supports content up to a size of 1024k".
     #[test]
@@ -319,7 +233,7 @@ mod tests {
         std::fs::create_dir(dir.path().join("r-0")).unwrap();
         let story = "## What happened\n\nit broke\n".to_owned() + &"x".repeat(2_000_000);
         std::fs::write(dir.path().join("r-0/summary.md"), story).unwrap();
-        let text = summary("gate", dir.path(), &rows, &[]);
+        let text = summary("gate", dir.path(), &rows, &[], &Planned::command);
         assert!(text.len() < 1 << 20, "{}", text.len());
         assert!(text.starts_with("# ❌ gate: 0 of 1000 runs"));
         for part in [

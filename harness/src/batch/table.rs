@@ -301,9 +301,6 @@ mod tests {
             "s on etcd, seed 3: violated: lost-update: one is missing; also violated: fair"
         );
         (row.outcome, row.reason) = (Came::WELL, String::new());
-        assert_eq!(
-            line(&row),
-            "s on etcd, seed 3: passed (allowed violations: fair, lost-update)"
-        );
+        assert_eq!(line(&row), "s on etcd, seed 3: passed");
     }
 }

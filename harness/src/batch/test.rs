@@ -2,15 +2,13 @@
 //! `test-thorough` and `test-servers`. This module plans such a run, and turns its `test.json` into
 //! one row of the batch's results.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use fencepost_checker::checks::plural;
-use fencepost_checker::exit;
-use fencepost_checker::verdict::{Outcome, Verdict};
-use fencepost_reports::row::{Came, Planned, PlannedTest, Row, UNTESTED};
-use fencepost_reports::suite::{self, CaseResult, CaseStatus, RESULTS_FILE, Results};
+use fencepost_checker::verdict::Outcome;
+use fencepost_reports::row::{Came, Planned, PlannedTest, Row};
+use fencepost_reports::suite::{self, RESULTS_FILE, Results};
 
-use super::folder;
+use super::{folder, runs_as_cases};
 
 /// The name that stands for `fencepost test` in a list of scenarios.
 pub(crate) const NAME: &str = "test";
@@ -77,15 +75,7 @@ pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
         return None;
     }
     Some(match Results::read(dir) {
-        Ok(results) => {
-            // A single case has one verdict, which also shows the consequences of its finding.
-            let verdict = only_case(&results, dir).and_then(|case| folder::verdict(&case).ok());
-            let mut row = row_of(planned, results);
-            let checks = verdict.into_iter().flat_map(|verdict| verdict.checks);
-            row.checks
-                .extend(checks.map(|(name, check)| (name, check.verdict)));
-            row
-        }
+        Ok(results) => row_of(planned, &results, dir),
         Err(e) => Row::new(
             planned,
             Came::Judged(Outcome::HarnessFailure),
@@ -94,72 +84,22 @@ pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
     })
 }
 
-/// The run folder of the test in `dir`, if the test ran a single case.
-fn only_case(results: &Results, dir: &Path) -> Option<PathBuf> {
-    match &results.cases[..] {
-        [case] => case.dir(dir),
+fn row_of(planned: &Planned, results: &Results, dir: &Path) -> Row {
+    // A single case has one verdict, which also shows the consequences of its finding.
+    let verdict = match &results.cases[..] {
+        [case] => case.dir(dir).and_then(|case| folder::verdict(&case).ok()),
         _ => None,
+    };
+    let mut row = fencepost_reports::row_of(planned, results, verdict.as_ref());
+
+    if planned.test.as_ref().is_some_and(|test| test.must_fail) {
+        let (outcome, reason) = match results.outcome() {
+            Outcome::AsExpected => (Outcome::NotSeen, "the test passed"),
+            Outcome::Violated => (Outcome::AsExpected, ""),
+            _ => return row,
+        };
+        (row.outcome, row.reason) = (Came::Judged(outcome), reason.into());
     }
-}
-
-/// Describes the first of these cases that is not accepted, and counts the others.
-fn first_of<'a>(cases: impl Iterator<Item = &'a CaseResult>) -> Option<String> {
-    let mut cases = cases.filter(|case| case.known.is_none());
-    let case = cases.next()?;
-    let reason = match &case.failure {
-        Some(failure) => format!("{}: {}", failure.check, failure.explanation),
-        None => case.reason.clone(),
-    };
-    Some(match cases.count() {
-        0 => format!("{}: {reason}", case.id),
-        more => format!("{} and {more} more: {reason}", case.id),
-    })
-}
-
-fn row_of(planned: &Planned, results: Results) -> Row {
-    let first = |status| first_of(results.with_status(status));
-    let must_fail = planned.test.as_ref().is_some_and(|test| test.must_fail);
-    let (outcome, reason) = match results.exit_code() {
-        exit::OK if must_fail => (Outcome::NotSeen, Some("the test passed".into())),
-        exit::VIOLATED if must_fail => (Outcome::AsExpected, None),
-        exit::OK => {
-            let known = results.findings().len() as u64;
-            (
-                Outcome::AsExpected,
-                (known > 0).then(|| plural(known, "known finding")),
-            )
-        }
-        exit::NOT_SEEN => {
-            let stale = results.stale_known.join("; ");
-            (
-                Outcome::NotSeen,
-                Some(format!("a known finding no longer occurs: {stale}")),
-            )
-        }
-        exit::VIOLATED => (Outcome::Violated, first(CaseStatus::Failed)),
-        exit::INTERRUPTED => (Outcome::Interrupted, Some("the test was stopped".into())),
-        exit::HARNESS => (
-            Outcome::HarnessFailure,
-            results.failure.clone().or_else(|| first(CaseStatus::Error)),
-        ),
-        exit::NOT_APPLIED => (Outcome::FaultNotApplied, first_of(results.missed())),
-        _ => (
-            Outcome::Unknown,
-            first(CaseStatus::Unknown).or_else(|| Some("no case passed".into())),
-        ),
-    };
-    let mut row = Row::new(planned, Came::Judged(outcome), reason.unwrap_or_default());
-    let gaps = results.describe_gaps().into_iter();
-    row.undemanded
-        .extend(gaps.map(|gap| format!("{UNTESTED}{gap}")));
-    let new = results
-        .cases
-        .into_iter()
-        .filter(|case| case.known.is_none());
-    let failures = new.filter_map(|case| case.failure);
-    row.checks = failures.map(|f| (f.check, Verdict::Violated)).collect();
-    row.figures.version = Some(results.lock.version.clone());
-    (row.promises, row.own_store) = (Some(results.lock), results.store);
     row
 }
 
@@ -169,34 +109,18 @@ pub(super) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
     if let Some(row) = row(planned, dir) {
         return Some(row).filter(Row::is_final);
     }
-    let salvaged = fencepost_suite::salvage(dir);
-    if let Some(results) = salvaged
-        .as_ref()
-        .filter(|r| r.exit_code() == exit::VIOLATED)
-    {
-        let mut row = row_of(planned, results.clone());
-        row.reason += " (the test was killed before it finished)";
-        if let Err(e) = suite::write(dir, results) {
-            row.reason += &format!("; its report: {e}");
-        }
-        return Some(row);
+
+    let results = runs_as_cases::add(dir, fencepost_suite::salvage(dir)?).ok()?;
+    if results.outcome() != Outcome::Violated {
+        return None;
     }
-    // The scenarios of `--thorough` and the cases of earlier releases have only their verdicts.
-    let groups = ["server"]
-        .into_iter()
-        .chain(salvaged.is_none().then_some("cases"));
-    let cases = groups
-        .flat_map(|group| dir.join(group).read_dir())
-        .flatten()
-        .flatten();
-    let violation = |case: std::fs::DirEntry| {
-        let verdict = folder::verdict(&case.path()).ok()?;
-        (verdict.outcome == Outcome::Violated).then(|| (case.path(), verdict.reason))
-    };
-    let (case, reason) = cases.filter_map(violation).min()?;
-    let case = case.strip_prefix(dir).unwrap_or(&case).display();
-    let reason = format!("{case}: {reason} (the test was killed before it finished)");
-    Some(Row::new(planned, Came::Judged(Outcome::Violated), reason))
+
+    let mut row = row_of(planned, &results, dir);
+    row.reason += " (the test was killed before it finished)";
+    if let Err(e) = suite::write(dir, &results) {
+        row.reason += &format!("; its report: {e}");
+    }
+    Some(row)
 }
 
 /// The text that `fencepost test` prints for this run, or `None` if it is not a finished test.
@@ -216,8 +140,8 @@ pub(crate) fn repeat_finding(planned: &Planned, batch: &Path) -> Option<Vec<Stri
 mod tests {
     #![allow(clippy::unwrap_used)]
     use fencepost_history::run::Facts;
-    use fencepost_reports::suite::CaseResult;
-    use serde_json::json;
+    use fencepost_reports::suite::{CaseResult, CaseStatus};
+    use fencepost_checker::exit;
 
     use super::*;
 
@@ -225,20 +149,6 @@ mod tests {
     fn the_reserved_names_are_not_scenarios() {
         for name in [NAME, THOROUGH] {
             assert!(fencepost_systems::scenario::find(name).is_err(), "{name}");
-        }
-    }
-
-    #[test]
-    fn a_row_has_the_exit_code_of_its_test() {
-        for (status, interrupted) in CaseStatus::ALL.iter().flat_map(|s| [(s, false), (s, true)]) {
-            let mut case = CaseResult::new("release/1/reset", String::new(), "release");
-            case.status = *status;
-            let mut results = Results::new(Vec::new(), Facts::default());
-            (results.cases, results.interrupted) = (vec![case], interrupted);
-            let code = results.exit_code();
-            let row = row_of(&Planned::default(), results);
-            assert_eq!(row.code(), Some(code), "{status:?}");
-            assert_eq!(row.reason.is_empty(), code == exit::OK, "{status:?}");
         }
     }
 
@@ -251,26 +161,9 @@ mod tests {
             case.status = status;
             let mut results = Results::new(Vec::new(), Facts::default());
             results.cases = vec![case];
-            row_of(&planned, results).code()
+            row_of(&planned, &results, Path::new("")).code()
         };
         assert_eq!(code(CaseStatus::Failed), Some(exit::OK));
         assert_eq!(code(CaseStatus::Passed), Some(exit::NOT_SEEN));
-    }
-
-    #[test]
-    fn a_killed_test_is_kept_only_if_it_found_a_violation() {
-        let dir = tempfile::tempdir().unwrap();
-        let save = |name: &str, outcome: &str| {
-            let case = dir.path().join("cases").join(name);
-            std::fs::create_dir_all(&case).unwrap();
-            let verdict = json!({"format": 1, "outcome": outcome, "exit_code": 0,
-                                 "reason": "why", "checks": {}, "events": 1});
-            std::fs::write(case.join("verdict.json"), verdict.to_string()).unwrap();
-            left_behind(&Planned::default(), dir.path())
-        };
-        assert_eq!(save("a", "as-expected"), None);
-        let row = save("b", "violated").unwrap();
-        assert_eq!(row.code(), Some(exit::VIOLATED));
-        assert!(row.reason.starts_with("cases/b: why"), "{}", row.reason);
     }
 }

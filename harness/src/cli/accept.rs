@@ -155,7 +155,7 @@ fn results_in(dir: &Path) -> Result<Vec<Results>, String> {
     let folders = rows.iter().map(|row| dir.join(&row.planned.run));
     let mut all = Vec::new();
     for folder in folders.chain([dir.into()]) {
-        let Some(results) = batch::findings::read(&folder).transpose()? else {
+        let Some(results) = Results::open(&folder)? else {
             continue;
         };
         // Such a result has gaps that are no property of the lock, and may lack some violations.

@@ -15,7 +15,7 @@ use fencepost_systems::scenario::{absolute_time, longest};
 use fencepost_systems::system::{self, Params, System, Usage, Which};
 use fencepost_testbed::worker::launch;
 
-use crate::batch::summary::{with_variables, words_with_variables};
+use crate::batch::variables::{with_variables, words_with_variables};
 
 const ZERO_TIME: &str = "it must be longer than zero, such as 30s";
 const NO_WORKER: &str = "--env sets a variable of your worker; give the worker's command after --";

@@ -137,7 +137,8 @@ fn report_line(dir: &Path) -> Option<String> {
 }
 
 /// Prints a batch: a table, the changes from a baseline, each failure with the command that repeats
-/// it, and the result. It omits the failures of the runs in `explained`, which were printed before.
+/// it, and the result. It omits the findings and notes of the tests in `explained`, which were
+/// printed before.
 pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
     let rows = results.rows();
     println!("\n{}", table::fitted(&table::of(rows)));
@@ -150,11 +151,11 @@ pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
             &format!("{} compared with the baseline: {}", c.metric, c.said()),
         );
     }
-    for row in rows
-        .iter()
-        .filter(|r| r.code().is_some_and(|c| c != exit::OK))
-        .filter(|r| !explained.contains(&&*r.planned.run))
-    {
+    let is_explained = |row: &Row| explained.contains(&&*row.planned.run);
+    for row in rows.iter().filter(|row| row.has_failed()) {
+        if is_explained(row) && row.code() == Some(exit::VIOLATED) {
+            continue;
+        }
         println!("{}", row_text("", row));
         if !matches!(row.outcome, Came::Not(_)) {
             println!(
@@ -166,7 +167,7 @@ pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
     if let Some(store) = fencepost_reports::whose_store::of_batch(rows) {
         wrapped("", &store);
     }
-    for note in summary::excused(rows) {
+    for note in summary::notes(rows.iter().filter(|row| !is_explained(row))) {
         wrapped("Note: ", &note);
     }
     let tokenless = |row: &&Row| row.planned.test.is_none() && row.lacks_tokens();

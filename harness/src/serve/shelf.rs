@@ -4,8 +4,9 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use fencepost_checker::verdict::{Outcome, Verdict};
+use fencepost_findings::{RESULTS_FILE, Results};
 use fencepost_history::RunFile;
-use fencepost_reports::shelf::{self, Beside, Listed, Violations};
+use fencepost_reports::shelf::{self, Beside, Listed};
 use fencepost_reports::summary::first_of;
 use serde_json::Value;
 
@@ -79,13 +80,7 @@ impl Shelf {
             .runs
             .sort_by(|a, b| (&b.started, &a.path).cmp(&(&a.started, &b.path)));
         found.pages.sort();
-        shelf::list_with_violations(
-            &found.runs,
-            &found.violations,
-            words,
-            &found.pages,
-            found.more,
-        )
+        shelf::list(&found.runs, words, &found.pages, found.more)
         .map_err(|e| e.to_string())
     }
 
@@ -98,7 +93,7 @@ impl Shelf {
             runs.iter().map(|(_, dir)| folder::alone(dir)).collect();
         let rows = rows?;
         let mut it = Beside {
-            runs: runs.iter().map(|(path, dir)| listed(dir, path).0).collect(),
+            runs: runs.iter().map(|(path, dir)| listed(dir, path)).collect(),
             ..Beside::default()
         };
         let mut names: Vec<&String> = rows.iter().flat_map(|r| r.checks.keys()).collect();
@@ -130,7 +125,6 @@ impl Shelf {
 #[derive(Default)]
 struct Found {
     runs: Vec<Listed>,
-    violations: Violations,
     /// The paths of pages that summarise many runs.
     pages: Vec<String>,
     more: bool,
@@ -140,20 +134,14 @@ impl Found {
     /// Searches a directory for runs. Symlinks are skipped, because `latest` only points to a
     /// sibling run.
     fn look(&mut self, dir: &Path, path: &str, depth: usize) {
-        if dir.join("run.json").is_file() {
+        // The report of a test links its cases, so they are not listed.
+        if dir.join("run.json").is_file() || dir.join(RESULTS_FILE).is_file() {
             if self.runs.len() < MOST {
-                let (run, violated) = listed(dir, path);
-                self.runs.push(run);
-                self.violations.insert(path.into(), violated);
+                self.runs.push(listed(dir, path));
             } else {
                 self.more = true;
             }
             return;
-        }
-        // The report of a test links its cases.
-        if dir.join(fencepost_reports::suite::RESULTS_FILE).is_file() {
-            let page = format!("{path}/report.html");
-            return self.pages.push(page.trim_start_matches('/').to_owned());
         }
         for page in OVERVIEWS {
             if dir.join(page).is_file() {
@@ -177,26 +165,56 @@ impl Found {
     }
 }
 
-/// Reads a run's entry for the index page, and the names of its violated checks.
-fn listed(dir: &Path, path: &str) -> (Listed, Vec<String>) {
+/// Reads the entry of a run or a test for the index page.
+fn listed(dir: &Path, path: &str) -> Listed {
+    let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
+    let mut listed = Listed {
+        path: path.into(),
+        says: first_of(&summary).unwrap_or_default(),
+        report: dir.join("report.html").is_file(),
+        is_test: dir.join(RESULTS_FILE).is_file(),
+        ..Listed::default()
+    };
+
+    if listed.is_test {
+        describe_test(dir, &mut listed);
+    } else {
+        describe_run(dir, &mut listed);
+    }
+    listed
+}
+
+fn describe_test(dir: &Path, listed: &mut Listed) {
+    let Ok(results) = Results::read(dir) else {
+        return;
+    };
+    listed.outcome = Some(results.outcome());
+    listed.system = format!("{} {}", results.lock.name, results.lock.version);
+
+    // A test saves no start time, but it writes this file just before its first case.
+    if let Ok(time) = fs::metadata(dir.join("started.json")).and_then(|file| file.modified()) {
+        listed.started = humantime::format_rfc3339_seconds(time).to_string();
+    }
+}
+
+fn describe_run(dir: &Path, listed: &mut Listed) {
     let json = |name: &str| -> Value {
         let text = fs::read(dir.join(name)).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
+
     let (run, _) = RunFile::salvage(&json("run.json"));
-    let says = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
+    listed.system = format!("{} {}", run.system.name, run.system.version);
+    (listed.name, listed.seed, listed.started) = (run.name, run.seed.to_string(), run.started);
+
+    // Only the findings say which violations are known. An old run has saved none, and checking it
+    // again would hold up the page.
     let verdict = json("verdict.json");
+    listed.outcome = match Results::read_run(dir) {
+        Ok(results) => Some(results.outcome()),
+        Err(_) => verdict["outcome"].as_str().and_then(Outcome::of),
+    };
     let checks = verdict["checks"].as_object().into_iter().flatten();
     let violated = checks.filter(|(_, check)| check["verdict"] == Verdict::Violated.name());
-    let listed = Listed {
-        path: path.into(),
-        name: run.name,
-        system: format!("{} {}", run.system.name, run.system.version),
-        seed: run.seed.to_string(),
-        started: run.started,
-        outcome: verdict["outcome"].as_str().and_then(Outcome::of),
-        says: first_of(&says).unwrap_or_default(),
-        report: dir.join("report.html").is_file(),
-    };
-    (listed, violated.map(|(name, _)| name.clone()).collect())
+    listed.violated = violated.map(|(name, _)| name.clone()).collect();
 }

@@ -25,6 +25,7 @@ fn store() -> tempfile::TempDir {
         r#"{"format":1,"outcome":"as-expected","exit_code":0,"reason":"","events":0,"checks":{}}"#,
     );
     put("runs/gate/redis-1/latency.json", "{}");
+    put("runs/gate/redis-1/history.jsonl", "");
     put("runs/gate/redis-1/report.html", "<p>the report</p>");
     put("runs/gate/review.html", "<p>the review</p>");
     put("runs/gate/redis-1/evil.html", "<script>1</script>");
@@ -198,4 +199,27 @@ async fn a_name_that_leads_here_is_no_way_in_and_nothing_can_be_written() {
         assert!(answer.starts_with("HTTP/1.1 405"), "{answer}");
     })
     .await;
+}
+
+#[test]
+fn the_list_has_the_outcome_of_a_test_and_of_a_run_with_known_findings() {
+    use fencepost_findings::{CaseResult, CaseStatus, Known, Results};
+
+    let dir = store();
+    let runs = dir.path().join("runs");
+    let list = |words| shelf::Shelf::open(&runs).unwrap().list(words).unwrap();
+    let mut results = Results::default();
+    let case = CaseResult::new("release", String::new(), "release");
+    results.cases.push_mut(case).status = CaseStatus::Failed;
+
+    std::fs::create_dir(runs.join("my-test")).unwrap();
+    fencepost_findings::json::write(&runs.join("my-test/test.json"), &results).unwrap();
+    results.cases[0].known = Some(Known::default());
+    results.write_run(&runs.join("gate/redis-1")).unwrap();
+    let verdict = r#"{"outcome":"violated"}"#;
+    std::fs::write(runs.join("gate/redis-1/verdict.json"), verdict).unwrap();
+
+    let (failed, passed) = (list("violated"), list("as-expected"));
+    assert!(failed.contains("my-test") && !failed.contains("redis-1"));
+    assert!(passed.contains("redis-1") && !passed.contains("my-test"));
 }

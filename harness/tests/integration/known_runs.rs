@@ -113,3 +113,28 @@ fn an_accepted_run_passes_until_its_bug_is_fixed_in_strict_mode() {
     assert!(output(dir, &format!("compare buggy {fixed}"), 0).contains("0 new"));
     assert!(output(dir, &format!("compare {fixed} buggy"), 1).contains("NEW"));
 }
+
+#[test]
+fn the_summary_of_a_gate_has_each_finding_and_each_stale_entry() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
+    for name in ["first.toml", "second.toml", "correct.toml"] {
+        write(name, SHORT);
+    }
+    write(
+        "known.toml",
+        "[[finding]]\nsymptom = 'unfair'\ncases = ['run']\n",
+    );
+    write(
+        "gate.toml",
+        "known = 'known.toml'\n[[runs]]\nscenarios = ['correct.toml']\n\
+         [[runs]]\nscenarios = ['first.toml', 'second.toml']\nparams = { bug = 'early-release' }\n",
+    );
+
+    output(dir, "ci --out gate", 1);
+
+    let summary = std::fs::read_to_string(dir.join("gate/summary.md")).unwrap();
+    assert_eq!(summary.matches("Finding 1: ").count(), 2, "{summary}");
+    assert!(summary.contains("no longer occurs: unfair"), "{summary}");
+}

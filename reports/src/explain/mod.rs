@@ -1,6 +1,7 @@
 //! Puts the checker's findings into sentences for the reports: what broke, why, and how to fix it.
 //! This is the second of the crate's four stages: `read`, `explain`, `draw` and `pages`.
 
+pub(crate) mod batch_row;
 pub(crate) mod fault_effects;
 pub mod headline;
 pub(crate) mod leadership;

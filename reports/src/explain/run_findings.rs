@@ -217,7 +217,7 @@ pub(crate) fn tally(results: &Results) -> Option<String> {
     let accepted = results.gaps().filter(|gap| gap.known.is_some()).count();
 
     let mut parts = Vec::new();
-    match results.outcome()? {
+    match results.outcome() {
         Outcome::Violated if known > 0 => parts.push(of(findings.len() - known, "new finding")),
         Outcome::Violated => parts.push(of(findings.len(), "finding")),
         Outcome::AsExpected if known + accepted > 0 => parts.push("No new finding".into()),

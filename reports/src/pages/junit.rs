@@ -57,7 +57,7 @@ pub fn xml(report: &Report) -> Result<String, ReportError> {
 /// Whether a file of known findings accepts all that is unexpected in a check's result.
 fn is_accepted(check: &Check, findings: &Results) -> bool {
     if check.result.verdict != Verdict::Violated {
-        return findings.outcome() == Some(Outcome::AsExpected);
+        return findings.outcome() == Outcome::AsExpected;
     }
 
     let cases = findings.cases.iter().flat_map(|case| case.with_further());

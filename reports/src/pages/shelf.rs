@@ -1,11 +1,9 @@
 //! Renders the pages of `fencepost serve`: the list of saved runs, and a side-by-side comparison of
 //! the runs that the user selects.
 
-use std::collections::BTreeMap;
-
 use askama::Template;
 use fencepost_checker::checks::STALE_FENCE_ACCEPTED;
-use fencepost_checker::verdict::{Outcome, Verdict};
+use fencepost_checker::verdict::Outcome;
 
 use crate::ReportError;
 use crate::pages::comparison::PROMISED;
@@ -13,7 +11,7 @@ use crate::pages::link::escaped;
 use crate::pages::report::shown;
 use crate::words::{Tone, clip, outcome_of};
 
-/// One run folder in the list.
+/// The folder of one run or test in the list.
 #[derive(Clone, Debug, Default)]
 pub struct Listed {
     /// The path below the served folder, with `/` as the separator.
@@ -30,6 +28,10 @@ pub struct Listed {
     pub says: String,
     /// Whether the folder has a report to link to.
     pub report: bool,
+    /// The names of the checks that a run has violated.
+    pub violated: Vec<String>,
+    /// A test can be neither compared with runs nor downloaded.
+    pub is_test: bool,
 }
 
 impl Listed {
@@ -80,26 +82,8 @@ pub fn list(
     pages: &[String],
     more: bool,
 ) -> Result<String, ReportError> {
-    list_with_violations(all, &Violations::new(), asked, pages, more)
-}
-
-/// The names of the violated checks of each run, by the path of the run.
-pub type Violations = BTreeMap<String, Vec<String>>;
-
-/// As [`list`], but a run that passed although its lock broke gets no tick.
-///
-/// # Errors
-/// As [`list`].
-pub fn list_with_violations(
-    all: &[Listed],
-    violations: &Violations,
-    asked: &str,
-    pages: &[String],
-    more: bool,
-) -> Result<String, ReportError> {
     let rows = all.iter().filter(|l| l.fits(asked)).map(|it| {
-        let violated = violations.get(&it.path).into_iter().flatten();
-        let (outcome, tone) = badge(it, violated);
+        let (outcome, tone) = badge(it);
         Row {
             it,
             href: escaped(&it.path),
@@ -119,11 +103,11 @@ pub fn list_with_violations(
     Ok(shown(page.render()?))
 }
 
-/// The outcome of a run that violated these checks. A green tick on a run that lost data would be
-/// misread, even if its scenario expects that.
-fn badge<'a>(run: &Listed, mut violated: impl Iterator<Item = &'a String>) -> (&'static str, Tone) {
-    let is_broken =
-        violated.any(|check| PROMISED.contains(&check.as_str()) || check == STALE_FENCE_ACCEPTED);
+/// The outcome of a run. A green tick on a run that lost data would be misread, even if its
+/// scenario expects that.
+fn badge(run: &Listed) -> (&'static str, Tone) {
+    let is_broken = (run.violated.iter())
+        .any(|check| PROMISED.contains(&check.as_str()) || check == STALE_FENCE_ACCEPTED);
     match outcome_of(run.outcome) {
         (_, Tone::Good) if is_broken => ("Broken, as expected", Tone::Plain),
         outcome => outcome,
@@ -163,11 +147,8 @@ struct Cells<'a> {
 /// # Errors
 /// If the template cannot be rendered.
 pub fn beside(it: &Beside) -> Result<String, ReportError> {
-    let heads = it.runs.iter().enumerate().map(|(column, run)| {
-        let violated = it.rows.iter().filter(|(_, cells)| {
-            (cells.get(column)).is_some_and(|cell| cell == Verdict::Violated.name())
-        });
-        let (said, tone) = badge(run, violated.map(|(check, _)| check));
+    let heads = it.runs.iter().map(|run| {
+        let (said, tone) = badge(run);
         Head {
             run,
             href: escaped(&run.path),
@@ -220,14 +201,15 @@ mod tests {
 
     #[test]
     fn a_run_that_lost_data_gets_no_tick_and_its_row_comes_first() {
-        let expected = |path| Listed {
+        let expected = |path, violated: &[&str]| Listed {
             outcome: Some(Outcome::AsExpected),
+            violated: violated.iter().map(ToString::to_string).collect(),
             ..run(path, "")
         };
         let row =
             |name: &str, first: &str| (name.to_owned(), vec![first.to_owned(), "holds".to_owned()]);
         let it = Beside {
-            runs: vec![expected("unfenced"), expected("fenced")],
+            runs: vec![expected("unfenced", &["lost-update"]), expected("fenced", &[])],
             rows: vec![row("deadlock", "holds"), row("lost-update", "violated")],
         };
         let html = beside(&it).unwrap();
@@ -238,16 +220,16 @@ mod tests {
 
     #[test]
     fn the_list_gives_no_tick_to_a_run_that_lost_data() {
-        let all = [Listed {
-            outcome: Some(Outcome::AsExpected),
-            ..run("a", "")
-        }];
         for (check, badge) in [
             ("lost-update", "● Broken, as expected"),
             ("lease-overrun", "✓ As expected"),
         ] {
-            let violations = Violations::from([("a".into(), vec![check.into()])]);
-            let html = list_with_violations(&all, &violations, "", &[], false).unwrap();
+            let all = [Listed {
+                outcome: Some(Outcome::AsExpected),
+                violated: vec![check.into()],
+                ..run("a", "")
+            }];
+            let html = list(&all, "", &[], false).unwrap();
             assert!(html.contains(badge), "{check}");
         }
     }

@@ -188,7 +188,7 @@ impl Digest {
 
         let mut context = context.clone();
         let is_repeated = context.footer.iter().any(|line| line.starts_with(REPEAT));
-        let has_failed = findings.outcome() != Some(Outcome::AsExpected);
+        let has_failed = findings.outcome() != Outcome::AsExpected;
         if let Some(command) = self.repeat.as_ref().filter(|_| has_failed && !is_repeated)
             && (self.leads_with_questions || !self.accounts.is_empty())
         {
@@ -205,14 +205,10 @@ impl Digest {
 
     /// PASS, REPRODUCED or FAIL, and why.
     fn outcome(&self, verdict: &VerdictFile, findings: &Results) -> Vec<String> {
-        let (Some(outcome), Some(summary)) = (findings.outcome(), &findings.run) else {
-            return outcome_lines(verdict);
-        };
-
-        match (outcome, run_findings::tally(findings)) {
+        match (findings.outcome(), run_findings::tally(findings)) {
             (Outcome::AsExpected, tally) => passed_lines(verdict, tally),
             (_, Some(tally)) => wrap("FAIL  ", &format!("{tally}.")),
-            (other, None) => without_verdict(other, &summary.reason),
+            (other, None) => without_verdict(other, &findings.reason()),
         }
     }
 
@@ -226,7 +222,7 @@ impl Digest {
         let mut lines = checks(verdict);
         let violated = violated(verdict);
         let unexpected = names(&violated, |check| !check.as_expected());
-        let outcome = self.findings.as_ref().and_then(Results::outcome);
+        let outcome = self.findings.as_ref().map(Results::outcome);
         let are_known = outcome == Some(Outcome::AsExpected);
         if !self.accounts.is_empty() && !unexpected.is_empty() && !are_known {
             lines.extend(wrap("Violated unexpectedly: ", &unexpected.join(", ")));

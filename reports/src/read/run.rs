@@ -76,7 +76,7 @@ impl Run {
 
     /// The outcome, once the known findings are set aside.
     pub(crate) fn outcome(&self) -> Option<Outcome> {
-        let of_findings = self.findings.as_ref().and_then(Results::outcome);
+        let of_findings = self.findings.as_ref().map(Results::outcome);
         of_findings.or(self.verdicts.as_ref().map(|verdicts| verdicts.outcome))
     }
 

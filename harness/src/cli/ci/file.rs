@@ -14,7 +14,7 @@ use fencepost_testbed::worker::launch;
 use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
-use crate::batch::summary::with_variables;
+use crate::batch::variables::with_variables;
 use crate::batch::{self, Planned, named, test};
 use crate::cli::arguments;
 

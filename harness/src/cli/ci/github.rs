@@ -19,8 +19,7 @@ const LONGEST: usize = 2000;
 
 /// Prints the annotations, and appends to the job summary if GitHub provides one.
 pub(crate) fn annotate(results: &Results) {
-    let bad = |r: &&Row| r.code().is_some_and(|code| code != exit::OK);
-    let mut failed: Vec<&Row> = results.rows().iter().filter(bad).collect();
+    let mut failed = Vec::from_iter(results.rows().iter().filter(|row| row.has_failed()));
     // The failures that determine the exit code come first.
     failed.sort_by_key(|r| r.code() != Some(results.exit_code()));
     let runs = failed.into_iter().flat_map(|row| {

@@ -154,7 +154,7 @@ pub(crate) fn main(args: &Args) -> Exit {
     };
     let interrupted = block_on(carry_out(&mut results, pool, tell))?.or_fail(exit::HARNESS)?;
     results.leave_out(interrupted);
-    results.require_known();
+    results.report_stale();
     results.compare(&before);
     results.write().or_fail(exit::HARNESS)?;
     let known_file = args.known.as_deref().or(gate.known.as_deref());
@@ -232,14 +232,13 @@ fn print(results: &Results, known_file: Option<&Path>) {
     for row in results.rows() {
         if let Some(text) = batch::test::text(&row.planned, results.dir()) {
             println!("{}:\n{text}\n", row.planned.run);
-            explained.extend((row.code() == Some(exit::VIOLATED)).then_some(&*row.planned.run));
+            explained.push(&*row.planned.run);
         }
     }
 
-    // The seeds of one scenario mostly fail alike, so only the first is printed in full.
-    let mut kinds = BTreeSet::new();
-    let failed = (results.rows().iter()).filter(|row| row.code() == Some(exit::VIOLATED));
-    for row in failed.filter(|row| row.planned.test.is_none() && kinds.insert(row.planned.kind())) {
+    let (in_full, _) = batch::findings::split_failures(results.dir(), results.rows());
+    let is_violated_run = |row: &&Row| row.planned.test.is_none() && row.code() == Some(exit::VIOLATED);
+    for row in in_full.into_iter().filter(is_violated_run) {
         if let Ok(digest) = Digest::read(&results.dir().join(&row.planned.run), Pass::default()) {
             println!("{}:\n{}\n", row.planned.run, digest.explanation());
         }

@@ -8,7 +8,6 @@ use fencepost_findings::RunSummary;
 use fencepost_findings::known::{Cover, KnownFindings};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Recorded, Results};
 
-use crate::batch;
 use crate::cli::show::wrapped;
 
 /// Whether most cases of `other` failed with the symptom of `case`, and `case` did not pass there.
@@ -74,10 +73,7 @@ fn request_changes(before: &Results, after: &Results) -> Vec<String> {
 
 /// Prints the findings that are new, fixed and unchanged. Returns the exit code.
 pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
-    let read = |dir: &Path| {
-        let missing = || Err(format!("{} has no results", dir.display()));
-        batch::findings::read(dir).unwrap_or_else(missing)
-    };
+    let read = |dir: &Path| Results::open(dir)?.ok_or(format!("{} has no results", dir.display()));
     let (first, second) = (read(before)?, read(after)?);
     let print = |label: &str, cases: &[&CaseResult]| {
         wrapped(&format!("{label:<11}"), &cases[0].title());

@@ -56,7 +56,7 @@ async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> 
     let (ended, failed) = (Cell::new(0), Cell::new(0));
     let tell = |row: &Row| {
         ended.update(|n| n + 1);
-        failed.update(|n| n + u32::from(row.code().is_some_and(|code| code != exit::OK)));
+        failed.update(|n| n + u32::from(row.has_failed()));
         if !args.json {
             eprintln!(
                 "Runs finished: {}, with a problem: {}",

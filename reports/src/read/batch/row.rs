@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fencepost_checker::checks::{DOUBLE_HOLDER, is_limit_of_leases, reproduced};
+use fencepost_checker::checks::reproduced;
 use fencepost_checker::exit;
 use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::tried::Tried;
@@ -15,9 +15,6 @@ use serde::{Deserialize, Serialize};
 use crate::read::batch::limits::{Figures, Limit, Measured};
 pub use crate::read::verdict::EXCUSED;
 use crate::read::verdict::excused;
-
-const LIMIT_OF_LEASES: &str =
-    "a fault hid the loss of a lock from its holder, which no lock can prevent";
 
 /// The prefix of the notes in [`Row::undemanded`] that say what a run left untested.
 pub const UNTESTED: &str = "not tested: ";
@@ -242,7 +239,10 @@ pub struct Row {
     /// Whether the run showed a violation that its scenario expects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reproduced: bool,
-    /// What was waived or excused, and why.
+    /// What let the violations of a passed run pass, in the words of the run's own last line.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub tolerated: String,
+    /// The notes that limit the meaning of a pass, such as gaps and excused violations.
     #[serde(default)]
     pub undemanded: Vec<String>,
     /// The reasons of earlier attempts that ended in a harness failure.
@@ -283,6 +283,7 @@ impl Row {
             own_store: None,
             checks: BTreeMap::new(),
             reproduced: false,
+            tolerated: String::new(),
             undemanded: Vec::new(),
             failed_before: Vec::new(),
             figures: Figures::default(),
@@ -291,19 +292,13 @@ impl Row {
         }
     }
 
-    /// The row of a verdict, without any figures.
-    pub fn judged(planned: &Planned, verdict: &VerdictFile) -> Self {
-        let reason = match verdict.outcome {
-            Outcome::AsExpected => "",
-            _ => &verdict.reason,
-        };
-        let mut row = Row::new(planned, Came::Judged(verdict.outcome), reason);
+    /// Adds what the checker says about each check and each fault.
+    pub fn add_verdict(&mut self, verdict: &VerdictFile) {
         let checks = verdict.checks.iter();
-        row.checks = checks.map(|(name, c)| (name.clone(), c.verdict)).collect();
-        row.reproduced = !reproduced(verdict.named()).is_empty();
-        row.tried = verdict.tried.clone();
-        row.undemanded = excused(verdict.named());
-        row
+        (self.checks).extend(checks.map(|(name, check)| (name.clone(), check.verdict)));
+        self.reproduced = !reproduced(verdict.named()).is_empty();
+        self.tried.clone_from(&verdict.tried);
+        self.undemanded.extend(excused(verdict.named()));
     }
 
     /// The exit code, including the thresholds, or `None` if the run was not applicable.
@@ -315,6 +310,11 @@ impl Row {
         };
         let by_limit = self.measured.iter().map(Measured::code);
         Some(first([code].into_iter().chain(by_limit)))
+    }
+
+    /// Whether the run keeps its batch from passing.
+    pub fn has_failed(&self) -> bool {
+        self.code().is_some_and(|code| code != exit::OK)
     }
 
     /// Whether the run need not be repeated on resuming. That excludes an interrupted run, a run
@@ -351,42 +351,21 @@ impl Row {
         }
     }
 
-    /// Why it did not come out as expected, what else broke, and which thresholds it exceeded.
+    /// Why it has its outcome, what else it violated, and which thresholds it exceeded.
     pub fn said(&self) -> String {
-        let broke = self.checks.iter().filter(|(_, v)| **v == Verdict::Violated);
-        let named = |name: &&str| !self.reason.contains(name);
-        let mut broke: Vec<&str> = broke.map(|(n, _)| n.as_str()).filter(named).collect();
-        let has_violations = !broke.is_empty();
-        // Beside a pass, the names of these checks would read like accepted bugs.
-        let shows_limit = self.outcome == Came::WELL && broke.iter().any(|n| is_limit_of_leases(n));
-        if shows_limit {
-            broke.retain(|name| !is_limit_of_leases(name) && *name != DOUBLE_HOLDER);
+        let mut parts = vec![self.reason.clone()];
+        if self.outcome != Came::WELL {
+            let violated = self.checks.iter().filter(|(_, v)| **v == Verdict::Violated);
+            let mut others = Vec::from_iter(violated.map(|(name, _)| name.as_str()));
+            others.retain(|name| !self.reason.contains(name));
+            if !others.is_empty() {
+                parts.push(format!("also violated: {}", others.join(", ")));
+            }
+        } else if !self.tolerated.is_empty() {
+            parts = vec![self.tolerated.clone()];
         }
-        let label = if self.outcome == Came::WELL && self.planned.test.is_some() {
-            "violated only in findings"
-        } else if self.outcome == Came::WELL && !self.reason.is_empty() {
-            "known or allowed violations"
-        } else if self.outcome == Came::WELL {
-            "allowed violations"
-        } else {
-            "also violated"
-        };
-        let broke = match broke.is_empty() {
-            true => None,
-            false => Some(format!("{label}: {}", broke.join(", "))),
-        };
-        // If a check was violated, also state why that was tolerated.
-        let tolerated = if has_violations {
-            &self.undemanded[..]
-        } else {
-            &[]
-        };
-        let reason = Some(self.reason.clone()).filter(|r| !r.is_empty());
-        let parts = reason
-            .into_iter()
-            .chain(broke)
-            .chain(shows_limit.then(|| LIMIT_OF_LEASES.to_owned()))
-            .chain(tolerated.iter().cloned());
+        let parts = parts.into_iter().filter(|part| !part.is_empty());
+
         let thresholds = self.measured.iter().filter_map(Measured::complaint);
         let parts: Vec<String> = if self.fails_by_threshold() {
             thresholds.chain(parts).collect()
@@ -455,35 +434,6 @@ mod tests {
             let placed = ORDER.contains(code) || [exit::OK, exit::USAGE].contains(code);
             assert!(placed, "{name} has no place in ORDER");
         }
-    }
-
-    #[test]
-    fn a_pass_does_not_list_the_limits_of_leases_as_violations() {
-        let mut row = row(Came::WELL);
-        let violated = ["double-holder", "double-holder.limit", "lease-overrun"];
-        row.checks = violated.map(|name| (name.into(), Verdict::Violated)).into();
-        assert_eq!(row.said(), LIMIT_OF_LEASES);
-
-        row.checks
-            .insert("double-holder.service".into(), Verdict::Violated);
-        assert_eq!(
-            row.said(),
-            format!("allowed violations: double-holder.service; {LIMIT_OF_LEASES}")
-        );
-    }
-
-    #[test]
-    fn what_broke_without_being_demanded_says_why() {
-        let mut row = row(Came::Judged(Outcome::AsExpected));
-        row.undemanded = vec!["waived for r: x".into()];
-        row.checks
-            .insert("fence-monotonic".into(), Verdict::Violated);
-        assert_eq!(
-            row.said(),
-            "allowed violations: fence-monotonic; waived for r: x"
-        );
-        row.checks.insert("fence-monotonic".into(), Verdict::Holds);
-        assert_eq!(row.said(), "");
     }
 
     #[test]

@@ -1,0 +1,102 @@
+//! Reduces the results of a test or a run to one row of a batch.
+
+use fencepost_checker::judge::NO_TOKEN;
+use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
+use fencepost_findings::Results;
+use fencepost_findings::gaps::some_of;
+
+use super::suite::findings::notes;
+use super::{passed, run_findings};
+use crate::read::batch::row::{Came, Planned, Row, UNTESTED};
+
+/// The row of `results`, without any figures. `verdict` is that of a run, or of a test's only case.
+pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile>) -> Row {
+    let mut row = Row::new(planned, Came::Judged(results.outcome()), results.reason());
+    row.promises = Some(results.lock.clone());
+    row.own_store.clone_from(&results.store);
+    row.figures.version = Some(results.lock.version.clone());
+
+    for failure in results.new_failures().flat_map(|case| &case.failure) {
+        row.checks.insert(failure.check.clone(), Verdict::Violated);
+    }
+    if let Some(verdict) = verdict {
+        row.add_verdict(verdict);
+        let warnings = verdict.warnings.iter();
+        (row.undemanded).extend(warnings.filter(|text| text.starts_with(NO_TOKEN)).cloned());
+    }
+
+    let gaps = results.describe_gaps().into_iter();
+    (row.undemanded).extend(gaps.map(|gap| format!("{UNTESTED}{gap}")));
+    for (note, cases) in notes(results) {
+        row.undemanded.push(format!("{note} ({})", some_of(&cases)));
+    }
+    if !results.selection.is_empty() {
+        let selection = results.selection.join(", ");
+        (row.undemanded).push(format!("only the cases that match {selection} ran"));
+    }
+
+    let has_violations = row.checks.values().any(|v| *v == Verdict::Violated);
+    if let Some(verdict) = verdict.filter(|_| results.run.is_some())
+        && results.outcome() == Outcome::AsExpected
+        && has_violations
+    {
+        (_, row.tolerated) = passed::last_line(verdict, run_findings::tally(results));
+    }
+    row
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_findings::{CaseResult, CaseStatus, GapCause, RunSummary};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_passed_run_names_what_let_its_violation_pass() {
+        let results = Results {
+            run: Some(RunSummary {
+                otherwise: Outcome::AsExpected,
+                reason: String::new(),
+                faults: [].into(),
+            }),
+            ..Results::default()
+        };
+        for (check, wanted) in [
+            ("double-holder.limit", "which no lock can prevent"),
+            ("fair", "The scenario allows the violation of fair"),
+        ] {
+            let result =
+                json!({"verdict": "violated", "expected": "any", "reason": "r", "evidence": [1]});
+            let (verdict, _) = VerdictFile::salvage(json!({"checks": {check: result}}));
+
+            let said = row_of(&Planned::default(), &results, Some(&verdict)).said();
+
+            assert!(said.contains(wanted), "{said}");
+        }
+    }
+
+    #[test]
+    fn a_passed_test_keeps_its_gaps_notes_and_selection() {
+        let mut passed = CaseResult::new("renew", String::new(), "renew");
+        (passed.status, passed.notes) = (CaseStatus::Passed, vec!["It was slow.".into()]);
+        let mut skipped = CaseResult::new("power-cut", String::new(), "service");
+        (skipped.status, skipped.gap_cause) = (CaseStatus::NotApplicable, Some(GapCause::Setup));
+        skipped.reason = "no disk".into();
+        let results = Results {
+            cases: vec![passed, skipped],
+            selection: vec!["*w*".into()],
+            ..Results::default()
+        };
+
+        let row = row_of(&Planned::default(), &results, None);
+
+        assert_eq!(row.outcome, Came::WELL);
+        let wanted = [
+            "not tested: power-cut (no disk)",
+            "It was slow. (renew)",
+            "only the cases that match *w* ran",
+        ];
+        assert_eq!(row.undemanded, wanted);
+    }
+}
