@@ -31,7 +31,7 @@ def peak_memory(pid: int) -> int:
     # A test that ends with scenarios runs its cases in a child process.
     with suppress(OSError):
         for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[:1]:
-            if b"--first-stage" in Path(f"/proc/{child}/cmdline").read_bytes():
+            if b"--cases-only" in Path(f"/proc/{child}/cmdline").read_bytes():
                 peak = max(peak, peak_memory(int(child)))
     return peak
 

@@ -2,8 +2,8 @@
 
 use fencepost_checker::checks;
 
-use crate::kind::Kind;
 use crate::failure::Failure;
+use crate::kind::Kind;
 
 /// The checks whose violations no delay can cause.
 const SAFETY: [&str; 11] = [

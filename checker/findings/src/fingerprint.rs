@@ -5,8 +5,8 @@ use fencepost_checker::verdict::CheckResult;
 use fencepost_history::body::{Body, FaultStatus, NodeExit, worker_named};
 use fencepost_history::{Event, F, Process};
 
-use crate::kind::Kind;
 use crate::failure::Failure;
+use crate::kind::Kind;
 
 const ENDS: &str = "ends by itself";
 const LASTS: &str = "lasts";

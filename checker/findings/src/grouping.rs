@@ -84,7 +84,8 @@ mod tests {
                 let failure = case.failure.insert(failure);
                 failure.fingerprint = Some(message.into());
                 failure.server.lost = Some(lost.iter().map(ToString::to_string).collect());
-                failure.server.crash_point.get_or_insert_default().case = Some("power-cut.all".into());
+                failure.server.crash_point.get_or_insert_default().case =
+                    Some("power-cut.all".into());
                 case.status = CaseStatus::Failed;
                 results.cases.push(case);
             }

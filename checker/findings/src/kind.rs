@@ -135,7 +135,10 @@ impl Failure {
             return Some((Kind::TwoHolders, headline));
         }
         if self.is_semaphore && self.check == checks::DOUBLE_HOLDER_SERVICE {
-            return Some((Kind::TwoHolders, "A semaphore had more holders than permits."));
+            return Some((
+                Kind::TwoHolders,
+                "A semaphore had more holders than permits.",
+            ));
         }
         self.symptom.map(of_symptom).or(of_check(&self.check))
     }
@@ -221,9 +224,10 @@ fn of_check(check: &str) -> Option<Named> {
             Kind::TwoHolders,
             "An update that was made under the lock was lost.",
         ),
-        checks::STALE_FENCE_ACCEPTED => {
-            (Kind::TokenOrder, "The store accepted a stale fencing token.")
-        }
+        checks::STALE_FENCE_ACCEPTED => (
+            Kind::TokenOrder,
+            "The store accepted a stale fencing token.",
+        ),
         checks::FAIR => (Kind::Unfair, "A waiter lost its turn."),
         _ => return None,
     })

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::evidence::{GapCause, Trigger};
 use crate::failure::{ALL_FAULTS, Failure, NO_FAULT, SERVICE};
 use crate::incident::{Incident, is_on_client};
-use crate::results::{CaseResult, CaseStatus, Known, RUN, Results};
 use crate::kind::Kind;
+use crate::results::{CaseResult, CaseStatus, Known, RUN, Results};
 use crate::same_bug::Key;
 
 /// The symptom with which an entry accepts cases that the lock never reaches.
@@ -131,7 +131,9 @@ impl Entry {
     fn of(system: &str, case: &CaseResult) -> Entry {
         let failure = case.failure.as_ref();
         let mut entry = Entry {
-            symptom: failure.map_or(NOT_REACHED, |failure| failure.key_kind().name()).into(),
+            symptom: failure
+                .map_or(NOT_REACHED, |failure| failure.key_kind().name())
+                .into(),
             operation: None,
             triggers: BTreeSet::new(),
             fault: failure.and_then(needed_faults),
@@ -268,8 +270,8 @@ impl Entry {
             return false;
         }
 
-        let has_symptom = Key::of(self.kind(), RUN).kind == failure.key().kind
-            || self.symptom == failure.check;
+        let has_symptom =
+            Key::of(self.kind(), RUN).kind == failure.key().kind || self.symptom == failure.check;
         match self.fault.as_deref() {
             None => has_symptom || self.kind() == failure.kind(),
             Some(NO_FAULT) => {

@@ -36,15 +36,15 @@ pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Link, Proof, ProofKind, Step, Tally, Trigger,
 };
 pub use self::failure::{
-    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, ServerCause, STALE_RESPONSE, STORE,
-    STRAY_REQUESTS, name_servers,
+    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, STALE_RESPONSE, STORE,
+    STRAY_REQUESTS, ServerCause, name_servers,
 };
+pub use self::kind::Kind;
 pub use self::noise::{ClockStep, Delay, Noise};
 pub use self::outcome::no_longer_occurs;
 pub use self::results::{
     CaseResult, CaseStatus, FINDINGS_FILE, Known, RESULTS_FILE, RUN, Recorded, Repeats, Results,
     RunSummary, ServerSummary,
 };
-pub use self::source::{Frame, Hang, Source};
 pub use self::same_bug::Key;
-pub use self::kind::Kind;
+pub use self::source::{Frame, Hang, Source};

@@ -38,7 +38,9 @@ impl Results {
                 known => Some(plural(known as u64, "known finding")),
             },
             (Outcome::Violated, _) => first_with(CaseStatus::Failed),
-            (Outcome::NotSeen, _) if self.fails_strict_mode() => Some(no_longer_occurs(&self.stale_known)),
+            (Outcome::NotSeen, _) if self.fails_strict_mode() => {
+                Some(no_longer_occurs(&self.stale_known))
+            }
             (_, Some(run)) => {
                 // The run's own reason may be about a gap that has been accepted since.
                 let is_outdated = self.is_whole() && self.gaps().any(|gap| gap.known.is_some());

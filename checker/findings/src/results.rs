@@ -193,17 +193,14 @@ pub struct RunSummary {
 }
 
 /// What `fencepost test --servers` has learnt about a service before its cases.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ServerSummary {
     pub nodes: usize,
     /// How long the service granted no lock after a server was isolated, if it failed over.
     pub failover_ms: Option<u64>,
-}
-
-impl ServerSummary {
-    pub fn new(nodes: usize, failover_ms: Option<u64>) -> ServerSummary {
-        ServerSummary { nodes, failover_ms }
-    }
+    /// How many clusters the test may run at once. Earlier releases record none.
+    #[serde(default)]
+    pub clusters: usize,
 }
 
 impl Recorded {

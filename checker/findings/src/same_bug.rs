@@ -7,7 +7,8 @@ use fencepost_checker::verdict::Symptom;
 
 use crate::results::RUN;
 use crate::{
-    ALL_FAULTS, CaseResult, Failure, Frame, Hang, Kind, MANY_CALLS, NO_FAULT, SERVICE, STORE, Source,
+    ALL_FAULTS, CaseResult, Failure, Frame, Hang, Kind, MANY_CALLS, NO_FAULT, SERVICE, STORE,
+    Source,
 };
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
@@ -177,8 +178,7 @@ impl CaseResult {
                 return false;
             }
         }
-        let is_repeated =
-            own_key.kind == other_key.kind || (is_basic(self) && is_basic(other));
+        let is_repeated = own_key.kind == other_key.kind || (is_basic(self) && is_basic(other));
         let is_alike = own_key == other_key || self.has_cause_of(other);
         let is_same_bug = (is_contained && is_repeated) || (is_alike && !self.is_apart_from(other));
         is_same_bug && self.known == other.known
@@ -280,10 +280,16 @@ impl CaseResult {
             return false;
         };
         let is_crash_after_loss = |failure: &Failure| {
-            failure.is_crash() && failure.server.lost.as_ref().is_some_and(|lost| !lost.is_empty())
+            failure.is_crash()
+                && failure
+                    .server
+                    .lost
+                    .as_ref()
+                    .is_some_and(|lost| !lost.is_empty())
         };
 
-        let single_try = (original.server.crash_point.as_ref()).and_then(|point| point.case.as_ref());
+        let single_try =
+            (original.server.crash_point.as_ref()).and_then(|point| point.case.as_ref());
         single_try == Some(&self.id)
             && is_crash_after_loss(own)
             && is_crash_after_loss(original)
@@ -401,7 +407,8 @@ mod tests {
             let failure = case
                 .failure
                 .insert(Failure::new(check, SERVICE, String::new(), 0));
-            (failure.fault, failure.server.crash_point) = (Some(fault.into()), Some(Default::default()));
+            (failure.fault, failure.server.crash_point) =
+                (Some(fault.into()), Some(Default::default()));
             case
         };
         let lost = case(checks::DOUBLE_HOLDER_SERVICE, "crash");

@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 
 use super::execute;
-use super::results::{Results, put_aside};
+use super::results::{Batch, put_aside};
 
 /// A run is considered hung if it takes this much longer than its load.
 const SLACK: Duration = Duration::from_secs(600);
@@ -43,7 +43,7 @@ impl Pool {
 /// # Errors
 /// If the results cannot be saved.
 pub async fn carry_out(
-    results: &mut Results,
+    results: &mut Batch,
     pool: Pool,
     told: impl FnMut(&Row),
 ) -> Result<bool, String> {
@@ -52,7 +52,7 @@ pub async fn carry_out(
 
 /// The same, but it stops when `interrupted` completes, and not on Ctrl-C.
 pub(crate) async fn carry_out_until(
-    results: &mut Results,
+    results: &mut Batch,
     pool: Pool,
     mut told: impl FnMut(&Row),
     interrupted: impl Future<Output = ()>,

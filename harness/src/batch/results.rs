@@ -50,7 +50,8 @@ impl File {
 /// The name of a matrix's results file. A batch with this name also writes `matrix.html`.
 const MATRIX: &str = "matrix.json";
 
-pub struct Results {
+/// The folder of a batch, with its plan and the row of each finished run.
+pub struct Batch {
     dir: PathBuf,
     name: &'static str,
     title: String,
@@ -118,7 +119,7 @@ fn check_reports(dir: &Path, name: &str) -> Result<(), String> {
     outputs::check_files(dir, &reports).map_err(|e| e.to_string())
 }
 
-impl Results {
+impl Batch {
     /// The arguments of `fencepost` that execute or repeat one of the runs.
     pub(crate) fn command(&self, planned: &Planned) -> Vec<String> {
         let mut words = planned.command();
@@ -197,7 +198,7 @@ impl Results {
     ) -> Result<Self, String> {
         check_reports(dir, name)?;
         let absolute = dir.canonicalize();
-        Ok(Results {
+        Ok(Batch {
             dir: absolute.map_err(|e| format!("{}: {e}", dir.display()))?,
             name,
             title: title.into(),

@@ -104,7 +104,9 @@ pub(crate) fn notes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Vec<String> 
 fn paragraphs(rows: &[Row]) -> String {
     let store = Vec::from_iter(whose_store::of_batch(rows));
     let lines = [store, lost::pooled(rows), notes(rows)].concat();
-    let lines = lines.iter().map(|line| format!("\n{}\n", md(&clip(line, REASON))));
+    let lines = lines
+        .iter()
+        .map(|line| format!("\n{}\n", md(&clip(line, REASON))));
     lines.collect()
 }
 

@@ -139,9 +139,9 @@ pub(crate) fn repeat_finding(planned: &Planned, batch: &Path) -> Option<Vec<Stri
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use fencepost_checker::exit;
     use fencepost_history::run::Facts;
     use fencepost_reports::suite::{CaseResult, CaseStatus};
-    use fencepost_checker::exit;
 
     use super::*;
 

@@ -18,7 +18,7 @@ use super::explored::{Explored, instead};
 use super::process::{Exit, OrFail, block_on};
 use super::{run, show};
 use crate::batch::{
-    self, Planned, Pool, Results, Row, carry_out, folder, named, output_folder, summary, table,
+    self, Batch, Planned, Pool, Row, carry_out, folder, named, output_folder, summary, table,
 };
 use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 use crate::hunt::vary;
@@ -89,8 +89,7 @@ pub(crate) fn main(args: &Args) -> Exit {
         return Ok(arguments::print_runs(&named(vec![first]), false));
     }
     let dir = output_folder(args.out.as_deref(), "runs/hunt", FILE).or_fail(exit::USAGE)?;
-    let mut results =
-        Results::create(dir, FILE, &scenario.name, Vec::new()).or_fail(exit::USAGE)?;
+    let mut results = Batch::create(dir, FILE, &scenario.name, Vec::new()).or_fail(exit::USAGE)?;
     let interrupted = block_on(hunt(args, &scenario, &mut results))?.or_fail(exit::HARNESS)?;
     Ok(tell(&results, interrupted))
 }
@@ -109,7 +108,7 @@ fn plan(args: &Args, s: &Scenario, seed: u64) -> Result<Planned, String> {
 }
 
 /// Runs the hunt, and returns whether the user interrupted it.
-async fn hunt(args: &Args, s: &Scenario, results: &mut Results) -> Result<bool, String> {
+async fn hunt(args: &Args, s: &Scenario, results: &mut Batch) -> Result<bool, String> {
     let end = Instant::now() + args.budget;
     let pool = Pool {
         jobs: args.jobs.get(),
@@ -198,7 +197,7 @@ fn is_conclusive(rows: &[Row]) -> bool {
     passed * 2 > rows.len() && !is_over(rows)
 }
 
-fn tell(results: &Results, interrupted: bool) -> ExitCode {
+fn tell(results: &Batch, interrupted: bool) -> ExitCode {
     let rows = results.rows();
     println!("{}.\n", summary::tally(rows));
     let Some(row) = rows.iter().find(|r| found(r)) else {

@@ -17,7 +17,7 @@ use fencepost_systems::outputs;
 
 use super::process::{Exit, OrFail, block_on, fail};
 use super::{run, show};
-use crate::batch::{self, Planned, Pool, Results, Row, carry_out, folder, named};
+use crate::batch::{self, Batch, Planned, Pool, Row, carry_out, folder, named};
 use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 use crate::hunt::{Place, to_toml};
 
@@ -97,9 +97,9 @@ pub(crate) fn main(args: &Args) -> Exit {
     Ok(ExitCode::SUCCESS)
 }
 
-fn open(args: &Args) -> Result<Results, String> {
+fn open(args: &Args) -> Result<Batch, String> {
     outputs::check_files(&args.out, &["risk.json", "risk.html"]).map_err(|e| e.to_string())?;
-    let mut results = Results::create(&args.out, "runs.json", "risk", Vec::new())?;
+    let mut results = Batch::create(&args.out, "runs.json", "risk", Vec::new())?;
     results.plan_more(planned(args, results.dir())?);
     Ok(results)
 }
@@ -146,7 +146,7 @@ fn planned(args: &Args, dir: &Path) -> Result<Vec<Planned>, String> {
 }
 
 /// Writes `risk.json` and `risk.html`. Returns how many times a holder was paused in all runs.
-fn map(args: &Args, results: &Results) -> Result<u64, String> {
+fn map(args: &Args, results: &Batch) -> Result<u64, String> {
     let mut map = Map {
         format: 1,
         system: args.system.clone(),

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::process::{Exit, OrFail, block_on};
 use super::{show, test};
-use crate::batch::{Pool, Results, carry_out, summary, table as runs_table};
+use crate::batch::{Batch, Pool, carry_out, summary, table as runs_table};
 use crate::cli::arguments;
 use crate::selftest::{self, Machine, Plan, Row, Wish, table};
 
@@ -125,7 +125,7 @@ pub(crate) fn main(args: &Args) -> Exit {
 }
 
 /// Plans the runs, and creates the output folder with the files that they need.
-fn prepare(args: &Args, machine: &Machine) -> Result<(Plan, Results), String> {
+fn prepare(args: &Args, machine: &Machine) -> Result<(Plan, Batch), String> {
     let controls = selftest::controls().map_err(|e| e.to_string())?;
     // Refuse before touching any file of an earlier self-test.
     let taken = args.out.join(RUNS);
@@ -156,7 +156,7 @@ fn prepare(args: &Args, machine: &Machine) -> Result<(Plan, Results), String> {
     for one in &plan.runs {
         test::check_planned(one).map_err(|e| format!("{}: {e}", one.run))?;
     }
-    let results = Results::create(&args.out, RUNS, "selftest", plan.runs.clone())?;
+    let results = Batch::create(&args.out, RUNS, "selftest", plan.runs.clone())?;
     Ok((plan, results))
 }
 

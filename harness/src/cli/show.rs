@@ -16,7 +16,7 @@ use fencepost_secrets::out::raw;
 use serde_json::json;
 
 use crate::batch::noise::Compared;
-use crate::batch::{Results, lost, summary, table};
+use crate::batch::{Batch, lost, summary, table};
 
 /// Prints the run's verdict, figures and folder as one JSON object.
 pub(crate) fn json(report: &Report) {
@@ -139,7 +139,7 @@ fn report_line(dir: &Path) -> Option<String> {
 /// Prints a batch: a table, the changes from a baseline, each failure with the command that repeats
 /// it, and the result. It omits the findings and notes of the tests in `explained`, which were
 /// printed before.
-pub(crate) fn results(results: &Results, page: &str, explained: &[&str]) {
+pub(crate) fn results(results: &Batch, page: &str, explained: &[&str]) {
     let rows = results.rows();
     println!("\n{}", table::fitted(&table::of(rows)));
     for line in lost::pooled(rows) {

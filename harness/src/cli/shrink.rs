@@ -16,7 +16,7 @@ use fencepost_systems::scenario::Scenario;
 
 use super::process::{Exit, OrFail, block_on, fail};
 use super::show;
-use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, folder, summary};
+use crate::batch::{self, Batch, Planned, Pool, Row, carry_out, clear, folder, summary};
 use crate::cli::arguments;
 use crate::hunt::{Size, Smaller, smaller, to_toml};
 
@@ -299,7 +299,7 @@ impl Search<'_> {
         std::fs::create_dir_all(&tries).map_err(failed(&tries))?;
         let file = tries.join("try.toml");
         write_whole(&file, to_toml(s)?).map_err(failed(&file))?;
-        let mut results = Results::create(&tries, "tries.json", "shrink", Vec::new())?;
+        let mut results = Batch::create(&tries, "tries.json", "shrink", Vec::new())?;
         let pool = Pool::retrying_once(self.args.jobs.get());
         let mut shown = Shown::default();
         loop {

@@ -1,7 +1,8 @@
 //! `fencepost test`: finds bugs in a lock client by disturbing each of its requests, or in a lock
 //! service by faulting its servers.
 
-mod thorough;
+mod runs;
+mod schedule;
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use fencepost_checker::exit;
 use fencepost_history::units;
 use fencepost_reports::row;
 use fencepost_reports::row::Planned;
-use fencepost_reports::suite::{self as pages, CaseStatus, Results};
+use fencepost_reports::suite::{self as pages, CaseStatus, GapCause, Results};
 use fencepost_secrets::out::raw;
 use fencepost_secrets::passwords;
 use fencepost_suite::{NO_SYSTEM, Options, Selection, known_file};
@@ -24,9 +25,10 @@ use fencepost_testbed::worker::launch;
 use fencepost_testbed::{StoreService, network};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::process::{block_on, fail, parse};
+use super::process::{OrFail, block_on, fail, parse};
 use super::run::parameters;
 use super::show;
+use crate::batch::runs_as_cases;
 use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 
 /// The shortest and the longest lease that --ttl accepts.
@@ -86,12 +88,9 @@ pub(crate) struct Args {
     /// servers; with --servers, add second faults and membership changes
     #[arg(long, conflicts_with = "case")]
     thorough: bool,
-    /// Run only the cases, and print their results for the parent process
-    #[arg(long, hide = true)]
-    first_stage: bool,
-    /// The folder in which the first stage meets the run under all faults
-    #[arg(long, hide = true, value_name = "DIR")]
-    rendezvous: Option<PathBuf>,
+    /// Leave out the runs under faults that --servers and --thorough add to the cases
+    #[arg(long)]
+    cases_only: bool,
     /// The most cases that run at once; each needs one process of the worker [default: usually 48,
     /// or fewer if processor time or memory is short]
     #[arg(long, value_name = "N", value_parser = arguments::jobs)]
@@ -111,46 +110,59 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
-    let (mut options, system) = match options(args) {
+    let (options, system) = match options(args) {
         Ok(opened) => opened,
         Err(e) => return fail(exit::USAGE, e),
     };
     if args.service.plan {
         return print_plan(args, system.as_deref(), &options.worker);
     }
+
+    let subject = runs::Subject {
+        name: &args.system,
+        has_selection: !args.case.is_empty(),
+        service: &args.service,
+        options: &options,
+        system: system.as_deref(),
+    };
+    let runs = match subject.runs() {
+        Ok(runs) => runs,
+        Err(e) => return fail(exit::INTERNAL, e),
+    };
+
     let known = options.known.clone();
-    let finish = |(dir, results): (PathBuf, Results)| {
-        let mut results = passwords::masked(results);
-        known.apply(&mut results);
-        conclude(&dir, &results, args.json)
-    };
-    // A user's running cluster gets only the faults of the cases, which never overlap by chance.
-    let owns_servers = system
-        .as_ref()
-        .is_some_and(|system| system.running().is_none());
-    let has_scenarios = if args.servers {
-        owns_servers && args.case.is_empty()
+    let tested = if runs.is_empty() || args.cases_only {
+        run_cases(args, options, system, &runs)
     } else {
-        args.thorough
+        schedule::run(&options, runs, &|| progress_bar(args.json))
     };
-    if has_scenarios && !args.first_stage && !args.list_cases {
-        let request = thorough::Request {
-            system: &args.system,
-            store: args.service.store.as_deref(),
-            on: args.service.on().map(HostKind::name),
-            params: &passwords::refer_in_words(&args.service.params),
-            progress_bar: &|| progress_bar(args.json),
-        };
-        let tested = thorough::run(&request, &options, system.as_deref());
-        return tested.map_or_else(|code| code, finish);
+    match tested {
+        Err(code) => code,
+        Ok((_, results)) if args.list_cases => list_cases(&results, args.json),
+        Ok((dir, results)) => {
+            let mut results = passwords::masked(results);
+            known.apply(&mut results);
+            conclude(&dir, &results, args.json)
+        }
     }
+}
+
+/// Runs the cases in this process, and returns their folder and results. Each of `left_out` is a
+/// gap, unless the folder has its result.
+fn run_cases(
+    args: &Args,
+    mut options: Options,
+    system: Option<Box<dyn System>>,
+    left_out: &[runs::Run],
+) -> Result<(PathBuf, Results), ExitCode> {
     // A lock without a server may use any service of this machine, so it keeps the machine's
     // network.
     if let Some(system) = &system
         && let Err(e) = network::enter(system.running(), options.host)
     {
-        return fail(exit::HARNESS, format!("{}: {e}", args.system));
+        return Err(fail(exit::HARNESS, format!("{}: {e}", args.system)));
     }
+
     let scratch = args.list_cases.then(tempfile::tempdir).and_then(Result::ok);
     options.out = (scratch.as_ref().map(|dir| dir.path().into())).or(options.out);
     let bar = progress_bar(args.json);
@@ -160,13 +172,23 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         &bar,
     ));
     bar.finish_and_clear();
-    match tested {
-        Err(code) => code,
-        Ok(Err(e)) => fail(e.exit_code(), e),
-        Ok(Ok(tested)) if args.first_stage => thorough::print_first_stage(tested),
-        Ok(Ok((_, results))) if args.list_cases => list_cases(&results, args.json),
-        Ok(Ok(tested)) => finish(tested),
+    let (dir, mut results) = tested?.map_err(|e| fail(e.exit_code(), e))?;
+
+    if args.thorough && !args.servers {
+        results.command.insert(2, "--thorough".into());
     }
+    if args.cases_only {
+        results.command.insert(2, schedule::CASES_ONLY.into());
+    }
+    for run in left_out {
+        let case = results
+            .cases
+            .push_mut(runs_as_cases::planned_case(&run.planned));
+        (case.status, case.gap_cause) = (CaseStatus::NotApplicable, Some(GapCause::Setup));
+        case.reason = format!("{} leaves out the runs", schedule::CASES_ONLY);
+    }
+    let results = runs_as_cases::add(&dir, results).or_fail(exit::HARNESS)?;
+    Ok((dir, results))
 }
 
 fn print_plan(args: &Args, system: Option<&dyn System>, worker: &[String]) -> ExitCode {
@@ -220,24 +242,18 @@ fn list_cases(results: &Results, json: bool) -> ExitCode {
     })
 }
 
-/// Implements `fencepost check` for the folder of a finished test, by repeating its checks.
-pub(super) fn check_again(dir: &Path, json: bool) -> ExitCode {
+/// Implements `fencepost check` for the folder of a test. `recover` repeats the checks of its cases.
+pub(super) fn check_again(
+    dir: &Path,
+    json: bool,
+    recover: impl FnOnce() -> Result<Results, String>,
+) -> ExitCode {
     if let Err(e) = outputs::check_files(dir, &outputs::REPORTS) {
         return fail(exit::USAGE, e);
     }
-    match fencepost_suite::check_again(dir)
-        .and_then(|results| thorough::with_scenario_cases(dir, results))
-    {
+    match recover().and_then(|results| runs_as_cases::add(dir, results)) {
         Ok(results) => conclude(dir, &results, json),
         Err(e) => fail(exit::MALFORMED, e),
-    }
-}
-
-/// Implements `fencepost check` for a test that was killed, by reporting its recovered `results`.
-pub(super) fn conclude_salvaged(dir: &Path, results: &Results, json: bool) -> ExitCode {
-    match outputs::check_files(dir, &outputs::REPORTS) {
-        Ok(()) => conclude(dir, results, json),
-        Err(e) => fail(exit::USAGE, e),
     }
 }
 
@@ -342,7 +358,7 @@ fn check_flags(args: &Args) -> Result<(), String> {
     if args.seed.is_some() && !args.servers {
         return Err("the client cases take no seed; remove --seed, or add --servers".into());
     }
-    if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(thorough::PREFIX)) {
+    if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(runs_as_cases::PREFIX)) {
         let name = name.replace("all-faults", "--faults all");
         return Err(format!(
             "this case is a scenario; repeat it with `fencepost run {name}`, as printed with its finding"
@@ -419,10 +435,6 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         known: known_file::of_options(args.known.as_deref(), args.strict_known)?,
         thorough: args.thorough,
         out: args.out.clone(),
-        rendezvous: args
-            .rendezvous
-            .as_deref()
-            .map(fencepost_suite::Rendezvous::at),
         flags: flags(args),
     };
     Ok((options, system))

@@ -80,8 +80,7 @@ impl Shelf {
             .runs
             .sort_by(|a, b| (&b.started, &a.path).cmp(&(&a.started, &b.path)));
         found.pages.sort();
-        shelf::list(&found.runs, words, &found.pages, found.more)
-        .map_err(|e| e.to_string())
+        shelf::list(&found.runs, words, &found.pages, found.more).map_err(|e| e.to_string())
     }
 
     /// Renders a side-by-side comparison of runs.

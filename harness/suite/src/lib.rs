@@ -26,7 +26,6 @@ mod cases;
 mod driver;
 mod findings;
 mod options;
-mod rendezvous;
 mod schedule;
 
 use std::path::{Path, PathBuf};
@@ -44,10 +43,9 @@ pub use self::cases::NO_SYSTEM;
 pub use self::cases::selection::Selection;
 pub use self::driver::probe_overload;
 pub use self::findings::known_file;
-pub use self::findings::salvage::salvage;
+pub use self::findings::salvage::{begun, salvage};
 use self::findings::{gaps, verdict};
 pub use self::options::Options;
-pub use self::rendezvous::Rendezvous;
 pub use self::schedule::SURVEY;
 
 /// Runs the server cases or the client cases in a new folder, and returns it with the results. They
@@ -61,26 +59,11 @@ pub async fn run(
     bar: &ProgressBar,
 ) -> Result<(PathBuf, Results), RunError> {
     let run_id = fencepost_testbed::new_run_id();
-    let folder = match &options.out {
-        Some(dir)
-            if dir
-                .read_dir()
-                .is_ok_and(|mut entries| entries.next().is_some()) =>
-        {
-            return Err(FolderError::NotEmpty {
-                path: dir.display().to_string(),
-            }
-            .into());
-        }
-        Some(dir) => RunFolder::at(dir)?,
-        None => RunFolder::fresh(Path::new("runs"), "test", &run_id)?,
-    };
+    let folder = empty_folder(options.out.as_deref(), &run_id)?;
 
-    let rendezvous = options.rendezvous.clone();
-    let mut request = gaps::Request {
+    let request = gaps::Request {
         cases: options.cases.0.clone(),
         has_search: options.budget.is_some(),
-        is_ended_by_run: false,
     };
     let results = if options.servers {
         schedule::test_servers(options, &folder.dir, bar).await
@@ -91,9 +74,23 @@ pub async fn run(
     // The reports quote the logs.
     fencepost_systems::host::log_pipe::catch_up(&folder.dir);
     let mut results = results?;
-    request.is_ended_by_run = rendezvous.is_some_and(|rendezvous| rendezvous.has_finding());
     gaps::add(&mut results, &request);
     Ok((folder.dir, results))
+}
+
+/// Claims the folder `out`, or else a new one in `runs/`.
+///
+/// # Errors
+/// If the folder is not empty, or cannot be created.
+pub fn empty_folder(out: Option<&Path>, run_id: &str) -> Result<RunFolder, FolderError> {
+    let Some(dir) = out else {
+        return RunFolder::fresh(Path::new("runs"), "test", run_id);
+    };
+    if (dir.read_dir()).is_ok_and(|mut entries| entries.next().is_some()) {
+        let path = dir.display().to_string();
+        return Err(FolderError::NotEmpty { path });
+    }
+    RunFolder::at(dir)
 }
 
 /// Opens the host for the servers, runs the client cases, and stops the servers again, even after

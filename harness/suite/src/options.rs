@@ -10,7 +10,6 @@ use fencepost_systems::host::HostKind;
 use fencepost_systems::system::{Params, Which};
 
 use super::cases::selection::Selection;
-use super::rendezvous::Rendezvous;
 
 /// The settings of one test. Most fields hold the command-line flag of the same name.
 pub struct Options {
@@ -52,9 +51,6 @@ pub struct Options {
     /// The folder for the results, which must be empty or absent. The default is a new one in
     /// `runs/`.
     pub out: Option<PathBuf>,
-    /// With `--servers --thorough`, the means to signal to the parent process, which starts a run
-    /// with all faults while the server cases are running.
-    pub rendezvous: Option<Rendezvous>,
     /// The words between `fencepost test` and `--` that select the lock.
     pub flags: Vec<String>,
 }

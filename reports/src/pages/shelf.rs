@@ -209,7 +209,10 @@ mod tests {
         let row =
             |name: &str, first: &str| (name.to_owned(), vec![first.to_owned(), "holds".to_owned()]);
         let it = Beside {
-            runs: vec![expected("unfenced", &["lost-update"]), expected("fenced", &[])],
+            runs: vec![
+                expected("unfenced", &["lost-update"]),
+                expected("fenced", &[]),
+            ],
             rows: vec![row("deadlock", "holds"), row("lost-update", "violated")],
         };
         let html = beside(&it).unwrap();

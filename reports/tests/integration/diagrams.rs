@@ -43,7 +43,10 @@ fn diagram(history: History, mut trace: Vec<Value>, servers: Option<usize>) -> S
     case.failure.insert(failure).lock = Some("L".into());
     let mut results = Results::new(Vec::new(), Facts::default());
     results.cases.push(case);
-    results.servers = servers.map(|nodes| ServerSummary::new(nodes, None));
+    results.servers = servers.map(|nodes| ServerSummary {
+        nodes,
+        ..Default::default()
+    });
     suite::write(dir.path(), &results).unwrap();
     let html = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
     html[html.find("<svg").unwrap()..html.find("</svg>").unwrap()].replace("&#39;", "'")

@@ -8,10 +8,10 @@ use fencepost_checker::judge::Judged;
 use fencepost_checker::verdict::{CheckResult, Role, Symptom};
 use fencepost_history::stamp::millis;
 
-use crate::kind::Kind;
 use crate::causes::{can_cause, is_safety, is_summary};
 use crate::failure::Failure;
 use crate::incident::{has_overdue_holder, has_paused_acquire, time_of};
+use crate::kind::Kind;
 use crate::results::RUN;
 
 /// A violation explains what follows on its lock within two leases, or within this many nanoseconds

@@ -137,10 +137,10 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         return fail(exit::USAGE, e);
     }
     if path.join(fencepost_reports::suite::RESULTS_FILE).exists() {
-        return super::test::check_again(path, args.json);
+        return super::test::check_again(path, args.json, || fencepost_suite::check_again(path));
     }
     if let Some(results) = fencepost_suite::salvage(path) {
-        return super::test::conclude_salvaged(path, &results, args.json);
+        return super::test::check_again(path, args.json, || Ok(results));
     }
     let ours = path.join("history.jsonl");
     if ours.exists() || path.join("run.json").exists() {

@@ -10,7 +10,7 @@ use fencepost_reports::suite;
 use fencepost_reports::words::clip;
 use fencepost_secrets::out::raw;
 
-use crate::batch::{Results, Row, summary, table, test};
+use crate::batch::{Batch, Row, summary, table, test};
 
 /// The most errors that GitHub shows for one step. It silently drops the rest.
 const SHOWN: usize = 10;
@@ -18,7 +18,7 @@ const SHOWN: usize = 10;
 const LONGEST: usize = 2000;
 
 /// Prints the annotations, and appends to the job summary if GitHub provides one.
-pub(crate) fn annotate(results: &Results) {
+pub(crate) fn annotate(results: &Batch) {
     let mut failed = Vec::from_iter(results.rows().iter().filter(|row| row.has_failed()));
     // The failures that determine the exit code come first.
     failed.sort_by_key(|r| r.code() != Some(results.exit_code()));
@@ -93,7 +93,7 @@ fn at_lines(dir: &Path) -> Vec<String> {
         .collect()
 }
 
-fn annotation(results: &Results, row: &Row) -> String {
+fn annotation(results: &Batch, row: &Row) -> String {
     let command = test::repeat_finding(&row.planned, results.dir());
     let again = summary::shell(&command.unwrap_or_else(|| results.command(&row.planned)));
     let text = format!(

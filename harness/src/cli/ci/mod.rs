@@ -20,7 +20,7 @@ use self::file::Gate;
 pub(super) use self::file::param;
 use super::process::{Exit, OrFail, block_on};
 use super::{packages, show, test};
-use crate::batch::{self, Planned, Pool, Results, Row, carry_out, clear, noise};
+use crate::batch::{self, Batch, Planned, Pool, Row, carry_out, clear, noise};
 use crate::cli::arguments;
 
 /// Run a gate file of tests and scenarios, with one result for CI
@@ -227,7 +227,7 @@ fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {
 
 /// Prints what each test covered and found and the findings of the runs, then the table of all
 /// runs.
-fn print(results: &Results, known_file: Option<&Path>) {
+fn print(results: &Batch, known_file: Option<&Path>) {
     let mut explained = Vec::new();
     for row in results.rows() {
         if let Some(text) = batch::test::text(&row.planned, results.dir()) {
@@ -237,7 +237,8 @@ fn print(results: &Results, known_file: Option<&Path>) {
     }
 
     let (in_full, _) = batch::findings::split_failures(results.dir(), results.rows());
-    let is_violated_run = |row: &&Row| row.planned.test.is_none() && row.code() == Some(exit::VIOLATED);
+    let is_violated_run =
+        |row: &&Row| row.planned.test.is_none() && row.code() == Some(exit::VIOLATED);
     for row in in_full.into_iter().filter(is_violated_run) {
         if let Ok(digest) = Digest::read(&results.dir().join(&row.planned.run), Pass::default()) {
             println!("{}:\n{}\n", row.planned.run, digest.explanation());
@@ -286,18 +287,18 @@ fn read(args: &Args) -> Result<(Gate, Vec<Planned>), String> {
     Ok((gate, file::part(planned, args.shard.unwrap_or((1, 1)))))
 }
 
-fn open(args: &Args, planned: Vec<Planned>) -> Result<Results, String> {
+fn open(args: &Args, planned: Vec<Planned>) -> Result<Batch, String> {
     const NAME: &str = "ci.json";
     let title = args.file.file_stem().unwrap_or_default().to_string_lossy();
     let usual = PathBuf::from("runs/ci");
     let dir = args.out.as_ref().unwrap_or(&usual);
     if args.resume {
-        return Results::resume(dir, NAME, &title, planned);
+        return Batch::resume(dir, NAME, &title, planned);
     }
     if args.out.is_none() {
         clear(dir, NAME)?;
     }
-    Results::create(dir, NAME, &title, planned)
+    Batch::create(dir, NAME, &title, planned)
 }
 
 /// Reads the baselines. Each must have enough runs to distinguish a change from noise.
@@ -314,7 +315,7 @@ fn baseline(path: &Path, planned: &[Planned]) -> Result<Vec<Row>, String> {
         now.all(|p| p.fingerprint == row.planned.fingerprint)
     };
     let (same, changed): (Vec<Row>, Vec<Row>) =
-        Results::rows_of(path)?.into_iter().partition(is_same);
+        Batch::rows_of(path)?.into_iter().partition(is_same);
     // A changed scenario is a gap, which the gate reports with its results.
     match noise::can_tell(&same, planned) {
         Err(e) if changed.is_empty() => Err(format!("--baseline {}: {e}", path.display())),

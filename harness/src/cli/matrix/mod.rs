@@ -14,7 +14,7 @@ pub(crate) use self::args::Args;
 use super::explored::{Explored, instead};
 use super::process::{Exit, OrFail, block_on};
 use super::{arguments, show};
-use crate::batch::{Pool, Results, Row, carry_out, output_folder};
+use crate::batch::{Batch, Pool, Row, carry_out, output_folder};
 
 pub(crate) fn main(args: &Args) -> Exit {
     const FILE: &str = "matrix.json";
@@ -27,7 +27,7 @@ pub(crate) fn main(args: &Args) -> Exit {
         return Ok(arguments::print_runs(&planned, args.json));
     }
     let dir = output_folder(args.out.as_deref(), "runs/matrix", FILE).or_fail(exit::USAGE)?;
-    let mut results = Results::create(dir, FILE, "matrix", planned).or_fail(exit::USAGE)?;
+    let mut results = Batch::create(dir, FILE, "matrix", planned).or_fail(exit::USAGE)?;
     let left_out = plan::left_out(args);
     if !left_out.is_empty() {
         let text = format!(
@@ -51,7 +51,7 @@ pub(crate) fn main(args: &Args) -> Exit {
 
 /// Executes all runs once, then repeats them with new seeds until `--budget` has passed. Returns
 /// the lock states that were hit, for `--explore`.
-async fn rounds(args: &Args, results: &mut Results) -> Result<Explored, String> {
+async fn rounds(args: &Args, results: &mut Batch) -> Result<Explored, String> {
     // The verdicts follow in the table, so this only counts.
     let (ended, failed) = (Cell::new(0), Cell::new(0));
     let tell = |row: &Row| {

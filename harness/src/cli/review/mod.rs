@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 pub(crate) use self::args::Args;
-use crate::batch::{Planned, Pool, Results, Row, carry_out, output_folder, table};
+use crate::batch::{Batch, Planned, Pool, Row, carry_out, output_folder, table};
 use crate::cli::process::{Exit, OrFail, block_on};
 use crate::cli::{arguments, show};
 
@@ -37,7 +37,7 @@ pub(super) fn main(args: &Args) -> Exit {
     }
     let dir =
         output_folder(args.out.as_deref(), "runs/review", REVIEW_FILE).or_fail(exit::USAGE)?;
-    let mut results = Results::create(dir, REVIEW_FILE, "review", planned).or_fail(exit::USAGE)?;
+    let mut results = Batch::create(dir, REVIEW_FILE, "review", planned).or_fail(exit::USAGE)?;
     let interrupted = block_on(run_all(args, &mut results))?.or_fail(exit::HARNESS)?;
     let overview = review::write(results.dir()).or_fail(exit::HARNESS)?;
     if args.json {
@@ -56,7 +56,7 @@ pub(super) fn main(args: &Args) -> Exit {
 
 /// Runs each load alone, so that the candidates do not slow each other down. It then runs the
 /// tests, and tries each race again. Returns whether the review was interrupted.
-async fn run_all(args: &Args, results: &mut Results) -> Result<bool, String> {
+async fn run_all(args: &Args, results: &mut Batch) -> Result<bool, String> {
     let (loads, tests): (Vec<_>, Vec<_>) =
         (results.left().into_iter()).partition(|p| p.test.is_none());
     let (of_servers, mut light): (Vec<_>, Vec<_>) =
@@ -101,7 +101,7 @@ async fn run_all(args: &Args, results: &mut Results) -> Result<bool, String> {
 
 /// Runs one group of runs after another, and measures the machine's load between the groups.
 struct Stages<'a> {
-    results: &'a mut Results,
+    results: &'a mut Batch,
     is_quiet: bool,
     /// Only the further tries of a race have other seeds.
     first_seed: u64,

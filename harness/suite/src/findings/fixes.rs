@@ -8,9 +8,9 @@
 //! the client already does. In the texts, to "promise" something is to declare it as a property of
 //! the lock.
 
-use fencepost_findings::Kind;
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Role;
+use fencepost_findings::Kind;
 use fencepost_history::names;
 use fencepost_reports::suite::Key;
 
@@ -151,7 +151,9 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         name: "server-clock",
-        fits: |d| d.follows(&[names::WALL_CLOCK]) && (d.shows(Kind::TwoHolders) || d.shows(Kind::Lost)),
+        fits: |d| {
+            d.follows(&[names::WALL_CLOCK]) && (d.shows(Kind::TwoHolders) || d.shows(Kind::Lost))
+        },
         text: "Let the server decide when a lease has expired, and keep the client's deadline on a monotonic clock. If your clocks are synchronised, promise `synchronised_clocks`.",
     },
     Fix {

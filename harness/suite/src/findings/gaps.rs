@@ -20,9 +20,6 @@ pub(crate) struct Request {
     pub cases: Vec<String>,
     /// Whether `--budget` was given, which asks for generated cases after the fixed ones.
     pub has_search: bool,
-    /// Whether `--fail-fast` has ended the cases for a finding of the run under all faults. That
-    /// finding is not yet in the results.
-    pub is_ended_by_run: bool,
 }
 
 /// Adds to `results` the gaps between what the test did and what `request` asked for.
@@ -54,7 +51,7 @@ pub(crate) fn add(results: &mut Results, request: &Request) {
     }
 
     // A test that stopped early must not pass, because its remaining cases never ran.
-    if results.stopped_early && !request.is_ended_by_run && results.exit_code() == exit::OK {
+    if results.stopped_early && results.exit_code() == exit::OK {
         let reason = "a known finding hangs or ends the client in every case, so the test stopped";
         results.cases.push(not_reached(
             REMAINING,
@@ -95,7 +92,6 @@ mod tests {
         let mut request = Request {
             cases: vec![named.into()],
             has_search: false,
-            is_ended_by_run: false,
         };
         change(&mut results, &mut request);
         add(&mut results, &request);
@@ -124,13 +120,5 @@ mod tests {
             exit_code(None, "*", |results, _| results.stopped_early = true),
             exit::NOT_APPLIED
         );
-    }
-
-    #[test]
-    fn a_finding_of_the_run_leaves_no_gap() {
-        let code = exit_code(None, "*", |results, request| {
-            (results.stopped_early, request.is_ended_by_run) = (true, true);
-        });
-        assert_eq!(code, exit::OK);
     }
 }

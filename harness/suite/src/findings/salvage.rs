@@ -45,6 +45,11 @@ pub(crate) fn begin_test(dir: &Path, results: &Results, known: &KnownFindings) -
     write(&dir.join(TEST_FILE), &Started { results, known })
 }
 
+/// The results of the test in `dir` as they were before any case, once its cases have begun.
+pub fn begun(dir: &Path) -> Option<Results> {
+    read::<Started>(&dir.join(TEST_FILE)).map(|started| started.results)
+}
+
 /// Saves the name and description of a case in `dir`, the folder of an attempt at it.
 pub(crate) fn begin_attempt(dir: &Path, planned: &CaseResult) -> io::Result<()> {
     write(&dir.join(CASE_FILE), planned)

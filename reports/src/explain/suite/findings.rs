@@ -138,8 +138,7 @@ impl<'a> Finding<'a> {
         if self.leak().is_some() {
             shown.extend(Trigger::ALL);
         }
-        let (mut variants, mut symptoms) =
-            (Vec::new(), BTreeSet::from([self.failure.key().kind]));
+        let (mut variants, mut symptoms) = (Vec::new(), BTreeSet::from([self.failure.key().kind]));
         for other in self.others.iter().copied().filter_map(Finding::of) {
             if let Some(trigger) = other.failure.trigger.filter(|t| shown.insert(*t)) {
                 let (id, description) = (&other.case.id, &other.case.description);

@@ -167,7 +167,10 @@ pub(crate) fn logs(
 ) -> Vec<String> {
     let mut lines = Vec::new();
     for log in choose(trace, failure, &spread(test)).chunk_by(|a, b| a.server == b.server) {
-        let server = name_servers(&[log[0].server.unwrap_or_default()], &failure.server.services);
+        let server = name_servers(
+            &[log[0].server.unwrap_or_default()],
+            &failure.server.services,
+        );
         lines.push(format!("{} logged:", server.replacen('s', "S", 1)));
         for line in log {
             let text = json_log::readable(&line.text).unwrap_or_else(|| line.text.clone());

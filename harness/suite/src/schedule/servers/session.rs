@@ -244,35 +244,18 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
 }
 
 /// Runs the queued cases, and then random ones until the budget is spent. With `--fail-fast`, a new
-/// finding ends both these cases and the run under all faults, whichever of them has it.
+/// finding ends them.
 async fn run_queue_and_search(pool: &mut Pool, started: Instant) {
     let cx = pool.cx.clone();
     let options = &cx.site.options;
     let stop = cx.site.stop.child_token();
-
-    // If this fails, the run under all faults only comes later.
-    let rendezvous = options.rendezvous.as_ref();
-    if let Some(rendezvous) = rendezvous.filter(|_| cx.jobs > 1) {
-        let _ = rendezvous.announce_start(&cx.dir);
-    }
-    let _watcher = rendezvous.map(|rendezvous| {
-        AbortOnDropHandle::new(tokio::spawn(
-            rendezvous.clone().cancel_at_finding(stop.clone()),
-        ))
-    });
 
     let mut search = Search::new(&cx.survey.servers, options.seed);
     let has_time = || (options.budget).is_some_and(|budget| started.elapsed() < budget);
     let drawn = std::iter::from_fn(|| has_time().then(|| search.draw()))
         .map(|(list, seed)| (Job::new(list, seed), Purpose::Search));
 
-    let ends_test = |result: &CaseResult| {
-        let is_decisive = options.fail_fast && result.is_new_failure();
-        if is_decisive && let Some(rendezvous) = rendezvous {
-            rendezvous.announce_finding();
-        }
-        is_decisive
-    };
+    let ends_test = |result: &CaseResult| options.fail_fast && result.is_new_failure();
     pool.run(drawn, ends_test, stop).await;
 }
 
@@ -301,6 +284,10 @@ fn first_results(site: &Site, survey: &Survey) -> Results {
     let mut results = empty_results(&site.options, &survey.lock, &site.bar);
     results.command.splice(2..2, own_flags(&site.options));
     let failover_ms = survey.servers.failover.map(|time| time.as_millis() as u64);
-    results.servers = Some(ServerSummary::new(survey.servers.nodes, failover_ms));
+    results.servers = Some(ServerSummary {
+        nodes: survey.servers.nodes,
+        failover_ms,
+        clusters: survey.jobs,
+    });
     results
 }

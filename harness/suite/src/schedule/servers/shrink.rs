@@ -174,10 +174,7 @@ async fn count_repeats(pool: &mut Pool, batch: &mut [Failed], stop: &Cancellatio
 
 /// Whether `other` has a new failure with the symptom of `finding`.
 fn fails_alike(finding: &CaseResult, other: &CaseResult) -> bool {
-    let symptom = finding
-        .failure
-        .as_ref()
-        .map(|failure| failure.key().kind);
+    let symptom = finding.failure.as_ref().map(|failure| failure.key().kind);
     let new = other.with_further().filter(|other| other.known.is_none());
     new.flat_map(|other| &other.failure)
         .any(|failure| Some(failure.key().kind) == symptom)
