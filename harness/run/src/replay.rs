@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 use fencepost_nemesis::schedule::{Scheduler, read_lines};
+use fencepost_systems::refusal::load_saved;
 use fencepost_testbed::RunError;
 
 pub(crate) fn read_schedule(path: &Path) -> Result<Scheduler, RunError> {
@@ -13,7 +14,8 @@ pub(crate) fn read_schedule(path: &Path) -> Result<Scheduler, RunError> {
             path.display()
         ))
     };
-    let text = std::fs::read_to_string(path).map_err(|e| unfit(&e))?;
-    let lines = read_lines(&text).map_err(|e| unfit(&e))?;
+    let bytes = load_saved(path).map_err(|e| unfit(&e))?;
+    let text = str::from_utf8(&bytes).map_err(|e| unfit(&e))?;
+    let lines = read_lines(text).map_err(|e| unfit(&e))?;
     Scheduler::replay(&lines).map_err(|e| unfit(&e))
 }

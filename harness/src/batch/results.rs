@@ -3,6 +3,7 @@
 //! valid and an interrupted batch can resume from it.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,7 @@ use fencepost_findings::known::KnownFindings;
 use fencepost_reports::review::{PAGES, REVIEW_FILE};
 use fencepost_reports::row::{Came, Not, Planned, Row, exit_code, first};
 use fencepost_systems::outputs::{self, Claim};
+use fencepost_systems::refusal::load_saved;
 use serde::{Deserialize, Serialize};
 
 use super::noise::{self, Compared};
@@ -361,7 +363,10 @@ impl Batch {
     /// # Errors
     /// If the file cannot be read.
     pub fn rows_of(path: &Path) -> Result<Vec<Row>, String> {
-        Ok(folder::read::<File>(path)?.rows_with_unfinished())
+        let failed = |e: &dyn Display| format!("{}: {e}", path.display());
+        let bytes = load_saved(path).map_err(|e| failed(&e))?;
+        let file: File = serde_json::from_slice(&bytes).map_err(|e| failed(&e))?;
+        Ok(file.rows_with_unfinished())
     }
 
     pub fn json(&self) -> String {

@@ -134,3 +134,16 @@ fn server_cases_are_checked_from_their_runs() {
     assert_eq!(stdout(&fencepost(dir.path(), "check t")), text);
     assert_eq!(json(&dir.path().join("t/test.json")), results);
 }
+
+#[test]
+fn an_endless_schedule_or_baseline_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let gate = "[[runs]]\nscenarios = ['healthy']\n";
+    fs::write(dir.path().join("gate.toml"), gate).unwrap();
+
+    for line in ["run healthy --replay /dev/zero", "ci --baseline /dev/zero"] {
+        let out = fencepost(dir.path(), line);
+        assert_eq!(code(&out), 2, "{line}: {}", told(&out));
+        assert!(stderr(&out).contains("larger than 128"), "{}", told(&out));
+    }
+}
