@@ -51,9 +51,12 @@ pub(super) async fn delete_again(case: &mut ClientCase) -> Result<Proved, Stop> 
         return Ok(already("no second deletion is needed"));
     }
 
-    // A renewal can create the lock again before C's request arrives. The next deletion then comes
-    // just after that renewal, which leaves C the whole time until the following one.
+    // If C's request is slow, a renewal can create the lock again before it arrives.
     for _ in 0..MAX_DELETIONS {
+        wait_for_pause_in_renewals(case).await?;
+        if !case.holds(A) {
+            break;
+        }
         intervene(case, Intervention::Delete).await?;
 
         // If the same key was there again, A has had its chance to notice the loss. Another key may
@@ -63,7 +66,7 @@ pub(super) async fn delete_again(case: &mut ClientCase) -> Result<Proved, Stop> 
         }
 
         let outcome = probes::pursue(case, C, case.name.clone(), now()).await?;
-        if outcome.is_grant() || !case.holds(A) {
+        if outcome.is_grant() {
             break;
         }
     }
@@ -71,6 +74,19 @@ pub(super) async fn delete_again(case: &mut ClientCase) -> Result<Proved, Stop> 
     let proof = probes::take_over(case, C).await?;
     calls::synchronise(case, A, now()).await?;
     Ok(proof)
+}
+
+/// Waits until a renewal by client A has just returned. One that coincided with C's request would
+/// end A's claim before C is known to hold the lock.
+async fn wait_for_pause_in_renewals(case: &mut ClientCase) -> Result<(), Stop> {
+    let expiry = |case: &ClientCase| case.recorder.grants.get(A, &case.name)?.earliest_expiry;
+    let before = expiry(case);
+
+    // The test does not see the renewals of every client. It has waited for whole leases so far, so
+    // this wait ends at a share of the lease at which clients do not usually renew.
+    let end = now() + case.lock.leases(0.43);
+    case.observe(end, |case| expiry(case) != before).await?;
+    Ok(())
 }
 
 /// Ends client A's hold, and describes what was removed.
