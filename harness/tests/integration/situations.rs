@@ -95,8 +95,10 @@ fn only_the_users_file_waives_a_restart_that_loses_locks() {
 #[test]
 #[ignore = "needs python3 and redis-server"]
 fn a_renewal_at_the_end_of_a_lease_must_count() {
-    let (code, text) = run_python_lock("none", "ConfirmsLateRenewal");
-    assert!(code == 1 && text.contains("late-renewal-"), "{text}");
+    for lock in ["ConfirmsLateRenewal", "ConfirmsOverdueRenewal"] {
+        let (code, text) = run_python_lock("none", lock);
+        assert!(code == 1 && text.contains("late-renewal-"), "{text}");
+    }
 
     let (code, text) = run_python_lock("none", "Renews");
     assert!(code == 0 && text.contains("2 of 2 situations"), "{text}");

@@ -271,4 +271,14 @@ class ConfirmsLateRenewal(Renews):
         return time.monotonic() < held.handle + 0.1
 
 
+class ConfirmsOverdueRenewal(ConfirmsLateRenewal):
+    """Refuses a renewal just after the expiry, but takes a lock that has long been free for its own."""
+
+    def renew(self, held):
+        if Renews.renew(self, held):
+            held.handle = time.monotonic() + held.ttl
+            return True
+        return time.monotonic() > held.handle + 0.3 * held.ttl
+
+
 run(globals()[sys.argv[1]])

@@ -17,11 +17,11 @@ const MAX_SERVERS: usize = 5;
 const LONG_LEASE: f64 = 3.0;
 const BRIEFLY: Span = Span::Fixed(Duration::from_millis(100));
 /// The ages at which leases are renewed in `late-renewal`, as shares of the lease. They are dense
-/// just after its end, because a service notices an expiry only at its next sweep. Each row is
-/// tried with leases of its own.
+/// just after its end, because a service notices an expiry only at its next sweep. The last one
+/// is for a lock that has long been free. Each row is tried with leases of its own.
 const AGES: [[f64; 6]; 2] = [
-    [0.993, 1.003, 1.013, 1.023, 1.033, 1.067],
-    [0.999, 1.008, 1.018, 1.028, 1.04, 1.133],
+    [0.993, 1.003, 1.013, 1.023, 1.033, 1.1],
+    [0.999, 1.008, 1.018, 1.028, 1.05, 1.5],
 ];
 
 pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
@@ -286,13 +286,10 @@ fn isolated_leader(rounds: &mut Rounds, partition: &Plan) {
     let free = script.lock("free");
     locks.push(free.clone());
 
-    // These holders renew all the time, so one renewal comes just before the old leader notices.
-    let mut eager = Vec::new();
-    for server in 0..script.servers() {
-        let client = script.client(PARTITIONED);
-        eager.push(script.hold_unattended(client, &format!("eager-{server}")));
-        let every = Span::Ttl(0.01);
-        script.push([Step::KeepRenewing { client, every }]);
+    let late_holders = Vec::from_iter((0..script.servers()).map(|_| script.client(PARTITIONED)));
+    let mut late_locks = Vec::new();
+    for (server, client) in late_holders.iter().enumerate() {
+        late_locks.push(script.hold_unattended(*client, &format!("late-{server}")));
     }
 
     script.inject(&Plan {
@@ -301,11 +298,19 @@ fn isolated_leader(rounds: &mut Rounds, partition: &Plan) {
     });
     script.contend_through_every_server(PARTITIONED, &[free]);
     script.contend_through_every_server(RIVALS, &locks);
-    for lock in eager {
+    for lock in late_locks {
         script.rival(RIVALS, vec![lock], 0.01, 0.1);
     }
-    // A new leader may restart every lease, so those that the old one renews end a lease later.
+
+    // These holders begin to renew only once there is a new leader. An earlier renewal would wait
+    // for a majority and fail, and its client would then turn to another server.
     script.push([Step::AwaitLeader {}]);
+    for client in late_holders {
+        let every = Span::Ttl(0.01);
+        script.push([Step::KeepRenewing { client, every }]);
+    }
+
+    // A new leader may restart every lease, so those that the old one renews end a lease later.
     script.wait(Span::Ttl(1.2));
     script.heal();
     script.push([Step::AwaitTries { locks }]);
