@@ -104,6 +104,9 @@ pub(crate) struct Args {
     /// An empty folder for the results [default: a new folder in runs/]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Also list the cases that do not apply to this lock
+    #[arg(long, conflicts_with = "json")]
+    verbose: bool,
     /// Print test.json instead of text
     #[arg(long)]
     json: bool,
@@ -142,6 +145,11 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok((dir, results)) => {
             let mut results = passwords::masked(results);
             known.apply(&mut results);
+            if args.verbose {
+                for line in pages::not_applicable(&results) {
+                    println!("{line}");
+                }
+            }
             conclude(&dir, &results, args.json)
         }
     }

@@ -178,13 +178,11 @@ fn the_terminal_text_fits_80_by_24() {
         );
     }
     let text = suite::text(dir.path(), &passing());
-    for wanted in [
-        "renew 3",
-        "release 3",
-        "Not applicable: 2 cases (one server)",
-    ] {
+    for wanted in ["renew 3", "release 3", "2 not applicable"] {
         assert!(text.contains(wanted), "{wanted}: {text}");
     }
+    assert!(!text.contains("one server"), "{text}");
+    assert!(suite::not_applicable(&passing())[0].ends_with("(one server)"));
 }
 
 #[test]

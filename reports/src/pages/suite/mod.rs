@@ -7,7 +7,7 @@ mod text;
 
 use std::path::Path;
 
-pub use self::text::text;
+pub use self::text::{not_applicable, text};
 use crate::ReportError;
 pub use crate::read::suite::*;
 

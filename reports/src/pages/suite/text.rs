@@ -9,7 +9,7 @@ use crate::explain::suite::findings::{self, Finding, some_of};
 use crate::explain::suite::remarks;
 use crate::pages::wrap::{WIDTH, fill, wrap};
 use crate::read::suite::{CaseStatus, Results};
-use crate::words::{clip, of};
+use crate::words::clip;
 
 /// With its indentation, a trace fits 100 columns.
 const TRACE_WIDTH: usize = 96;
@@ -88,19 +88,6 @@ fn coverage(results: &Results) -> Vec<String> {
         .map(|op| format!("{} {}", op.operation, op.requests.len()));
     let mut lines = wrap_list("Requests: ", recorded.collect());
     lines.extend(findings::lists(results));
-    let groups = findings::without_verdict(results).into_iter();
-    let skipped = groups.filter(|(status, reason, _)| {
-        *status == CaseStatus::NotApplicable && results.gaps().all(|case| case.reason != *reason)
-    });
-    let skipped: Vec<String> = skipped
-        .map(|(_, reason, ids)| match ids[..] {
-            [id] => format!("{id} ({reason})"),
-            _ => format!("{} ({reason})", of(ids.len(), "case")),
-        })
-        .collect();
-    if !skipped.is_empty() && results.servers.is_none() {
-        lines.extend(wrap("Not applicable: ", &skipped.join(", ")));
-    }
     for (note, ids) in findings::notes(results) {
         lines.extend(wrap("Note: ", &format!("{note} ({})", some_of(&ids))));
     }
@@ -110,6 +97,22 @@ fn coverage(results: &Results) -> Vec<String> {
             .flat_map(|basis| wrap("", basis)),
     );
     lines
+}
+
+/// The client cases that need a feature which the lock does not have. They leave nothing untested,
+/// so [`text`] only counts them.
+pub fn not_applicable(results: &Results) -> Vec<String> {
+    let mut skipped = Vec::new();
+    for (status, reason, ids) in findings::without_verdict(results) {
+        let is_gap = results.gaps().any(|case| case.reason == reason);
+        if status == CaseStatus::NotApplicable && !is_gap && results.servers.is_none() {
+            skipped.extend(wrap(
+                "Not applicable: ",
+                &format!("{} ({reason})", some_of(&ids)),
+            ));
+        }
+    }
+    skipped.iter().map(|line| printable(line).into()).collect()
 }
 
 pub(super) fn of_finding(dir: &Path, finding: &Finding<'_>) -> Vec<String> {
