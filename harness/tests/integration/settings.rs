@@ -24,6 +24,21 @@ fn assert_prints(out: &Output, exit_code: i32, wanted: &str) {
 }
 
 #[test]
+fn a_plan_checks_the_parameters_of_the_built_in_worker() {
+    let dir = tempfile::tempdir().unwrap();
+    for (parameter, exit_code, wanted) in [
+        ("deadline_check=maybe", 2, "expected a boolean"),
+        ("grace_ms=-1", 2, "grace_ms"),
+        ("deadline_check=false", 0, "only a plan"),
+        ("margin_ms=-5", 0, "only a plan"),
+        ("grace_ms=2s", 0, "only a plan"),
+    ] {
+        let line = format!("run healthy --plan --param {parameter}");
+        assert_prints(&fencepost(dir.path(), &line), exit_code, wanted);
+    }
+}
+
+#[test]
 fn durations_mean_the_same_everywhere() {
     for (text, ms) in [
         ("1h", 3_600_000),

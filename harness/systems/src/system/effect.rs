@@ -1,6 +1,7 @@
 //! Refuses the parameters that a system accepts, but that have no effect on the chosen host or with
 //! the chosen worker. A test would otherwise pass on a cluster that the user did not ask for.
 
+use fencepost_workloads::locks::client::{ConfError, param};
 use fencepost_workloads::locks::{self, seeded};
 
 use super::api::wrong_params;
@@ -90,12 +91,25 @@ pub fn misspelt_parameter(name: &str, system: &dyn System) -> Option<String> {
         .min_by_key(edits)
 }
 
+/// Checks the types of the parameters that the built-in worker has for every client. The worker
+/// would refuse a wrong one only after the servers have started.
+fn check_worker_parameters(params: &Params) -> Result<(), ConfError> {
+    param(params, "watchdog", true)?;
+    param(params, "deadline_check", true)?;
+    param::<Option<i64>>(params, "margin_ms", None)?;
+    param::<u32>(params, "grace_ms", 0)?;
+    Ok(())
+}
+
 fn unused_by_client(system: &dyn System, mut params: Params) -> Option<String> {
     let client = system.client(&Site::planned(HostKind::Local));
     let own = system.parameters();
     let mut known = Vec::from_iter(own.iter().map(String::as_str).chain(common::NAMES));
     if let Ok(kind) = locks::find(&client.name) {
         params = client.params;
+        if let Err(wrong) = check_worker_parameters(&params) {
+            return Some(wrong.to_string());
+        }
         // The worker reports an unknown bug.
         let bug = seeded::asked(kind.name, &params).ok()?;
         known = [kind.params, &["bug"], bug.map_or(&[], |bug| bug.params)].concat();
