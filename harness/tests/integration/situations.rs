@@ -46,7 +46,7 @@ fn the_manuals_example_is_reached() {
     let out = fencepost(dir.path(), &format!("run own.toml {SHORT} --verbose"));
 
     assert_eq!(code(&out), 0, "{}", told(&out));
-    assert!(unwrapped(&out).contains("Reached 1 of 1 situation."));
+    assert!(unwrapped(&out).contains("1 of 1 scripted situation ran to the end."));
 }
 
 #[test]
@@ -101,7 +101,10 @@ fn a_renewal_at_the_end_of_a_lease_must_count() {
     }
 
     let (code, text) = run_python_lock("none", "Renews");
-    assert!(code == 0 && text.contains("2 of 2 situations"), "{text}");
+    assert!(
+        code == 0 && text.contains("2 of 2 scripted situations"),
+        "{text}"
+    );
 }
 
 #[test]

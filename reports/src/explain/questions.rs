@@ -209,8 +209,8 @@ fn situations(run: &Run) -> Vec<String> {
     }
 
     let reached = all.iter().filter(|(_, end)| *end == SituationEnd::Reached);
-    let total = of(all.len(), "situation");
-    let mut sentences = vec![format!("Reached {} of {total}.", reached.count())];
+    let total = of(all.len(), "scripted situation");
+    let mut sentences = vec![format!("{} of {total} ran to the end.", reached.count())];
     for (name, end) in all {
         if let SituationEnd::NotApplicable(why) | SituationEnd::Gap(why) = end {
             let (name, why) = (clip(name, 60), clip(why, 200));

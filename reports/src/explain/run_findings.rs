@@ -165,7 +165,7 @@ fn effects(failures: &[&Failure]) -> Option<String> {
             checks::REJECTED_WRITE => "rejected writes that took effect",
             checks::HOLDER_REJECTED => "holders that the store rejected",
             checks::FENCE_MONOTONIC => "tokens that did not increase",
-            checks::LINEARIZABLE => "responses that contradict each other",
+            checks::LINEARIZABLE => "responses that no correct lock could have given",
             checks::DOUBLE_HOLDER => "two holders",
             checks::REVOKED_EARLY => "leases that ended early",
             checks::OWNER_ONLY => "requests that succeeded without the lock",

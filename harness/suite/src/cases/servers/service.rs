@@ -110,7 +110,7 @@ impl Lack {
 }
 
 const NO_PEERS: &str = "needs three servers that replicate to each other";
-const NO_LEADER: &str = "needs several servers and a `leader` hook";
+const NO_LEADER: &str = "needs a leader, but the service has only one server, or its system file has no `leader` hook that tells which server leads";
 
 impl Servers {
     pub(crate) fn majority(&self) -> usize {
