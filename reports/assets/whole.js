@@ -158,7 +158,7 @@
     frame.style.width = `${Math.min(Math.max(((view.to - view.from) / last) * 100, 0.4), 100 - (view.from / last) * 100)}%`;
     const ops = all.reduce((n, r) => n + r.ops.length, 0), hidden = all.length - rows.length;
     canvas.setAttribute("aria-label", `${ops} operations`);
-    if (chosen >= 0) describe(say(chosen), [run.op.index[chosen] + run.op.answer[chosen], run.op.index[chosen]]);
+    if (chosen >= 0) describe(say(chosen), eventsOf(chosen));
     else if (found) describe(found.text, [found.event]);
     else detail.textContent = `${time(view.from)} to ${time(view.to)}: ${ops.toLocaleString("en")} operations${many ? ", counted; zoom in to see each" : ""}`
         + (hidden ? `. ${hidden} more rows with less in them: choose a lock` : "") + missing();
@@ -169,11 +169,23 @@
     return violations.filter((v) => isOfLock(v) && v.at >= view.from && v.at <= view.to).map((v) => v.at);
   }
 
-  // Describes the selection, with a link to the first of its events that the page's table has.
+  // The response of an operation, if it has one, and its invocation.
+  function eventsOf(i) {
+    const invoked = run.op.index[i];
+    return run.op.answer[i] === NONE ? [invoked] : [invoked + run.op.answer[i], invoked];
+  }
+
+  // Describes the selection, with a link to the first of its events that the page's table has. The
+  // page cannot hold every event, so for the others it gives a command that prints them.
   function describe(text, events) {
-    detail.textContent = text;
+    const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
     const row = events.map((index) => document.getElementById(`e${index}`)).find(Boolean);
-    if (row) detail.append(" ", Object.assign(document.createElement("a"), { href: `#${row.id}`, textContent: "Show the event" }));
+    detail.textContent = text;
+    if (row) return detail.append(" ", element("a", { href: `#${row.id}`, textContent: "Show the event" }));
+
+    // An event's index is its position in the history, counted from 0.
+    const command = `sed -n '${events.map((index) => `${index + 1}p`).join(";")}' history.jsonl`;
+    detail.append(". To show the event, run ", element("code", { textContent: command }));
   }
 
   function deselect() {

@@ -146,8 +146,13 @@ fn length(fault: &Fault, last: i64) -> Option<i64> {
     let (verified, heal) = fault.span()?;
 
     // A network fault is already active while its probes wait in vain, which takes half a second.
+    // A trace and its diagram date every fault on the servers from its injection too.
     let is_network = matches!(fault.kind, Some(FaultKind::Cut | FaultKind::Packets));
-    let from = if is_network { fault.start } else { verified };
+    let from = if is_network || fault.is_on_servers() {
+        fault.start
+    } else {
+        verified
+    };
 
     Some(heal.map_or(last, |heal| heal.time) - from.time)
 }
@@ -159,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_includes_its_verification() {
+    fn a_fault_on_a_server_includes_its_verification() {
         let at = |millis: i64| Stamp {
             index: 0,
             time: millis * 1_000_000,
@@ -183,5 +188,11 @@ mod tests {
         };
 
         assert_eq!(suffered(&partition, 0), "was partitioned for 501 ms");
+
+        let pause = Fault {
+            kind: Some(FaultKind::Pause),
+            ..partition
+        };
+        assert_eq!(suffered(&pause, 0), "was paused for 501 ms");
     }
 }

@@ -118,6 +118,31 @@ fn find_leads_to_the_event_and_its_link_stays() {
 
 #[test]
 #[ignore = "needs chromium"]
+fn an_event_outside_the_table_comes_with_a_command() {
+    let program = chromium::program();
+    let folder = reported("L0");
+    let mut page = Page::open(program);
+    page.size(1280, 800);
+    page.go(&folder.path().join("report.html"));
+    page.eval("document.querySelectorAll('table.events tr').forEach((row) => row.remove())");
+
+    let step = page.eval("document.querySelector('.steps a.ev').textContent");
+    find(&mut page, step.as_str().unwrap(), "To show the event, run");
+
+    let command = page.eval("document.querySelector('.detail code').textContent");
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", command.as_str().unwrap()]);
+    let printed = shell.current_dir(folder.path()).output().unwrap().stdout;
+    let printed = String::from_utf8(printed).unwrap();
+    assert_eq!(
+        printed.matches("\"acquire\"").count(),
+        2,
+        "{command}: {printed}"
+    );
+}
+
+#[test]
+#[ignore = "needs chromium"]
 fn zooming_keeps_the_violation_in_view() {
     let program = chromium::program();
     let mut histories = (0..).map(Generated::new);

@@ -437,10 +437,8 @@ fn the_end_of_a_lease_is_presented_as_a_bound_with_old_and_new_verdict_files() {
         assert_has(&report.html, "earliest possible expiry for worker 0");
         assert!(!report.html.contains("had ended at"));
     }
-    assert_eq!(
-        new.marked(),
-        ["write, token 33: accepted after token 34 (too late)"]
-    );
+    assert_has(&new.html, ">write, token 33<");
+    assert_eq!(new.marked(), ["accepted after token 34 (too late)"]);
 }
 
 #[test]

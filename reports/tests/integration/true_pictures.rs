@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use regex_lite::Regex;
 use serde_json::{Value, json};
 
-use crate::history::History;
+use crate::history::{History, owner};
 
 const LOCKS: [&str; 2] = ["L", "M"];
 const WORKERS: usize = 3;
@@ -84,11 +84,16 @@ impl Generated {
         self.holding[worker] = None;
     }
 
+    fn has_tokens(&self) -> bool {
+        let mut events = self.history.events.iter();
+        events.any(|event| event["value"]["fence"].is_u64())
+    }
+
     /// A checked folder with its `report.html`.
     pub fn reported(&self) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
         let run = json!({"format": 1, "status": "complete", "lease": {"ttl_ms": 10_000},
-            "system": {"name": "redis", "lease": true, "fence": true}});
+            "system": {"name": "redis", "lease": true, "fence": self.has_tokens()}});
         let events = self.history.events.iter();
         let history: String = events.map(|event| format!("{event}\n")).collect();
         std::fs::write(folder.path().join("run.json"), run.to_string()).unwrap();
@@ -174,4 +179,42 @@ fn bars_links_and_marks_match_the_history() {
         checked += 1;
     }
     assert!(checked > 40, "only {checked} histories have a violation");
+}
+
+#[test]
+fn every_step_of_a_lost_update_has_a_row() {
+    let write = |worker: u64| {
+        let mut value = owner(worker);
+        (value["value"], value["prev"]) = (json!(worker), Value::Null);
+        value
+    };
+    let history = History::default()
+        .acquire(0)
+        .event(0, "invoke", "write", write(0))
+        .inject("pause", &["worker:0"], json!({}))
+        .wait(11_000)
+        .acquire(1)
+        .event(1, "invoke", "write", write(1))
+        .event(1, "ok", "write", Value::Null)
+        .fault_event("pause", &["worker:0"], ("heal", "started"), json!({}))
+        .event(0, "ok", "write", Value::Null)
+        .fault_event("pause", &["worker:0"], ("heal", "healed"), json!({}))
+        .tokenless();
+    let generated = Generated {
+        history,
+        ..Generated::default()
+    };
+
+    let folder = generated.reported();
+
+    let html = std::fs::read_to_string(folder.path().join("report.html")).unwrap();
+    assert!(html.contains("the first write is acknowledged"), "{html}");
+    let article = between(&html, "<article id=\"finding-1\">", "</article>");
+    let steps = numbers::<1>(r#"id="step-(\d+)""#, article);
+    let rows = numbers(
+        r#"class="n"[^>]*>(\d+)<"#,
+        between(article, "<svg", "</svg>"),
+    );
+    assert!(steps.len() > 5, "{article}");
+    assert_eq!(rows, steps);
 }

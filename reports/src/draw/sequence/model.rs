@@ -103,6 +103,10 @@ impl Row {
         matches!(self.what, What::Note(_))
     }
 
+    pub(crate) fn stops_or_resumes(&self) -> bool {
+        matches!(self.what, What::Stops(_) | What::GoesOn(_))
+    }
+
     /// Marks the row as the cause of the violation. `harm` says what it did.
     pub(super) fn blame(&mut self, harm: &str) {
         self.tone = Tone::Bad;

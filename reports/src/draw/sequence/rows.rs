@@ -64,7 +64,7 @@ pub(crate) fn rows(run: &Run, exhibit: &Exhibit) -> Option<Sequence> {
     // At equal times, a paused client's resumption comes before its operations.
     let order = |r: &Row| !matches!(r.what, What::GoesOn(_));
     rows.sort_by_key(|r| (r.at.time, r.at.index, order(r)));
-    join(&mut rows);
+    join(&mut rows, |at| it.is_step(at));
     if let Some(culprit) = &exhibit.details().operation {
         it.mark(culprit, &mut rows);
     }
@@ -212,6 +212,11 @@ impl Excerpt<'_> {
         ours && act.op.invoke.index <= self.last && act.end() >= self.first
     }
 
+    fn is_step(&self, at: Stamp) -> bool {
+        let mut steps = self.exhibit.story.steps.iter();
+        steps.any(|step| (step.index, step.time) == (at.index, at.time))
+    }
+
     fn bar(&self, g: &Grant) -> Option<Bar> {
         Some(requests::bar(self.client(g.process, None)?, g))
     }
@@ -220,7 +225,10 @@ impl Excerpt<'_> {
         let close = &self.exhibit.close;
         let told = close.tells(act);
         let (place, call, answer, tone, weight) = self.words(act);
-        let whole = matches!(weight, Weight::Side | Weight::Rest);
+        // A call and its response that are both steps of the trace need a row each.
+        let has_two_steps =
+            self.is_step(act.op.act) && act.answered.is_some_and(|at| self.is_step(at));
+        let whole = matches!(weight, Weight::Side | Weight::Rest) && !has_two_steps;
         let weight = if told { Weight::Story } else { weight };
         let from = Place::Client(client);
         // A paused client sends its pending request only after it resumes.
@@ -595,12 +603,14 @@ fn refused(why: &str) -> String {
     }
 }
 
-/// Merges each call with its response, if no row lies between them.
-fn join(rows: &mut Vec<Row>) {
+/// Merges each call with its response, if no row lies between them and they are not two steps of
+/// the trace.
+fn join(rows: &mut Vec<Row>, is_step: impl Fn(Stamp) -> bool) {
     let mut joined: Vec<Row> = Vec::with_capacity(rows.len());
     for row in rows.drain(..) {
         if let What::Answer { from, to, is_grant } = row.what
             && let Some(call) = joined.last_mut()
+            && !(is_step(call.at) && is_step(row.at))
             && call.what
                 == (What::Call {
                     from: to,

@@ -58,7 +58,13 @@ fn of_exhibit<'a>(run: &Run, exhibit: &'a Exhibit, number: usize) -> Body<'a> {
         let same = |s: &fencepost_checker::verdict::Step| {
             s.time == row.at.time && (s.index == row.at.index || row.is_note())
         };
-        story.steps.iter().position(same).map(|n| n + 1)
+        // A step may cite the start of a fault, while its row stands where it was verified.
+        let of_fault = |s: &fencepost_checker::verdict::Step| {
+            row.stops_or_resumes() && row.events.contains(&s.index)
+        };
+        let exact = story.steps.iter().position(same);
+        let position = exact.or_else(|| story.steps.iter().position(of_fault));
+        position.map(|n| n + 1)
     };
     let diagram = sequence::rows(run, exhibit).unwrap_or_default();
     let draw = |narrow| {
