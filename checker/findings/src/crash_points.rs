@@ -11,7 +11,7 @@ pub struct CrashPoint {
     pub time: i64,
     pub server: usize,
     pub phase: String,
-    /// Its number in this case's recording of the phase.
+    /// The point's number in this case's recording of the phase.
     pub number: usize,
     /// The operation that did not take effect before the fault, such as `sync wal/*.log`.
     pub operation: String,
@@ -44,10 +44,11 @@ impl CrashPoint {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Reached {
+    /// The test's random seed.
     pub seed: u64,
     /// How often a fault struck at a crash point.
     pub crash_points: usize,
-    /// The distinct operations at which one did, by phase.
+    /// The disk operations at which a fault struck, grouped by phase.
     pub operations: BTreeMap<String, BTreeSet<String>>,
     /// How many cases of the search ended with each status.
     pub searched: BTreeMap<String, usize>,

@@ -63,12 +63,13 @@ pub struct Proof {
 pub struct Step {
     /// The action, as a sentence without its full stop.
     pub action: String,
-    /// When it began, if it did.
+    /// When the action began, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<i64>,
+    /// The evidence that the action took place, with `kind`, `time` and `text`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<Proof>,
-    /// What the action adds to ordinary use.
+    /// The trigger that the action adds to ordinary use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trigger: Option<Trigger>,
     /// The kind of fault that the action of a server case injects, such as `partition`.
@@ -132,7 +133,7 @@ pub struct Evidence {
     pub lease_ms: Option<u64>,
     /// Every action that the case planned, in order.
     pub steps: Vec<Step>,
-    /// Why the first action without a proof has none.
+    /// Explains the first step that has no `proof`, with a `reason` in words and a `kind`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
     /// The position in `steps` at which the ending begins.
@@ -147,14 +148,16 @@ pub struct Evidence {
     /// When and how the process under test ended by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash: Option<Proof>,
-    /// The last lines that it printed.
+    /// The last lines that the crashed process printed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crash_output: Vec<String>,
+    /// What the machine did that may have disturbed the case.
     #[serde(default)]
     pub noise: Noise,
+    /// The crash points at which a server case injected its faults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crash_points: Vec<CrashPoint>,
-    /// The time of each power cut, and what it has lost.
+    /// The time of each power cut, and the data that was lost in it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub power_cuts: Vec<(i64, Vec<String>)>,
     /// The name of each server in its Compose project.
@@ -163,7 +166,8 @@ pub struct Evidence {
     /// The commonest response of a service that failed while no fault was active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response: Option<String>,
-    /// What an action did not exercise, although it took place and the case went on.
+    /// Present if an action took place, but missed its purpose. For example, the case made many
+    /// writes to force a snapshot, and the server took none. It has the same fields as `gap`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortfall: Option<Gap>,
     /// The time and the kind of each fault that is no step of the case, such as one with which the
@@ -180,7 +184,7 @@ pub struct Evidence {
 pub struct Link {
     /// The name of the case.
     pub case: String,
-    /// The positions of its actions in [`Evidence::steps`].
+    /// The range of the case's actions in `steps`.
     pub steps: Range<usize>,
     /// The notes that were made during those actions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

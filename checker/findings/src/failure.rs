@@ -52,39 +52,46 @@ pub fn name_servers(nodes: &[usize], services: &[String]) -> String {
 /// The violation that failed a case.
 #[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Failure {
+    /// The name of the violated check. It can also be `client-crash`, `stale-response` if the
+    /// client mistook a late response for the response to its next request, or `stray-requests` if
+    /// it kept sending requests for a lease after a release.
     pub check: String,
-    /// The method of the lock that the evidence points to: `acquire`, `renew` or `release`.
+    /// The operation that probably has the bug: `acquire`, `renew`, `release` or `store`.
     pub method: String,
     /// The check's reason, with the clients named as in the trace.
     pub explanation: String,
     /// When the violation was complete, in nanoseconds since the case began.
     pub time: i64,
-    /// Tokens that were issued out of order would explain the violation too.
+    /// True if the violation has a second possible explanation: the service issued its fencing
+    /// tokens out of order.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub assumes_token_order: bool,
-    /// Which rule of `usable` is violated.
+    /// For the check `usable`, how the lock stopped working, such as `leak`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub symptom: Option<Symptom>,
-    /// Earlier releases and server cases record none.
+    /// The kind of event that provoked the failure. Server cases and the files of earlier releases
+    /// have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trigger: Option<Trigger>,
-    /// In a race, when the round began in which it happened.
+    /// In a race, the start time of the round in which the violation occurred.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
-    /// The earlier of two holders was dead by then.
+    /// True if the earlier of two holders had been killed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holder_was_killed: bool,
-    /// The lock was held as a semaphore, which may have several holders.
+    /// True if the lock was held as a semaphore, which may have several holders.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_semaphore: bool,
-    /// A stall of the machine triggered it. Only earlier releases set this.
+    /// True if a stall of the machine triggered the failure. Only earlier releases set this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_stall: bool,
-    /// The trigger that timing may have supplied, if the history shows a race or a stall.
+    /// A trigger that may have occurred by chance. It is `expired-lease` if a stall of the machine
+    /// may have let the lease expire, or `fault` if a race or a stall may have delayed a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chance: Option<Trigger>,
-    /// In a server case, the kinds of fault that came before it, joined by `+`, or `none`. In a
-    /// run, the kind that explains it best, or all kinds that explain it equally well.
+    /// In a server case, the kinds of fault that came before the violation, joined by `+`, or
+    /// `none`. In a run, the kind that explains it best, or all kinds that explain it equally
+    /// well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
     #[serde(flatten)]
@@ -95,14 +102,16 @@ pub struct Failure {
     /// Present if a call never returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hang: Option<Hang>,
-    /// What tells it from other failures with its symptom, such as the cause of a crash. It has no
-    /// line numbers, times or ids, so it survives an unrelated edit. Earlier releases record none.
+    /// A detail that distinguishes the failure from others with the same symptom, such as the
+    /// error message of a crash. It has no line numbers, times or ids, so it survives an
+    /// unrelated edit. The files of earlier releases have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
-    /// The other checks that its lock violated, and that this violation can explain.
+    /// Other checks that probably failed as a result of this violation. For example, two holders
+    /// can cause a `lost-update`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consequences: Vec<String>,
-    /// In a run, and in the case [`ALL_FAULTS`] of a server test, its evidence and the faults that
+    /// In a run, and in the case `server/all-faults`, the violation's evidence and the faults that
     /// could have caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Box<Incident>>,
@@ -111,22 +120,23 @@ pub struct Failure {
 /// What the servers went through before a violation. It is empty unless the case tests the servers.
 #[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ServerCause {
-    /// The last crash point before the violation.
+    /// In a server case, the last crash point before the failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash_point: Option<CrashPoint>,
-    /// What the last power cut before it has lost.
+    /// In a server case, the data that was lost in the last power cut.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<Vec<String>>,
     /// The name of each server in its Compose project.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<String>,
-    /// Completes "The service does not promise …", if such a promise would rule the failure out.
+    /// Present if the service does not promise to prevent this failure. It completes the sentence
+    /// "The service does not promise …".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unpromised: Option<String>,
     /// The commonest response of a service that failed while no fault was active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response: Option<String>,
-    /// The kinds in [`Failure::fault`] that only the audit injected, to make another server the leader.
+    /// The kinds in `fault` that only the audit injected, to make another server the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub audit_faults: Vec<String>,
 }

@@ -28,7 +28,8 @@ pub const RUN_KINDS: [&str; 6] = [
 /// The violations of a run that have one symptom, one fingerprint and the same kinds of suspect.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Incident {
-    /// The clearest of them. Its `count` is the number of them all.
+    /// The clearest of the violations, in the format of a check's result in `verdict.json`. Its
+    /// `count` is the number of all of them.
     pub example: CheckResult,
     /// The faults that could have caused the example, with the likeliest first.
     pub suspects: Vec<Suspect>,

@@ -65,21 +65,30 @@ pub struct KnownFindings {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
+    /// `two-holders`, `stays-taken`, `refused`, `lost`, `late-timeout`, `early-timeout`,
+    /// `missed-wakeup`, `hang`, `not-owner`, `token-order`, `unfair`, `crash`, `stale-response`,
+    /// `stray-requests`, `no-recovery`, or the name of a check. `fencepost explain two-holders`
+    /// describes a symptom.
     pub symptom: String,
-    /// The lock method that causes the failure. Files of release c98882d9 list cases instead.
+    /// `acquire`, `renew` or `release`. Without this key, the entry covers all three operations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
+    /// The triggers that are accepted. If a plain acquire, renewal or release fails without any
+    /// fault, `accept` lists all triggers, because that bug can appear in every case.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub triggers: BTreeSet<Trigger>,
-    /// The kinds of fault that a finding of a server case or a run needs, joined by `+`.
+    /// For a run or a server case, the kinds of fault that provoke the finding, joined by `+`.
+    /// Such an entry has `fault` instead of `triggers`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// The system to which the entry applies. If `None`, it applies to every system.
+    /// The system to which the entry applies. Without this key, the entry applies to all systems.
     pub system: Option<String>,
-    /// The names or patterns of the accepted cases, in which `N` stands for any request number.
+    /// The names or patterns of the cases in which the symptom is accepted, instead of `triggers`.
+    /// `N` stands for any request number, as in `release/N/delay-past-lease`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cases: Vec<String>,
-    /// The fingerprint that a failure must have.
+    /// A detail that distinguishes bugs with the same symptom. A failure with a different
+    /// fingerprint is a new finding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprint: Option<String>,
     /// The cases that failed when the entry was written.
@@ -88,8 +97,10 @@ pub struct Entry {
     /// The cause of an accepted gap, unless its cases ran and were not reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<GapCause>,
+    /// Your explanation, which the reports show.
     #[serde(default)]
     reason: String,
+    /// A link, for example to an issue, which the reports show.
     #[serde(default)]
     link: String,
 }

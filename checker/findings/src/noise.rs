@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Noise {
+    /// The `start` and `end` of each period in which the machine was overloaded. `waited` is how
+    /// long a worker or a server made no progress.
     pub delays: Vec<Delay>,
+    /// The unplanned jumps of the machine's wall clock, each with `time` and `size`.
     pub clock_steps: Vec<ClockStep>,
     /// A call failed because a server had no connection left.
     pub connection_limit: bool,

@@ -37,27 +37,33 @@ words! {
 
 #[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CaseResult {
+    /// The case's name.
     pub id: String,
+    /// What the case does.
     pub description: String,
     /// The method of the lock that the case is about.
     pub method: String,
+    /// `passed`, `failed`, `not-applicable`, `not-reached`, `unknown` or `error`.
     pub status: CaseStatus,
-    /// Why it neither passed nor failed.
+    /// Why the case neither passed nor failed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// The violation that failed the case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<Failure>,
+    /// The violations and remarks that do not fail the case.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// Its run folder, relative to the test's.
+    /// The case's run folder, relative to the results folder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
     /// The command that runs this case alone.
     pub repeat: Vec<String>,
-    /// The command of the request that it disturbs, such as `DEL`.
+    /// The command of the disturbed request, such as `DEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
-    /// The code that sent the disturbed request of a failed case.
+    /// The stack `frames` and the source `lines` of the code that sent the disturbed request of a
+    /// failed case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
     /// The likely fix, if the symptom in this case points to one.
@@ -66,35 +72,37 @@ pub struct CaseResult {
     /// The name of that fix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fix: Option<String>,
-    /// Present if its failure is a known finding, or if the team accepts that it is not reached.
+    /// If the case is a known finding or an accepted gap, the `reason` and `link` of the entry
+    /// that accepts it. `by_chance` is true if the entry accepts it as a failure by chance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<Known>,
-    /// The result of `--repeat`.
+    /// With `--repeat`, how often the case ran (`runs`), and how often it failed (`failed`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<Repeats>,
-    /// How much evidence its folder has. Earlier releases recorded none.
+    /// How many `actions`, `faults` and `probes` provably took place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<Tally>,
-    /// The number of its actions, if it is a generated list.
+    /// The number of actions in a generated case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub list_length: Option<usize>,
-    /// Its other failures. If any failure is not a known finding, then `failure` is not either.
+    /// The case's other failures, each in the format of a case. If any failure is not a known
+    /// finding, then `failure` is not either.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further: Vec<CaseResult>,
-    /// Why a case that is not applicable leaves something untested. It is `None` if the lock lacks
-    /// the feature. [`CaseResult::gap`] also covers the cases that were not reached.
+    /// Why a `not-applicable` case counts as a gap. It is `None` if the lock lacks the feature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap_cause: Option<GapCause>,
-    /// For a failed case, the smaller cases whose actions it includes.
+    /// For a failed case, the names of the shorter cases whose actions it also performs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub includes: Vec<String>,
-    /// A search made this case up, so no earlier test can have listed it.
+    /// True if the case comes from a search, so that no earlier test can have listed it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_searched: bool,
     /// The mode in which the client under test acquires the lock, unless that is exclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<fencepost_history::Mode>,
-    /// It failed in a process that had served other cases, and not in a fresh one.
+    /// True if the case failed in a worker process that had run other cases, and passed in a new
+    /// process.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_used_process: bool,
 }
@@ -130,7 +138,7 @@ pub struct Results {
     pub format: u32,
     /// The command that repeats the test.
     pub command: Vec<String>,
-    /// What the lock was found to offer.
+    /// The lock's features, as the survey found them.
     pub lock: Facts,
     /// Present if the worker's own store was tested. Otherwise the store was Fencepost's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -144,23 +152,30 @@ pub struct Results {
     /// For a system file, the name of each server and the image or program that it ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provenance: Option<String>,
+    /// The lease that the test used.
     pub lease_ms: Option<u64>,
+    /// Whether the lock can be renewed.
     pub renews: bool,
-    /// Present if this is a test of the servers.
+    /// With `--servers`, the number of `nodes`, and how long a failover took (`failover_ms`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<ServerSummary>,
+    /// With `--servers`, what the test covered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached: Option<Reached>,
+    /// One entry for each lock operation, with its name (`operation`) and the commands that it
+    /// sent when undisturbed (`requests`).
     pub operations: Vec<Recorded>,
-    /// Ordered from the simplest to the most complex.
+    /// The result of each case, from the simplest to the most complex.
     pub cases: Vec<CaseResult>,
+    /// The test's duration.
     pub seconds: f64,
+    /// Whether the test was interrupted.
     pub interrupted: bool,
     /// The test ended at its first failure, because of `--fail-fast` or because every case would
     /// hang.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped_early: bool,
-    /// The cases that contain a failed case were left out.
+    /// True if the test skipped the cases that contain a failed case.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skipped_larger: bool,
     /// The names and patterns of `--case`. If there are any, the test is partial.
@@ -172,7 +187,8 @@ pub struct Results {
     /// Whether an entry in `stale_known` fails the test.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_known: bool,
-    /// The systems in that file that are neither built in nor under test, and may be misspelt.
+    /// The systems in the file of known findings that are neither built in nor under test, and may
+    /// be misspelt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown_systems: Vec<String>,
     /// A failure of the harness or a server that concerns the whole test.
@@ -185,8 +201,9 @@ pub struct Results {
 /// What decides the result of a run, apart from its violations.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunSummary {
-    /// The outcome that the run would have without its violations, and the reason for it.
+    /// The outcome that the run would have without its violations.
     pub otherwise: Outcome,
+    /// An explanation of that outcome.
     pub reason: String,
     /// The kinds of fault that took effect.
     pub faults: BTreeSet<String>,

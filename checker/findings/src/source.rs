@@ -30,11 +30,11 @@ pub struct Source {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Hang {
-    /// Where the call is stuck. It has no frames if the worker did not report them.
+    /// The code in which the call is stuck. It has no frames if the worker did not report them.
     pub source: Source,
-    /// The call still moves, and the first frame is one line of its loop.
+    /// True if the call is looping. The first frame is then one line of its loop.
     pub is_loop: bool,
-    /// It is an acquire that went on waiting after a release, although no request had failed.
+    /// True if an acquire kept waiting after a release, although no request had failed.
     pub missed_release: bool,
 }
 

@@ -171,10 +171,10 @@ fn describe_symptom(name: &str) -> Option<String> {
 /// word of a test's results, such as `not-reached`.
 fn describe_case(name: &str) -> Option<String> {
     let pages = ["cases", "server-cases", "test", "history-format", "fields"];
-    let pages = pages.into_iter().filter_map(manual::page);
-    let lines: Vec<&str> = pages.flat_map(str::lines).collect();
+    let pages = Vec::from_iter(pages.into_iter().filter_map(manual::guide));
+    let lines: Vec<&str> = pages.iter().flat_map(|page| page.lines()).collect();
     let describe = |part: &str| {
-        // The quorum cases and the cases of a store share rows, which give whole names.
+        // The rows of the quorum cases and of the cases of a store give whole names.
         let names = [
             format!("`{part}`"),
             format!("/{part}`"),

@@ -1,10 +1,16 @@
-//! Generates the manual's tables of TOML keys from the doc comments of the structs that parse them.
+//! Generates the manual's tables from the code. A page asks for a table with one of these lines:
 //!
-//! A page asks for a table with a line such as `<!-- keys: gate::Gate, gate::Runs as runs -->`.
-//! Each item names a file of [`SOURCES`] and a struct in it, and may name the TOML table that the
-//! struct stands for.
+//! - `<!-- keys: gate::Gate, gate::Runs as runs -->` lists TOML keys, with the doc comments of the
+//!   structs that parse them. Each item names a file of [`SOURCES`] and a struct in it, and may
+//!   name the table that the struct stands for.
+//! - `<!-- fields: results::Results -->` lists JSON fields in the same way. A field may lack a doc
+//!   comment if its name or the page explains it.
+//! - `<!-- cases: written -->` lists the `operations`, `disturbances` or `written` cases of
+//!   `fencepost test`.
 
 use std::fmt::Write as _;
+
+use fencepost_suite::Selection;
 
 macro_rules! sources {
     ($($name:literal => $path:literal,)*) => {
@@ -22,6 +28,18 @@ sources! {
     "promises" => "promises.txt",
     "scenario" => "scenario.txt",
     "system" => "system.txt",
+    "crash_points" => "crash_points.txt",
+    "details" => "details.txt",
+    "evidence" => "evidence.txt",
+    "failure" => "failure.txt",
+    "incident" => "incident.txt",
+    "known" => "known.txt",
+    "noise" => "noise.txt",
+    "results" => "results.txt",
+    "rules" => "rules.txt",
+    "run" => "run.txt",
+    "source" => "source.txt",
+    "trace" => "trace.txt",
     "clock" => "faults/clock.rs",
     "connection_close" => "faults/connection_close.rs",
     "kill" => "faults/kill.rs",
@@ -36,20 +54,68 @@ struct Key {
     meaning: String,
 }
 
-/// Replaces each line that asks for a table of keys with that table.
+/// Replaces each line that asks for a table with that table.
 pub(super) fn expand(markdown: &str) -> String {
     let mut out = String::new();
     for line in markdown.lines() {
-        let Some(keys) = requested_keys(line) else {
-            let _ = writeln!(out, "{line}");
-            continue;
-        };
-        out += "| key | meaning |\n|---|---|\n";
-        for key in keys.iter().filter(|key| !key.meaning.is_empty()) {
-            let _ = writeln!(out, "| `{}` | {} |", key.name, key.meaning);
-        }
+        out += &table(line).unwrap_or_else(|| format!("{line}\n"));
     }
     out
+}
+
+/// The table that this line asks for. A test checks that every such line of the manual resolves.
+fn table(line: &str) -> Option<String> {
+    match request(line)? {
+        ("keys", items) => Some(table_of_keys("key", &keys_in(items)?)),
+        ("fields", items) => Some(table_of_fields(&keys_in(items)?)),
+        ("cases", kind) => table_of_cases(kind),
+        _ => None,
+    }
+}
+
+/// The kind of table that a line asks for, and its items.
+fn request(line: &str) -> Option<(&str, &str)> {
+    let comment = line.strip_prefix("<!-- ")?.strip_suffix(" -->")?;
+    comment.split_once(": ")
+}
+
+fn table_of_keys(heading: &str, keys: &[Key]) -> String {
+    let mut out = format!("| {heading} | meaning |\n|---|---|\n");
+    for key in keys.iter().filter(|key| !key.meaning.is_empty()) {
+        let _ = writeln!(out, "| `{}` | {} |", key.name, key.meaning);
+    }
+    out
+}
+
+fn table_of_fields(fields: &[Key]) -> String {
+    let mut out = table_of_keys("field", fields);
+    let plain = fields.iter().filter(|field| field.meaning.is_empty());
+    let plain = Vec::from_iter(plain.map(|field| field.name.as_str()));
+    if !plain.is_empty() {
+        let _ = writeln!(out, "\nOther fields: `{}`.", plain.join("`, `"));
+    }
+    out
+}
+
+fn table_of_cases(kind: &str) -> Option<String> {
+    let catalog = Selection::catalog();
+    let (heading, entries) = match kind {
+        "operations" => ("operation", catalog.operations),
+        "disturbances" => ("disturbance", catalog.disturbances),
+        "written" => ("case", catalog.written),
+        _ => return None,
+    };
+
+    let mut out = format!("| {heading} | what happens | needs |\n|---|---|---|\n");
+    for entry in entries {
+        let needs = entry.needs.join(", ");
+        let _ = writeln!(
+            out,
+            "| `{}` | {} | {needs} |",
+            entry.name, entry.description
+        );
+    }
+    Some(out)
 }
 
 /// The meaning of each key with this name, with the page that lists it.
@@ -67,9 +133,13 @@ pub(super) fn describe(name: &str, pages: &[(&str, &str)]) -> Option<String> {
     (!found.is_empty()).then(|| found.join("\n\n"))
 }
 
-/// The keys that this line asks for. A test checks that every such line of the manual resolves.
+/// The TOML keys that this line asks for.
 fn requested_keys(line: &str) -> Option<Vec<Key>> {
-    let items = line.strip_prefix("<!-- keys: ")?.strip_suffix(" -->")?;
+    let (_, items) = request(line).filter(|(kind, _)| *kind == "keys")?;
+    keys_in(items)
+}
+
+fn keys_in(items: &str) -> Option<Vec<Key>> {
     let mut keys = Vec::new();
     for item in items.split(", ") {
         let (path, prefix) = match item.split_once(" as ") {
@@ -105,13 +175,19 @@ fn fields(body: &str, prefix: &str) -> Vec<Key> {
             let renamed = renamed.and_then(|(_, rest)| rest.split('"').next());
             keys.push(Key {
                 name: format!("{prefix}{}", renamed.unwrap_or(field)),
-                meaning: comment.join(" "),
+                meaning: without_rust(&comment.join(" "), &attributes),
             });
         }
         comment.clear();
         attributes.clear();
     }
     keys
+}
+
+/// Words a doc comment for a reader of the file, in which `None` is null or an absent field.
+fn without_rust(comment: &str, attributes: &str) -> String {
+    let is_omitted = attributes.contains("skip_serializing_if");
+    comment.replace("`None`", if is_omitted { "absent" } else { "null" })
 }
 
 fn field_name(line: &str) -> Option<&str> {
@@ -141,6 +217,28 @@ mod tests {
         let keys = fields(body, "t.");
         let keys = Vec::from_iter(keys.iter().map(|k| (&*k.name, &*k.meaning)));
         assert_eq!(keys, [("t.for", "Two: or more."), ("t.plain", "")]);
+    }
+
+    #[test]
+    fn a_table_of_fields_names_every_field_in_terms_of_json() {
+        let body = "/// `None` at first.\n#[serde(skip_serializing_if = \"f\")]\na: u8,\n\
+                    /// `None` at last.\nb: u8,\nc: u8,\nd: u8,";
+        assert_eq!(
+            table_of_fields(&fields(body, "")),
+            "| field | meaning |\n|---|---|\n| `a` | absent at first. |\n| `b` | null at last. |\n\n\
+             Other fields: `c`, `d`.\n"
+        );
+    }
+
+    #[test]
+    fn every_requested_table_is_generated() {
+        let lines = PAGES.iter().flat_map(|(_, page)| page.lines());
+        for line in
+            lines.filter(|line| matches!(request(line), Some(("keys" | "fields" | "cases", _))))
+        {
+            let table = table(line).unwrap_or_else(|| panic!("unknown: {line}"));
+            assert!(table.contains("\n| `"), "{line} is empty");
+        }
     }
 
     #[test]

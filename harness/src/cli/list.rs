@@ -9,6 +9,7 @@ use fencepost_checker::checks::CHECKS;
 use fencepost_checker::{MODELS, ModelEntry, exit};
 use fencepost_nemesis::registry::FAULTS;
 use fencepost_secrets::out::raw;
+use fencepost_suite::Selection;
 use fencepost_systems::scenario::{self, Purpose, builtins};
 use fencepost_systems::system;
 use fencepost_workloads::locks::client::Mistake;
@@ -42,6 +43,7 @@ enum Kind {
     Bugs,
     Models,
     Checks,
+    Cases,
     Guides,
 }
 
@@ -56,6 +58,7 @@ impl Kind {
             Kind::Bugs => "known bugs of the built-in clients, for --param bug=NAME",
             Kind::Models => "specifications, for `fencepost check --model`",
             Kind::Checks => "properties that every run is checked for",
+            Kind::Cases => "written cases, for `fencepost test --case`",
             Kind::Guides => "pages of the manual",
         }
     }
@@ -150,6 +153,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     match only {
         Some(Kind::Workloads | Kind::Stores | Kind::Models) => {}
         Some(Kind::Bugs) => println!("{BUG_PARAMETERS}"),
+        Some(Kind::Cases) => {
+            println!("For the request cases and the generated cases: fencepost explain cases")
+        }
         _ => println!("{EXPLAIN}"),
     }
     ExitCode::SUCCESS
@@ -172,7 +178,7 @@ pub(super) fn describe(name: &str) -> Option<String> {
     (!found.is_empty()).then(|| found.join("\n\n"))
 }
 
-fn all_kinds(scenarios: Rows) -> [(Kind, &'static str, Rows); 9] {
+fn all_kinds(scenarios: Rows) -> [(Kind, &'static str, Rows); 10] {
     let faults = rows(FAULTS.iter().map(|f| (f.name, f.about)));
     let stores = rows(STORES.iter().map(|s| (s.name, s.about)));
     let checks = rows(CHECKS.iter().map(|c| (c.name, c.about)));
@@ -187,6 +193,7 @@ fn all_kinds(scenarios: Rows) -> [(Kind, &'static str, Rows); 9] {
         (Kind::Bugs, "bugs", bugs()),
         (Kind::Models, "models", models()),
         (Kind::Checks, "checks", checks),
+        (Kind::Cases, "cases", cases()),
         (Kind::Guides, "guides", guides),
     ]
 }
@@ -221,6 +228,11 @@ fn bugs() -> Rows {
         (m.to_string(), about)
     };
     MISTAKES.iter().map(row).collect()
+}
+
+fn cases() -> Rows {
+    let written = Selection::catalog().written.into_iter();
+    Rows::from_iter(written.map(|case| (case.name.to_owned(), case.description)))
 }
 
 fn models() -> Rows {

@@ -56,7 +56,10 @@ fn a_name_with_two_meanings_prints_both() {
 #[test]
 fn the_names_that_a_test_prints_are_explained() {
     for (name, wanted) in [
-        ("release/2/delay-past-lease", "Releases its lock."),
+        ("release/2/delay-past-lease", "A releases its lock."),
+        ("stale-renew", "renewals"),
+        ("reenter", "A.acquire+A.acquire+A.release"),
+        ("skipped_larger", "skipped"),
         ("kill-before", "A is killed"),
         ("store/write/1/after-read", "B gets only as far"),
         ("two-holders", "Two clients held the lock at once."),
@@ -136,6 +139,7 @@ fn the_list_names_its_kinds_on_one_screen() {
         assert!(text.contains(&format!(" {kind} ")), "{kind}: {text}");
     }
     assert!(all["bugs"]["separate-expire (A1)"].is_string());
+    assert!(all["cases"]["stale-release"].is_string());
     assert!(!output("list bugs").contains("A1"));
 }
 

@@ -17,6 +17,7 @@
 mod action;
 mod actor;
 mod case;
+mod catalog;
 mod describe;
 mod disturbances;
 pub(super) mod ending;

@@ -6,6 +6,7 @@
 use fencepost_reports::suite::STORE;
 use glob::Pattern;
 
+use super::catalog::Catalog;
 use super::list::List;
 use super::lock::Lock;
 use super::servers::ServerList;
@@ -43,6 +44,12 @@ fn check_patterns(words: &[String]) -> Result<(), String> {
 }
 
 impl Selection {
+    /// The built-in names from which `--case` can select the cases of a lock.
+    #[must_use]
+    pub fn catalog() -> Catalog {
+        Catalog::new()
+    }
+
     /// The selection of `fencepost test --servers`.
     ///
     /// # Errors

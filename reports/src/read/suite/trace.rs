@@ -52,12 +52,16 @@ pub struct TraceLine {
     pub time: i64,
     /// `A` is worker 0, `B` worker 1, and so on. `A2` is the second client of worker 0.
     pub actor: String,
+    /// `request`, `keepalive`, `result`, `refusal`, `renewal`, `claim` or `event`. In a `claim`
+    /// line, a client reports that it still holds a lock that has passed to another client. A
+    /// server case also has the kinds `server` and `log`.
     pub kind: LineKind,
     /// A request, or a sentence whose subject is the actor.
     pub text: String,
+    /// The response to a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response: Option<String>,
-    /// What the proxy did to it, such as `delayed 1.6 s`.
+    /// What the proxy did to the request, such as `delayed 1.6 s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disturbed: Option<String>,
     /// Which server got the request, if there are several.
@@ -66,6 +70,8 @@ pub struct TraceLine {
     /// When the operation began whose result this is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invoked: Option<i64>,
+    /// It is `stops` if the event pauses or kills the process, `resumes` if the process continues,
+    /// and `delays` if a request or response arrives late.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<Effect>,
     /// In a server case, the lock that the line is about.
@@ -77,7 +83,7 @@ pub struct TraceLine {
     /// For a call that never returned, where it was stuck.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hang: Option<Hang>,
-    /// Whether it is the result of a call that returned an error.
+    /// Whether the line is the result of a call that returned an error.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_error: bool,
 }

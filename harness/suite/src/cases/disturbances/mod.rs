@@ -48,14 +48,3 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
     &retry::Retry(Response),
     &slow_handshake::SlowHandshake,
 ];
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn every_disturbance_has_a_row_in_the_manual() {
-        let page = include_str!("../../../../embedded/topics/cases.md");
-        for name in super::ALL.iter().map(|d| d.about().name) {
-            assert!(page.contains(&format!("\n| `{name}` |")), "{name}");
-        }
-    }
-}

@@ -23,6 +23,9 @@ pub(crate) struct Sequence {
     pub name: &'static str,
     /// One sentence that describes the case, without a full stop.
     pub description: &'static str,
+    /// A typical bug that the case finds, if the description does not make that obvious. It
+    /// completes the sentence "This exposes …".
+    pub exposes: Option<&'static str>,
     pub actions: fn(&Lock) -> Vec<Action>,
     /// If set, the sequence has no actions of its own, and is an alias of this list of client
     /// moves, such as `A.acquire+A2.try`.
@@ -64,6 +67,7 @@ impl Sequence {
 pub(super) const PLAIN: Sequence = Sequence {
     name: "",
     description: "",
+    exposes: None,
     actions: |_| Vec::new(),
     list: None,
     needs: &[],

@@ -100,6 +100,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "idle-for-a-day",
         description: "The lock lies unused for a day by the servers' clocks, and A then acquires it",
+        exposes: Some("a counter of tokens that expires"),
         needs: &[Need::Tokens, Need::Server, Need::OwnServers],
         is_alone: true,
         // A token may come from the clock that is set back, so the ending uses another name.
@@ -112,6 +113,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "server-restart",
         description: "All servers are killed and restarted while A holds the lock",
+        exposes: Some("a client that loads its script only once"),
         needs: &[Need::Server, Need::OwnServers],
         is_alone: true,
         waiver: |lock| (!lock.facts.durable || lock.facts.asynchronous).then_some(FORGETS),

@@ -36,6 +36,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "fractional-lease",
         description: "A is paused with a lease that is not a whole number of seconds",
+        exposes: Some("a lease that is rounded to whole seconds"),
         needs: &[Need::Lease],
         lease: Lease::Fractional,
         actions: |_| expire(&[]),
@@ -54,6 +55,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "stale-renew",
         description: "A renews its expired lock while B holds it, and again afterwards",
+        exposes: Some("a renewal that extends the next holder's lease"),
         needs: &[Need::Renewal],
         method: Operation::Renew,
         is_fruitful: true,

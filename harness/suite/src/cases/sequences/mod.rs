@@ -31,14 +31,10 @@ pub(super) fn all() -> impl Iterator<Item = &'static Sequence> + Clone {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn every_sequence_is_named_in_the_manual() {
-        let page = include_str!("../../../../embedded/topics/cases.md");
+    fn every_alias_is_a_valid_list() {
         for sequence in super::all() {
-            let (name, list) = (sequence.name, sequence.list);
-            assert!(page.contains(&format!("`{name}`")), "{name}");
             let checked = sequence.list().map(|list| list.validate(None));
-            assert_eq!(checked, list.map(|_| Ok(())), "{name}");
-            assert!(page.contains(list.unwrap_or_default()), "{name}");
+            assert_eq!(checked, sequence.list.map(|_| Ok(())), "{}", sequence.name);
         }
     }
 }

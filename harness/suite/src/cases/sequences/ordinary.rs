@@ -49,6 +49,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "realistic-lease",
         description: "A holds the lock for longer than a lease of 10 s",
+        exposes: Some("a hard-coded timer that does no harm with a short lease"),
         needs: &[Need::Renewal, Need::ShortLease, Need::UnequalLeases],
         method: Operation::Renew,
         lease: Lease::Realistic,
@@ -105,6 +106,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: fencepost_reports::suite::MANY_CALLS,
         description: "A acquires the lock, releases it and is refused, many times over",
+        exposes: Some("a resource leak"),
         with_kept_object: true,
         actions: |_| vec![RepeatCalls],
         ..PLAIN
@@ -182,6 +184,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "several-names",
         description: "A holds several locks for longer than the lease that the service grants",
+        exposes: Some("a client that renews only its newest lock"),
         needs: &[Need::Renewal],
         method: Operation::Renew,
         actions: |_| vec![Regain, AcquireMany(OTHER_NAMES), Outlast],

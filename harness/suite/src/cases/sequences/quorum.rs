@@ -14,6 +14,7 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "acquire/minority",
         description: "A acquires a free lock, and reaches only a minority of the servers",
+        exposes: Some("a quorum client that counts only the servers that it can reach"),
         needs: NEEDS,
         actions: |lock| partitioned(lock, Operation::Acquire, Reach::Minority),
         ..PLAIN
