@@ -380,15 +380,22 @@ impl Entry {
     }
 
     fn describe(&self) -> String {
+        let mut text = self.symptom.clone();
+        if let Some(method) = &self.operation {
+            text += &format!(" of {method}()");
+        }
+        match self.fault.as_deref() {
+            Some(NO_FAULT) => text += " without a fault",
+            Some(kinds) => text += &format!(" after {}", kinds.replace('+', " and ")),
+            None => {}
+        }
+
         let triggers = self.triggers.iter().map(Trigger::to_string);
-        let scope = triggers.chain(self.fault.clone()).chain(self.cases.clone());
-        let scope: Vec<String> = scope.collect();
-        let operation = self
-            .operation
-            .as_ref()
-            .map(|method| format!(" of {method}()"));
-        let operation = operation.unwrap_or_default();
-        format!("{}{operation} in {}", self.symptom, scope.join(", "))
+        let scope = Vec::from_iter(triggers.chain(self.cases.clone()));
+        if !scope.is_empty() {
+            text += &format!(" in {}", scope.join(", "));
+        }
+        text
     }
 }
 

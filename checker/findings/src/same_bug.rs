@@ -134,8 +134,12 @@ impl CaseResult {
             .failure
             .as_ref()
             .filter(|own| own.incident_of_run().is_some());
-        match of_run.and_then(|failure| failure.fault.as_ref()) {
-            Some(fault) => format!("{} (fault: {fault}): {}", self.id, self.headline()),
+        match of_run.and_then(|failure| failure.fault.as_deref()) {
+            Some(NO_FAULT) => format!("{}, without a fault: {}", self.id, self.headline()),
+            Some(kinds) => {
+                let kinds = kinds.replace('+', " or ");
+                format!("{}, after {kinds}: {}", self.id, self.headline())
+            }
             None => format!("{}: {}", self.id, self.headline()),
         }
     }

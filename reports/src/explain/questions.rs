@@ -275,14 +275,18 @@ fn outcomes(measured: &Rate) -> String {
         percent => format!("{percent:.0}%"),
     };
 
-    let mut sentences = format!(
-        "Of those cycles, {} got their lock, and {} found it busy.",
-        share(measured.granted),
-        share(measured.busy)
+    let granted = format!(
+        "Of those cycles, {} got their lock",
+        share(measured.granted)
     );
-    if measured.errors > 0 {
-        sentences += &format!(" Another {} failed with an error.", share(measured.errors));
-    }
+    let busy = format!("{} found it busy", share(measured.busy));
+    let mut sentences = match measured.errors {
+        0 => format!("{granted}, and {busy}."),
+        errors => format!(
+            "{granted}, {busy}, and {} failed with an error.",
+            share(errors)
+        ),
+    };
     if measured.rejected > 0 {
         sentences += &format!(
             " The store rejected the holder's token in {}, which is an outage.",
