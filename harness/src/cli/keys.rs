@@ -170,7 +170,8 @@ fn fields(body: &str, prefix: &str) -> Vec<Key> {
             continue;
         };
 
-        if !attributes.contains("serde(skip)") {
+        // The page lists the fields of a flattened struct by asking for that struct too.
+        if !attributes.contains("serde(skip)") && !attributes.contains("serde(flatten)") {
             let renamed = attributes.split_once("rename = \"");
             let renamed = renamed.and_then(|(_, rest)| rest.split('"').next());
             keys.push(Key {
