@@ -129,6 +129,18 @@ fn renewals_must_end_with_the_release() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
+fn renewals_of_another_hold_during_a_wait_are_not_stray() {
+    require(&["redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let cases = "A.acquire+A2.wait+A.release+A.wait second-name-outlasts+long-wait";
+
+    let out = fencepost(dir.path(), &format!("test --system redis --case {cases}"));
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
 #[ignore = "needs python3 and redis-server"]
 fn a_renewal_must_not_revive_a_deleted_lock() {
     let phrases = ["Two clients held", "At each renewal, check"];

@@ -2,8 +2,9 @@
 //! renewal timer that is never cancelled. The server refuses them, so the history shows nothing.
 //! But each such grant costs a timer for good, and one request may extend another client's lock.
 //!
-//! A request belongs to a grant if it names the lock, and has a word that only the acquire of that
-//! grant has sent. A client whose owner is the same for all its grants is therefore not examined.
+//! A request belongs to a grant if it names the lock, and has a token that only the acquire and
+//! the release of that grant have sent. A client whose owner is the same for all its grants is
+//! therefore not examined.
 
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, F};
@@ -34,10 +35,10 @@ fn after_release(trace: &[TraceLine], past: &Past, grant: &Call) -> Option<Failu
         return None;
     }
 
-    let owners = owner_words(trace, grant, calls());
+    let owners = owner_tokens(trace, past, grant, release);
     let strays = Vec::from_iter(requests_of_a(trace).filter(|line| {
         let is_answered = line.response.is_some() && line.disturbed.is_none();
-        let is_for_grant = line.text.contains(key) && long_words(line).any(|w| owners.contains(&w));
+        let is_for_grant = line.text.contains(key) && tokens(line).any(|w| owners.contains(&w));
         line.time > release.ended() && is_answered && is_for_grant
     }));
     let lease = millis(grant.ttl_ms?);
@@ -52,28 +53,37 @@ fn after_release(trace: &[TraceLine], past: &Past, grant: &Call) -> Option<Failu
     Some(Failure::new(STRAY_REQUESTS, method, explanation, last.time))
 }
 
-/// The words that the acquire of `grant` has sent, and no other acquire among `calls`. There are
-/// none unless A's process has acquired the lock at another time too.
-fn owner_words<'a, 'c>(
+/// The tokens that `grant` and its `release` have both sent, and no other acquire. There are none
+/// unless A's process has acquired the lock at another time too.
+///
+/// The requests of a call are known only by their time, so those of a slow call include the
+/// renewals of whatever else the process holds.
+fn owner_tokens<'a>(
     trace: &'a [TraceLine],
+    past: &Past,
     grant: &Call,
-    calls: impl Iterator<Item = &'c Call>,
+    release: &Call,
 ) -> Vec<&'a str> {
-    let acquires = calls.filter(|call| call.f == F::Acquire && call.invoked != grant.invoked);
-    let others = Vec::from_iter(acquires);
-    let is_own_grant = |call: &&Call| call.actor == Actor::A && call.is(F::Acquire, EventType::Ok);
+    let mut others = Vec::from_iter(&past.calls);
+    others.retain(|call| call.f == F::Acquire && call.invoked != grant.invoked);
+    let is_own_grant = |call: &&Call| {
+        call.actor == Actor::A && call.key == grant.key && call.is(F::Acquire, EventType::Ok)
+    };
     if !others.iter().any(is_own_grant) {
         return Vec::new();
     }
 
-    let mut words = Vec::from_iter(requests_in(trace, grant).into_iter().flat_map(long_words));
-    for line in others.iter().flat_map(|other| requests_in(trace, other)) {
-        words.retain(|word| !line.text.contains(word));
+    let sent_in = |call: &Call| requests_in(trace, call).into_iter().flat_map(tokens);
+    let mut owners = Vec::from_iter(sent_in(grant));
+    owners.retain(|owner| sent_in(release).any(|token| token == *owner));
+    for token in others.into_iter().flat_map(sent_in) {
+        owners.retain(|owner| *owner != token);
     }
-    words
+    owners
 }
 
-fn long_words(line: &TraceLine) -> impl Iterator<Item = &str> {
+/// The words of a request that may be random, unlike the name of a command.
+fn tokens(line: &TraceLine) -> impl Iterator<Item = &str> {
     let words = line.text.split(|c: char| !c.is_ascii_alphanumeric());
-    words.filter(|word| word.len() >= SHORTEST_TOKEN)
+    words.filter(|word| word.len() >= SHORTEST_TOKEN && word.contains(char::is_numeric))
 }
