@@ -1,7 +1,8 @@
-//! Makes sure that the diagram of a run's violation has every event of the evidence, and marks the
-//! one that completes the violation.
+//! Makes sure that the diagram of a run's violation has every event of its evidence and its steps,
+//! and marks the one that completes the violation.
 
 use fencepost_checker::fold::Stamp;
+use fencepost_checker::verdict::Step;
 use fencepost_history::Event;
 
 use super::model::{Place, Row, Tone, Weight, What};
@@ -12,21 +13,27 @@ use crate::words::clip;
 /// The most characters of a note. The list of steps has its whole text.
 const MAX_NOTE: usize = 160;
 
-/// Adds a note for each event of the evidence that has no row yet. `lane` chooses its place.
+/// Adds a note for each such event that has no row yet. `lane` chooses its place.
 pub(super) fn add_missing(
     run: &Run,
     exhibit: &Exhibit,
     lane: &dyn Fn(&Event) -> Place,
     rows: &mut Vec<Row>,
 ) {
-    let result = &exhibit.check.result;
-    for index in exhibit.evidence() {
+    // A step at another time than its event, such as an expiry, is only derived from that event.
+    let is_event = |step: &&Step| {
+        let event = run.scan.shown.get(&step.index);
+        event.is_some_and(|event| event.time == step.time && !exhibit.is_foreign(event))
+    };
+    let of_steps = exhibit.story.steps.iter().filter(is_event);
+
+    for index in (exhibit.evidence().iter()).chain(of_steps.map(|step| &step.index)) {
         let is_drawn = rows.iter().any(|row| row.events.contains(index));
         let Some(event) = run.scan.shown.get(index).filter(|_| !is_drawn) else {
             continue;
         };
 
-        let mut steps = result.story.iter();
+        let mut steps = (exhibit.story.steps.iter()).chain(&exhibit.check.result.story);
         let step = steps.find(|step| (step.index, step.time) == (event.index, event.time));
         let at = Stamp {
             index: event.index,

@@ -86,7 +86,7 @@ pub(super) fn spans(scan: &Scan, servers: usize) -> Vec<Span> {
         spans.extend(own.clone().map(|fault| Span {
             server,
             from: fault.start.time,
-            until: fault.end.map_or(i64::MAX, |at| at.time),
+            until: fault.heal.or(fault.end).map_or(i64::MAX, |at| at.time),
             fault: Some(fault.fault.to_string()),
         }));
         let kills = own.filter(|f| f.is(FaultKind::ends)).map(|f| f.start.time);
