@@ -124,6 +124,15 @@ mod tests {
     use crate::{Known, Tally};
 
     #[test]
+    fn a_test_that_broke_off_has_not_finished() {
+        let results = Results {
+            failure: Some("it was killed".into()),
+            ..Results::default()
+        };
+        assert_eq!(results.why_unfinished(), Some("it was killed"));
+    }
+
+    #[test]
     fn only_a_pass_has_no_reason() {
         for (status, interrupted) in CaseStatus::ALL.iter().flat_map(|s| [(s, false), (s, true)]) {
             let mut case = CaseResult::new("release/1/reset", String::new(), "release");

@@ -333,7 +333,8 @@ impl Results {
             Some(run) if [HarnessFailure, Interrupted, Malformed].contains(&run.otherwise) => {
                 Some(&run.reason)
             }
-            _ => self.interrupted.then_some("it was interrupted"),
+            _ if self.interrupted => Some("it was interrupted"),
+            _ => self.failure.as_deref(),
         }
     }
 

@@ -78,12 +78,12 @@ pub(super) fn report_stale(rows: &mut [Row], dir: &Path, known: &KnownFindings) 
         let Some(own) = own else { continue };
         let mut stale = known.stale_in(&[own], &all);
         stale.retain(|entry| !reported.contains(entry));
-        if stale.is_empty() || row.outcome != Came::WELL {
+        if stale.is_empty() {
             continue;
         }
 
         let text = no_longer_occurs(&stale);
-        if known.is_strict {
+        if known.is_strict && row.outcome == Came::WELL {
             (row.outcome, row.reason) = (Came::Judged(Outcome::NotSeen), text);
         } else if !row.undemanded.contains(&text) {
             row.undemanded.push(text);

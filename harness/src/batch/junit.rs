@@ -7,7 +7,7 @@ use std::path::Path;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
 use fencepost_reports::junit::xml;
-use fencepost_reports::junit_builder::{case, class, error, failure, skipped};
+use fencepost_reports::junit_builder::{case, class, error, failure, skipped, text};
 use fencepost_reports::limits::Measured;
 use fencepost_reports::row::{Came, Row};
 use quick_junit::{Report, TestCaseStatus, TestSuite};
@@ -57,6 +57,9 @@ fn suite(dir: &Path, row: &Row) -> TestSuite {
         suite.add_test_case(case("run", run, without_verdict(row)));
     }
     suite.name = run.as_str().into();
+    if !row.undemanded.is_empty() {
+        suite.set_system_out(text(&row.undemanded));
+    }
     // CI systems identify a case by class and name, which the seeds of a scenario would share.
     for case in &mut suite.test_cases {
         case.set_classname(class(run));

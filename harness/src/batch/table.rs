@@ -179,7 +179,8 @@ impl Group<'_> {
     }
 }
 
-/// The outcome of a run in words. It shows if a passed run lost data or had a violation excused.
+/// The outcome of a run in words. It shows if a passed run lost data, had known findings or had a
+/// violation excused.
 fn label(row: &Row) -> String {
     if row.code() != Some(exit::OK) {
         row.word()
@@ -187,6 +188,8 @@ fn label(row: &Row) -> String {
         REPRODUCED.into()
     } else if row.checks.get(LOST_UPDATE) == Some(&Verdict::Violated) {
         format!("{PASSED} (lost data)")
+    } else if row.has_known_findings() {
+        format!("{PASSED} (known findings)")
     } else if row.undemanded.iter().any(|why| why.starts_with(EXCUSED)) {
         format!("{PASSED} (excused)")
     } else {

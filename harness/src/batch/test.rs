@@ -124,9 +124,16 @@ pub(super) fn left_behind(planned: &Planned, dir: &Path) -> Option<Row> {
 }
 
 /// The text that `fencepost test` prints for this run, or `None` if it is not a finished test.
-pub(crate) fn text(planned: &Planned, batch: &Path) -> Option<String> {
-    let dir = batch.join(&planned.run);
-    Some(suite::text(&dir, &Results::read(&dir).ok()?))
+pub(crate) fn text(row: &Row, batch: &Path) -> Option<String> {
+    let dir = batch.join(&row.planned.run);
+    let mut results = Results::read(&dir).ok()?;
+
+    // Another run of the batch may need an entry that this test does not.
+    if !results.strict_known {
+        let is_stale = |entry: &String| row.undemanded.iter().any(|note| note.contains(entry));
+        results.stale_known.retain(is_stale);
+    }
+    Some(suite::text(&dir, &results))
 }
 
 /// The arguments of `fencepost` that repeat the first failed case, if this run is a test with one.

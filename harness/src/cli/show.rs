@@ -173,6 +173,13 @@ pub(crate) fn results(results: &Batch, page: &str, explained: &[&str]) {
     let tokenless = |row: &&Row| row.planned.test.is_none() && row.lacks_tokens();
     let tokenless = rows.iter().filter(tokenless).count();
     let mut tally = format!("{}.", summary::tally(rows));
+    let with_known = rows.iter().filter(|row| row.has_known_findings()).count();
+    if with_known > 0 {
+        tally += &format!(
+            " Known findings occurred in {}.",
+            plural(with_known as u64, "run")
+        );
+    }
     if tokenless > 0 {
         tally += &format!(
             " In {}, the lock had no fencing tokens, so a paused client can still overwrite data.",

@@ -99,7 +99,11 @@ fn an_accepted_run_passes_until_its_bug_is_fixed_in_strict_mode() {
         "{red}"
     );
 
-    output(dir, "ci buggy.toml --known wide.toml --out green", 0);
+    let green = output(dir, "ci buggy.toml --known wide.toml --out green", 0);
+    assert!(
+        green.contains("Known findings occurred in 1 run"),
+        "{green}"
+    );
     let summary = std::fs::read_to_string(dir.join("green/summary.md")).unwrap();
     let (_, known) = summary.split_once("## Known findings").unwrap();
     assert!(known.contains("(1 run)"), "{summary}");
@@ -134,7 +138,9 @@ fn the_summary_of_a_gate_has_each_finding_and_each_stale_entry() {
 
     output(dir, "ci --out gate", 1);
 
-    let summary = std::fs::read_to_string(dir.join("gate/summary.md")).unwrap();
-    assert_eq!(summary.matches("Finding 1: ").count(), 2, "{summary}");
-    assert!(summary.contains("no longer occurs: unfair"), "{summary}");
+    let read = |name: &str| std::fs::read_to_string(dir.join("gate").join(name)).unwrap();
+    assert_eq!(read("summary.md").matches("Finding 1: ").count(), 2);
+    for text in ["summary.md", "junit.xml", "ci.json"].map(read) {
+        assert!(text.contains("no longer occurs: unfair"), "{text}");
+    }
 }

@@ -46,7 +46,7 @@ pub fn skipped(message: &str) -> TestCaseStatus {
     status
 }
 
-pub(super) fn text(lines: &[String]) -> String {
+pub fn text(lines: &[String]) -> String {
     Vec::from_iter(lines.iter().map(|line| safe(line))).join("\n")
 }
 

@@ -230,7 +230,7 @@ fn print_missing_packages(planned: &[Planned]) -> Result<ExitCode, String> {
 fn print(results: &Batch, known_file: Option<&Path>) {
     let mut explained = Vec::new();
     for row in results.rows() {
-        if let Some(text) = batch::test::text(&row.planned, results.dir()) {
+        if let Some(text) = batch::test::text(row, results.dir()) {
             println!("{}:\n{text}\n", row.planned.run);
             explained.push(&*row.planned.run);
         }

@@ -312,6 +312,11 @@ impl Row {
         Some(first([code].into_iter().chain(by_limit)))
     }
 
+    /// Whether the run has passed with known findings, which are the only reason that a pass gives.
+    pub fn has_known_findings(&self) -> bool {
+        self.outcome == Came::WELL && !self.reason.is_empty()
+    }
+
     /// Whether the run keeps its batch from passing.
     pub fn has_failed(&self) -> bool {
         self.code().is_some_and(|code| code != exit::OK)
