@@ -116,11 +116,20 @@ impl Available {
 
     /// Counts an operation other than an acquire. A valid refusal is not a failure.
     fn other(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
-        // A library may raise an error if it is asked about a grant that has ended.
-        let has_ended = |g: &Grant| g.end.is_some_and(|(_, at)| at.index < op.invoke.index);
         let grant = op.grant.and_then(|id| cx.fold.grant(id));
+
+        // A library may raise an error if it is asked about a grant that has ended. A release may
+        // repeat an earlier one. A renewal or release of an unattended grant may come too late,
+        // because its worker neither keeps that grant nor reports its loss.
+        let is_earlier = |at: Stamp| at.index < op.invoke.index;
+        let has_ended = |g: &Grant| g.end.is_some_and(|(_, at)| is_earlier(at));
+        let may_have_lapsed = |g: &Grant| {
+            let may_have_expired = g.earliest_expiry().is_some_and(|t| t <= cx.seen.now.time);
+            g.unattended && (may_have_expired || g.until.is_some_and(is_earlier))
+        };
+
         let what = match op.f {
-            _ if grant.is_some_and(|grant| grant.unattended) => return,
+            _ if grant.is_some_and(may_have_lapsed) => return,
             F::Release if grant.is_some_and(has_ended) => return,
             F::Release => "release",
             F::Renew => "renewal",

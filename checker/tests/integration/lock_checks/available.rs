@@ -146,3 +146,32 @@ fn a_failed_release_of_a_grant_that_has_ended_is_no_outage() {
     let again = |s: Script, _| s.rel(0, "a", 1).fail(0, "LockError");
     assert_eq!((0..5).fold(released, again).found(CHECK), 0);
 }
+
+#[test]
+fn an_unattended_grant_excuses_failures_only_from_its_earliest_expiry() {
+    let acquire = r#"{"worker":0,"ttl_ms":1000,"unattended":true}"#;
+    let under_grant = r#"{"worker":0,"owner":"a","fence":1}"#;
+
+    for (f, name) in [("renew", "renewals"), ("release", "releases")] {
+        let failing = |sent_ms, failed_ms| {
+            ["L0", "L1", "L2"]
+                .into_iter()
+                .zip(0..)
+                .fold(script(), |s, (lock, round)| {
+                    let start = 2000 * round;
+                    let granted = s
+                        .on(lock)
+                        .t(start)
+                        .invoke(0, "acquire", acquire)
+                        .got(0, "a", 1);
+                    let sent = granted.t(start + sent_ms).invoke(0, f, under_grant);
+                    sent.t(start + failed_ms).fail(0, "LockError")
+                })
+        };
+
+        let words = format!("3 of 3 {name} with no fault active failed");
+        failing(100, 200).answers(CHECK, Violated, &words);
+        failing(900, 1001).holds(CHECK);
+        failing(1100, 1200).holds(CHECK);
+    }
+}
