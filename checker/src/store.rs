@@ -66,6 +66,14 @@ impl Fields for Line {
         }
         Ok(())
     }
+
+    #[inline]
+    fn set_word(&mut self, name: &str, word: &str) -> bool {
+        if name == "op" {
+            self.f = Some(F::of(word).unwrap_or_default());
+        }
+        name == "op"
+    }
 }
 
 impl StoreOp {
@@ -73,8 +81,10 @@ impl StoreOp {
     ///
     /// # Errors
     /// A lower-case phrase that says what is wrong with the line.
-    pub fn parse(parser: &mut ValueParser, line: &[u8]) -> Result<StoreOp, String> {
-        let line: Line = parser.parse_fields(line)?;
+    pub fn parse(parser: &mut ValueParser, text: &[u8]) -> Result<StoreOp, String> {
+        let mut line = Line::default();
+        parser.parse_fields(text, &mut line)?;
+
         let f = line.f.ok_or("op is missing")?;
         Ok(StoreOp {
             seq: line.seq.ok_or("seq is missing")?,

@@ -70,6 +70,9 @@ impl RawEvent {
 /// they are absent.
 pub(crate) const MEMBERS: &[&str] = &["index", "time", "process", "f", "key", "value"];
 
+/// The bit for the field `type`.
+pub(crate) const TYPE: u8 = 64;
+
 /// The bit for a standard field. Those in [`MEMBERS`] come first, in the same order.
 #[inline]
 pub(crate) fn member(name: &str) -> Option<u8> {
@@ -80,7 +83,7 @@ pub(crate) fn member(name: &str) -> Option<u8> {
         "f" => 8,
         "key" => 16,
         "value" => 32,
-        "type" => 64,
+        "type" => TYPE,
         "error" => 128,
         _ => return None,
     })
@@ -96,6 +99,7 @@ pub(crate) enum RawProcess {
 impl RawProcess {
     /// Converts a value to a process, or returns `None` if it cannot be one. A string of digits
     /// counts as a number.
+    #[inline]
     pub(crate) fn from_value(v: Value) -> Option<RawProcess> {
         match v {
             Value::Null => Some(RawProcess::Absent),
@@ -122,10 +126,12 @@ impl RawProcess {
 }
 
 /// Removes the colon that Jepsen's JSON leaves in front of keywords.
+#[inline]
 pub(crate) fn bare(word: &str) -> &str {
     word.strip_prefix(':').unwrap_or(word)
 }
 
+#[inline]
 pub(crate) fn type_of(word: &str) -> Option<EventType> {
     match bare(word) {
         "invoke" => Some(EventType::Invoke),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::read::Fields;
-use crate::raw::{INDEX, RawEvent, RawProcess, TIME, bare, member, text_of, type_of};
+use crate::raw::{INDEX, RawEvent, RawProcess, TIME, TYPE, bare, member, text_of, type_of};
 use crate::{EventType, Value};
 
 impl Fields for RawEvent {
@@ -42,12 +42,27 @@ impl Fields for RawEvent {
         }
         Ok(())
     }
+
+    #[inline]
+    fn set_word(&mut self, name: &str, word: &str) -> bool {
+        if name != "type" || self.members & TYPE != 0 {
+            return false;
+        }
+
+        self.kind = type_of(word);
+        if self.kind.is_some() {
+            self.members |= TYPE;
+        }
+        self.kind.is_some()
+    }
 }
 
+#[inline]
 fn integer<T: TryFrom<i128>>(value: &Value) -> Option<T> {
     value.counted()?.try_into().ok()
 }
 
+#[inline]
 fn operation(name: Arc<str>) -> Option<Arc<str>> {
     match bare(&name) {
         "" => None,

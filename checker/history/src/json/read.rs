@@ -37,6 +37,10 @@ pub trait Fields: Default {
     /// # Errors
     /// A lower-case phrase that says what is wrong with the field.
     fn set(&mut self, name: &str, value: Value) -> Result<(), &'static str>;
+
+    /// Takes the next field if it is one of a few fixed words, which then need not be copied. If
+    /// this returns false, the field is passed to [`Fields::set`].
+    fn set_word(&mut self, name: &str, word: &str) -> bool;
 }
 
 /// A parser for many JSON values, which shares their repeated strings.
@@ -53,40 +57,42 @@ impl ValueParser {
     /// # Errors
     /// As [`parse_value`].
     pub fn parse(&mut self, text: &str) -> Result<Value, String> {
-        self.read(text, |parser, json| parser.deserialize(json))
+        let mut parsed = Value::Null;
+        self.read(text, |parser, json| {
+            Next(parser, &mut parsed).deserialize(json)
+        })?;
+        Ok(parsed)
     }
 
-    /// Parses one object, without building a map of its fields.
+    /// Parses one object into `fields`, which must be empty, without building a map.
     ///
     /// # Errors
     /// As [`parse_value`], and if `T` refuses a field.
-    pub fn parse_fields<T: Fields>(&mut self, line: &[u8]) -> Result<T, String> {
+    pub fn parse_fields<T: Fields>(&mut self, line: &[u8], fields: &mut T) -> Result<(), String> {
         let text = str::from_utf8(line)
             .map_err(|e| format!("column {}: not UTF-8", e.valid_up_to() + 1))?;
 
-        let mut fields = T::default();
         self.read(text, |parser, json| {
             if parser.raw_depth.is_some() {
-                fields = T::default();
+                *fields = T::default();
             }
-            json.deserialize_map(Object(parser, &mut fields))
-        })?;
-        Ok(fields)
+            json.deserialize_map(Object(parser, fields))
+        })
     }
 
-    fn read<T>(
+    fn read(
         &mut self,
         text: &str,
-        mut read: impl FnMut(&mut Self, &mut Json<'_>) -> serde_json::Result<T>,
-    ) -> Result<T, String> {
+        mut read: impl FnMut(&mut Self, &mut Json<'_>) -> serde_json::Result<()>,
+    ) -> Result<(), String> {
         let mut attempt = |raw_depth| {
             self.raw_depth = raw_depth;
             let mut json = Json::from_str(text);
-            let value = read(self, &mut json)?;
-            json.end().map(|()| value)
+            read(self, &mut json)?;
+            json.end()
         };
 
-        let result: serde_json::Result<T> = attempt(None).or_else(|_| attempt(Some(0)));
+        let result = attempt(None).or_else(|_| attempt(Some(0)));
         result.map_err(|error| format!("column {}: {}", error.column(), cause(&error)))
     }
 
@@ -98,14 +104,34 @@ impl ValueParser {
         if text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
             return number(text).map_err(Error::custom);
         }
+
+        let mut value = Value::Null;
         if text.starts_with('"') {
-            return Json::from_str(text).deserialize_bytes(self);
+            Json::from_str(text).deserialize_bytes(Next(self, &mut value))?;
+            return Ok(value);
         }
 
         self.raw_depth = Some(depth + 1);
-        let value = Json::from_str(text).deserialize_any(&mut *self);
+        let parsed = Json::from_str(text).deserialize_any(Next(self, &mut value));
         self.raw_depth = Some(depth);
-        value
+        parsed.map(|()| value)
+    }
+
+    fn list<'de, A: SeqAccess<'de>>(&mut self, mut list: A) -> Result<Value, A::Error> {
+        let (mut items, mut item) = (Vec::new(), Value::Null);
+        while list.next_element_seed(Next(self, &mut item))?.is_some() {
+            items.push(std::mem::take(&mut item));
+        }
+        Ok(Value::List(items))
+    }
+
+    fn map<'de, A: MapAccess<'de>>(&mut self, mut map: A) -> Result<Value, A::Error> {
+        let mut members = Vec::with_capacity(USUAL_FIELDS);
+        while let Some(Name(name)) = map.next_key()? {
+            let (_, value) = members.push_mut((self.interner.get(&name), Value::Null));
+            map.next_value_seed(Next(self, value))?;
+        }
+        Ok(Value::Map(members))
     }
 }
 
@@ -125,71 +151,107 @@ fn number(text: &str) -> Result<Value, &'static str> {
     integer.or(Err("an integer does not fit in 128 bits"))
 }
 
-impl<'de> DeserializeSeed<'de> for &mut ValueParser {
-    type Value = Value;
+/// The destination of a parsed value. Returning each value through serde's layers instead would
+/// copy it several times.
+trait Place: Sized {
+    fn put<E: Error>(self, value: Value) -> Result<(), E>;
 
     #[inline]
-    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Value, D::Error> {
-        let Some(depth) = self.raw_depth else {
-            return json.deserialize_any(self);
-        };
-        let raw = <&RawValue>::deserialize(json)?;
-        let value = self.parse_raw(raw.get(), depth);
-        value.map_err(|error| Error::custom(cause(&error)))
+    fn put_text<E: Error>(self, text: &str, interner: &mut Interner) -> Result<(), E> {
+        self.put(Value::Str(interner.get(text)))
     }
 }
 
-impl<'de> Visitor<'de> for &mut ValueParser {
-    type Value = Value;
+impl Place for &mut Value {
+    #[inline]
+    fn put<E>(self, value: Value) -> Result<(), E> {
+        *self = value;
+        Ok(())
+    }
+}
+
+struct Field<'a, T> {
+    name: &'a str,
+    of: &'a mut T,
+}
+
+impl<T: Fields> Place for Field<'_, T> {
+    #[inline]
+    fn put<E: Error>(self, value: Value) -> Result<(), E> {
+        self.of.set(self.name, value).map_err(E::custom)
+    }
+
+    #[inline]
+    fn put_text<E: Error>(self, text: &str, interner: &mut Interner) -> Result<(), E> {
+        if self.of.set_word(self.name, text) {
+            return Ok(());
+        }
+        self.put(Value::Str(interner.get(text)))
+    }
+}
+
+/// Parses the next value into its place.
+struct Next<'a, P>(&'a mut ValueParser, P);
+
+impl<'de, P: Place> DeserializeSeed<'de> for Next<'_, P> {
+    type Value = ();
+
+    #[inline]
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        let Some(depth) = self.0.raw_depth else {
+            return json.deserialize_any(self);
+        };
+
+        let Next(parser, place) = self;
+        let raw = <&RawValue>::deserialize(json)?;
+        let value = parser.parse_raw(raw.get(), depth);
+        place.put(value.map_err(|error| Error::custom(cause(&error)))?)
+    }
+}
+
+impl<'de, P: Place> Visitor<'de> for Next<'_, P> {
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a value")
     }
 
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::Null)
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        self.1.put(Value::Null)
     }
 
-    fn visit_bool<E>(self, flag: bool) -> Result<Value, E> {
-        Ok(Value::Bool(flag))
+    fn visit_bool<E: Error>(self, flag: bool) -> Result<(), E> {
+        self.1.put(Value::Bool(flag))
     }
 
-    fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
-        Ok(Value::Int(number.into()))
+    #[inline]
+    fn visit_u64<E: Error>(self, number: u64) -> Result<(), E> {
+        self.1.put(Value::Int(number.into()))
     }
 
-    fn visit_i64<E>(self, number: i64) -> Result<Value, E> {
-        Ok(Value::Int(number.into()))
+    fn visit_i64<E: Error>(self, number: i64) -> Result<(), E> {
+        self.1.put(Value::Int(number.into()))
     }
 
-    fn visit_f64<E: Error>(self, _: f64) -> Result<Value, E> {
+    fn visit_f64<E: Error>(self, _: f64) -> Result<(), E> {
         Err(E::custom("the number may have been rounded"))
     }
 
     #[inline]
-    fn visit_str<E>(self, text: &str) -> Result<Value, E> {
-        Ok(Value::Str(self.interner.get(text)))
+    fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
+        self.1.put_text(text, &mut self.0.interner)
     }
 
-    fn visit_bytes<E: Error>(self, text: &[u8]) -> Result<Value, E> {
+    fn visit_bytes<E: Error>(self, text: &[u8]) -> Result<(), E> {
         self.visit_str(&String::from_utf8_lossy(text))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
-        let mut items = Vec::new();
-        while let Some(item) = list.next_element_seed(&mut *self)? {
-            items.push(item);
-        }
-        Ok(Value::List(items))
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<(), A::Error> {
+        self.1.put(self.0.list(list)?)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let mut members = Vec::with_capacity(USUAL_FIELDS);
-        while let Some(Name(name)) = map.next_key()? {
-            let name = self.interner.get(&name);
-            members.push((name, map.next_value_seed(&mut *self)?));
-        }
-        Ok(Value::Map(members))
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<(), A::Error> {
+        self.1.put(self.0.map(map)?)
     }
 }
 
@@ -210,8 +272,8 @@ impl<'de, T: Fields> Visitor<'de> for Object<'_, T> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let Object(parser, fields) = self;
         while let Some(Name(name)) = map.next_key()? {
-            let value = map.next_value_seed(&mut *parser)?;
-            fields.set(&name, value).map_err(Error::custom)?;
+            let (name, of) = (&*name, &mut *fields);
+            map.next_value_seed(Next(parser, Field { name, of }))?;
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use super::lines::Lines;
 use super::source::{MARK, Stop, Syntax, syntax_of};
 use crate::error::{ReadError, TORN, Warnings};
 use crate::json::ValueParser;
+use crate::raw::RawEvent;
 
 pub(super) const FORMAT: Format = Format {
     // This parser supports only the standard field names.
@@ -49,10 +50,11 @@ impl Events for Jsonl {
                 continue;
             }
 
-            let (raw, terminated) = (self.parser.parse_fields(bytes), l.terminated);
+            let mut raw = RawEvent::default();
+            let (parsed, terminated) = (self.parser.parse_fields(bytes, &mut raw), l.terminated);
             let line = self.lines.number;
-            match raw {
-                Ok(raw) => return Ok(Some((raw, line))),
+            match parsed {
+                Ok(()) => return Ok(Some((raw, line))),
                 Err(_) if !terminated => {
                     warnings.add(line, TORN);
                     return Ok(None);

@@ -2,6 +2,7 @@
 //! an index and a rank. A lower rank means earlier, and equal ranks mean concurrent, as for events
 //! with the same time in a file without indexes.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
@@ -103,14 +104,16 @@ fn missing(member: &str, line: u64, others: &[Arc<str>]) -> ReadError {
 }
 
 impl Orderer {
+    /// Turns `raw` into a record, and leaves it empty.
+    #[inline]
     pub(crate) fn place(
         &mut self,
-        mut raw: RawEvent,
+        raw: &mut RawEvent,
         line: u64,
         warnings: &mut Warnings,
     ) -> Result<Record, ReadError> {
         raw.own();
-        let RawProcess::Is(mut process) = raw.process else {
+        let RawProcess::Is(mut process) = take(&mut raw.process) else {
             return Err(missing("process", line, &raw.strange));
         };
         let Some(kind) = raw.kind else {
@@ -128,7 +131,7 @@ impl Orderer {
             self.strange
                 .note(kind as u8, line, known, raw.strange.iter());
         }
-        let f = match (raw.f, &process) {
+        let f = match (raw.f.take(), &process) {
             (Some(f), _) => f,
             // The nemesis events of other tools may have no `f`.
             (None, Process::Named(_)) => self.nameless.get_or_insert_with(|| Arc::from("")).clone(),
@@ -165,9 +168,9 @@ impl Orderer {
                 process,
                 kind,
                 f,
-                key: raw.key,
-                value: raw.value,
-                error: raw.error,
+                key: raw.key.take(),
+                value: take(&mut raw.value),
+                error: raw.error.take(),
             },
             line,
             rank: if indexed { index } else { self.rank },

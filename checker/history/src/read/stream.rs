@@ -135,12 +135,16 @@ impl Reader {
         self.order.names.number(process, kind);
     }
 
-    fn step(&mut self) -> Result<Option<Record>, ReadError> {
-        match self.events.next(&mut self.warnings) {
-            Ok(Some((raw, line))) => self.order.place(raw, line, &mut self.warnings).map(Some),
-            Ok(None) => Ok(None),
-            Err(stop) => Err(stop.at(&self.path)),
+    /// Ends the stream, and returns its last item. Even the end of the file can reveal an error.
+    #[cold]
+    fn end(&mut self, error: Option<ReadError>) -> Option<Result<Record, ReadError>> {
+        self.ended = true;
+        if let Some(error) = error {
+            return Some(Err(self.blamed(error)));
         }
+
+        let (line, what) = self.order.strange.misspelt()?;
+        Some(Err(ReadError::malformed(line, what)))
     }
 
     /// If the compressed stream is damaged, adds that cause to a syntax error.
@@ -160,17 +164,19 @@ impl Reader {
         self.events.damage()
     }
 
-    fn in_order(&mut self, r: &Record) -> Result<(), ReadError> {
-        if self.order.back {
-            return Err(ReadError::OutOfOrder { line: r.line });
+    fn in_order(&mut self, index: u64, line: u64) -> Result<(), ReadError> {
+        if self.sorting {
+            return Ok(());
         }
-        let index = r.event.index;
+        if self.order.back {
+            return Err(ReadError::OutOfOrder { line });
+        }
         match self.previous.replace(index) {
             Some(previous) if index == previous => Err(ReadError::malformed(
-                r.line,
+                line,
                 format!("index {index} appears twice"),
             )),
-            Some(previous) if index < previous => Err(ReadError::OutOfOrder { line: r.line }),
+            Some(previous) if index < previous => Err(ReadError::OutOfOrder { line }),
             _ => Ok(()),
         }
     }
@@ -183,21 +189,18 @@ impl Iterator for Reader {
         if self.ended {
             return None;
         }
-        let step = self.step().and_then(|r| match r {
-            Some(r) if !self.sorting => self.in_order(&r).map(|()| Some(r)),
-            other => Ok(other),
-        });
-        match step {
-            Ok(Some(r)) => Some(Ok(r)),
-            Ok(None) => {
-                self.ended = true;
-                let (line, what) = self.order.strange.misspelt()?;
-                Some(Err(ReadError::malformed(line, what)))
-            }
-            Err(e) => {
-                self.ended = true;
-                Some(Err(self.blamed(e)))
-            }
+
+        let record = match self.events.next(&mut self.warnings) {
+            Ok(Some((ref mut raw, line))) => self.order.place(raw, line, &mut self.warnings),
+            Ok(None) => return self.end(None),
+            Err(stop) => return self.end(Some(stop.at(&self.path))),
+        };
+        match record {
+            Ok(record) => match self.in_order(record.event.index, record.line) {
+                Ok(()) => Some(Ok(record)),
+                Err(error) => self.end(Some(error)),
+            },
+            Err(error) => self.end(Some(error)),
         }
     }
 }
