@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 
 use crate::error::CheckError;
 use crate::intake::Firsts;
-use crate::memory::growth;
+use crate::memory::{growth, push_sparingly};
 use crate::ops::{NEVER, Timed};
 use crate::vocabulary;
 
@@ -72,8 +72,6 @@ pub(crate) struct Pairing<F: Family> {
     pairs: Pairs<Begun>,
     keys: HashMap<Option<Arc<str>>, usize, foldhash::fast::RandomState>,
     parts: Vec<Keyed<F::Op>>,
-    /// The most recently used partition.
-    at: usize,
     /// The number of operations in all partitions. `void` counts the dropped ones among them.
     all: usize,
     void: usize,
@@ -111,7 +109,6 @@ impl<F: Family> Pairing<F> {
             pairs: Pairs::default(),
             keys: HashMap::default(),
             parts: Vec::new(),
-            at: 0,
             all: 0,
             void: 0,
             firsts: Firsts::default(),
@@ -152,18 +149,17 @@ impl<F: Family> Pairing<F> {
 
     fn part(&mut self, key: &Option<Arc<str>>) -> usize {
         let key = if self.partition { key } else { &None };
-        if self.parts.get(self.at).is_some_and(|p| p.key == *key) {
-            return self.at;
+        if let Some(part) = self.keys.get(key) {
+            return *part;
         }
-        self.at = *self.keys.entry(key.clone()).or_insert_with(|| {
-            self.parts.push(Keyed {
-                key: key.clone(),
-                ops: Vec::new(),
-                did: false,
-            });
-            self.parts.len() - 1
+
+        self.keys.insert(key.clone(), self.parts.len());
+        self.parts.push(Keyed {
+            key: key.clone(),
+            ops: Vec::new(),
+            did: false,
         });
-        self.at
+        self.parts.len() - 1
     }
 
     fn invoke(&mut self, event: &Event, stamp: u64, process: u64) -> Result<(), CheckError> {
@@ -183,16 +179,13 @@ impl<F: Family> Pairing<F> {
         };
         let ops = &mut self.parts[key].ops;
         let place = ops.len();
-        // Doubling would waste a third of the memory of a history with many keys.
-        if place == ops.capacity() {
-            ops.reserve_exact(place / 4 + 2);
-        }
-        ops.push(Timed {
+        let timed = Timed {
             call: stamp,
             ret: NEVER,
             process,
             op,
-        });
+        };
+        push_sparingly(ops, timed);
         self.all += 1;
         let begun = Begun { key, place, named };
         let paired = self.pairs.invoke(process, &event.f, stamp, begun);

@@ -6,6 +6,7 @@ use fencepost_history::Mode;
 use smallvec::SmallVec;
 
 use super::grant::{Grant, GrantId};
+use crate::memory::push_sparingly;
 
 #[derive(Default)]
 pub(super) struct Book {
@@ -36,16 +37,13 @@ impl Book {
         let highest = self.all.last().map(|line| line.highest).max(grant.fence);
         self.live.push(grant.id);
 
-        // Doubling would waste a third of the memory of a history with many locks.
-        if self.all.len() == self.all.capacity() {
-            self.all.reserve_exact(self.all.len() / 4 + 2);
-        }
-        self.all.push(Line {
+        let line = Line {
             granted: grant.ok.index,
             highest: highest.unwrap_or(0),
             id: grant.id as u32,
             mode: grant.mode,
-        });
+        };
+        push_sparingly(&mut self.all, line);
     }
 
     pub(super) fn newest(&self) -> Option<GrantId> {

@@ -2,7 +2,7 @@
 //! owner, the token or both, or with the process that acquired it.
 //!
 //! Almost every question is about one of a lock's last grants. The grants are therefore only
-//! logged, and a lock gets an index when the first question goes further back.
+//! listed. A long list gets an index for a kind of name when the first question goes further back.
 
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hasher};
@@ -11,9 +11,12 @@ use fencepost_history::Value;
 use hashbrown::HashMap;
 
 use super::grant::{GrantId, KeyId};
+use crate::memory::push_sparingly;
 
-/// How many of a lock's last grants are compared with a name before its index is used.
-const RECENT: usize = 4;
+/// A list of up to this many grants is searched, which takes about a microsecond.
+const SHORT: usize = 1024;
+/// How many of the last grants of a longer list are searched before its index is used.
+const RECENT: usize = 16;
 
 /// An owner and a token, either of which may be missing.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,19 +51,35 @@ impl Name {
         }
     }
 
+    fn kind(self) -> Kind {
+        match (self.owner, self.fence) {
+            (u64::MAX, _) => Kind::Process,
+            (0, _) => Kind::Token,
+            (_, 0) => Kind::Owner,
+            _ => Kind::Both,
+        }
+    }
+
     fn hash(self, key: KeyId) -> u64 {
         foldhash::quality::FixedState::default().hash_one((key, self.owner, self.fence))
     }
 }
 
-/// One response to an acquire. An id or a position has 32 bits here, which is enough for any
-/// history that fits in memory.
+/// What a name consists of.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Kind {
+    Process,
+    Token,
+    Owner,
+    Both,
+}
+
+/// One response to an acquire. An id has 32 bits here, which is enough for any history that fits in
+/// memory.
 struct Entry {
     name: Name,
     process: u64,
     id: u32,
-    /// The position of its lock's previous entry, or its own if it is the first.
-    previous: u32,
 }
 
 impl Entry {
@@ -72,10 +91,9 @@ impl Entry {
     }
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Lock {
-    /// The position of its last entry.
-    last: Option<u32>,
+    entries: Vec<Entry>,
     highest_fence: Option<u64>,
 }
 
@@ -89,13 +107,12 @@ struct Bearers {
 #[derive(Default)]
 struct Index {
     bearers: HashMap<u64, Bearers, foldhash::fast::FixedState>,
-    /// The position of each lock's last entry that is in `bearers`.
-    covered: HashMap<KeyId, u32>,
+    /// How many of a lock's entries have their names of a kind in `bearers`.
+    covered: HashMap<(KeyId, Kind), usize>,
 }
 
 #[derive(Default)]
 pub struct Known {
-    log: Vec<Entry>,
     locks: Vec<Lock>,
     index: RefCell<Index>,
 }
@@ -111,23 +128,19 @@ impl Known {
         fence: Option<u64>,
     ) -> Option<GrantId> {
         let needed = self.locks.len().max(key as usize + 1);
-        self.locks.resize(needed, Lock::default());
+        self.locks.resize_with(needed, Lock::default);
 
-        let lock = self.locks[key as usize];
-        let may_repeat = fence.is_some() && fence <= lock.highest_fence;
+        let may_repeat = fence.is_some() && fence <= self.locks[key as usize].highest_fence;
         let with_token = may_repeat.then(|| self.last(key, &Value::Null, fence));
 
-        let position = self.log.len() as u32;
-        self.log.push(Entry {
+        let lock = &mut self.locks[key as usize];
+        let entry = Entry {
             name: Name::new(owner, fence),
             process,
             id: id as u32,
-            previous: lock.last.unwrap_or(position),
-        });
-        self.locks[key as usize] = Lock {
-            last: Some(position),
-            highest_fence: lock.highest_fence.max(fence),
         };
+        push_sparingly(&mut lock.entries, entry);
+        lock.highest_fence = lock.highest_fence.max(fence);
         with_token.flatten()
     }
 
@@ -138,7 +151,11 @@ impl Known {
 
     /// The first grant with this name. Any operation under the name was sent after it had returned.
     pub(crate) fn first(&self, key: KeyId, owner: &Value, fence: Option<u64>) -> Option<GrantId> {
-        Some(self.bearers(key, Name::new(owner, fence))?.first.into())
+        let (entries, name) = (self.entries(key), Name::new(owner, fence));
+        if entries.len() <= SHORT {
+            return find(entries.iter(), name);
+        }
+        Some(self.bearers(key, name)?.first.into())
     }
 
     pub(crate) fn last(&self, key: KeyId, owner: &Value, fence: Option<u64>) -> Option<GrantId> {
@@ -151,40 +168,38 @@ impl Known {
     }
 
     fn last_named(&self, key: KeyId, name: Name) -> Option<GrantId> {
-        let mut recent = self.latest_first(key).take(RECENT).map(|(_, entry)| entry);
-        let id = match recent.find(|entry| entry.names().contains(&name)) {
-            Some(entry) => entry.id,
-            None => self.bearers(key, name)?.last,
-        };
-        Some(id.into())
+        let latest_first = self.entries(key).iter().rev();
+        if latest_first.len() <= SHORT {
+            return find(latest_first, name);
+        }
+        find(latest_first.take(RECENT), name).or_else(|| Some(self.bearers(key, name)?.last.into()))
     }
 
-    /// The entries of a lock with their positions.
-    fn latest_first(&self, key: KeyId) -> impl Iterator<Item = (u32, &Entry)> {
-        let last = self.locks.get(key as usize).and_then(|lock| lock.last);
-        let previous = |at: &u32| Some(self.log[*at as usize].previous).filter(|own| own != at);
-        std::iter::successors(last, previous).map(|at| (at, &self.log[at as usize]))
+    fn entries(&self, key: KeyId) -> &[Entry] {
+        let lock = self.locks.get(key as usize);
+        lock.map_or(&[], |lock| &lock.entries)
     }
 
-    /// Brings the index of a lock up to date, and looks a name up in it.
+    /// Brings the index of a lock up to date for this kind of name, and looks the name up in it.
     fn bearers(&self, key: KeyId, name: Name) -> Option<Bearers> {
+        let (entries, kind) = (self.entries(key), name.kind());
         let mut index = self.index.borrow_mut();
-        let covered = index.covered.get(&key).copied();
-        let missing = Vec::from_iter(
-            self.latest_first(key)
-                .take_while(|(at, _)| Some(*at) != covered),
-        );
+        let covered = index.covered.insert((key, kind), entries.len());
 
-        for (position, entry) in missing.into_iter().rev() {
+        for entry in &entries[covered.unwrap_or(0)..] {
             let (first, last) = (entry.id, entry.id);
-            for own in entry.names() {
+            for own in entry.names().into_iter().filter(|own| own.kind() == kind) {
                 let bearers = index.bearers.entry(own.hash(key));
                 bearers.or_insert(Bearers { first, last }).last = last;
             }
-            index.covered.insert(key, position);
         }
         index.bearers.get(&name.hash(key)).copied()
     }
+}
+
+fn find<'a>(mut entries: impl Iterator<Item = &'a Entry>, name: Name) -> Option<GrantId> {
+    let entry = entries.find(|entry| entry.names().contains(&name))?;
+    Some(entry.id.into())
 }
 
 /// Hashes a value. Lists and maps are hashed as their JSON text.
@@ -214,21 +229,22 @@ mod tests {
 
     #[test]
     fn old_and_recent_grants_are_found_by_each_of_their_names() {
+        let period = 10 * SHORT as u64;
         let owner = |id: u64| Value::Int((id % 10).into());
         let mut known = Known::default();
 
         // The questions come between the grants, so the index has to catch up each time.
-        for id in 0..100 {
-            let key = (id % 2) as KeyId;
-            let twin = known.insert(id, key, id % 8, &owner(id), Some(id % 40));
+        for id in 0..2 * period {
+            let (key, token) = ((id % 2) as KeyId, Some(id % period));
+            let twin = known.insert(id, key, id % 80, &owner(id), token);
 
-            assert_eq!(twin, id.checked_sub(40));
+            assert_eq!(twin, id.checked_sub(period));
             assert_eq!(known.last(key, &owner(id), None), Some(id));
             assert_eq!(known.first(key, &owner(id), None), Some(id % 10));
-            assert_eq!(known.first(key, &owner(id), Some(id % 40)), Some(id % 40));
-            let earlier = id.checked_sub(6);
-            assert_eq!(known.last_of_process(key, (id + 2) % 8), earlier);
-            assert!(!known.contains(1 - key, &owner(id), Some(id % 40)));
+            assert_eq!(known.first(key, &owner(id), token), Some(id % period));
+            let earlier = id.checked_sub(78);
+            assert_eq!(known.last_of_process(key, (id + 2) % 80), earlier);
+            assert!(!known.contains(1 - key, &owner(id), token));
         }
     }
 }
