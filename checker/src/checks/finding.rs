@@ -241,14 +241,16 @@ impl Findings {
                 lock: f.details.grants.last().map(|grant| grant.lock.clone()),
             });
         }
+        if (self.best.as_ref()).is_none_or(|best| f.evidence.len() < best.evidence.len()) {
+            self.best = Some(f.clone());
+        }
         self.occurrences.add(Example {
-            reason: f.reason.clone(),
-            evidence: f.evidence.clone(),
-            story: f.story.clone(),
-            details: f.details.clone(),
+            reason: f.reason,
+            evidence: f.evidence,
+            story: f.story,
+            details: f.details,
             count: 1,
         });
-        keep_smaller(&mut self.best, Some(f));
     }
 
     /// Adds a finding that one of `candidates` may excuse. Call [`Findings::settle`] at the end.
