@@ -40,6 +40,11 @@ impl Fold {
         self.grants.iter(&self.names)
     }
 
+    /// The number of grants so far.
+    pub fn grant_count(&self) -> usize {
+        self.grants.next_id() as usize
+    }
+
     /// A lock's grants that have not ended. Their leases may have expired.
     pub fn live_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
         let live = self.books[key as usize].live.iter();

@@ -85,7 +85,8 @@ pub(crate) struct Holds(pub Vec<Hold>);
 
 impl Holds {
     pub(crate) fn of(fold: &Fold) -> Holds {
-        let mut holds = Vec::from_iter(fold.grants().map(|grant| Hold::of(&grant)));
+        let mut holds = Vec::with_capacity(fold.grant_count());
+        holds.extend(fold.grants().map(|grant| Hold::of(&grant)));
         holds.sort_unstable_by_key(|hold| hold.id);
         Holds(holds)
     }

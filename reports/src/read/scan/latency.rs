@@ -16,7 +16,7 @@ const MAX_NAMES: usize = 12;
 pub struct Bucket {
     /// The latencies of the successful calls that began in this interval, in microseconds since
     /// their scheduled start (`due`), or else since their invocation.
-    pub latency: Histogram<u64>,
+    pub latency: Histogram<u32>,
     pub invoked: u64,
     /// The number of calls that succeeded in this interval.
     pub ok: u64,
@@ -140,28 +140,24 @@ impl Latencies {
     fn double(&mut self) {
         self.width *= 2;
         for series in self.series.values_mut() {
-            let old = std::mem::take(&mut series.buckets);
-            series.buckets = old
-                .chunks(2)
-                .map(|pair| {
-                    let mut sum = pair[0].clone();
-                    if let Some(second) = pair.get(1) {
-                        sum.add(second);
-                    }
-                    sum
-                })
-                .collect();
+            let mut old = std::mem::take(&mut series.buckets).into_iter();
+            while let Some(mut sum) = old.next() {
+                if let Some(second) = old.next() {
+                    sum.add(&second);
+                }
+                series.buckets.push(sum);
+            }
         }
     }
 }
 
-fn record(histogram: &mut Histogram<u64>, micros: u64) {
+fn record(histogram: &mut Histogram<u32>, micros: u64) {
     // Histograms resize themselves, so that no value is out of range.
     let _ = histogram.record(micros);
 }
 
 /// Percentile in milliseconds; `None` without samples.
-pub(crate) fn percentile_ms(histogram: &Histogram<u64>, percentile: f64) -> Option<f64> {
+pub(crate) fn percentile_ms(histogram: &Histogram<u32>, percentile: f64) -> Option<f64> {
     (!histogram.is_empty()).then(|| histogram.value_at_percentile(percentile) as f64 / 1_000.0)
 }
 

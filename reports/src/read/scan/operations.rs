@@ -81,10 +81,18 @@ impl Operation {
 
 /// All operations of a run. Each is stored as its difference from the one before, in which the
 /// numbers are small.
-#[derive(Default)]
 pub(crate) struct Operations {
     differences: Packed<Operation>,
     last: Base,
+}
+
+impl Default for Operations {
+    fn default() -> Operations {
+        Operations {
+            differences: Packed::for_iteration(),
+            last: Base::default(),
+        }
+    }
 }
 
 /// The last response, and the last grant that was made.

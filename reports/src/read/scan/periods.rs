@@ -22,7 +22,7 @@ pub struct Part {
     /// The acquires that definitely failed, including those that found the lock busy.
     pub refused: u64,
     /// Microseconds from the scheduled start to the grant.
-    pub latency: Histogram<u64>,
+    pub latency: Histogram<u32>,
 }
 
 /// The load, divided into periods with the same active faults.
