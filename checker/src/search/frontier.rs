@@ -65,21 +65,22 @@ pub(super) fn prune<const W: usize>(mut all: Vec<Config<W>>, used: &Used) -> Vec
         all.sort_by_cached_key(|c| (c.state, rank(c, used), c.used, c.done, c.free.map(|w| !w)));
     }
     all.dedup();
-    let mut kept: Vec<Config<W>> = Vec::with_capacity(all.len());
-    let mut group = 0;
-    for c in all {
-        if kept
-            .get(group)
-            .is_some_and(|k: &Config<W>| k.state != c.state)
-        {
-            group = kept.len();
+
+    // The kept configurations move to the front. Those from `group` on have the current state.
+    let (mut kept, mut group) = (0, 0);
+    for position in 0..all.len() {
+        let c = all[position];
+        if group < kept && all[group].state != c.state {
+            group = kept;
         }
         let covered = |k: &Config<W>| k.covers(&c) && used.within(k.used, c.used);
-        if !kept[group..].iter().take(COMPARE).any(covered) {
-            kept.push(c);
+        if !all[group..kept].iter().take(COMPARE).any(covered) {
+            all[kept] = c;
+            kept += 1;
         }
     }
-    kept
+    all.truncate(kept);
+    all
 }
 
 /// Truncates a frontier. Of the configurations that differ only in their optional operations it

@@ -15,6 +15,10 @@
 //! read observes then do not multiply the states. A read does not count if an overwriting
 //! operation certainly comes between the state and it.
 
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
 use crate::ops::NEVER;
 
 /// An operation that reads or writes one part of the state.
@@ -31,46 +35,47 @@ pub(super) struct Touch {
     pub op: u32,
 }
 
+/// A read of a part.
 #[derive(Clone, Debug)]
-struct Read {
-    it: Touch,
+pub(super) struct Read {
+    pub it: Touch,
     /// The stamp at which the last reset was called. The read guides the search after it.
     after: u64,
     /// The slot and return stamp of each reset that may still be pending after `after`.
-    resets: Vec<(u32, u64)>,
+    resets: SmallVec<(u32, u64), 1>,
+    /// The earliest call of this read and of those that return after it.
+    earliest_call: u64,
 }
 
-/// The reads of each part, sorted by return.
+impl Read {
+    /// Its slot, if it has been called by `now`.
+    pub(super) fn slot_at(&self, now: u64) -> Option<u32> {
+        (self.it.call < now).then_some(self.it.slot)
+    }
+
+    /// The slots of its resets that are pending at `now`.
+    pub(super) fn resets_at(&self, now: u64) -> impl Iterator<Item = u32> {
+        let pending = self.resets.iter().filter(move |(_, ret)| *ret >= now);
+        pending.map(|(slot, _)| *slot)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Guides {
+    /// The reads of each part, sorted by return.
     parts: Vec<Vec<Read>>,
-    /// The same reads, without the data on resets.
-    pub ahead: Vec<Vec<Ahead>>,
     /// The call of each overwriting operation, and the earliest return of it or a later one.
     overwrites: Vec<(u64, u64)>,
 }
 
-/// A read of a part.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Ahead {
-    pub call: u64,
-    pub ret: u64,
-    pub slot: u32,
-    pub class: u32,
-    /// The earliest call of this read and of those that return after it.
-    pub earliest_call: u64,
-}
-
-/// An upcoming read that prunes the states which make it impossible. It does not prune if it has
-/// already taken effect, or if one of its resets still can.
-#[derive(Clone, Debug)]
-pub(super) struct Guide {
-    pub class: u32,
-    pub op: u32,
-    /// The read's slot, if it is already pending.
-    pub slot: Option<u32>,
-    /// Slots of pending resets.
-    pub resets: Vec<u32>,
+/// A position in the lists of [`Guides`], which moves forward with the search.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Cursor {
+    pub now: u64,
+    /// The first overwriting operation that is called after `now`.
+    overwrite: usize,
+    /// For each part, the reads that have not returned and may observe a present state.
+    reads: Vec<Range<usize>>,
 }
 
 /// The number of upcoming reads consulted per part. One is not enough, because it may be done
@@ -105,55 +110,50 @@ impl Guides {
             earliest_return = earliest_return.min(*ret);
             *ret = earliest_return;
         }
-        Guides {
-            ahead: parts.iter().map(|reads| ahead(reads)).collect(),
-            parts,
-            overwrites,
+        Guides { parts, overwrites }
+    }
+
+    pub(crate) fn parts(&self) -> Range<u32> {
+        0..self.parts.len() as u32
+    }
+
+    /// Moves `cursor` forward to the stamp `now`.
+    pub(crate) fn advance(&self, cursor: &mut Cursor, now: u64) {
+        cursor.now = now;
+        cursor.overwrite = skip(&self.overwrites, cursor.overwrite, |(call, _)| *call <= now);
+
+        // By this stamp, every present state has certainly been overwritten.
+        let next = self.overwrites.get(cursor.overwrite);
+        let horizon = next.map_or(NEVER, |(_, ret)| *ret);
+
+        cursor.reads.resize(self.parts.len(), 0..0);
+        for (reads, range) in self.parts.iter().zip(&mut cursor.reads) {
+            let start = skip(reads, range.start, |read| read.it.ret < now);
+            let end = skip(reads, range.end, |read| read.earliest_call <= horizon);
+            *range = start..end.max(start);
         }
     }
 
-    /// The stamp by which every state of the stamp `now` has certainly been overwritten.
-    pub(crate) fn horizon(&self, now: u64) -> u64 {
-        let next = self.overwrites.partition_point(|(call, _)| *call <= now);
-        self.overwrites.get(next).map_or(NEVER, |(_, ret)| *ret)
+    /// The reads of a part that may observe a present state.
+    pub(crate) fn observing(&self, cursor: &Cursor, part: u32) -> &[Read] {
+        &self.parts[part as usize][cursor.reads[part as usize].clone()]
     }
 
-    /// Returns the guides of each part at the stamp `now`.
-    pub(crate) fn at(&self, now: u64) -> Vec<Vec<Guide>> {
-        let guide = |r: &Read| Guide {
-            class: r.it.class,
-            op: r.it.op,
-            slot: (r.it.call < now).then_some(r.it.slot),
-            resets: r
-                .resets
-                .iter()
-                .filter(|x| x.1 >= now)
-                .map(|x| x.0)
-                .collect(),
-        };
-        let guides = |reads: &Vec<Read>| {
-            let next = reads.partition_point(|r| r.it.ret < now);
-            let coming = reads[next..].iter().take(DEEP).filter(|r| r.after < now);
-            coming.map(guide).collect()
-        };
-        self.parts.iter().map(guides).collect()
+    /// The upcoming reads of a part that prune the states which make them impossible. A read does
+    /// not prune if it has already taken effect, or if one of its resets still can.
+    pub(crate) fn guiding(&self, cursor: &Cursor, part: u32) -> impl Iterator<Item = &Read> {
+        let (next, now) = (cursor.reads[part as usize].start, cursor.now);
+        let coming = self.parts[part as usize][next..].iter().take(DEEP);
+        coming.filter(move |read| read.after < now)
     }
 }
 
-fn ahead(reads: &[Read]) -> Vec<Ahead> {
-    let mut earliest_call = NEVER;
-    let mut all = Vec::from_iter(reads.iter().rev().map(|Read { it, .. }| {
-        earliest_call = earliest_call.min(it.call);
-        Ahead {
-            call: it.call,
-            ret: it.ret,
-            slot: it.slot,
-            class: it.class,
-            earliest_call,
-        }
-    }));
-    all.reverse();
-    all
+/// The first position at or after `from` whose item is not past.
+fn skip<T>(items: &[T], from: usize, is_past: impl Fn(&T) -> bool) -> usize {
+    from + items[from..]
+        .iter()
+        .take_while(|item| is_past(item))
+        .count()
 }
 
 fn reads(touches: &[Touch], resets: &dyn Fn(u32, u32) -> bool) -> Vec<Read> {
@@ -167,7 +167,7 @@ fn reads(touches: &[Touch], resets: &dyn Fn(u32, u32) -> bool) -> Vec<Read> {
     let mut all = Vec::new();
     for it in touches.iter().filter(|t| t.read && t.ret != NEVER) {
         let before = writes.partition_point(|(write, _)| write.call < it.ret);
-        let (mut after, mut open) = (0, Vec::new());
+        let (mut after, mut open) = (0, SmallVec::new());
         // Search backwards from the read. Resets that returned before it can guide do not matter.
         for (count, (write, latest_return)) in writes[..before].iter().rev().enumerate() {
             if *latest_return < after || after == NEVER {
@@ -188,8 +188,15 @@ fn reads(touches: &[Touch], resets: &dyn Fn(u32, u32) -> bool) -> Vec<Read> {
             it: *it,
             after,
             resets: open,
+            earliest_call: it.call,
         });
     }
     all.sort_unstable_by_key(|r| r.it.ret);
+
+    let mut earliest_call = NEVER;
+    for read in all.iter_mut().rev() {
+        earliest_call = earliest_call.min(read.it.call);
+        read.earliest_call = earliest_call;
+    }
     all
 }

@@ -7,6 +7,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::Arc;
 
 use hashbrown::HashMap;
 
@@ -42,7 +43,7 @@ pub(crate) struct Plan {
     pub stamps: Vec<u64>,
     pub classes: Vec<Class>,
     pub slots: u32,
-    pub guides: Guides,
+    pub guides: Arc<Guides>,
 }
 
 /// Groups equal operations. Returns the class number of each operation, and the classes.
@@ -139,7 +140,7 @@ fn lay_out(
             op: i as u32,
         })
     });
-    let guides = Guides::new(touches, resets);
+    let guides = Arc::new(Guides::new(touches, resets));
     Plan {
         steps,
         stamps,

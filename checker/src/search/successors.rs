@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::config::{Config, Mask, clear, has, set};
-use super::guide::{Ahead, Guide};
+use super::guide::{Cursor, Guides, Read};
 use super::plan::{Class, Plan};
 use super::states::{MISSING, NO, Tables};
 
@@ -28,12 +28,8 @@ pub(super) struct Around<const W: usize> {
     /// they overwrite.
     offers: Vec<(u32, u32, bool)>,
     classes: Arc<[Class]>,
-    /// The upcoming reads that guide the search, by part.
-    pub guides: Vec<Vec<Guide>>,
-    pub now: u64,
-    ahead: Arc<Vec<Vec<Ahead>>>,
-    /// No read that is called after this stamp can observe a present state.
-    horizon: u64,
+    guides: Arc<Guides>,
+    cursor: Cursor,
 }
 
 impl<const W: usize> Around<W> {
@@ -44,17 +40,21 @@ impl<const W: usize> Around<W> {
             total: [0; W],
             offers: Vec::new(),
             classes,
-            guides: Vec::new(),
-            now: 0,
-            ahead: Arc::new(plan.guides.ahead.clone()),
-            horizon: u64::MAX,
+            guides: plan.guides.clone(),
+            cursor: Cursor::default(),
         }
     }
 
-    pub(crate) fn advance(&mut self, plan: &Plan, now: u64) {
-        self.now = now;
-        self.guides = plan.guides.at(now);
-        self.horizon = plan.guides.horizon(now);
+    /// Moves forward to the return with the stamp `now`.
+    pub(crate) fn advance(&mut self, now: u64) {
+        self.guides.advance(&mut self.cursor, now);
+    }
+
+    /// The positions of the reads that guide the search at this return.
+    pub(crate) fn guiding_reads(&self) -> Vec<u32> {
+        let parts = self.guides.parts();
+        let reads = parts.flat_map(|part| self.guides.guiding(&self.cursor, part));
+        reads.map(|read| read.it.op).collect()
     }
 
     pub(crate) fn add(&mut self, slot: u32, class: u32) {
@@ -73,7 +73,7 @@ impl<const W: usize> Around<W> {
     /// Whether reads guide the search. That rules out parallel expansion, because fading modifies
     /// the tables.
     pub(crate) fn has_guides(&self) -> bool {
-        !self.ahead.is_empty()
+        !self.guides.parts().is_empty()
     }
 
     /// Whether a configuration can have very many successors.
@@ -99,26 +99,20 @@ impl<const W: usize> Around<W> {
         }
     }
 
-    /// The part that a class touches, and the reads of it between now and the horizon.
-    fn reads(&self, class: u32) -> Option<(u32, &[Ahead])> {
-        let part = self.classes[class as usize].part?;
-        let reads = self.ahead.get(part as usize)?;
-        let from = reads.partition_point(|read| read.ret < self.now);
-        let to = reads.partition_point(|read| read.earliest_call <= self.horizon);
-        Some((part, &reads[from..to.max(from)]))
+    /// Whether an upcoming read of a part has become impossible.
+    fn hopeless(&self, c: &Config<W>, part: u32, precludes: impl Fn(u32, u32) -> bool) -> bool {
+        let now = self.cursor.now;
+        self.guides.guiding(&self.cursor, part).any(|read| {
+            self.is_open(c, read)
+                && read.resets_at(now).all(|slot| has(&c.done, slot))
+                && precludes(c.state, read.it.class)
+        })
     }
 
-    /// Whether an upcoming read of the part that `class` touched has become impossible.
-    fn hopeless(&self, c: &Config<W>, class: u32, precludes: impl Fn(u32, u32) -> bool) -> bool {
-        let part = self.classes[class as usize].part;
-        let Some(guides) = part.and_then(|p| self.guides.get(p as usize)) else {
-            return false;
-        };
-        guides.iter().any(|g| {
-            g.slot.is_none_or(|s| !has(&c.done, s))
-                && g.resets.iter().all(|&s| has(&c.done, s))
-                && precludes(c.state, g.class)
-        })
+    /// Whether a read that has not returned is still to take effect.
+    fn is_open(&self, c: &Config<W>, read: &Read) -> bool {
+        let slot = read.slot_at(self.cursor.now);
+        slot.is_none_or(|slot| !has(&c.done, slot))
     }
 }
 
@@ -131,7 +125,7 @@ pub(super) trait Lookup {
     fn precludes(&self, state: u32, class: u32) -> bool;
     /// Returns the faded state if the state rules out every read for which `is` holds, and
     /// otherwise the state itself.
-    fn fade(&mut self, state: u32, part: u32, reads: &[Ahead], is: impl Fn(&Ahead) -> bool) -> u32;
+    fn fade(&mut self, state: u32, part: u32, reads: &[Read], is: impl Fn(&Read) -> bool) -> u32;
 }
 
 /// A `Lookup` that computes missing entries.
@@ -150,8 +144,8 @@ impl Lookup for Live<'_, '_> {
     fn precludes(&self, state: u32, class: u32) -> bool {
         self.0.space.precludes(state, class)
     }
-    fn fade(&mut self, state: u32, part: u32, reads: &[Ahead], is: impl Fn(&Ahead) -> bool) -> u32 {
-        if (reads.iter()).any(|read| is(read) && !self.precludes(state, read.class)) {
+    fn fade(&mut self, state: u32, part: u32, reads: &[Read], is: impl Fn(&Read) -> bool) -> u32 {
+        if (reads.iter()).any(|read| is(read) && !self.precludes(state, read.it.class)) {
             state
         } else {
             self.0.space.fade(state, part)
@@ -197,7 +191,7 @@ impl Lookup for Seen<'_, '_> {
     fn precludes(&self, state: u32, class: u32) -> bool {
         self.tables.space.precludes(state, class)
     }
-    fn fade(&mut self, state: u32, _: u32, _: &[Ahead], _: impl Fn(&Ahead) -> bool) -> u32 {
+    fn fade(&mut self, state: u32, _: u32, _: &[Read], _: impl Fn(&Read) -> bool) -> u32 {
         state
     }
 }
@@ -225,12 +219,12 @@ fn arrive<L: Lookup, const W: usize>(
             c.quiet = false;
         }
     }
-    if around.hopeless(&c, class, |state, class| look.precludes(state, class)) {
-        return None;
-    }
-    if let Some((part, reads)) = around.reads(class) {
-        let open = |r: &Ahead| r.call > around.now || !has(&c.done, r.slot);
-        c.state = look.fade(state, part, reads, open);
+    if let Some(part) = around.classes[class as usize].part {
+        if around.hopeless(&c, part, |state, class| look.precludes(state, class)) {
+            return None;
+        }
+        let reads = around.guides.observing(&around.cursor, part);
+        c.state = look.fade(state, part, reads, |read| around.is_open(&c, read));
     }
     Some(c)
 }

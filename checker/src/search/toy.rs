@@ -113,14 +113,13 @@ fn first_return<M: Model, R>(
     }
     let mut around = Around::<1>::new(&plan);
     for (&step, &stamp) in plan.steps.iter().zip(&plan.stamps) {
-        around.now = stamp;
+        around.advance(stamp);
         match step {
             Step::Call { slot, class } => around.add(slot, class),
             Step::Offer { class } => around.offer(class),
             Step::Return { .. } => break,
         }
     }
-    around.guides = plan.guides.at(around.now);
     let mut work = Expander {
         tables: Tables::new(&mut named, plan.classes.len()),
         bounds: UNBOUNDED,

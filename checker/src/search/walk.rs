@@ -95,7 +95,7 @@ impl<'a, const W: usize> Walk<'a, W> {
                 at.step += 1;
                 continue;
             };
-            at.around.advance(self.plan, self.plan.stamps[at.step]);
+            at.around.advance(self.plan.stamps[at.step]);
             let width = Width::level(self.level);
             let (next, narrowed) = match self.work.close(&at.frontier, &at.around, slot, width) {
                 Ok(next) => next,
@@ -114,10 +114,9 @@ impl<'a, const W: usize> Walk<'a, W> {
                     Some(point) => at = point,
                     None => {
                         // An upcoming read may be what ruled out every configuration.
-                        let ahead = at.around.guides.iter().flatten().map(|g| g.op);
                         return End::Stuck {
                             op,
-                            ahead: ahead.collect(),
+                            ahead: at.around.guiding_reads(),
                             cut: at.cut,
                         };
                     }
@@ -177,10 +176,12 @@ impl<'a, const W: usize> Walk<'a, W> {
     /// Remembers the current point if no operation of known outcome is pending.
     fn note_cut(&self, at: &mut Point<W>) {
         if at.around.pending.is_empty() && at.frontier.len() <= 64 {
-            let mut states: Vec<u32> = at.frontier.iter().map(|c| c.state).collect();
+            let (stamp, states) = at.cut.get_or_insert_default();
+            *stamp = self.plan.stamps[at.step];
+            states.clear();
+            states.extend(at.frontier.iter().map(|c| c.state));
             states.sort_unstable();
             states.dedup();
-            at.cut = Some((self.plan.stamps[at.step], states));
         }
     }
 

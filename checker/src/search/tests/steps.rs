@@ -2,7 +2,7 @@
 //! later reads to drop dead ends (`guide.rs`).
 
 use crate::search::config::Config;
-use crate::search::guide::{Guides, Touch};
+use crate::search::guide::{Cursor, Guides, Touch};
 use crate::search::successors::{Live, known, optional};
 use crate::search::toy::Op::{self, Add, Cas, Write};
 use crate::search::toy::{appending, at, pending};
@@ -76,6 +76,7 @@ fn a_read_guides_from_the_call_of_its_last_reset_until_its_own_return() {
         touch(50, 60, false),
     ];
     let guides = Guides::new(touches.into_iter(), &|_, _| true);
+    let mut cursor = Cursor::default();
     for (now, slot_and_resets) in [
         (9, None),
         (11, Some((None, 1))),
@@ -85,7 +86,9 @@ fn a_read_guides_from_the_call_of_its_last_reset_until_its_own_return() {
         (40, Some((Some(1), 0))),
         (41, None),
     ] {
-        let found = guides.at(now)[0].first().map(|g| (g.slot, g.resets.len()));
+        guides.advance(&mut cursor, now);
+        let first = guides.guiding(&cursor, 0).next();
+        let found = first.map(|read| (read.slot_at(now), read.resets_at(now).count()));
         assert_eq!(found, slot_and_resets, "{now}");
     }
 }
@@ -94,6 +97,8 @@ fn a_read_guides_from_the_call_of_its_last_reset_until_its_own_return() {
 fn a_read_after_more_writes_than_are_looked_at_for_resets_does_not_guide() {
     for (writes, guiding) in [(4096, 1), (4097, 0)] {
         let touches = (0..=writes).map(|i| touch(2 * i, 2 * i + 1, i == writes));
-        assert_eq!(Guides::new(touches, &|_, _| false).at(1)[0].len(), guiding);
+        let (guides, mut cursor) = (Guides::new(touches, &|_, _| false), Cursor::default());
+        guides.advance(&mut cursor, 1);
+        assert_eq!(guides.guiding(&cursor, 0).count(), guiding);
     }
 }
