@@ -1,6 +1,7 @@
 //! Reads `store.jsonl`, the store's own log of its operations in serial order.
 
 use std::fs::File;
+use std::hash::BuildHasher;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::sync::Arc;
@@ -30,6 +31,17 @@ pub struct StoreOp {
 
 /// Identifies one change to a key. Written values and added elements are unique.
 pub type ChangeId = (F, u64);
+
+/// The locks whose names have the same short hash. The second pass over the log parses only the
+/// lines of the groups that a check asks about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct LockGroup(u16);
+
+impl LockGroup {
+    pub fn of(lock: &str) -> LockGroup {
+        LockGroup(foldhash::quality::FixedState::default().hash_one(lock) as u16)
+    }
+}
 
 /// The fields of one line of the log.
 #[derive(Default)]
@@ -120,7 +132,17 @@ pub struct LogEnd {
 ///
 /// # Errors
 /// If the file cannot be read. A missing file counts as an empty log.
-pub fn read_store(folder: &Path, mut each: impl FnMut(&StoreOp)) -> io::Result<LogEnd> {
+pub fn read_store(folder: &Path, each: impl FnMut(&StoreOp)) -> io::Result<LogEnd> {
+    read_selected(folder, std::iter::repeat(true), each)
+}
+
+/// Like [`read_store`]. `selection` says for each operation in turn whether it is wanted, and the
+/// reading ends with it.
+pub(crate) fn read_selected(
+    folder: &Path,
+    selection: impl Iterator<Item = bool> + Send,
+    mut each: impl FnMut(&StoreOp),
+) -> io::Result<LogEnd> {
     let file = match File::open(folder.join("store.jsonl")) {
         Ok(file) => file,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(LogEnd::default()),
@@ -130,6 +152,7 @@ pub fn read_store(folder: &Path, mut each: impl FnMut(&StoreOp)) -> io::Result<L
         reader: BufReader::with_capacity(1 << 16, file),
         parser: ValueParser::default(),
         line: Vec::new(),
+        selection,
         last_seq: None,
         end: LogEnd::default(),
     };
@@ -144,23 +167,36 @@ pub fn read_store(folder: &Path, mut each: impl FnMut(&StoreOp)) -> io::Result<L
     Ok(log.end)
 }
 
-struct Log {
+struct Log<S> {
     reader: BufReader<File>,
     parser: ValueParser,
     line: Vec<u8>,
+    selection: S,
     last_seq: Option<u64>,
     end: LogEnd,
 }
 
-impl Log {
-    /// The next operation, or `None` at the end of the file and at a line that is not valid.
-    fn next(&mut self) -> io::Result<Option<StoreOp>> {
+impl<S: Iterator<Item = bool>> Log<S> {
+    /// Reads the next line that is not blank. Returns false at the end of the file.
+    fn read_line(&mut self) -> io::Result<bool> {
         self.line.clear();
         while self.line.trim_ascii().is_empty() {
             if self.reader.read_until(b'\n', &mut self.line)? == 0 {
-                return Ok(None);
+                return Ok(false);
             }
             self.end.lines += 1;
+        }
+        Ok(true)
+    }
+
+    /// The next wanted operation, or `None` at the end and at a line that is not valid.
+    fn next(&mut self) -> io::Result<Option<StoreOp>> {
+        loop {
+            match (self.read_line()?, self.selection.next()) {
+                (true, Some(true)) => break,
+                (true, Some(false)) => {}
+                (false, _) | (_, None) => return Ok(None),
+            }
         }
 
         let what = match StoreOp::parse(&mut self.parser, self.line.trim_ascii()) {

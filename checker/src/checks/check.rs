@@ -4,7 +4,7 @@ use fencepost_history::{Event, RunFile};
 
 use super::finding::{Finding, Findings};
 use crate::fold::{Fold, Seen};
-use crate::store::StoreOp;
+use crate::store::{LockGroup, StoreOp};
 use crate::verdict::CheckResult;
 
 /// The context that a check gets with each event.
@@ -50,10 +50,10 @@ pub trait Check: Send {
     /// Processes the next line of the store's log. All lines come before the first event.
     fn store(&mut self, _: &StoreOp) {}
 
-    /// Whether the check needs a second pass over the store's log. If no check does, that pass is
-    /// skipped.
-    fn asks_store(&self, _: &Fold) -> bool {
-        false
+    /// The locks whose lines the check needs in a second pass over the store's log. It also gets
+    /// those that other checks have asked for.
+    fn asks_store(&self, _: &Fold) -> Vec<LockGroup> {
+        Vec::new()
     }
 
     /// Processes the next line of the store's log in the second pass, after the last event.

@@ -1,7 +1,7 @@
 //! Runs all checks of a lock's history in one pass. `Lineup` updates the shared state of the locks
 //! for each event, and then shows every check that event and that state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use fencepost_history::{Body, Event, RunFile};
 
@@ -9,7 +9,7 @@ use super::check::Follower;
 use super::registry::{CHECKS, OF_THE_STORE};
 use super::{Answers, Check, Cx, Entry, Finding, New};
 use crate::fold::{Fold, Seen};
-use crate::store::StoreOp;
+use crate::store::{LockGroup, StoreOp};
 use crate::verdict::CheckResult;
 
 /// Results by name, as `verdict.json` has them.
@@ -96,9 +96,10 @@ impl Lineup {
         }
     }
 
-    /// Whether [`Lineup::store_again`] can change any result.
-    pub fn asks_store(&self) -> bool {
-        self.checks.iter().any(|(_, c)| c.asks_store(&self.fold))
+    /// The locks for whose lines [`Lineup::store_again`] can change a result.
+    pub fn asks_store(&self) -> HashSet<LockGroup> {
+        let checks = self.checks.iter();
+        HashSet::from_iter(checks.flat_map(|(_, check)| check.asks_store(&self.fold)))
     }
 
     /// Passes on the next line of the second pass over the store's log, after the last event.

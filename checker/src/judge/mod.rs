@@ -26,7 +26,7 @@ use crate::checks::{self, Lineup, applied, unknown};
 use crate::fold::{Fold, Seen};
 use crate::leadership::Elections;
 use crate::read_ahead::read_ahead;
-use crate::store::{LogEnd, StoreOp, read_store};
+use crate::store::{LockGroup, LogEnd, StoreOp, read_selected, read_store};
 use crate::tried;
 use crate::verdict::{CheckResult, LEADERSHIP_CHECK, Outcome, Step, Verdict, VerdictFile};
 
@@ -126,10 +126,7 @@ pub fn judge_in_full(folder: &Path, observer: &mut dyn Observer) -> Result<Judge
         Ok(()) => {}
     }
     judging.mind_the_end(&run);
-    let lineup = &mut judging.lineup;
-    if !judging.cut && lineup.asks_store() {
-        read_store(folder, |op| lineup.store_again(op)).map_err(of_store)?;
-    }
+    judging.store_again(folder)?;
     let mut judged = judging.finish(&run);
     stamp_stories(&mut judged.verdict, |indexes| {
         let events = select(&history, indexes);
@@ -230,6 +227,8 @@ struct Judging {
     cut: bool,
     known_until: i64,
     log: LogEnd,
+    /// The group of each operation in the store's log.
+    groups: Vec<LockGroup>,
     /// The last phase that was recorded, if any.
     phase: Option<Phase>,
     last: Option<u64>,
@@ -255,6 +254,7 @@ impl Judging {
             cut: false,
             known_until: run.known_until.unwrap_or(i64::MAX),
             log: LogEnd::default(),
+            groups: Vec::new(),
             phase: None,
             last: None,
             accepted: 0,
@@ -272,11 +272,22 @@ impl Judging {
         let log = read_store(folder, |op| {
             self.accepted += u64::from(op.f.changes() && op.accepted);
             self.refused += u64::from(op.f.changes() && !op.accepted);
+            self.groups.push(LockGroup::of(&op.key));
             self.lineup.store(op);
             observer.store(op);
         });
         self.log = log.map_err(of_store)?;
         Ok(self)
+    }
+
+    /// Shows the checks the lines of the store's log about which the history left a question.
+    fn store_again(&mut self, folder: &Path) -> Result<(), JudgeError> {
+        let asked = self.lineup.asks_store();
+        if !self.cut && !asked.is_empty() {
+            let selection = self.groups.iter().map(|group| asked.contains(group));
+            read_selected(folder, selection, |op| self.lineup.store_again(op)).map_err(of_store)?;
+        }
+        Ok(())
     }
 
     fn event(

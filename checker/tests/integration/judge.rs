@@ -162,6 +162,18 @@ fn malformed_input_is_named_by_its_line_and_what_came_before_is_judged() {
 }
 
 #[test]
+fn the_second_pass_finds_its_line_among_those_of_other_locks() {
+    let unheld =
+        r#"{"seq":3,"op":"write","key":"L1","fence":9,"owner":"z","value":1,"accepted":true}"#;
+    let store = format!("\n{STORE}\n{unheld}\n");
+
+    let v = verdict(folder(SEEN, "complete", &history(), &store).path());
+
+    let reason = &v.checks["unheld-write"].reason;
+    assert!(reason.starts_with("entry 3 of the store's log"), "{reason}");
+}
+
+#[test]
 fn torn_last_lines_are_tolerated_and_said() {
     let h = history() + r#"{"index":8,"ti"#;
     let s = STORE.to_owned() + r#"{"seq":3,"#;

@@ -16,7 +16,7 @@ use super::store_order::StoreOrder;
 use crate::checks::finding::{Findings, Otherwise, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{Belief, Candidate, Fold, Grant, GrantId, Harm, How, Mode, Stamp, What};
-use crate::store::StoreOp;
+use crate::store::{LockGroup, StoreOp};
 use crate::verdict::{CheckResult, Culprit, Role, Verdict};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -330,8 +330,8 @@ impl Check for DoubleHolder {
         }
     }
 
-    fn asks_store(&self, fold: &Fold) -> bool {
-        self.store_order.as_ref().is_some_and(|c| c.suspects(fold))
+    fn asks_store(&self, fold: &Fold) -> Vec<LockGroup> {
+        Vec::from_iter(self.store_order.iter().flat_map(|c| c.suspect_locks(fold)))
     }
 
     fn store_again(&mut self, fold: &Fold, op: &StoreOp) {

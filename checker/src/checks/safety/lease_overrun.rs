@@ -9,7 +9,7 @@ use super::store_order::StoreOrder;
 use crate::checks::finding::{Findings, holds_if, not_applicable, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Grant, Op, Stamp, What};
-use crate::store::StoreOp;
+use crate::store::{LockGroup, StoreOp};
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -96,8 +96,8 @@ impl Check for LeaseOverrun {
         }
     }
 
-    fn asks_store(&self, fold: &Fold) -> bool {
-        self.store_order.as_ref().is_some_and(|c| c.suspects(fold))
+    fn asks_store(&self, fold: &Fold) -> Vec<LockGroup> {
+        Vec::from_iter(self.store_order.iter().flat_map(|c| c.suspect_locks(fold)))
     }
 
     fn store_again(&mut self, fold: &Fold, line: &StoreOp) {

@@ -13,7 +13,7 @@ use hashbrown::{HashMap, HashSet};
 
 use crate::checks::Cx;
 use crate::fold::{Fold, Grant, GrantId, KeyId, Op, Stamp, What, value_hash};
-use crate::store::{ChangeId, StoreOp};
+use crate::store::{ChangeId, LockGroup, StoreOp};
 use crate::verdict::{Culprit, Role};
 
 /// A write under grant `a` that reached the store after the lease of `a` had expired and `b` had
@@ -98,9 +98,11 @@ impl StoreOrder {
         });
     }
 
-    /// Whether any write may have landed late.
-    pub(crate) fn suspects(&self, fold: &Fold) -> bool {
-        !self.suspects.is_empty() || fold.open_ops().any(|op| op.f.changes())
+    /// The locks under which a write may have landed late.
+    pub(crate) fn suspect_locks(&self, fold: &Fold) -> impl Iterator<Item = LockGroup> {
+        let open = fold.open_ops().filter(|op| op.f.changes());
+        let keys = self.suspects.keys().copied().chain(open.map(|op| op.key));
+        keys.map(|key| LockGroup::of(fold.key_name(key)))
     }
 
     /// Processes the next line of the log, and returns the late write that it proves, if any.

@@ -11,7 +11,7 @@ use super::unreturned_grants::UnreturnedGrants;
 use crate::checks::finding::{Findings, holds_if, plural, with_token};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
 use crate::fold::{F, Fold, Op, Stamp, What, value_hash};
-use crate::store::StoreOp;
+use crate::store::{LockGroup, StoreOp};
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
@@ -26,14 +26,9 @@ struct UnheldWrite {
     findings: Findings,
     pending: UnreturnedGrants,
     writes: u64,
-    /// For each group of [`mark`]s, their sum over the log's writes, minus that over the history's
-    /// writes under known grants. A group in which the two sets match has no entry.
-    unexplained: HashMap<u16, u64, foldhash::fast::FixedState>,
-}
-
-/// The group of a mark. The second pass over the log examines only the groups that do not match.
-fn group(mark: u64) -> u16 {
-    (mark >> 54) as u16
+    /// For each group of locks, the sum of the [`mark`]s of the log's writes, minus that of the
+    /// history's writes under known grants. A group in which the two sets match has no entry.
+    unexplained: HashMap<LockGroup, u64, foldhash::fast::FixedState>,
 }
 
 /// Hash of the grant that a write names.
@@ -43,7 +38,7 @@ fn mark(key: &str, owner: &Value, fence: Option<u64>) -> u64 {
 
 impl UnheldWrite {
     /// Adds `amount` to the sum of a group.
-    fn balance(&mut self, group: u16, amount: u64) {
+    fn balance(&mut self, group: LockGroup, amount: u64) {
         let sum = self.unexplained.entry(group).or_default();
         *sum = sum.wrapping_add(amount);
         if *sum == 0 {
@@ -57,7 +52,7 @@ impl UnheldWrite {
         let known = cx.fold.known.contains(op.key, &op.owner, op.fence);
         if nameless || known {
             let mark = mark(&op.name, &op.owner, op.fence);
-            return self.balance(group(mark), mark.wrapping_neg());
+            return self.balance(LockGroup::of(&op.name), mark.wrapping_neg());
         }
         let unknown = cx.fold.unknown_acquire(op.key);
         let may = unknown.is_some_and(|u| u.index < cx.seen.now.index);
@@ -97,17 +92,16 @@ impl Check for UnheldWrite {
     fn store(&mut self, line: &StoreOp) {
         if line.f.changes() {
             let mark = mark(&line.key, &line.owner, line.fence);
-            self.balance(group(mark), mark);
+            self.balance(LockGroup::of(&line.key), mark);
         }
     }
 
-    fn asks_store(&self, _: &Fold) -> bool {
-        !self.unexplained.is_empty()
+    fn asks_store(&self, _: &Fold) -> Vec<LockGroup> {
+        self.unexplained.keys().copied().collect()
     }
 
     fn store_again(&mut self, fold: &Fold, line: &StoreOp) {
-        let mark = mark(&line.key, &line.owner, line.fence);
-        if !line.f.changes() || !self.unexplained.contains_key(&group(mark)) {
+        if !line.f.changes() || !self.unexplained.contains_key(&LockGroup::of(&line.key)) {
             return;
         }
         let nameless = line.owner == Value::Null && line.fence.is_none();

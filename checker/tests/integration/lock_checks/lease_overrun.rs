@@ -2,6 +2,7 @@
 //! expired and another client has been granted the lock. The proof comes from the history's
 //! timestamps or from the store's log.
 
+use fencepost_checker::store::LockGroup;
 use fencepost_history::{EventType, Value};
 
 use super::findings::{answer, tells, told_live};
@@ -241,12 +242,10 @@ fn a_loss_does_not_shorten_the_lease_for_a_write_that_was_under_way() {
 #[test]
 fn the_log_is_read_again_only_where_the_history_leaves_a_question() {
     let plain = || in_flight().ok(0).log("write", "a", 1, "v", true);
-    assert!(!plain().lineup().asks_store());
-    assert!(
-        plain()
-            .log("write", "z", 9, "w", true)
-            .lineup()
-            .asks_store()
-    );
-    assert!(in_flight().info(0).lineup().asks_store());
+    let asks = |s: Script| Vec::from_iter(s.lineup().asks_store());
+
+    assert_eq!(asks(plain()), []);
+    let unexplained = plain().log("write", "z", 9, "w", true);
+    assert_eq!(asks(unexplained), [LockGroup::of("L0")]);
+    assert_eq!(asks(in_flight().info(0)), [LockGroup::of("L0")]);
 }

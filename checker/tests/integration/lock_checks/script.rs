@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_checker::checks::{Lineup, Results};
-use fencepost_checker::store::StoreOp;
+use fencepost_checker::store::{LockGroup, StoreOp};
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::body::{Body, Call, Claim, Granted, Told};
 use fencepost_history::json::parse_value;
@@ -379,8 +379,9 @@ impl Script {
         for e in &self.events {
             assert_eq!(lineup.event(e).odd, None, "{e:?}");
         }
-        if lineup.asks_store() {
-            for op in &self.store {
+        let asked = lineup.asks_store();
+        for op in &self.store {
+            if asked.contains(&LockGroup::of(&op.key)) {
                 lineup.store_again(op);
             }
         }
