@@ -21,7 +21,7 @@ pub(crate) fn growth<K: Eq + Hash, V, S: BuildHasher>(table: &HashMap<K, V, S>) 
 /// the memory of a history with many keys.
 pub(crate) fn push_sparingly<T>(list: &mut Vec<T>, item: T) {
     if list.len() == list.capacity() {
-        list.reserve_exact(list.len() / 4 + 2);
+        list.reserve_exact(list.len() / 8 + 2);
     }
     list.push(item);
 }

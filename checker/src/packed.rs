@@ -8,29 +8,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zstd::bulk::{Compressor, Decompressor};
 
-/// How a list is compressed.
-#[derive(Clone, Copy)]
-struct Packing {
-    /// The size from which a block is compressed, in bytes.
-    block: usize,
-    level: i32,
-}
-
-/// Reading one record decompresses its whole block. A negative level only removes repetitions,
-/// which is the fastest to undo.
-const FOR_LOOKUPS: Packing = Packing {
-    block: 8 << 10,
-    level: -1,
-};
-const FOR_ITERATION: Packing = Packing {
-    block: 64 << 10,
-    level: 1,
-};
+/// The size from which a block is compressed, in bytes. Reading one record decompresses its whole
+/// block, but a larger block compresses better.
+const BLOCK_FOR_LOOKUPS: usize = 8 << 10;
+const BLOCK_FOR_ITERATION: usize = 64 << 10;
+/// The fastest level that does more than remove repetitions.
+const LEVEL: i32 = 1;
 
 const SYMMETRIC: &str = "invariant: a record decodes as it was encoded";
 
 pub struct Packed<T> {
-    packing: Packing,
+    block_size: usize,
     blocks: Vec<Block>,
     /// The records that follow the last block. Each begins with its length, so that it can be
     /// skipped.
@@ -59,7 +47,7 @@ struct Unpacked {
 impl<T> Default for Packed<T> {
     fn default() -> Self {
         Packed {
-            packing: FOR_LOOKUPS,
+            block_size: BLOCK_FOR_LOOKUPS,
             blocks: Vec::new(),
             tail: Vec::new(),
             len: 0,
@@ -74,7 +62,7 @@ impl<T: Serialize + DeserializeOwned> Packed<T> {
     /// A list that takes less memory than the default one, but in which [`Packed::get`] is slow.
     pub fn for_iteration() -> Self {
         Packed {
-            packing: FOR_ITERATION,
+            block_size: BLOCK_FOR_ITERATION,
             ..Packed::default()
         }
     }
@@ -88,16 +76,15 @@ impl<T: Serialize + DeserializeOwned> Packed<T> {
         length.copy_from_slice(&(record.len() as u32).to_le_bytes());
         self.len += 1;
 
-        if self.tail.len() >= self.packing.block {
+        if self.tail.len() >= self.block_size {
             self.compress_tail();
         }
         self.len - 1
     }
 
     fn compress_tail(&mut self) {
-        let level = self.packing.level;
         let compressor = (self.compressor)
-            .get_or_insert_with(|| Compressor::new(level).expect("invariant: a valid level"));
+            .get_or_insert_with(|| Compressor::new(LEVEL).expect("invariant: a valid level"));
         let compressed = compressor.compress(&self.tail).expect(SYMMETRIC);
         self.blocks.push(Block {
             end: self.len,
