@@ -13,6 +13,7 @@ The exit code is 1 if the verdicts differ, or if a correct service's history is 
 """
 
 import argparse
+import os
 import resource
 import signal
 import statistics
@@ -50,28 +51,32 @@ class Run:
     megabytes: float
 
 
-def children_cpu_seconds() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
-
-
 def run(command: list[str], limit: int) -> Run:
-    """Runs a checker for at most `limit` CPU-seconds."""
-    before = children_cpu_seconds()
-    # The peak memory of a direct child would include this interpreter's, so GNU time starts the checker.
-    child = subprocess.run(
-        ["time", "--format=%M", *command],
-        capture_output=True,
-        text=True,
-        check=False,
-        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CPU, (limit, limit)),
-    )
-    seconds = children_cpu_seconds() - before
-    reached_limit = child.returncode == 128 + signal.SIGKILL and seconds > 0.9 * limit
-    if child.returncode != 0 and not reached_limit:
-        sys.exit(f"{' '.join(command)} failed:\n{child.stderr}")
-    verdict, _, reading = (UNDECIDED if reached_limit else child.stdout.strip()).partition(" ")
-    return Run(verdict, seconds, float(reading or 0), int(child.stderr.split()[-1]) * 1024 / 1e6)
+    """Runs a checker for at most `limit` CPU-seconds.
+
+    It is started directly. A wrapper or a fork of this interpreter would take longer than a short history.
+    """
+    with tempfile.TemporaryFile("w+") as output:
+        pid = os.posix_spawn(command[0], command, os.environ, file_actions=[(os.POSIX_SPAWN_DUP2, output.fileno(), 1)])
+        resource.prlimit(pid, resource.RLIMIT_CPU, (limit, limit))
+        _, status, usage = os.wait4(pid, 0)
+        output.seek(0)
+        printed = output.read().strip()
+
+    seconds, exit_code = usage.ru_utime + usage.ru_stime, os.waitstatus_to_exitcode(status)
+    if exit_code == -signal.SIGKILL and seconds > 0.9 * limit:
+        return Run(UNDECIDED, seconds, 0, usage.ru_maxrss * 1024 / 1e6)
+    if exit_code != 0:
+        sys.exit(f"{' '.join(command)} failed with the exit code {exit_code}")
+
+    verdict, _, reading = printed.partition(" ")
+    return Run(verdict, seconds, float(reading or 0), peak_megabytes(command))
+
+
+def peak_megabytes(command: list[str]) -> float:
+    """Runs a checker again under GNU time, because the peak of a direct child includes this interpreter's."""
+    child = subprocess.run(["time", "--format=%M", *command], capture_output=True, text=True, check=True)
+    return int(child.stderr.split()[-1]) * 1024 / 1e6
 
 
 def median(runs: list[Run]) -> Run:
