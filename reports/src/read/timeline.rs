@@ -43,7 +43,7 @@ impl<'s> Timeline<'s> {
     pub(crate) fn select(scan: &'s Scan, mut around: Vec<i64>, focus: Option<KeyId>) -> Self {
         around.sort_unstable();
         let mut timeline = Timeline {
-            operations: Vec::new(),
+            operations: Vec::with_capacity(2 * MAX_OPS),
             holds: Vec::new(),
             around,
             focus,
