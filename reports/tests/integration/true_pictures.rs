@@ -210,11 +210,35 @@ fn every_step_of_a_lost_update_has_a_row() {
     let html = std::fs::read_to_string(folder.path().join("report.html")).unwrap();
     assert!(html.contains("the first write is acknowledged"), "{html}");
     let article = between(&html, "<article id=\"finding-1\">", "</article>");
+    assert_every_step_has_a_row(article, 6);
+}
+
+#[test]
+fn a_release_that_finds_the_lock_gone_has_a_row() {
+    let history = History::default()
+        .acquire(0)
+        .acquire(1)
+        .event(0, "invoke", "release", owner(0))
+        .wait(5)
+        .push(
+            json!({"process": 0, "type": "fail", "f": "release", "key": "L", "error": "not-held"}),
+        );
+    let generated = Generated {
+        history,
+        ..Generated::default()
+    };
+
+    let folder = generated.reported();
+
+    let html = std::fs::read_to_string(folder.path().join("report.html")).unwrap();
+    let article = between(&html, "<article id=\"finding-1\">", "</article>");
+    assert!(article.contains("finds the lock not held"), "{article}");
+    assert_every_step_has_a_row(article, 3);
+}
+
+fn assert_every_step_has_a_row(article: &str, least_steps: usize) {
     let steps = numbers::<1>(r#"id="step-(\d+)""#, article);
-    let rows = numbers(
-        r#"class="n"[^>]*>(\d+)<"#,
-        between(article, "<svg", "</svg>"),
-    );
-    assert!(steps.len() > 5, "{article}");
-    assert_eq!(rows, steps);
+    let diagram = between(article, "<svg", "</svg>");
+    assert!(steps.len() >= least_steps, "{article}");
+    assert_eq!(numbers(r#"class="n"[^>]*>(\d+)<"#, diagram), steps);
 }
