@@ -250,7 +250,8 @@ fn list_cases(results: &Results, json: bool) -> ExitCode {
     })
 }
 
-/// Implements `fencepost check` for the folder of a test. `recover` repeats the checks of its cases.
+/// Implements `fencepost check` for the folder of a test. `recover` repeats the checks of its
+/// cases.
 pub(super) fn check_again(
     dir: &Path,
     json: bool,

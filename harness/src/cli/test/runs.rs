@@ -52,7 +52,8 @@ impl Subject<'_> {
     /// The runs that belong to this test.
     pub(super) fn runs(&self) -> Result<Vec<Run>, String> {
         let options = self.options;
-        // A user's running cluster gets only the faults of the cases, which never overlap by chance.
+        // A user's running cluster gets only the faults of the cases, which never overlap by
+        // chance.
         let owns_servers = self.system.is_some_and(|system| system.running().is_none());
 
         if options.only_lists {

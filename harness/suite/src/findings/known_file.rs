@@ -9,10 +9,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use fencepost_checker::checks::result_names;
-use fencepost_findings::Kind;
 use fencepost_findings::incident::RUN_KINDS;
 use fencepost_findings::known::{Entry, KnownFindings, NOT_REACHED};
-use fencepost_findings::{NO_FAULT, RUN, STORE};
+use fencepost_findings::{Kind, NO_FAULT, RUN, STORE};
 use fencepost_systems::{refusal, system};
 
 use super::gaps::{REMAINING, SEARCH};

@@ -1,9 +1,9 @@
 //! Cuts the request trace of a failed `fencepost test` case down to the few rows that a report
 //! shows. It keeps what led to the failure, joins each result to its request, and folds loops.
 
-use fencepost_findings::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 
+use fencepost_findings::Kind;
 use fencepost_history::printable;
 
 use super::aliases::{self, Aliases};
