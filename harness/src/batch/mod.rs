@@ -3,6 +3,7 @@
 //! the results as they arrive, and summarises them.
 
 mod execute;
+mod file;
 pub(crate) mod findings;
 pub mod folder;
 mod gaps;
@@ -21,6 +22,7 @@ pub(crate) mod variables;
 pub use fencepost_reports::row::{Planned, Row, exit_code};
 
 pub(crate) use self::execute::output_of;
+pub use self::file::rows_of;
 pub(crate) use self::plan::{fits, found_by, lasting, scenario_of};
 pub use self::plan::{named, planned};
 pub(crate) use self::pool::carry_out_until;

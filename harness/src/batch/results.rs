@@ -2,8 +2,6 @@
 //! file, and the reports derived from it. The JSON file is replaced atomically, so it is always
 //! valid and an interrupted batch can resume from it.
 
-use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,41 +11,10 @@ use fencepost_findings::known::KnownFindings;
 use fencepost_reports::review::{PAGES, REVIEW_FILE};
 use fencepost_reports::row::{Came, Not, Planned, Row, exit_code, first};
 use fencepost_systems::outputs::{self, Claim};
-use fencepost_systems::refusal::load_saved;
-use serde::{Deserialize, Serialize};
 
+use super::file::File;
 use super::noise::{self, Compared};
 use super::{execute, findings, folder, junit, summary};
-
-/// The contents of `ci.json` or `matrix.json`.
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct File {
-    format: u32,
-    #[serde(default)]
-    planned: Vec<Planned>,
-    rows: Vec<Row>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    compared: Vec<Compared>,
-    /// The earlier harness failures of each run that is being repeated.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    again: BTreeMap<String, Vec<String>>,
-}
-
-impl File {
-    fn left(&self) -> impl Iterator<Item = &Planned> {
-        let is_done = |run: &Planned| self.rows.iter().any(|row| row.planned.run == run.run);
-        self.planned.iter().filter(move |run| !is_done(run))
-    }
-
-    /// A row for each planned run. A batch that was killed then does not look as if it had passed.
-    fn rows_with_unfinished(&self) -> Vec<Row> {
-        let unfinished = self.left().map(|planned| {
-            let outcome = Came::Judged(Outcome::Interrupted);
-            Row::new(planned, outcome, "this run did not finish")
-        });
-        self.rows.iter().cloned().chain(unfinished).collect()
-    }
-}
 
 /// The name of a matrix's results file. A batch with this name also writes `matrix.html`.
 const MATRIX: &str = "matrix.json";
@@ -356,17 +323,6 @@ impl Batch {
             MATRIX => fencepost_reports::render_matrix(&self.dir).map_err(|e| e.to_string()),
             _ => Ok(()),
         }
-    }
-
-    /// Reads the rows of a results file. A run that has not finished counts as interrupted.
-    ///
-    /// # Errors
-    /// If the file cannot be read.
-    pub fn rows_of(path: &Path) -> Result<Vec<Row>, String> {
-        let failed = |e: &dyn Display| format!("{}: {e}", path.display());
-        let bytes = load_saved(path).map_err(|e| failed(&e))?;
-        let file: File = serde_json::from_slice(&bytes).map_err(|e| failed(&e))?;
-        Ok(file.rows_with_unfinished())
     }
 
     pub fn json(&self) -> String {

@@ -13,7 +13,7 @@ use fencepost_reports::suite::{
 };
 use fencepost_systems::scenario;
 
-use super::results::Batch;
+use super::file::rows_of;
 
 /// The prefix of the id of each such case. It also names the folder of the batch.
 pub(crate) const PREFIX: &str = "server/";
@@ -33,7 +33,7 @@ pub(crate) fn add(test: &Path, mut results: Results) -> Result<Results, String> 
 
     let earlier = results.clone();
     results.cases.retain(|case| !case.id.starts_with(PREFIX));
-    for row in Batch::rows_of(&file)? {
+    for row in rows_of(&file)? {
         let mut case = case_of(test, row)?;
         let old = earlier.cases.iter().find(|old| old.id == case.id);
         let known = |new: &CaseResult| {
@@ -184,7 +184,10 @@ mod tests {
             run: "leader-kill".into(),
             ..Planned::default()
         };
-        Batch::create(&test.path().join(PREFIX), BATCH_FILE, "", vec![planned]).unwrap();
+        let runs = test.path().join(PREFIX);
+        let file = serde_json::json!({"format": 1, "planned": [planned], "rows": []});
+        std::fs::create_dir(&runs).unwrap();
+        std::fs::write(runs.join(BATCH_FILE), file.to_string()).unwrap();
         let mut results = Results::default();
         let passed = results
             .cases

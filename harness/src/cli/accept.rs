@@ -151,7 +151,7 @@ fn commented_out(text: &str, positions: &[usize]) -> String {
 
 /// Reads the findings in `dir`, or those of every test and run if `fencepost ci` wrote `dir`.
 fn results_in(dir: &Path) -> Result<Vec<Results>, String> {
-    let rows = batch::Batch::rows_of(&dir.join("ci.json")).unwrap_or_default();
+    let rows = batch::rows_of(&dir.join("ci.json")).unwrap_or_default();
     let folders = rows.iter().map(|row| dir.join(&row.planned.run));
     let mut all = Vec::new();
     for folder in folders.chain([dir.into()]) {

@@ -12,7 +12,7 @@ use fencepost_reports::row::Came;
 use fencepost_reports::suite::RESULTS_FILE;
 
 use super::process::{Exit, OrFail, fail};
-use crate::batch::{Batch, Row, folder, noise, table};
+use crate::batch::{Row, folder, noise, rows_of, table};
 
 /// Show the differences between tests, runs, gates or matrices
 ///
@@ -99,12 +99,12 @@ fn read(path: &Path) -> Result<Vec<Row>, String> {
     }
     let inside = ["ci.json", "matrix.json"].map(|name| path.join(name));
     match inside.iter().find(|file| file.exists()) {
-        Some(file) => Batch::rows_of(file),
+        Some(file) => rows_of(file),
         None if path.is_dir() => Err(format!(
             "{} is not the folder of a run, a gate or a matrix",
             path.display()
         )),
-        None => Batch::rows_of(path),
+        None => rows_of(path),
     }
 }
 

@@ -315,7 +315,7 @@ fn baseline(path: &Path, planned: &[Planned]) -> Result<Vec<Row>, String> {
         now.all(|p| p.fingerprint == row.planned.fingerprint)
     };
     let (same, changed): (Vec<Row>, Vec<Row>) =
-        Batch::rows_of(path)?.into_iter().partition(is_same);
+        batch::rows_of(path)?.into_iter().partition(is_same);
     // A changed scenario is a gap, which the gate reports with its results.
     match noise::can_tell(&same, planned) {
         Err(e) if changed.is_empty() => Err(format!("--baseline {}: {e}", path.display())),
