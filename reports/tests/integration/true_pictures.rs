@@ -21,6 +21,8 @@ pub struct Generated {
     /// The lock and the token that each worker holds.
     holding: [Option<(&'static str, u64)>; WORKERS],
     pub double_grants: usize,
+    /// What the scenario expects of some checks.
+    expect: BTreeMap<&'static str, &'static str>,
 }
 
 impl Generated {
@@ -93,6 +95,7 @@ impl Generated {
     pub fn reported(&self) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
         let run = json!({"format": 1, "status": "complete", "lease": {"ttl_ms": 10_000},
+            "expect": self.expect,
             "system": {"name": "redis", "lease": true, "fence": self.has_tokens()}});
         let events = self.history.events.iter();
         let history: String = events.map(|event| format!("{event}\n")).collect();
@@ -220,11 +223,13 @@ fn a_release_that_finds_the_lock_gone_has_a_row() {
         .acquire(1)
         .event(0, "invoke", "release", owner(0))
         .wait(5)
-        .push(
-            json!({"process": 0, "type": "fail", "f": "release", "key": "L", "error": "not-held"}),
-        );
+        .event(0, "ok", "release", json!({"held": false}));
+    // The trace of an expected violation also has the steps of the other checks.
+    let mut expect = BTreeMap::from([("double-holder.service", "violated")]);
+    expect.extend(["linearizable", "revoked-early", "usable"].map(|check| (check, "any")));
     let generated = Generated {
         history,
+        expect,
         ..Generated::default()
     };
 
@@ -233,7 +238,7 @@ fn a_release_that_finds_the_lock_gone_has_a_row() {
     let html = std::fs::read_to_string(folder.path().join("report.html")).unwrap();
     let article = between(&html, "<article id=\"finding-1\">", "</article>");
     assert!(article.contains("finds the lock not held"), "{article}");
-    assert_every_step_has_a_row(article, 3);
+    assert_every_step_has_a_row(article, 4);
 }
 
 fn assert_every_step_has_a_row(article: &str, least_steps: usize) {
