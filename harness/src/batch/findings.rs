@@ -52,7 +52,9 @@ pub(super) fn known<'a>(
     rows: &'a [Row],
 ) -> BTreeMap<(&'static str, String), BTreeSet<&'a str>> {
     let mut occurrences = BTreeMap::<_, BTreeSet<_>>::new();
-    for row in rows {
+    // The summary is rewritten after every run, so the results of a plain pass are not read.
+    let may_have_known = |row: &&Row| row.outcome != Came::WELL || row.has_known_findings();
+    for row in rows.iter().filter(may_have_known) {
         let results = results_of(dir, row).unwrap_or_default();
         for cases in results.findings() {
             // Several entries, each with its own reason, can cover the violations of one finding.
@@ -70,6 +72,10 @@ pub(super) fn known<'a>(
 /// One run can miss a bug that depends on timing, so no run decides that by itself. In strict mode
 /// the entry fails a passed run, and otherwise it is a note.
 pub(super) fn report_stale(rows: &mut [Row], dir: &Path, known: &KnownFindings) {
+    if known.entries.is_empty() {
+        return;
+    }
+
     let results = Vec::from_iter(rows.iter().map(|row| results_of(dir, row)));
     let all = Vec::from_iter(results.iter().flatten());
 
