@@ -1,8 +1,11 @@
 //! A list for the records that must be kept for every operation or grant of a history. It encodes
-//! and compresses them in blocks, so a record takes a few dozen bytes.
+//! and compresses them in blocks, so a record takes a few dozen bytes. A second thread does the
+//! compression, because the thread that checks is the busiest one.
 
 use std::cell::RefCell;
 use std::marker::PhantomData;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,6 +18,9 @@ const BLOCK_FOR_ITERATION: usize = 64 << 10;
 /// The fastest level that does more than remove repetitions.
 const LEVEL: i32 = 1;
 
+/// The most blocks that may wait for their compression.
+const WAITING: usize = 64;
+
 const SYMMETRIC: &str = "invariant: a record decodes as it was encoded";
 
 pub struct Packed<T> {
@@ -24,7 +30,7 @@ pub struct Packed<T> {
     /// skipped.
     tail: Vec<u8>,
     len: usize,
-    compressor: Option<Compressor<'static>>,
+    compressor: Option<SyncSender<(Vec<u8>, Compressed)>>,
     last_read: RefCell<Option<Unpacked>>,
     records: PhantomData<T>,
 }
@@ -33,8 +39,10 @@ struct Block {
     /// The position after its last record.
     end: usize,
     size: usize,
-    compressed: Box<[u8]>,
+    compressed: Compressed,
 }
+
+type Compressed = Arc<OnceLock<Box<[u8]>>>;
 
 /// The decompressed bytes of one block.
 #[derive(Default)]
@@ -83,15 +91,18 @@ impl<T: Serialize + DeserializeOwned> Packed<T> {
     }
 
     fn compress_tail(&mut self) {
-        let compressor = (self.compressor)
-            .get_or_insert_with(|| Compressor::new(LEVEL).expect("invariant: a valid level"));
-        let compressed = compressor.compress(&self.tail).expect(SYMMETRIC);
+        let compressed = Compressed::default();
         self.blocks.push(Block {
             end: self.len,
             size: self.tail.len(),
-            compressed: compressed.as_slice().into(),
+            compressed: compressed.clone(),
         });
-        self.tail.clear();
+
+        let empty = Vec::with_capacity(self.tail.capacity());
+        let bytes = std::mem::replace(&mut self.tail, empty);
+        let compressor = self.compressor.get_or_insert_with(start_compressor);
+        let sent = compressor.send((bytes, compressed));
+        sent.expect("invariant: the thread runs as long as its list exists");
     }
 
     pub fn get(&self, position: usize) -> Option<T> {
@@ -116,11 +127,25 @@ impl<T: Serialize + DeserializeOwned> Packed<T> {
         let mut last_read = self.last_read.borrow_mut();
         let unpacked = last_read.get_or_insert_default();
         if unpacked.block != Some(number) {
-            let bytes = (unpacked.decompressor).decompress(&block.compressed, block.size);
+            let bytes = (unpacked.decompressor).decompress(block.compressed.wait(), block.size);
             (unpacked.block, unpacked.bytes) = (Some(number), bytes.expect(SYMMETRIC));
         }
         read(&unpacked.bytes)
     }
+}
+
+/// Starts a thread that compresses blocks until the sender is dropped.
+fn start_compressor() -> SyncSender<(Vec<u8>, Compressed)> {
+    let (sender, blocks) = sync_channel::<(Vec<u8>, Compressed)>(WAITING);
+    let mut compressor = Compressor::new(LEVEL).expect("invariant: a valid level");
+
+    std::thread::spawn(move || {
+        for (bytes, place) in blocks {
+            let compressed = compressor.compress(&bytes).expect(SYMMETRIC);
+            place.get_or_init(|| compressed.as_slice().into());
+        }
+    });
+    sender
 }
 
 fn encoded_records(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {

@@ -1,10 +1,16 @@
 //! Stores all grants by their ids. The live and the recent ones are at hand, and the others are
 //! packed. A client can use a grant at any time after it has ended, so none is ever dropped.
 
+use std::cell::RefCell;
 use std::sync::Arc;
+
+use hashbrown::HashMap;
 
 use super::grant::{Grant, GrantId};
 use crate::packed::Packed;
+
+/// The most unpacked grants that are kept for the next question.
+const UNPACKED: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct Grants {
@@ -12,6 +18,8 @@ pub(super) struct Grants {
     /// The position in `archive` of each grant that is not at hand.
     positions: Vec<u32>,
     archive: Packed<Grant>,
+    /// The violations of a broken lock cite the same old grants again and again.
+    unpacked: RefCell<HashMap<GrantId, Grant>>,
 }
 
 impl Grants {
@@ -42,8 +50,18 @@ impl Grants {
 
     /// A grant that is not at hand. `names` has the name of each lock.
     pub(super) fn unpack(&self, id: GrantId, names: &[Arc<str>]) -> Option<Grant> {
+        let mut unpacked = self.unpacked.borrow_mut();
+        if let Some(grant) = unpacked.get(&id) {
+            return Some(grant.clone());
+        }
+
         let position = *self.positions.get(id as usize)?;
-        Some(named(self.archive.get(position as usize)?, names))
+        let grant = named(self.archive.get(position as usize)?, names);
+        if unpacked.len() == UNPACKED {
+            unpacked.clear();
+        }
+        unpacked.insert(id, grant.clone());
+        Some(grant)
     }
 
     /// Brings a grant back to hand, where it then stays. Few grants are used so long after their

@@ -139,23 +139,25 @@ impl FenceMonotonic {
             && is_not_higher(b, &top)
         {
             let a = least_excusable(fold, top, b);
-            let finding = story(fold, &a, b, "which is not higher than");
-            wrong.push((finding, excuses(fold, &a, b)));
+            let excuses = excuses(fold, &a, b);
+            wrong.push((Cow::Owned(a), "which is not higher than", excuses));
         }
         let twin = cx.seen.same_token.and_then(|id| fold.any_grant(id));
-        if let Some(a) = twin.as_deref()
+        if let Some(a) = twin
             && !a.same_owner(b)
             && !(a.mode == Mode::Shared && b.mode == Mode::Shared)
         {
-            wrong.push((story(fold, a, b, "which repeats"), excuses(fold, a, b)));
+            let excuses = excuses(fold, &a, b);
+            wrong.push((a, "which repeats", excuses));
         }
 
         // A token that breaks both rules is one violation, which is excused only if both are.
         let least_excused = wrong
             .into_iter()
-            .min_by_key(|(_, excuses)| !excuses.is_empty());
-        if let Some((finding, excuses)) = least_excused {
-            self.findings.add_excusable(finding, excuses);
+            .min_by_key(|(.., excuses)| !excuses.is_empty());
+        if let Some((a, how, excuses)) = least_excused {
+            self.findings
+                .add_excusable(story(fold, &a, b, how), excuses);
         }
 
         let token = Token { fence, grant: b.id };
