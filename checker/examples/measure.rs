@@ -20,6 +20,10 @@ use fencepost_testkit::{Rng, Shape, history};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+/// The allocator of the `fencepost` command.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn out(path: &Path) -> io::Result<Box<dyn Write>> {
     let file = BufWriter::with_capacity(1 << 20, File::create(path)?);
     Ok(match path.extension().is_some_and(|e| e == "gz") {
@@ -81,6 +85,9 @@ fn check(model: &str, path: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
+    // Like the command, it uses no huge pages for a short history.
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 0);
+
     let args: Vec<String> = std::env::args().skip(1).collect();
     match &args[..] {
         [verb, events, path] if verb == "write" => Ok(mutex(events.parse()?, Path::new(path))?),
