@@ -12,6 +12,7 @@
 #![warn(unreachable_pub)]
 
 pub mod env;
+mod family;
 pub mod far;
 mod fault;
 mod faults;
@@ -29,13 +30,16 @@ pub mod schedule;
 mod target;
 #[cfg(test)]
 mod testing;
+mod tree;
 pub mod vdso;
 
 pub use self::env::Env;
+pub use self::family::Family;
 pub use self::fault::{Fault, Handle, Installed};
 pub use self::faults::misplaced_data::check_place_of_data;
 pub use self::order::Order;
-pub use self::process::{IDLE_PROGRAM, Members, Proc, ProcId, Stat};
+pub use self::process::{Members, Proc, ProcId, Stat, tree};
 pub use self::receipt::{Reason, Receipt};
 pub use self::runner::{Nemesis, Report};
 pub use self::target::{Target, Targets};
+pub use self::tree::IDLE_PROGRAM;

@@ -1,21 +1,16 @@
 //! The nodes and workers that faults act on: their ids, pids, thread states and network namespaces.
 
-use std::collections::BTreeSet;
+use std::fmt;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
-use std::{fmt, fs};
 
 use procfs::FromRead;
 use procfs::process::Process;
 use serde::{Deserialize, Serialize};
-use walkdir::WalkDir;
 
 use crate::far::Agent;
-
-/// The name of the first process in a container that Fencepost starts. It only waits, and adopts
-/// the server's processes whose parents have exited.
-pub const IDLE_PROGRAM: &str = ".fencepost-idle";
+use crate::tree::Parents;
 
 /// `worker:N` or `node:N`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -66,16 +61,9 @@ impl TryFrom<String> for ProcId {
 /// How all pids of a node or worker are found from its root.
 #[derive(Clone, Debug)]
 pub enum Members {
-    /// Every process of this process group.
-    Group(i32),
     /// The root and all its descendants. In a container that Fencepost has started, this includes
     /// the processes that have left the tree, as a daemon does.
     Tree,
-    /// Every process in the root's pid namespace (a container). Refused when
-    /// that is our own namespace.
-    PidNamespace,
-    /// Every process listed in this directory's `cgroup.procs` and below it.
-    Cgroup(PathBuf),
     /// The processes are on another machine, so only its agent can list them.
     Far(Agent),
 }
@@ -104,10 +92,6 @@ pub enum ProcError {
         path: PathBuf,
         source: std::io::Error,
     },
-    #[error("process {0} is gone")]
-    Gone(i32),
-    #[error("process {0} shares the harness's pid namespace: name its group or tree instead")]
-    OwnNamespace(i32),
     #[error("{0} is on another machine")]
     Far(ProcId),
 }
@@ -125,32 +109,29 @@ impl Proc {
         }
     }
 
-    /// All pids, ascending, zombies left out; empty when everything has exited.
+    /// All pids, parents first. Zombies are left out, so it is empty when everything has exited.
     ///
     /// # Errors
-    /// When `/proc` or the cgroup cannot be read, or the namespace is our own.
+    /// If the processes are on another machine.
     pub fn pids(&self) -> Result<Vec<i32>, ProcError> {
-        let found = match &self.members {
-            Members::Group(pgid) => Stat::all()?
-                .into_iter()
-                .filter(|s| s.pgrp == *pgid)
-                .map(|s| s.pid)
-                .collect(),
-            Members::Far(_) => return Err(ProcError::Far(self.id)),
-            Members::Tree => tree(self.root)?,
-            Members::PidNamespace => same_pid_namespace(self.root)?,
-            Members::Cgroup(dir) => cgroup(dir)?,
-        };
-        Ok(found
-            .into_iter()
-            .filter(|p| Stat::of(*p).is_some_and(|s| s.is_alive()))
-            .collect())
+        if self.agent().is_some() {
+            return Err(ProcError::Far(self.id));
+        }
+
+        let parents = Parents::read();
+        let roots = [vec![self.root], parents.daemons_beside(self.root)].concat();
+        Ok(living(parents.descend(roots)))
     }
 
     /// Whether the root process is running and not a zombie. A process on another machine counts as
     /// alive, because it was when it was listed.
     pub fn alive(&self) -> bool {
-        self.agent().is_some() || Stat::of(self.root).is_some_and(|s| s.is_alive())
+        self.agent().is_some() || self.alive_here()
+    }
+
+    /// Whether the root process is running on this machine.
+    pub(crate) fn alive_here(&self) -> bool {
+        self.agent().is_none() && Stat::of(self.root).is_some_and(|s| s.is_alive())
     }
 }
 
@@ -228,66 +209,14 @@ pub(crate) fn thread_states(pid: i32) -> Vec<(i32, char)> {
     found
 }
 
-fn tree(root: i32) -> Result<BTreeSet<i32>, ProcError> {
-    let all = Stat::all()?;
-    let mut found = BTreeSet::new();
-    let mut open = vec![root];
-    if let Some(idle) = idle_program_beside(root, &all) {
-        open.extend(all.iter().filter(|s| s.ppid == idle).map(|s| s.pid));
-    }
-    while let Some(pid) = open.pop() {
-        if found.insert(pid) {
-            open.extend(all.iter().filter(|s| s.ppid == pid).map(|s| s.pid));
-        }
-    }
-    Ok(found)
+/// `root` and its descendants that have not exited, parents first.
+pub fn tree(root: i32) -> Vec<i32> {
+    living(Parents::read().descend(vec![root]))
 }
 
-/// The idle program of the container in which `root` runs, if there is one.
-fn idle_program_beside(root: i32, all: &[Stat]) -> Option<i32> {
-    let namespace = |pid: i32| fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
-    let container = namespace(root)?;
-    if fs::read_link("/proc/self/ns/pid").ok()? == container {
-        return None;
-    }
-
-    let is_idle = |pid: &i32| {
-        let name = fs::read_to_string(format!("/proc/{pid}/comm"));
-        name.is_ok_and(|name| name.trim_end() == IDLE_PROGRAM)
-            && namespace(*pid).as_ref() == Some(&container)
-    };
-    all.iter().map(|s| s.pid).find(is_idle)
-}
-
-fn same_pid_namespace(root: i32) -> Result<BTreeSet<i32>, ProcError> {
-    let ns = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/pid"));
-    let Ok(want) = ns(&root.to_string()) else {
-        return if Stat::of(root).is_some_and(|s| s.is_alive()) {
-            Err(ProcError::Gone(root))
-        } else {
-            Ok(BTreeSet::new())
-        };
-    };
-    if ns("self").is_ok_and(|own| own == want) {
-        return Err(ProcError::OwnNamespace(root));
-    }
-    Ok(Stat::all()?
-        .into_iter()
-        .map(|s| s.pid)
-        .filter(|p| ns(&p.to_string()).is_ok_and(|n| n == want))
-        .collect())
-}
-
-fn cgroup(dir: &Path) -> Result<BTreeSet<i32>, ProcError> {
-    let below = WalkDir::new(dir).min_depth(1).into_iter().flatten();
-    let below = below.filter(|entry| entry.file_type().is_dir());
-    let mut pids = BTreeSet::new();
-    for group in std::iter::once(dir.to_path_buf()).chain(below.map(|entry| entry.into_path())) {
-        let path = group.join("cgroup.procs");
-        let text = fs::read_to_string(&path).map_err(|source| ProcError::Read { path, source })?;
-        pids.extend(text.lines().filter_map(|l| l.trim().parse::<i32>().ok()));
-    }
-    Ok(pids)
+fn living(mut pids: Vec<i32>) -> Vec<i32> {
+    pids.retain(|pid| Stat::of(*pid).is_some_and(|stat| stat.is_alive()));
+    pids
 }
 
 #[cfg(test)]
@@ -330,15 +259,9 @@ mod tests {
     }
 
     #[test]
-    fn own_pid_namespace_is_refused() {
-        let me = Proc {
-            id: ProcId::Worker(0),
-            root: std::process::id().cast_signed(),
-            members: Members::PidNamespace,
-            netns: None,
-            addr: None,
-            port: None,
-        };
-        assert!(matches!(me.pids(), Err(ProcError::OwnNamespace(_))));
+    fn this_process_is_the_root_of_its_tree() {
+        let me = std::process::id().cast_signed();
+        assert_eq!(tree(me)[0], me);
+        assert!(tree(i32::MAX).is_empty());
     }
 }

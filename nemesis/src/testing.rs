@@ -64,7 +64,7 @@ impl Started {
         Proc {
             id,
             root,
-            members: Members::Group(root),
+            members: Members::Tree,
             netns: None,
             addr: None,
             port: None,

@@ -3,27 +3,25 @@
 //! The fault is verified when the pids are gone and a server's port refuses connections. The
 //! healing is verified when a new process runs.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use fencepost_history::FaultKind;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Map;
 
 use crate::env::{Data, Env};
+use crate::family::{Family, send};
 use crate::fault::{Fault, Handle, Installed};
 use crate::net::listener;
 use crate::order::Order;
-use crate::process::{Proc, ProcError, ProcId, Stat};
+use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str =
     "kill processes, then restart them with their data kept, wiped or rolled back";
 
-const WAIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -92,12 +90,12 @@ impl Fault for Kill {
         if self.after_ms > 0 {
             tokio::time::sleep(Duration::from_millis(self.after_ms.into())).await;
         }
-        let mut victims = Victims::of(targets);
+        let mut family = Family::of(targets);
         if self.grace_ms > 0 {
             let grace = Duration::from_millis(self.grace_ms.into());
-            victims.shut_down(env, grace).await;
+            shut_down(env, targets, &mut family, grace).await;
         }
-        let receipt = victims.end(env, self.signal).await;
+        let receipt = end_family(env, targets, family, self.signal).await;
 
         // A starting process may get the lowest free address. Restarting in address order gives
         // each one its old address back.
@@ -111,111 +109,52 @@ impl Fault for Kill {
 
 /// Sends the signal until all of the targets' processes have exited.
 pub(super) async fn end(env: &dyn Env, targets: &[Proc], how: How) -> Receipt {
-    Victims::of(targets).end(env, how).await
+    end_family(env, targets, Family::of(targets), how).await
 }
 
-/// Sends a signal. The process may already be gone, and its exit is verified afterwards either way.
-fn send(pid: i32, signal: Signal) {
-    let _ = kill(Pid::from_raw(pid), signal);
-}
-
-/// The processes of the targets. They are remembered, because a child leaves the tree of its target
-/// when its parent exits.
-struct Victims<'a> {
-    targets: &'a [Proc],
-    /// The target and the start time of each process that has been seen.
-    seen: BTreeMap<i32, (ProcId, u64)>,
-}
-
-impl<'a> Victims<'a> {
-    fn of(targets: &'a [Proc]) -> Self {
-        let seen = BTreeMap::new();
-        Victims { targets, seen }
-    }
-
-    /// The processes that still run, by target.
-    fn living(&mut self) -> Result<BTreeMap<ProcId, Vec<i32>>, ProcError> {
-        for target in self.targets {
-            let stats = target.pids()?.into_iter().filter_map(Stat::of);
-            self.seen
-                .extend(stats.map(|s| (s.pid, (target.id, s.start))));
-        }
-
-        let mut living = BTreeMap::<ProcId, Vec<i32>>::new();
-        for (pid, (id, start)) in &self.seen {
-            if Stat::of(*pid).is_some_and(|s| s.start == *start && s.is_alive()) {
-                living.entry(*id).or_default().push(*pid);
-            }
-        }
-        Ok(living)
-    }
-
-    /// Signals only once, because many servers take a second signal as an order to exit at once.
-    async fn shut_down(&mut self, env: &dyn Env, grace: Duration) {
-        let (mut living, mut awaited) = (self.living().unwrap_or_default(), Vec::new());
-        for target in self.targets {
-            let restart = env.restart().inspect(|r| r.expect_exit(target.id));
-            let own = restart.and_then(|r| Signal::try_from(r.stop_signal(target.id)?).ok());
-            // Docker signals only the main process, and kills the others when that has exited.
-            let (signal, pids) = match own {
-                Some(signal) => (signal, vec![target.root]),
-                None => (
-                    Signal::SIGTERM,
-                    living.remove(&target.id).unwrap_or_default(),
-                ),
-            };
-            pids.iter().for_each(|pid| send(*pid, signal));
-            awaited.extend(pids);
-        }
-
-        let deadline = Instant::now() + grace;
-        while Instant::now() < deadline {
-            let living = self.living().unwrap_or_default();
-            if !living.values().flatten().any(|pid| awaited.contains(pid)) {
-                return;
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    }
-
-    async fn end(&mut self, env: &dyn Env, how: How) -> Receipt {
-        if let Some(r) = env.restart() {
-            self.targets.iter().for_each(|p| r.expect_exit(p.id));
-        }
-        let signal = match how {
-            How::Kill => Signal::SIGKILL,
-            How::Term => Signal::SIGTERM,
+/// Signals only once, because many servers take a second signal as an order to exit at once.
+async fn shut_down(env: &dyn Env, targets: &[Proc], family: &mut Family, grace: Duration) {
+    family.refresh();
+    let mut awaited = Vec::new();
+    for target in targets {
+        let restart = env.restart().inspect(|r| r.expect_exit(target.id));
+        let own = restart.and_then(|r| Signal::try_from(r.stop_signal(target.id)?).ok());
+        let members = family.living().filter(|member| member.target == target.id);
+        // Docker signals only the main process, and kills the others when that has exited.
+        let (signal, pids) = match own {
+            Some(signal) => (signal, vec![target.root]),
+            None => (Signal::SIGTERM, members.map(|m| m.pid).collect()),
         };
-        self.end_within(|pid| send(pid, signal), WAIT).await
+        pids.iter().for_each(|pid| send(*pid, signal));
+        awaited.extend(pids);
     }
 
-    async fn end_within(&mut self, send: impl Fn(i32), wait: Duration) -> Receipt {
-        let deadline = Instant::now() + wait;
-        loop {
-            let living = match self.living() {
-                Ok(living) if living.is_empty() => break,
-                Ok(living) => living,
-                Err(e) => return Receipt::indeterminate(e),
-            };
-            living.values().flatten().for_each(|pid| send(*pid));
-            if Instant::now() >= deadline {
-                let r = Reason::new(format!("is still running {wait:?} after the signal"));
-                let left = living
-                    .into_iter()
-                    .map(|(id, pids)| (id.to_string(), pids.into()));
-                return Receipt::indeterminate(r).proof("left", Map::from_iter(left));
-            }
-            tokio::time::sleep(POLL).await;
-        }
-
-        for target in self.targets {
-            if let Err(reason) = listener::is_gone(target).await {
-                return Receipt::indeterminate(reason);
-            }
-        }
-        let gone = Vec::from_iter(self.targets.iter().map(|p| p.root));
-        Receipt::installed().proof("gone", gone)
+    let deadline = Instant::now() + grace;
+    while Instant::now() < deadline && family.living().any(|m| awaited.contains(&m.pid)) {
+        family.refresh();
+        tokio::time::sleep(POLL).await;
     }
+}
+
+async fn end_family(env: &dyn Env, targets: &[Proc], family: Family, how: How) -> Receipt {
+    if let Some(restart) = env.restart() {
+        targets.iter().for_each(|p| restart.expect_exit(p.id));
+    }
+
+    let signal = match how {
+        How::Kill => Signal::SIGKILL,
+        How::Term => Signal::SIGTERM,
+    };
+    if let Err(reason) = family.end(signal).await {
+        return Receipt::indeterminate(reason);
+    }
+
+    for target in targets {
+        if let Err(reason) = listener::is_gone(target).await {
+            return Receipt::indeterminate(reason);
+        }
+    }
+    Receipt::installed().proof("gone", Vec::from_iter(targets.iter().map(|p| p.root)))
 }
 
 /// The killed processes. Dropping this does not restart them, because the run is then ending.
@@ -259,7 +198,7 @@ mod tests {
     use fencepost_history::body::FaultStatus;
 
     use super::*;
-    use crate::fault::Fault;
+    use crate::process::Stat;
     use crate::testing::{Started, TestEnv, block_on, order};
 
     const N: ProcId = ProcId::Node(0);
@@ -297,19 +236,9 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_that_never_arrives_is_not_called_installed() {
-        let s = Started::shell("sleep 600");
-        let (targets, wait) = ([s.proc(N)], Duration::from_millis(50));
-        let receipt = block_on(Victims::of(&targets).end_within(|_| {}, wait));
-        assert_eq!(receipt.status, FaultStatus::Indeterminate);
-        assert!(receipt.evidence.contains_key("left"));
-    }
-
-    #[test]
     fn a_child_that_outlives_the_shutdown_of_its_parent_is_killed() {
         let s = Started::shell("trap '' TERM; sleep 600 & trap - TERM; sleep 600 & wait");
-        let mut p = s.proc(N);
-        p.members = crate::Members::Tree;
+        let p = s.proc(N);
         while p.pids().unwrap().len() < 3 {
             std::thread::yield_now();
         }

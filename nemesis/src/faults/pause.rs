@@ -1,33 +1,24 @@
 //! Sends SIGSTOP to every process of the targets. Healing sends SIGCONT.
 //!
-//! Verified in `/proc/PID/task/*/stat`: every thread must be in state `T`, and none after healing.
+//! Verified in `/proc/PID/task/*/stat`: every thread must have stopped, and none after healing.
 //! A server's port must belong to one of the stopped processes.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use fencepost_history::FaultKind;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::env::Env;
+use crate::family::{Family, TIME_TO_STOP};
 use crate::fault::{Fault, Handle, Installed};
 use crate::net::listener;
 use crate::order::Order;
-use crate::process::{Members, Proc, Stat, thread_states};
+use crate::process::{Proc, thread_states};
 use crate::receipt::{Reason, Receipt};
 
 pub(crate) const ABOUT: &str = "pause processes (SIGSTOP), then resume them (SIGCONT)";
-
-/// How long a process may take to stop or resume. A thread in state `D` stops late.
-const WAIT: Duration = Duration::from_secs(3);
-/// If the targets have not stopped after this long, they are resumed briefly and stopped again. A
-/// caller of vfork waits in state `D` until its child calls exec, which never happens if the child
-/// was stopped just before.
-const ANEW: Duration = Duration::from_millis(50);
 
 /// The `pause` fault, which has no parameters.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -54,7 +45,7 @@ impl Fault for Pause {
                 return Err(Reason::new(format!("{} does not run", p.id)));
             }
             // Healing one of two pauses would end both.
-            if !stopped_pids(p)?.is_empty() {
+            if p.pids()?.into_iter().any(has_stopped_thread) {
                 return Err(Reason::new(format!("{} is stopped already", p.id)));
             }
         }
@@ -62,155 +53,53 @@ impl Fault for Pause {
     }
 
     async fn install(&self, _env: &dyn Env, _order: &Order, targets: &[Proc]) -> Installed {
-        stop(targets, send).await
+        stop(Family::of(targets), targets).await
     }
 }
 
-type Send = fn(i32, Signal);
-
-/// Sends a signal and ignores errors. The process may have died, and the effect is verified later.
-fn send(pid: i32, signal: Signal) {
-    let _ = kill(Pid::from_raw(pid), signal);
+async fn stop(family: Family, targets: &[Proc]) -> Installed {
+    let (family, stopped) = family.pause().await;
+    let reached = stopped.and_then(|()| targets.iter().try_for_each(listener::is_owned));
+    let receipt = reached.map_or_else(Receipt::indeterminate, |()| Receipt::installed());
+    Installed::new(receipt.evidence(states(&family)), Paused(family))
 }
 
-async fn stop(targets: &[Proc], send: Send) -> Installed {
-    let mut stopped = Stopped {
-        procs: targets.to_vec(),
-        pids: BTreeMap::new(),
-        send,
-    };
-    let deadline = Instant::now() + WAIT;
-    let (mut anew, mut moment) = (Instant::now() + ANEW, Duration::from_millis(1));
-    loop {
-        let mut evidence = Map::new();
-        let mut running = None;
-        for p in targets {
-            if let Members::Group(pgid) = p.members {
-                send(-pgid, Signal::SIGSTOP);
-            }
-            let pids = match p.pids() {
-                Ok(pids) if pids.is_empty() => {
-                    let gone = Reason::new(format!("{} exited before it could be stopped", p.id));
-                    return Installed::new(Receipt::indeterminate(gone), stopped);
-                }
-                Ok(pids) => pids,
-                Err(e) => return Installed::new(Receipt::indeterminate(e), stopped),
-            };
-            for pid in pids {
-                // Record the pid before signalling, so that a drop at any point resumes it.
-                if let Some(s) = Stat::of(pid) {
-                    stopped.pids.insert(pid, s.start);
-                }
-                send(pid, Signal::SIGSTOP);
-            }
-            let (all, seen) = states(p, 'T');
-            evidence.insert(p.id.to_string(), seen);
-            if !all {
-                running = Some(p.id);
-            }
-        }
-        match running {
-            None => {
-                let reached = targets.iter().try_for_each(listener::is_owned);
-                let receipt =
-                    reached.map_or_else(Receipt::indeterminate, |()| Receipt::installed());
-                return Installed::new(receipt.evidence(evidence), stopped);
-            }
-            Some(id) if Instant::now() >= deadline => {
-                let r = Reason::new(format!("{id} has threads that are not in state T"));
-                return Installed::new(Receipt::indeterminate(r).evidence(evidence), stopped);
-            }
-            Some(_) if Instant::now() >= anew => {
-                stopped.signal();
-                tokio::time::sleep(moment).await;
-                (anew, moment) = (Instant::now() + ANEW, 2 * moment);
-            }
-            Some(_) => tokio::time::sleep(Duration::from_millis(1)).await,
-        }
+/// The states of all threads, in the form `{"worker:0": {"PID": "TTT"}}`.
+fn states(family: &Family) -> Map<String, Value> {
+    let mut evidence = Map::new();
+    for member in family.living() {
+        let states = thread_states(member.pid).into_iter();
+        let states: String = states.map(|(_, state)| state).collect();
+        let of_target = evidence.entry(member.target.to_string());
+        of_target.or_insert(Value::Null)[member.pid.to_string()] = states.into();
     }
+    evidence
 }
 
-/// Returns whether `p` has threads and all are in state `want`, and their states as evidence in the
-/// form `{"pid": "TTT"}`.
-fn states(p: &Proc, want: char) -> (bool, Value) {
-    let mut all = true;
-    let mut seen = Map::new();
-    for pid in p.pids().unwrap_or_default() {
-        let states: String = thread_states(pid).into_iter().map(|(_, s)| s).collect();
-        all &= !states.is_empty() && states.chars().all(|s| s == want);
-        seen.insert(pid.to_string(), json!(states));
-    }
-    (all && !seen.is_empty(), Value::Object(seen))
+fn has_stopped_thread(pid: i32) -> bool {
+    thread_states(pid).iter().any(|(_, state)| *state == 'T')
 }
 
-fn stopped_pids(p: &Proc) -> Result<Vec<i32>, Reason> {
-    let stopped = |pid: &i32| thread_states(*pid).iter().any(|(_, s)| *s == 'T');
-    Ok(p.pids()?.into_iter().filter(stopped).collect())
-}
-
-/// The paused processes. Dropping this resumes them.
-struct Stopped {
-    procs: Vec<Proc>,
-    /// Pids that we stopped, each with its start time, so that a reused pid is left alone.
-    pids: BTreeMap<i32, u64>,
-    send: Send,
-}
-
-impl Stopped {
-    fn signal(&self) {
-        for (pid, start) in &self.pids {
-            if Stat::of(*pid).is_some_and(|s| s.start == *start) {
-                (self.send)(*pid, Signal::SIGCONT);
-            }
-        }
-        // Also resume processes that were forked between listing the pids and stopping the group.
-        for pid in self
-            .procs
-            .iter()
-            .flat_map(|p| stopped_pids(p).unwrap_or_default())
-        {
-            (self.send)(pid, Signal::SIGCONT);
-        }
-    }
-
-    fn still(&self) -> Vec<i32> {
-        let ours = self.pids.iter().filter(|(pid, start)| {
-            Stat::of(**pid).is_some_and(|s| s.start == **start)
-                && thread_states(**pid).iter().any(|(_, s)| *s == 'T')
-        });
-        ours.map(|(pid, _)| *pid).collect()
-    }
-}
+struct Paused(Family);
 
 #[async_trait]
-impl Handle for Stopped {
+impl Handle for Paused {
     async fn heal(&mut self, _env: &dyn Env) -> Receipt {
-        let deadline = Instant::now() + WAIT;
+        let family = &mut self.0;
+        let deadline = Instant::now() + TIME_TO_STOP;
         loop {
-            self.signal();
-            let still = self.still();
+            family.resume();
+            let pids = family.living().map(|member| member.pid);
+            let still = Vec::from_iter(pids.filter(|pid| has_stopped_thread(*pid)));
             if still.is_empty() {
-                self.pids.clear();
-                let receipt = Receipt::healed();
-                let seen = self
-                    .procs
-                    .iter()
-                    .map(|p| (p.id.to_string(), states(p, 'T').1));
-                return receipt.evidence(seen.collect());
+                return Receipt::healed().evidence(states(family));
             }
+
             if Instant::now() >= deadline {
-                let r = Reason::new("still in state T after SIGCONT");
-                return Receipt::indeterminate(r).proof("pids", still);
+                let reason = Reason::new("still in state T after SIGCONT");
+                return Receipt::indeterminate(reason).proof("pids", still);
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    }
-}
-
-impl Drop for Stopped {
-    fn drop(&mut self) {
-        if !self.pids.is_empty() {
-            self.signal();
         }
     }
 }
@@ -222,12 +111,21 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use fencepost_history::body::FaultStatus;
+    use nix::sys::signal::Signal;
 
     use super::*;
-    use crate::process::ProcId;
+    use crate::family::send;
+    use crate::process::{ProcId, Stat};
     use crate::testing::{Started, TestEnv, block_on, order};
 
     const W: ProcId = ProcId::Worker(0);
+
+    /// Pauses the targets with this way of sending signals.
+    async fn stop(targets: &[Proc], send: fn(i32, Signal)) -> Installed {
+        let mut family = Family::of(targets);
+        family.send = send;
+        super::stop(family, targets).await
+    }
 
     fn is_stopped(pid: i32) -> bool {
         Stat::of(pid).unwrap().is_stopped()
@@ -237,7 +135,7 @@ mod tests {
     fn family() -> (Started, Proc) {
         let s = Started::shell("sleep 600 & sleep 600 & wait");
         let p = s.proc(W);
-        let until = Instant::now() + WAIT;
+        let until = Instant::now() + TIME_TO_STOP;
         while p.pids().unwrap().len() < 3 && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -246,31 +144,22 @@ mod tests {
 
     #[test]
     fn stops_every_process_and_continues_them() {
-        let (_s, mut p) = family();
-        for members in [p.members.clone(), Members::Tree] {
-            p.members = members;
-            let env = TestEnv::of([p.clone()]);
-            let o = order("pause", "worker:0", serde_json::json!({}));
-            let mut done = block_on(Pause {}.install(&env, &o, std::slice::from_ref(&p)));
-            assert_eq!(
-                done.receipt.status,
-                FaultStatus::Installed,
-                "{:?}",
-                done.receipt
-            );
-            let pids = p.pids().unwrap();
-            assert_eq!(pids.len(), 3);
-            assert!(pids.iter().all(|p| is_stopped(*p)));
-            assert!(
-                Pause {}
-                    .available(&env, &o, std::slice::from_ref(&p))
-                    .is_err(),
-                "stopped already"
-            );
-            let healed = block_on(done.handle.as_mut().unwrap().heal(&env));
-            assert_eq!(healed.status, FaultStatus::Healed);
-            assert!(!pids.iter().any(|p| is_stopped(*p)));
-        }
+        let (_s, p) = family();
+        let (env, targets) = (TestEnv::of([p.clone()]), [p.clone()]);
+        let o = order("pause", "worker:0", serde_json::json!({}));
+
+        let mut done = block_on(Pause {}.install(&env, &o, &targets));
+        let receipt = &done.receipt;
+        assert_eq!(receipt.status, FaultStatus::Installed, "{receipt:?}");
+        assert_eq!(receipt.evidence["worker:0"][p.root.to_string()], "T");
+        let pids = p.pids().unwrap();
+        assert_eq!(pids.len(), 3);
+        assert!(pids.iter().all(|p| is_stopped(*p)));
+        assert!(Pause {}.available(&env, &o, &targets).is_err());
+
+        let healed = block_on(done.handle.as_mut().unwrap().heal(&env));
+        assert_eq!(healed.status, FaultStatus::Healed);
+        assert!(!pids.iter().any(|p| is_stopped(*p)));
     }
 
     /// On a busy machine a shell is often stopped between vfork and its child's exec.

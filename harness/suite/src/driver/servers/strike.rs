@@ -105,7 +105,7 @@ pub(super) async fn thaw(
     let pids = || case.env.nodes[server].pids();
 
     let is_due = || match fault {
-        // Any later, the pause would give up waiting and resume the server for a moment.
+        // The pause is not complete before the server's disk operation has returned.
         ServerFault::Pause => pids().into_iter().any(is_stopping) || began.elapsed() > SLACK,
         _ => case.env.down.lock().contains(&(server as u32)),
     };

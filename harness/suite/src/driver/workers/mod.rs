@@ -1,6 +1,5 @@
 //! Runs the worker processes of a test, each behind a proxy of its own.
 
-mod descendants;
 #[cfg(test)]
 pub(super) mod fake;
 mod process;

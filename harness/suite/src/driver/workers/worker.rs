@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use fencepost_history::Stamp;
 use fencepost_history::names::names_connection_limit;
-use fencepost_nemesis::{Members, Proc, ProcId};
+use fencepost_nemesis::{Family, Members, Proc, ProcId};
 use fencepost_proxy::Proxy;
 use fencepost_systems::host::log::{last_words, last_worker_lines, trim_log};
 use fencepost_testbed::record::events;
@@ -30,9 +30,7 @@ use parking_lot::Mutex;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Child;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
-use super::descendants::Descendants;
 use super::process::{Call, Process, Report, Subscriber};
 
 /// How often a worker is usually asked which locks it holds.
@@ -77,7 +75,7 @@ struct State {
     /// When the worker became ready or was last resumed. `None` while it is paused.
     running_since: Option<Instant>,
     /// The worker's stopped processes, while it is paused.
-    stopped: Option<Descendants>,
+    stopped: Option<Family>,
 }
 
 /// A running worker process and its proxy. Dropping this value kills the process.
@@ -326,8 +324,13 @@ impl Worker {
         self.status.send_replace(Status::Gone(how));
     }
 
+    fn family(&self) -> Family {
+        Family::of(&[self.proc(0)])
+    }
+
     fn kill_at_once(&self) {
-        Descendants::signal_stop(self.group).signal(Signal::SIGKILL);
+        self.family().kill_at_once();
+        // The group outlives a worker that has exited.
         let _ = killpg(self.group, Signal::SIGKILL);
     }
 
@@ -425,15 +428,10 @@ impl Process for Worker {
 
     async fn pause(&self) -> Result<usize, String> {
         self.state.lock().running_since = None;
-        let root = self.group;
-        let stopping = spawn_blocking(move || Descendants::stop(root));
-        let (stopped, result) = match stopping.await.map_err(|e| e.to_string())? {
-            Ok(stopped) => (stopped, Ok(())),
-            Err((stopped, why)) => (stopped, Err(why)),
-        };
-        let count = stopped.len();
-        self.state.lock().stopped = Some(stopped);
-        result.map(|()| count)
+        let (family, result) = self.family().pause().await;
+        let count = family.size();
+        self.state.lock().stopped = Some(family);
+        result.map(|()| count).map_err(|reason| reason.0)
     }
 
     fn resume(&self) {
@@ -443,20 +441,15 @@ impl Process for Worker {
         }
         let mut state = self.state.lock();
         state.running_since = Some(Instant::now());
-        if let Some(stopped) = state.stopped.take() {
-            stopped.signal(Signal::SIGCONT);
+        if let Some(mut stopped) = state.stopped.take() {
+            stopped.resume();
         }
     }
 
-    /// Stops all processes before it kills any, so that none can clean up after another's death.
     async fn kill(&self) -> Result<usize, String> {
         self.state.lock().killed = true;
-        let root = self.group;
-        let killing = spawn_blocking(move || {
-            let stopped = Descendants::stop(root).unwrap_or_else(|(stopped, _)| stopped);
-            stopped.kill().map(|()| stopped.len())
-        });
-        killing.await.map_err(|e| e.to_string())?
+        let ended = self.family().end(Signal::SIGKILL).await;
+        ended.map_err(|reason| reason.0)
     }
 }
 
