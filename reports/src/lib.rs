@@ -25,7 +25,7 @@ pub use self::explain::{headline, risk, whose_store};
 use self::pages::files::write;
 use self::pages::matrix;
 pub use self::pages::{
-    junit, junit_builder, picture, review, riskmap, shelf, suite, summary, terminal, track_record,
+    junit, markdown, picture, review, riskmap, shelf, suite, terminal, track_record,
 };
 pub use self::read::Pass;
 pub use self::read::batch::{limits, row};

@@ -9,6 +9,7 @@
 
 #![warn(unreachable_pub)]
 
+pub mod advice;
 pub mod causes;
 mod crash_points;
 mod error;

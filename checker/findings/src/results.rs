@@ -8,6 +8,7 @@ use fencepost_history::run::{Facts, OwnStore};
 use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
+use super::advice::Advice;
 use super::crash_points::Reached;
 use super::evidence::{GapCause, Tally};
 use super::failure::Failure;
@@ -241,6 +242,12 @@ impl CaseResult {
         }
     }
 
+    /// Records the likely fix of its failure.
+    pub fn advise(&mut self, advice: Option<Advice>) {
+        self.fix = advice.map(|advice| advice.name.into());
+        self.advice = advice.map(|advice| advice.text.into());
+    }
+
     /// Whether it has failed, and is not a known finding.
     pub fn is_new_failure(&self) -> bool {
         self.status == CaseStatus::Failed && self.known.is_none()
@@ -336,6 +343,17 @@ impl Results {
             _ if self.interrupted => Some("it was interrupted"),
             _ => self.failure.as_deref(),
         }
+    }
+
+    /// Adds the cases of another seed of the same run or test.
+    #[must_use]
+    pub fn pool(mut self, other: Results) -> Results {
+        let is_whole = other.is_whole();
+        if let (Some(own), Some(run), true) = (&mut self.run, other.run, is_whole) {
+            own.faults.extend(run.faults);
+        }
+        self.cases.extend(other.cases);
+        self
     }
 
     /// Copies what a file of known findings said about `earlier`, which comes from the same folder.

@@ -94,6 +94,7 @@ pub(super) fn report_stale(rows: &mut [Row], dir: &Path, known: &KnownFindings) 
         } else if !row.undemanded.contains(&text) {
             row.undemanded.push(text);
         }
+        row.stale_known.clone_from(&stale);
         reported.extend(stale);
     }
 }

@@ -11,8 +11,8 @@ use fencepost_findings::Results;
 use fencepost_history::run::Facts;
 use fencepost_nemesis::schedule::{Line, Plan, read_lines};
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
+use fencepost_reports::markdown::headline_of;
 use fencepost_reports::row::{Planned, Row, UNTESTED};
-use fencepost_reports::summary::first_of;
 use fencepost_reports::{Rate, row_of};
 use fencepost_systems::scenario::{Scenario, Workload};
 use serde::de::DeserializeOwned;
@@ -102,7 +102,7 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     row.undemanded
         .extend(untested.map(|note| format!("{UNTESTED}{note}")));
     let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
-    row.says = first_of(&summary).unwrap_or_default();
+    row.says = headline_of(&summary).unwrap_or_default();
     row.servers = ran.nodes;
 
     // In the set workload, each missing element is one lost update.

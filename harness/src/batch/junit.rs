@@ -6,8 +6,7 @@ use std::path::Path;
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
-use fencepost_reports::junit::xml;
-use fencepost_reports::junit_builder::{case, class, error, failure, skipped, text};
+use fencepost_reports::junit::{case, class, error, failure, mark_as_failed, skipped, text, xml};
 use fencepost_reports::limits::Measured;
 use fencepost_reports::row::{Came, Row};
 use quick_junit::{Report, TestCaseStatus, TestSuite};
@@ -22,19 +21,16 @@ pub(crate) fn summed(
     rows: &[Row],
     compared: &[Compared],
 ) -> Result<String, String> {
-    let mut report = Report::new(title);
-    for row in rows {
-        report.add_test_suite(suite(dir, row));
-    }
+    let mut suites = Vec::from_iter(rows.iter().map(|row| suite(dir, row)));
     if !compared.is_empty() {
         let mut suite = TestSuite::new("baseline");
         for c in compared {
             let kind = if c.is_gap() { "unknown" } else { "over-limit" };
             suite.add_test_case(case(&c.metric, "baseline", status(c.complaint(), kind)));
         }
-        report.add_test_suite(suite);
+        suites.push(suite);
     }
-    xml(&report).map_err(|e| e.to_string())
+    xml(title, suites).map_err(|e| e.to_string())
 }
 
 fn suite(dir: &Path, row: &Row) -> TestSuite {
@@ -53,8 +49,8 @@ fn suite(dir: &Path, row: &Row) -> TestSuite {
         suite
     });
     // Only the batch as a whole can tell that a known finding no longer occurs.
-    if row.outcome == Came::Judged(Outcome::NotSeen) && suite.failures + suite.errors == 0 {
-        suite.add_test_case(case("run", run, without_verdict(row)));
+    if row.outcome == Came::Judged(Outcome::NotSeen) {
+        mark_as_failed(&mut suite, run, &row.reason);
     }
     suite.name = run.as_str().into();
     if !row.undemanded.is_empty() {

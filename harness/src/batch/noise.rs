@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
 use fencepost_reports::limits::Metric;
-use fencepost_reports::row::{Planned, Row};
+use fencepost_reports::row::{Came, Planned, Row};
 use serde::{Deserialize, Serialize};
 
 /// The factor by which a metric must be worse before it counts as a regression.
@@ -148,31 +148,41 @@ fn parts<'a>(
     [3, 2].into_iter().find(shared).unwrap_or(1)
 }
 
-fn strata(cost: Cost, parts: usize, before: &[Row], now: &[Row]) -> Vec<Stratum> {
-    let mut all: BTreeMap<Vec<String>, Stratum> = BTreeMap::new();
-    for (rows, new) in [(before, false), (now, true)] {
-        for row in rows.iter().filter(|r| r.is_measured()) {
-            let Some(cost) = cost(row) else { continue };
-            let both = all.entry(row.planned.kind()[..parts].to_vec()).or_default();
-            let side = if new { &mut both.1 } else { &mut both.0 };
-            if side.len() < MOST {
-                side.push(cost.max(NOTHING));
-            }
+/// The old and the new runs of each group that has both.
+pub(crate) fn pairs<'a>(before: &'a [Row], now: &'a [Row]) -> Vec<[Vec<&'a Row>; 2]> {
+    let parts = parts(
+        before.iter().map(|row| &row.planned),
+        now.iter().map(|row| &row.planned),
+    );
+
+    let mut groups = BTreeMap::<Vec<String>, [Vec<&Row>; 2]>::new();
+    for (side, rows) in [before, now].into_iter().enumerate() {
+        for row in rows.iter().filter(|row| row.outcome != Came::UNFIT) {
+            let kind = row.planned.kind()[..parts].to_vec();
+            groups.entry(kind).or_default()[side].push(row);
         }
     }
-    let both = |(old, new): &Stratum| !old.is_empty() && !new.is_empty();
-    all.into_values().filter(both).collect()
+    groups.retain(|_, sides| sides.iter().all(|rows| !rows.is_empty()));
+    groups.into_values().collect()
+}
+
+fn strata(cost: Cost, pairs: &[[Vec<&Row>; 2]]) -> Vec<Stratum> {
+    let costs = |rows: &[&Row]| {
+        let measured = rows.iter().filter(|row| row.is_measured());
+        let costs = measured.filter_map(|row| cost(row)).take(MOST);
+        Vec::from_iter(costs.map(|cost| cost.max(NOTHING)))
+    };
+
+    let all = pairs.iter().map(|[old, new]| (costs(old), costs(new)));
+    Vec::from_iter(all.filter(|(old, new)| !old.is_empty() && !new.is_empty()))
 }
 
 /// Compares every metric that the old and the new runs have measured. If `either` is set, it also
 /// tests for improvements and compares the rate of violations. A gate does not set it, because it
 /// checks violations run by run.
 pub fn compare(before: &[Row], now: &[Row], either: bool) -> Vec<Compared> {
-    let parts = parts(
-        before.iter().map(|r| &r.planned),
-        now.iter().map(|r| &r.planned),
-    );
-    let with = METRICS.map(|(metric, cost)| (metric, strata(cost, parts, before, now)));
+    let pairs = pairs(before, now);
+    let with = METRICS.map(|(metric, cost)| (metric, strata(cost, &pairs)));
     let asked = |metric: &str| either || metric != VIOLATED;
     let measured: Vec<_> = with
         .into_iter()

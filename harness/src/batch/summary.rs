@@ -10,8 +10,8 @@ use std::path::Path;
 use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
 use fencepost_findings::gaps::{group, some_of};
+use fencepost_reports::markdown::{Inline, Markdown};
 use fencepost_reports::row::{Came, Planned, Row, exit_code};
-use fencepost_reports::summary::md;
 use fencepost_reports::whose_store;
 use fencepost_reports::words::clip;
 pub use fencepost_systems::quoting::shell;
@@ -22,6 +22,7 @@ use super::{findings, lost};
 
 /// The size limit of each of the summary's six parts, in bytes.
 const PART: usize = 170_000;
+const TRUNCATED: &str = "(truncated; the JSON file in this folder has everything)";
 /// The most characters that the summary shows of a run's reason or of a table cell.
 const REASON: usize = 1000;
 
@@ -41,53 +42,30 @@ pub(super) fn summary(
     let gaps = if has_gaps(rows) { " (with gaps)" } else { "" };
     let (in_full, others) = findings::split_failures(dir, rows);
 
-    let parts = [
-        format!(
-            "# {mark} {}: {}{gaps}\n\n{}",
-            md(title),
-            tally(rows),
-            table(rows)
-        ),
-        beside(compared) + &paragraphs(rows),
-        String::from_iter(in_full.iter().map(|row| failure(dir, row, command))),
+    let mut document = Markdown::default();
+    document.heading(1, format!("{mark} {title}: {}{gaps}", tally(rows)));
+    for part in [
+        table(rows),
+        remarks(rows, compared),
+        failures(dir, &in_full, command),
         other_failures(&others),
         known_findings(dir, rows),
         retried(rows),
-    ];
-    parts.into_iter().map(bounded).collect()
-}
-
-/// Truncates a part to [`PART`] bytes, at the end of a line.
-fn bounded(text: String) -> String {
-    if text.len() <= PART {
-        return text;
+    ] {
+        document.append_within(&part, PART, TRUNCATED);
     }
-    let room = &text[..text.floor_char_boundary(PART)];
-    let end = room.rfind('\n').map_or(0, |at| at + 1);
-    format!(
-        "{}\n(truncated; the JSON file in this folder has everything)\n",
-        &room[..end]
-    )
+    document.into_text()
 }
 
-fn table(rows: &[Row]) -> String {
-    let line = |cells: [String; HEADER.len()]| format!("| {} |\n", cells.join(" | "));
-    let head = line(HEADER.map(str::to_owned)) + &line(HEADER.map(|_| "---".to_owned()));
-    let kinds = groups(rows);
-    let kinds = kinds
-        .iter()
-        .map(|g| line(g.cells().map(|cell| md(&clip(&cell, REASON)))));
-    head + &kinds.collect::<String>()
-}
+fn table(rows: &[Row]) -> Markdown {
+    let lines = groups(rows).into_iter().map(|group| {
+        let cells = group.cells();
+        Vec::from(cells.map(|cell| Inline::from(clip(&cell, REASON))))
+    });
 
-/// The table that compares the batch with its baseline.
-fn beside(compared: &[Compared]) -> String {
-    if compared.is_empty() {
-        return String::new();
-    }
-    let line = |c: &Compared| format!("| {} | {} |\n", md(&c.metric), md(&c.said()));
-    let lines: String = compared.iter().map(line).collect();
-    format!("\n| compared with the baseline | |\n|---|---|\n{lines}")
+    let mut part = Markdown::default();
+    part.table(&HEADER, lines);
+    part
 }
 
 /// Each distinct note of these runs, with the runs that have it.
@@ -100,69 +78,66 @@ pub(crate) fn notes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Vec<String> 
     Vec::from_iter((groups.iter()).map(|(note, runs)| format!("{}: {note}", some_of(runs))))
 }
 
-/// The store, the share of lost updates, and the notes of all runs.
-fn paragraphs(rows: &[Row]) -> String {
-    let store = Vec::from_iter(whose_store::of_batch(rows));
-    let lines = [store, lost::pooled(rows), notes(rows)].concat();
-    let lines = lines
-        .iter()
-        .map(|line| format!("\n{}\n", md(&clip(line, REASON))));
-    lines.collect()
-}
+/// The comparison with the baseline, the store, the share of lost updates, and the notes of all
+/// runs.
+fn remarks(rows: &[Row], compared: &[Compared]) -> Markdown {
+    let mut part = Markdown::default();
+    let changes = compared.iter();
+    let changes = changes.map(|c| vec![(&c.metric).into(), c.said().into()]);
+    part.table(&["compared with the baseline", ""], changes);
 
-/// The `summary.md` of one run, with each heading demoted by two levels so that it can be nested.
-fn own_summary(dir: &Path, run: &str) -> String {
-    let own = std::fs::read_to_string(dir.join(run).join("summary.md")).unwrap_or_default();
-    let demoted = |line: &str| format!("{}{line}\n", if line.starts_with('#') { "##" } else { "" });
-    format!("\n{}", own.lines().map(demoted).collect::<String>())
+    let store = Vec::from_iter(whose_store::of_batch(rows));
+    for line in [store, lost::pooled(rows), notes(rows)].concat() {
+        part.paragraph(clip(&line, REASON));
+    }
+    part
 }
 
 /// Lists each known finding once, with the number of runs in which it occurred.
-fn known_findings(dir: &Path, rows: &[Row]) -> String {
-    let mut lines = String::new();
+fn known_findings(dir: &Path, rows: &[Row]) -> Markdown {
+    let mut lines = Vec::new();
     for ((headline, reason), runs) in findings::known(dir, rows) {
-        lines += &format!("- {headline}");
+        let mut line = headline.to_owned();
         if !reason.is_empty() {
-            lines += &format!(" Reason: {}", md(&clip(&reason, REASON)));
+            line += &format!(" Reason: {}", clip(&reason, REASON));
         }
-        lines += &format!(" ({})\n", plural(runs.len() as u64, "run"));
+        lines.push(format!("{line} ({})", plural(runs.len() as u64, "run")));
     }
-    section("Known findings", &lines)
+
+    let mut part = Markdown::default();
+    part.section(2, "Known findings", lines);
+    part
 }
 
-/// Puts a heading above `body`, unless it is empty.
-fn section(heading: &str, body: &str) -> String {
-    if body.is_empty() {
-        return String::new();
+/// Describes failed runs in full.
+fn failures(dir: &Path, rows: &[&Row], command: Command<'_>) -> Markdown {
+    let mut part = Markdown::default();
+    for row in rows {
+        let run = &row.planned.run;
+        part.heading(2, format!("{run}: {}", row.word()));
+        part.paragraph(clip(&row.said(), REASON));
+        if dir.join(run).join("report.html").exists() {
+            part.paragraph(format!("Report: {run}/report.html"));
+        }
+
+        // The run's own summary ends with its command, but does not mention thresholds.
+        match std::fs::read_to_string(dir.join(run).join("summary.md")) {
+            Ok(own) if !row.fails_by_threshold() => part.nest(&own),
+            _ => part.code([format!("fencepost {}", shell(&command(&row.planned)))]),
+        }
     }
-    format!("\n## {heading}\n\n{body}")
+    part
 }
 
-/// Describes a failed run in full.
-fn failure(dir: &Path, row: &Row, command: Command<'_>) -> String {
-    let run = &row.planned.run;
-    let mut text = format!(
-        "\n## {}: {}\n\n{}\n\n",
-        md(run),
-        row.word(),
-        md(&clip(&row.said(), REASON))
-    );
-    // The run's own summary does not mention thresholds.
-    if !row.fails_by_threshold() {
-        text += own_summary(dir, run).trim_start();
-    }
-    if dir.join(run).join("report.html").exists() {
-        text += &format!("\nReport: {}/report.html\n", md(run));
-    }
-    text + &format!("\n    fencepost {}\n", shell(&command(&row.planned)))
-}
-
-fn other_failures(rows: &[&Row]) -> String {
+fn other_failures(rows: &[&Row]) -> Markdown {
     let lines = rows.iter().map(|row| {
-        let said = md(&clip(&row.said(), REASON));
-        format!("- {}: {}: {said}\n", md(&row.planned.run), row.word())
+        let said = clip(&row.said(), REASON);
+        format!("{}: {}: {said}", row.planned.run, row.word())
     });
-    section("Other failures", &String::from_iter(lines))
+
+    let mut part = Markdown::default();
+    part.section(2, "Other failures", lines.collect());
+    part
 }
 
 /// Whether a run passed although it left something untested.
@@ -189,20 +164,23 @@ pub(crate) fn tally(rows: &[Row]) -> String {
     text
 }
 
-fn retried(rows: &[Row]) -> String {
-    let tries: usize = rows.iter().map(|r| r.failed_before.len()).sum();
+fn retried(rows: &[Row]) -> Markdown {
+    let mut part = Markdown::default();
+    let tries: usize = rows.iter().map(|row| row.failed_before.len()).sum();
     if tries == 0 {
-        return String::new();
+        return part;
     }
-    let line = |row: &Row| {
+
+    part.heading(2, "Retries");
+    part.paragraph(format!(
+        "These runs were repeated because the harness failed, not the lock ({tries} in all):"
+    ));
+    let again = rows.iter().filter(|row| !row.failed_before.is_empty());
+    part.list(again.map(|row| {
         let why = clip(&row.failed_before.join("; "), REASON);
-        format!("- {}: {}\n", md(&row.planned.run), md(&why))
-    };
-    let again = rows.iter().filter(|r| !r.failed_before.is_empty());
-    let lines: String = again.map(line).collect();
-    format!(
-        "\n## Retries\n\nThese runs were repeated because the harness failed, not the lock ({tries} in all):\n\n{lines}"
-    )
+        format!("{}: {why}", row.planned.run)
+    }));
+    part
 }
 
 #[cfg(test)]

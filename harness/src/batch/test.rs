@@ -84,6 +84,20 @@ pub(super) fn row(planned: &Planned, dir: &Path) -> Option<Row> {
     })
 }
 
+/// The row of a test that is not part of a batch.
+pub(super) fn alone(dir: &Path) -> Result<Row, String> {
+    let results = Results::read(dir).map_err(|e| e.to_string())?;
+    let name = match results.servers {
+        Some(_) => Planned::SERVER_TEST,
+        None => NAME,
+    };
+    let planned = Planned {
+        run: dir.display().to_string(),
+        ..planned(name, &results.lock.name, None, None)?
+    };
+    Ok(row_of(&planned, &results, dir))
+}
+
 fn row_of(planned: &Planned, results: &Results, dir: &Path) -> Row {
     // A single case has one verdict, which also shows the consequences of its finding.
     let verdict = match &results.cases[..] {
@@ -130,8 +144,7 @@ pub(crate) fn text(row: &Row, batch: &Path) -> Option<String> {
 
     // Another run of the batch may need an entry that this test does not.
     if !results.strict_known {
-        let is_stale = |entry: &String| row.undemanded.iter().any(|note| note.contains(entry));
-        results.stale_known.retain(is_stale);
+        results.stale_known.clone_from(&row.stale_known);
     }
     Some(suite::text(&dir, &results))
 }

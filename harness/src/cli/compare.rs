@@ -3,21 +3,21 @@
 mod findings;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
 use fencepost_reports::row::Came;
-use fencepost_reports::suite::RESULTS_FILE;
+use fencepost_reports::suite::Results;
 
-use super::process::{Exit, OrFail, fail};
-use crate::batch::{Row, folder, noise, rows_of, table};
+use super::process::{Exit, OrFail};
+use crate::batch::{Row, Saved, noise, table};
 
 /// Show the differences between tests, runs, gates or matrices
 ///
-/// For two tests, or two runs of one scenario on one service, this lists the findings that are new,
-/// fixed and unchanged, and the exit code is 1 if the second has a new one.
+/// This lists the findings that are new, fixed and unchanged. For two tests, or two runs of one
+/// scenario on one service, the exit code is 1 if the second has a new one.
 ///
 /// Runs are paired by scenario, service and settings. If one of these differs between all runs, it
 /// is the subject of the comparison. A result is called better or worse only if it differs by more
@@ -25,90 +25,108 @@ use crate::batch::{Row, folder, noise, rows_of, table};
 /// positive rate of at most 1%.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Two test folders; or run folders, folders of `fencepost ci` or `fencepost matrix`, or their
-    /// JSON files
+    /// The folders of tests, runs, gates or matrices, or the JSON files of gates or matrices
     #[arg(required = true, num_args = 2.., value_name = "RUNS")]
     runs: Vec<PathBuf>,
 }
 
 pub(crate) fn main(args: &Args) -> Exit {
-    if let Some(path) = args.runs.iter().find(|path| !path.exists()) {
-        return Err(fail(
-            exit::USAGE,
-            format!("{}: no such folder or file", path.display()),
-        ));
-    }
-    let is_test = |path: &PathBuf| path.join(RESULTS_FILE).exists();
-    match &args.runs[..] {
-        [before, after] if is_test(before) && is_test(after) => {
-            let code = findings::compare(before, after).or_fail(exit::MALFORMED)?;
-            return Ok(ExitCode::from(code));
-        }
-        runs if runs.iter().any(is_test) => {
-            return Err(fail(
-                exit::USAGE,
-                "a test can only be compared with one other test; name two test folders (a gate has one for each of its tests, such as runs/ci/redis-test)",
-            ));
-        }
-        _ => {}
-    }
-    let all: Result<Vec<Vec<Row>>, String> = args.runs.iter().map(|path| read(path)).collect();
-    let all = all.or_fail(exit::USAGE)?;
-    for (n, path) in args.runs.iter().enumerate() {
-        println!("{}: {}", n + 1, path.display());
-    }
-    println!("{}", table::fitted(&table::beside(&all)));
+    let all = args.runs.iter().map(|path| Saved::open(path));
+    let all = all.collect::<Result<Vec<_>, _>>().or_fail(exit::USAGE)?;
 
-    let mut code = exit::OK;
-    for (n, rows) in all.iter().enumerate().skip(1) {
-        println!("{} compared with 1:", n + 1);
-        beside(&all[0], rows);
-        let (before, after) = (&args.runs[0], &args.runs[n]);
-        if is_run(before) && is_run(after) {
-            let found = findings::compare(before, after).or_fail(exit::MALFORMED)?;
-            if all.len() == 2 && all[0][0].planned.kind() == rows[0].planned.kind() {
-                code = found;
-            }
+    // A test has no figures.
+    let has_figures = (all.iter().flat_map(|saved| &saved.rows)).any(|r| r.planned.test.is_none());
+    if has_figures || all.len() > 2 {
+        for (n, path) in (1..).zip(&args.runs) {
+            println!("{n}: {}", path.display());
+        }
+        let rows = Vec::from_iter(all.iter().map(|saved| saved.rows.clone()));
+        println!("{}", table::fitted(&table::beside(&rows)));
+    }
+
+    let (first, mut has_new_finding) = (&all[0], false);
+    for (n, other) in (1..).zip(&all).skip(1) {
+        if has_figures || all.len() > 2 {
+            println!("{n} compared with 1:");
+            compare_figures(&first.rows, &other.rows);
+        }
+        has_new_finding |= compare_findings(first, other).or_fail(exit::MALFORMED)?;
+    }
+
+    let is_same_job = match &all[..] {
+        [a, b] if a.is_single && b.is_single => {
+            !has_figures || a.rows[0].planned.kind() == b.rows[0].planned.kind()
+        }
+        _ => false,
+    };
+    let has_failed = is_same_job && has_new_finding;
+    Ok(ExitCode::from(if has_failed {
+        exit::VIOLATED
+    } else {
+        exit::OK
+    }))
+}
+
+/// Compares the findings of the runs and tests that are comparable, with all their seeds together.
+/// Returns whether any finding is new.
+fn compare_findings(before: &Saved, after: &Saved) -> Result<bool, String> {
+    let is_single = before.is_single && after.is_single;
+    let mut pairs = noise::pairs(&before.rows, &after.rows);
+    if is_single && before.rows[0].planned.test.is_some() == after.rows[0].planned.test.is_some() {
+        pairs = vec![[vec![&before.rows[0]], vec![&after.rows[0]]]];
+    }
+    if pairs.is_empty() {
+        println!("  nothing is compared, because there is no test or scenario in common");
+    }
+
+    let mut has_new = false;
+    for [old, new] in pairs {
+        let is_plain_pass = |row: &&Row| {
+            row.outcome == Came::WELL && !row.has_known_findings() && row.planned.test.is_none()
+        };
+        if !is_single && old.iter().chain(&new).all(is_plain_pass) {
             continue;
         }
 
-        // Two gates or matrices give the same name to the same test or run.
-        let has_failed = |rows: &[Row], name: &str| {
-            let mut own = rows.iter().filter(|row| row.planned.run == name);
-            own.any(|row| row.outcome != Came::WELL || !row.reason.is_empty())
-        };
-        for name in rows.iter().map(|row| &row.planned.run) {
-            let pair = [before.join(name), after.join(name)];
-            let has_findings = has_failed(&all[0], name) || has_failed(rows, name);
-            if pair.iter().all(is_test) || (has_findings && pair.iter().all(|dir| is_run(dir))) {
-                println!("\n{name}:");
-                findings::compare(&pair[0], &pair[1]).or_fail(exit::MALFORMED)?;
-            }
+        if !is_single {
+            println!(
+                "\n{} on {}:",
+                new[0].planned.scenario, new[0].planned.system
+            );
         }
+        let (old, new) = (results_of(before, &old)?, results_of(after, &new)?);
+        has_new |= findings::compare(&old, &new);
     }
-    Ok(ExitCode::from(code))
+    Ok(has_new)
 }
 
-fn is_run(path: &Path) -> bool {
-    path.join("run.json").exists()
+/// The results of runs that differ only in their seed, as if they were one run.
+fn results_of(saved: &Saved, rows: &[&Row]) -> Result<Results, String> {
+    let mut all = Vec::new();
+    for row in rows {
+        let dir = saved.folder.join(&row.planned.run);
+        let results = Results::open(&dir)?.unwrap_or_else(|| Results {
+            failure: Some("it has no results".into()),
+            ..Results::default()
+        });
+
+        let has_verdict = [exit::OK, exit::VIOLATED, exit::NOT_SEEN].contains(&results.exit_code());
+        if !has_verdict || !results.is_whole() {
+            let text = format!(
+                "{} is not complete, so it may lack findings.",
+                dir.display()
+            );
+            super::show::wrapped("Warning: ", &text);
+        }
+        all.push(results);
+    }
+
+    // A finding counts as fixed if any complete run has tried its fault.
+    all.sort_by_key(|results| !results.is_whole());
+    Ok(all.into_iter().reduce(Results::pool).unwrap_or_default())
 }
 
-fn read(path: &Path) -> Result<Vec<Row>, String> {
-    if is_run(path) {
-        return folder::alone(path).map(|row| vec![row]);
-    }
-    let inside = ["ci.json", "matrix.json"].map(|name| path.join(name));
-    match inside.iter().find(|file| file.exists()) {
-        Some(file) => rows_of(file),
-        None if path.is_dir() => Err(format!(
-            "{} is not the folder of a run, a gate or a matrix",
-            path.display()
-        )),
-        None => rows_of(path),
-    }
-}
-
-fn beside(first: &[Row], other: &[Row]) {
+fn compare_figures(first: &[Row], other: &[Row]) {
     let (before, now) = (violated(first), violated(other));
     for (check, (k, n)) in &now {
         let Some((was, of)) = before.get(check) else {
@@ -118,6 +136,7 @@ fn beside(first: &[Row], other: &[Row]) {
             println!("  {check}: violated in {k} of {n} runs, compared with {was} of {of}");
         }
     }
+
     let compared = noise::compare(first, other, true);
     if compared.is_empty() && other.iter().any(|row| row.planned.test.is_none()) {
         println!("  no figures are compared, because the runs have no scenario in common");

@@ -1,12 +1,21 @@
 //! Formats the results of the self-test as text, Markdown and HTML.
 
-use fencepost_reports::summary::md;
+use fencepost_reports::markdown::{Inline, Markdown};
 use fencepost_reports::{ReportError, track_record};
 
 use super::outcome::{Row, State};
 use crate::batch::table::plain;
 
 const HEADER: [&str; 5] = ["", "bug", "reported as", "found", "correct version\npassed"];
+const COLUMNS: [&str; 7] = [
+    "case",
+    "bug",
+    "in",
+    "reported as",
+    "after",
+    "found",
+    "correct version passed",
+];
 
 pub(crate) fn text(rows: &[Row]) -> String {
     let lines = rows.iter().map(|row| {
@@ -46,20 +55,21 @@ pub(crate) fn tally(rows: &[Row]) -> String {
 
 /// Formats the results as Markdown, headed by the command and the date.
 pub(crate) fn markdown(rows: &[Row], command: &str, day: &str) -> String {
-    let mut text = format!("`{}`, {day}: {}.\n\n", command, tally(rows));
-    text += "| case | bug | in | reported as | after | found | correct version passed |\n|---|---|---|---|---|---|---|\n";
-    for row in rows {
+    let mut document = Markdown::default();
+    document.paragraph(format!("`{command}`, {day}: {}.", tally(rows)));
+
+    let lines = rows.iter().map(|row| {
         let mut cells = cells(row);
-        cells[1] = row.mistake.clone();
         cells[0] = match row.state {
             State::Proven => row.name.clone(),
             State::Failed => format!("❌ {}", row.name),
             State::Skipped => format!("– {}", row.name),
         };
-        let cells = cells.iter().map(|c| md(c)).collect::<Vec<_>>();
-        text += &format!("| {} |\n", cells.join(" | "));
-    }
-    text
+        cells[1] = row.mistake.clone();
+        Vec::from(cells.map(Inline::from))
+    });
+    document.table(&COLUMNS, lines);
+    document.into_text()
 }
 
 /// Formats the results as HTML, with a link to each run's report.

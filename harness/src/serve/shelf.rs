@@ -6,11 +6,11 @@ use std::path::{Component, Path, PathBuf};
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_findings::{RESULTS_FILE, Results};
 use fencepost_history::RunFile;
+use fencepost_reports::markdown::headline_of;
 use fencepost_reports::shelf::{self, Beside, Listed};
-use fencepost_reports::summary::first_of;
 use serde_json::Value;
 
-use crate::batch::{Row, folder};
+use crate::batch::{Row, folder, results_file, rows_of};
 
 /// The most runs that the index page lists.
 const MOST: usize = 5_000;
@@ -151,6 +151,7 @@ impl Found {
         if depth >= DEPTH {
             return;
         }
+        let first_inside = self.runs.len();
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
             // A name that is not UTF-8 cannot be used in a URL.
             let Ok(name) = entry.file_name().into_string() else {
@@ -161,6 +162,18 @@ impl Found {
                 self.look(&entry.path(), path.trim_start_matches('/'), depth + 1);
             }
         }
+        apply_batch(dir, path, &mut self.runs[first_inside..]);
+    }
+}
+
+/// Shows what a batch has decided about its runs. Only the batch knows their thresholds.
+fn apply_batch(dir: &Path, path: &str, runs: &mut [Listed]) {
+    let rows = results_file(dir).and_then(|file| rows_of(&file).ok());
+    for row in rows.iter().flatten().filter(|row| row.fails_by_threshold()) {
+        let own = Path::new(path).join(&row.planned.run);
+        if let Some(run) = runs.iter_mut().find(|run| Path::new(&run.path) == own) {
+            (run.misses_threshold, run.says) = (true, row.said());
+        }
     }
 }
 
@@ -169,7 +182,7 @@ fn listed(dir: &Path, path: &str) -> Listed {
     let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
     let mut listed = Listed {
         path: path.into(),
-        says: first_of(&summary).unwrap_or_default(),
+        says: headline_of(&summary).unwrap_or_default(),
         report: dir.join("report.html").is_file(),
         is_test: dir.join(RESULTS_FILE).is_file(),
         ..Listed::default()

@@ -223,3 +223,16 @@ fn the_list_has_the_outcome_of_a_test_and_of_a_run_with_known_findings() {
     assert!(failed.contains("my-test") && !failed.contains("redis-1"));
     assert!(passed.contains("redis-1") && !passed.contains("my-test"));
 }
+
+#[test]
+fn a_run_that_missed_a_threshold_is_not_listed_as_passed() {
+    let dir = store();
+    let gate = r#"{"format": 1, "rows": [{"run": "redis-1", "outcome": "as-expected",
+        "measured": [{"limit": "p99.acquire < 1ms", "value": 5.0, "within": false}]}]}"#;
+    std::fs::write(dir.path().join("runs/gate/ci.json"), gate).unwrap();
+
+    for served in ["runs", "runs/gate"] {
+        let page = Shelf::open(&dir.path().join(served)).unwrap().list("");
+        assert!(page.unwrap().contains("Missed a threshold"), "{served}");
+    }
+}

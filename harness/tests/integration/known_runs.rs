@@ -116,6 +116,10 @@ fn an_accepted_run_passes_until_its_bug_is_fixed_in_strict_mode() {
     let fixed = "gate/raftlock-lock-1";
     assert!(output(dir, &format!("compare buggy {fixed}"), 0).contains("0 new"));
     assert!(output(dir, &format!("compare {fixed} buggy"), 1).contains("NEW"));
+
+    // Gates are paired by their scenarios, whatever their runs' folders are called.
+    output(dir, "ci buggy.toml --seed 7 --out seeded", 1);
+    assert!(output(dir, "compare gate seeded", 0).contains("NEW"));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use fencepost_findings::incident::{Suspect, timer_hint};
 use fencepost_findings::{CaseResult, Failure, NO_FAULT, Results};
 
 use super::fault_effects;
-use super::headline::{self, Headline, sentence};
+use super::headline::{self, Headline, remedy, sentence};
 use crate::read::Run;
 use crate::read::exhibit::Exhibit;
 use crate::read::logs::Log;
@@ -66,10 +66,7 @@ pub(crate) fn account(run: &Run, exhibit: &Exhibit) -> Option<Account> {
 
     let headline = headline::of_exhibit(run, exhibit);
     Some(Account {
-        demonstration: headline
-            .remedy
-            .as_ref()
-            .and_then(|remedy| remedy.command(run)),
+        demonstration: headline.remedy.and_then(|own| remedy::command(own, run)),
         headline,
         known,
         facts,

@@ -12,8 +12,8 @@ use crate::read::Run;
 /// Writes the three reports of a run into its folder.
 pub(crate) fn write_run(folder: &Path, run: &Run) -> Result<(), ReportError> {
     write(folder, "report.html", &report::page(run)?)?;
-    write(folder, "summary.md", &summary::summary(run)?)?;
-    write(folder, "junit.xml", &junit::junit(run)?)
+    write(folder, "summary.md", &summary::of_run(run))?;
+    write(folder, "junit.xml", &junit::of_run(run)?)
 }
 
 pub(crate) fn write(folder: &Path, name: &str, text: &str) -> Result<(), ReportError> {

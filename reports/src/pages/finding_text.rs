@@ -1,36 +1,178 @@
-//! Renders one finding of a run as lines of text, for the terminal and for `junit.xml`.
+//! One finding as a list of parts, which the terminal, `summary.md` and `junit.xml` all show. A run
+//! and a test differ only in which parts they have.
+
+use std::path::Path;
 
 use fencepost_checker::verdict::Step;
 use fencepost_history::printable;
 
+use super::markdown::Markdown;
 use super::wrap::{WIDTH, wrap, wrap_column};
+use crate::explain::likely_fix::likely_fix;
 use crate::explain::run_findings::Account;
+use crate::explain::suite::findings::{Finding, some_of};
 use crate::words::{clip, seconds};
 
 /// How many lines of the servers' logs are shown. The page has more.
 const LOG_LINES: usize = 6;
+/// With its indentation, the trace of a test fits 100 columns.
+const TRACE_WIDTH: usize = 96;
 
-/// A known finding takes only its headline and its reason.
-pub(super) fn lines(number: usize, account: &Account) -> Vec<String> {
-    let headline = &account.headline;
-    if let Some(reason) = &account.known {
-        return [wrap("Known finding: ", &headline.what), wrap("  ", reason)].concat();
+enum Part {
+    /// A sentence after its label, which may be empty.
+    Prose(&'static str, String),
+    /// A labelled sentence that is aligned with its neighbours.
+    Fact(&'static str, String),
+    /// A labelled line that is never wrapped, so that it can be searched for or pasted.
+    Exact(&'static str, String),
+    /// Lines whose layout matters, such as a trace. They are indented for a terminal.
+    Block(Vec<String>),
+}
+
+pub(super) struct FindingText {
+    /// What identifies the finding, such as `Finding 1` or the name of a case.
+    name: String,
+    headline: String,
+    /// The lines that begin it in a terminal.
+    title: Vec<String>,
+    parts: Vec<Part>,
+    /// The command that repeats this finding alone.
+    repeat: Option<String>,
+}
+
+impl FindingText {
+    /// A known finding takes only its headline and its reason.
+    pub(super) fn of_run(number: usize, account: &Account) -> FindingText {
+        let (name, parts) = match &account.known {
+            Some(reason) => (
+                "Known finding".into(),
+                vec![Part::Prose("", reason.clone())],
+            ),
+            None => (format!("Finding {number}"), parts_of_run(account)),
+        };
+        FindingText {
+            title: wrap(&format!("{name}: "), &account.headline.what),
+            headline: account.headline.what.clone(),
+            name,
+            parts,
+            repeat: None,
+        }
     }
 
-    let mut lines = wrap(&format!("Finding {number}: "), &headline.what);
-    lines.extend(wrap("  ", &headline.how));
-    lines.extend(trace(&account.steps));
-    for (label, text) in &account.facts {
-        lines.extend(wrap_column(&format!("  {:<9}", format!("{label}:")), text));
+    /// `test` is the folder of the test.
+    pub(super) fn of_test(test: &Path, finding: &Finding<'_>) -> FindingText {
+        FindingText {
+            name: finding.case.id.clone(),
+            headline: finding.headline().into(),
+            title: case_title("FAIL  ", finding),
+            parts: parts_of_test(test, finding),
+            repeat: Some(finding.repeat()),
+        }
     }
-    lines.extend(server_logs(account));
-    if let Some(remedy) = &headline.remedy {
-        lines.extend(wrap("  What to do: ", remedy.text));
+
+    /// The lines for a terminal.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut lines = self.title.clone();
+        for part in &self.parts {
+            lines.extend(match part {
+                Part::Prose(label, text) => wrap(&format!("  {label}"), text),
+                Part::Fact(label, text) => {
+                    wrap_column(&format!("  {:<9}", format!("{label}:")), text)
+                }
+                Part::Exact(label, text) => vec![format!("  {label}{}", printable(text))],
+                Part::Block(lines) => lines.clone(),
+            });
+        }
+        lines.extend(self.repeat.iter().map(|line| format!("Repeat: {line}")));
+        lines
     }
-    if let Some(command) = &account.demonstration {
-        lines.push(format!("  To see it, run: {}", printable(command)));
+
+    pub(super) fn write(&self, document: &mut Markdown) {
+        document.heading(3, format!("{}: {}", self.name, self.headline));
+        for part in &self.parts {
+            match part {
+                Part::Prose(label, text) => document.paragraph(format!("{label}{text}")),
+                Part::Fact(label, text) => document.paragraph(format!("{label}: {text}")),
+                Part::Exact(label, text) => {
+                    document.paragraph(label.trim_end());
+                    document.code([text]);
+                }
+                Part::Block(lines) => {
+                    document.code(textwrap::dedent(&lines.join("\n")).lines());
+                }
+            }
+        }
+        if let Some(command) = &self.repeat {
+            document.paragraph("Repeat:");
+            document.code([command]);
+        }
     }
-    lines
+}
+
+fn parts_of_run(account: &Account) -> Vec<Part> {
+    let mut parts = vec![
+        Part::Prose("", account.headline.how.clone()),
+        Part::Block(trace(&account.steps)),
+    ];
+    parts.extend((account.facts.iter()).map(|(label, text)| Part::Fact(label, text.clone())));
+
+    // A log line is cut instead of wrapped, so that it can be searched for.
+    let logs = Vec::from_iter(account.logs.iter().filter(|log| log.is_of_server()));
+    let each = (LOG_LINES / logs.len().max(1)).max(1);
+    for log in logs.into_iter().take(LOG_LINES) {
+        parts.push(Part::Prose(
+            "From the log of ",
+            format!("{}:", log.writer()),
+        ));
+        parts.push(block(log.rarest(each).map(|line| clip(line, 2 * WIDTH))));
+    }
+
+    let remedy = account.headline.remedy;
+    parts.extend(remedy.map(|remedy| Part::Prose("What to do: ", remedy.text.into())));
+    let demonstration = account.demonstration.clone();
+    parts.extend(demonstration.map(|command| Part::Exact("To see it, run: ", command)));
+    parts
+}
+
+fn parts_of_test(test: &Path, finding: &Finding<'_>) -> Vec<Part> {
+    let mut parts = vec![Part::Prose("", finding.case.description.clone())];
+
+    let mut source = finding.source_lines().into_iter();
+    let call = source.find(|(is_call, ..)| *is_call);
+    let mut code = call.map(|(.., text)| format!("> {}", clip(text.trim(), TRACE_WIDTH - 2)));
+    for frame in finding.sent_from() {
+        parts.extend([Part::Prose("", frame), block(code.take())]);
+    }
+
+    if let Some(response) = &finding.failure.server.response {
+        parts.push(Part::Exact("Commonest response: ", clip(response, 400)));
+    }
+    parts.push(block(finding.trace(test, TRACE_WIDTH)));
+    parts.push(Part::Prose("", finding.explanation()));
+    parts.extend(
+        finding
+            .triggers()
+            .map(|text| Part::Prose("Trigger: ", text)),
+    );
+    parts.extend(likely_fix(finding, test).map(|fix| Part::Prose("Likely fix: ", fix.into())));
+
+    for (introduction, variant) in finding.variants() {
+        parts.push(Part::Prose("", introduction));
+        parts.push(block(variant.trace(test, TRACE_WIDTH)));
+    }
+    let notes = finding.case.notes.iter();
+    parts.extend(notes.map(|note| Part::Prose("Note: ", note.clone())));
+    if !finding.other_ids().is_empty() {
+        parts.push(Part::Prose("Also fails: ", some_of(&finding.other_ids())));
+    }
+    parts
+}
+
+fn block(lines: impl IntoIterator<Item = String>) -> Part {
+    let lines = lines.into_iter();
+    Part::Block(Vec::from_iter(
+        lines.map(|l| format!("    {}", printable(&l))),
+    ))
 }
 
 pub(super) fn trace(steps: &[Step]) -> Vec<String> {
@@ -38,16 +180,13 @@ pub(super) fn trace(steps: &[Step]) -> Vec<String> {
     steps.iter().flat_map(step).collect()
 }
 
-/// A log line is cut instead of wrapped, so that it can be searched for.
-fn server_logs(account: &Account) -> Vec<String> {
-    let logs = Vec::from_iter(account.logs.iter().filter(|log| log.is_of_server()));
-    let each = (LOG_LINES / logs.len().max(1)).max(1);
-
-    let mut lines = Vec::new();
-    for log in logs.into_iter().take(LOG_LINES) {
-        lines.push(format!("  From the log of {}:", printable(&log.writer())));
-        let quoted = log.rarest(each).map(|line| clip(line, 2 * WIDTH));
-        lines.extend(quoted.map(|line| format!("    {}", printable(&line))));
+/// The name of the case and the headline, on one line if they fit.
+pub(super) fn case_title(label: &str, finding: &Finding<'_>) -> Vec<String> {
+    let (id, headline) = (&finding.case.id, finding.headline());
+    let line = format!("{label}{id}   {headline}");
+    if line.chars().count() <= WIDTH {
+        vec![line]
+    } else {
+        vec![format!("{label}{id}"), format!("      {headline}")]
     }
-    lines
 }

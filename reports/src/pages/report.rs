@@ -3,7 +3,7 @@
 use askama::Template;
 
 use crate::ReportError;
-use crate::explain::headline::remedy::Remedy;
+use crate::explain::headline::remedy::command;
 use crate::explain::outcome::{finding, outcome, verdict};
 use crate::explain::questions::{self, Question};
 use crate::explain::{headline, run_findings, whose_store};
@@ -134,7 +134,7 @@ pub(crate) fn shown(html: String) -> String {
     out
 }
 
-fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
+fn advice(remedy: &fencepost_findings::advice::Advice, tone: Tone, run: &Run) -> Advice {
     Advice {
         title: match tone {
             _ if run.lead().is_some_and(|lead| lead.is_finding()) => "What to do",
@@ -144,11 +144,11 @@ fn advice(remedy: &Remedy, tone: Tone, run: &Run) -> Advice {
         },
         text: remedy.text,
         href: remedy
-            .proof
+            .scenario
             .and_then(|name| run.sibling_reports.get(name))
             .cloned()
             .unwrap_or_default(),
-        command: remedy.command(run).unwrap_or_default(),
+        command: command(*remedy, run).unwrap_or_default(),
     }
 }
 

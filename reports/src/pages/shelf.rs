@@ -24,6 +24,8 @@ pub struct Listed {
     pub started: String,
     /// `None` if the run has not been checked.
     pub outcome: Option<Outcome>,
+    /// Whether its gate has failed it because of a threshold.
+    pub misses_threshold: bool,
     /// The headline of its report.
     pub says: String,
     /// Whether the folder has a report to link to.
@@ -109,6 +111,7 @@ fn badge(run: &Listed) -> (&'static str, Tone) {
     let is_broken = (run.violated.iter())
         .any(|check| PROMISED.contains(&check.as_str()) || check == STALE_FENCE_ACCEPTED);
     match outcome_of(run.outcome) {
+        _ if run.misses_threshold => ("Missed a threshold", Tone::Bad),
         (_, Tone::Good) if is_broken => ("Broken, as expected", Tone::Plain),
         outcome => outcome,
     }

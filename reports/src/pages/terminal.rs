@@ -9,7 +9,7 @@ use fencepost_findings::Results;
 use fencepost_history::printable;
 
 use super::files::write_run;
-use super::finding_text;
+use super::finding_text::{self, FindingText};
 use super::wrap::WIDTH;
 pub use super::wrap::{wrap, wrap_column};
 use crate::ReportError;
@@ -98,7 +98,7 @@ impl Digest {
                 .map(|c| (c.name.clone(), c.result.reason.clone()))
                 .collect(),
             remedy: remedy.as_ref().map_or("", |remedy| remedy.text),
-            command: remedy.and_then(|remedy| remedy.command(run)),
+            command: remedy.and_then(|remedy| headline::remedy::command(remedy, run)),
             trace: run
                 .lead()
                 .map_or(Vec::new(), |lead| lead.story.steps.clone()),
@@ -161,7 +161,8 @@ impl Digest {
     pub fn explanation(&self) -> String {
         if !self.accounts.is_empty() {
             let accounts = (1..).zip(&self.accounts);
-            let findings = accounts.map(|(number, account)| finding_text::lines(number, account));
+            let findings =
+                accounts.map(|(number, account)| FindingText::of_run(number, account).lines());
             return join([self.questions()].into_iter().chain(findings));
         }
 

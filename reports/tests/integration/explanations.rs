@@ -338,7 +338,7 @@ fn a_stray_renewal_is_marked_and_does_not_get_the_remedy_for_releases() {
     );
     assert_eq!(
         report.lines.remedy,
-        "Check the owner and extend the lease in one atomic step on the server."
+        fencepost_findings::advice::ATOMIC_RENEWAL.text
     );
     assert_eq!(report.marked(), ["renew: ok (not the holder)"]);
 }

@@ -1,9 +1,6 @@
 //! Compares two saved tests or runs, and prints which findings are new, fixed and
 //! unchanged.
 
-use std::path::Path;
-
-use fencepost_checker::exit;
 use fencepost_findings::RunSummary;
 use fencepost_findings::known::{Cover, KnownFindings};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Recorded, Results};
@@ -71,15 +68,13 @@ fn request_changes(before: &Results, after: &Results) -> Vec<String> {
     after.operations.iter().filter_map(change).collect()
 }
 
-/// Prints the findings that are new, fixed and unchanged. Returns the exit code.
-pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
-    let read = |dir: &Path| Results::open(dir)?.ok_or(format!("{} has no results", dir.display()));
-    let (first, second) = (read(before)?, read(after)?);
+/// Prints the findings that are new, fixed and unchanged. Returns whether any is new.
+pub(super) fn compare(first: &Results, second: &Results) -> bool {
     let print = |label: &str, cases: &[&CaseResult]| {
         wrapped(&format!("{label:<11}"), &cases[0].title());
     };
     let (mut new, mut fixed, mut unchanged, mut untested) = (0, 0, 0, 0);
-    for (same, added) in split(&second, &first) {
+    for (same, added) in split(second, first) {
         for (label, count, cases) in [
             ("NEW", &mut new, added),
             ("unchanged", &mut unchanged, same),
@@ -90,12 +85,12 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
             }
         }
     }
-    for (_, gone) in split(&first, &second)
+    for (_, gone) in split(first, second)
         .iter()
         .filter(|(_, gone)| !gone.is_empty())
     {
         // The fix may have removed the request, and with it the cases of the finding.
-        let is_fixed = is_tested_by_run(gone[0], &second)
+        let is_fixed = is_tested_by_run(gone[0], second)
             || second
                 .with_status(CaseStatus::Passed)
                 .filter(|_| second.run.is_none())
@@ -112,22 +107,10 @@ pub(super) fn compare(before: &Path, after: &Path) -> Result<u8, String> {
         String::new()
     };
     println!("Findings: {new} new, {fixed} fixed, {unchanged} unchanged{untested}.");
-    for change in request_changes(&first, &second) {
+    for change in request_changes(first, second) {
         wrapped("Requests: ", &change);
     }
-    for (dir, test) in [(before, &first), (after, &second)] {
-        let has_verdict = [exit::OK, exit::VIOLATED, exit::NOT_SEEN].contains(&test.exit_code());
-        if !has_verdict || !test.is_whole() {
-            wrapped(
-                "Warning: ",
-                &format!(
-                    "{} is not complete, so it may lack findings.",
-                    dir.display()
-                ),
-            );
-        }
-    }
-    Ok(if new > 0 { exit::VIOLATED } else { exit::OK })
+    new > 0
 }
 
 #[cfg(test)]

@@ -5,12 +5,12 @@
 //! A row tests three main facts: the symptom (`shows`), the operation that is blamed (`is_in`) and
 //! the likeliest fault (`follows`). For example, two holders after an acquire that a rival
 //! interleaved get the fix `atomic-acquire`. A row that tests `precautions` avoids suggesting what
-//! the client already does. In the texts, to "promise" something is to declare it as a property of
-//! the lock.
+//! the client already does.
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Role;
 use fencepost_findings::Kind;
+use fencepost_findings::advice::{self, Advice};
 use fencepost_history::names;
 use fencepost_reports::suite::Key;
 
@@ -20,14 +20,11 @@ use crate::cases::INTERVENTION;
 use crate::cases::Operation::{self, Acquire, Release, Renew};
 use crate::cases::plan::is_cancel_race;
 
-/// One row of the table. Several rows may have the same name.
-pub(super) struct Fix {
-    /// The name of the fix in `test.json` and in the track record.
-    pub name: &'static str,
+/// One row of the table. Several rows may give the same advice.
+struct Fix {
+    advice: Advice,
     /// Whether this fix applies to a diagnosis.
     fits: fn(&Diagnosis) -> bool,
-    /// The advice that is printed for the user.
-    pub text: &'static str,
 }
 
 /// Faults that make a response arrive late.
@@ -70,13 +67,12 @@ impl Diagnosis {
 /// This fix has two rows. It comes first if the trace shows a renewal that changed a rival's lock.
 /// With the weaker condition given here, it comes after the other fixes for renewals.
 const ATOMIC_RENEWAL: Fix = Fix {
-    name: "atomic-renewal",
+    advice: advice::ATOMIC_RENEWAL,
     fits: |d| {
         d.breaks_exclusion(Renew)
             && (d.role == Some(Role::StaleRenewal) || d.follows(&["delay-past-lease"]))
             && !d.precautions.renews_atomically
     },
-    text: "Check that this client still holds the lock and extend the lease in one atomic step, and report success only if the server confirms both.",
 };
 
 /// All fixes in order of precedence. The first one that fits a diagnosis is suggested.
@@ -86,130 +82,110 @@ const FIXES: &[Fix] = &[
         ..ATOMIC_RENEWAL
     },
     Fix {
-        name: "promise-ends-with-connection",
+        advice: advice::PROMISE_ENDS_WITH_CONNECTION,
         fits: |d| d.failure.holder_was_killed && !d.counts_from_response,
-        text: "If the lock is meant to end with its holder's process or connection, promise `ends_with_connection`. Otherwise the worker reports a longer lease than the lock has.",
     },
     Fix {
-        name: "refuse-or-count-nesting",
+        advice: advice::REFUSE_OR_COUNT_NESTING,
         fits: |d| {
             let is_miscounted = d.shows(Kind::TwoHolders) || d.shows(Kind::StaysTaken);
             d.case.ends_with("nested-acquire") && is_miscounted && d.fault.is_none()
         },
-        text: "Refuse an acquire by the holder, and leave its hold as it is. Or count the holds, free the lock at the last release, and promise `reentrant`.",
     },
     Fix {
-        name: "check-lock-at-renewal",
+        advice: advice::CHECK_LOCK_AT_RENEWAL,
         fits: |d| d.follows(&[INTERVENTION]) && d.shows(Kind::TwoHolders) && d.is_in(Renew),
-        text: "At each renewal, check that the lock itself still belongs to this client. If the lock or its session is gone, tell the holder at once.",
     },
     Fix {
-        name: "release-after-exception",
+        advice: advice::RELEASE_AFTER_EXCEPTION,
         fits: |d| {
             d.case == "work-throws"
                 && (d.blocks(Release) || d.shows(Kind::Hang))
                 && !d.precautions.releases
         },
-        text: "If the work throws, stop renewing and release the lock, for example in a `finally` block.",
     },
     Fix {
-        name: "owner-per-caller",
+        advice: advice::OWNER_PER_CALLER,
         fits: |d| {
             d.is_within_process
                 && !d.precautions.varies_token
                 && d.breaks_exclusion(Acquire)
                 && d.fault.is_none()
         },
-        text: "The lock does not tell two callers in one process apart. Give each its own owner, connection or open file. If they are meant to share a hold, promise `reentrant`.",
     },
     Fix {
-        name: "promise-fifo",
+        advice: advice::PROMISE_FIFO,
         fits: |d| d.shows(Kind::Unfair) && d.fault.is_none(),
-        text: "If the lock is not meant to serve waiters in order, promise `fifo` as false.",
     },
     Fix {
-        name: "wait-until-timeout",
+        advice: advice::WAIT_UNTIL_TIMEOUT,
         fits: |d| d.shows(Kind::EarlyTimeout),
-        text: "Keep trying until the wait is over. If the lock cannot wait at all, promise `waits` as false.",
     },
     Fix {
-        name: "keep-longer-lease",
+        advice: advice::KEEP_LONGER_LEASE,
         fits: |d| d.was_cut_short && d.breaks_exclusion(Acquire),
-        text: "When a lock that is held is acquired again or shared, keep the later of the two expiries. A renewal must do the same.",
     },
     Fix {
-        name: "keep-counter",
+        advice: advice::KEEP_COUNTER,
         fits: |d| d.shows(Kind::TokenOrder) && d.follows(&[names::NEXT_DAY]),
-        text: "Never let the counter of fencing tokens expire. Your store remembers the last token for longer than any lease.",
     },
     Fix {
-        name: "token-with-grant",
+        advice: advice::TOKEN_WITH_GRANT,
         fits: |d| {
             d.failure.assumes_token_order || (d.shows(Kind::TokenOrder) && d.follows(INTERLEAVINGS))
         },
-        text: "Keep one counter for each lock, and increment it in the same atomic step that grants the lock.",
     },
     Fix {
-        name: "server-clock",
+        advice: advice::SERVER_CLOCK,
         fits: |d| {
             d.follows(&[names::WALL_CLOCK]) && (d.shows(Kind::TwoHolders) || d.shows(Kind::Lost))
         },
-        text: "Let the server decide when a lease has expired, and keep the client's deadline on a monotonic clock. If your clocks are synchronised, promise `synchronised_clocks`.",
     },
     Fix {
-        name: "majority-of-all",
+        advice: advice::MAJORITY_OF_ALL,
         fits: |d| d.follows(&["minority"]) && d.uses_quorum && d.shows(Kind::TwoHolders),
-        text: "Require a majority of all servers, including those that cannot be reached.",
     },
     Fix {
-        name: "error-is-one-vote",
+        advice: advice::ERROR_IS_ONE_VOTE,
         fits: |d| d.follows(&["majority"]) && d.uses_quorum && d.blocks(Acquire),
-        text: "Count an error from one server as a missing vote, and succeed if a majority has agreed.",
     },
     Fix {
-        name: "token-per-hold",
+        advice: advice::TOKEN_PER_HOLD,
         fits: |d| d.shares_token && matches!(d.role, Some(Role::StaleRelease | Role::StaleRenewal)),
-        text: "The request checked the owner, but it carried the next holder's token. Use a new token for every acquire, and keep it with that hold, where no other caller can replace it.",
     },
     Fix {
-        name: "token-per-hold",
+        advice: advice::TOKEN_PER_HOLD,
         fits: |d| {
             let is_lost_to_refusal = d.shows(Kind::Lost) && d.is_in(Acquire) && d.fault.is_none();
             let frees_next_hold = d.breaks_exclusion(Release) && d.follows(&["late-request"]);
             is_lost_to_refusal || (frees_next_hold && !d.precautions.varies_token)
         },
-        text: "Use a new owner token for every acquire, and check it in the same atomic step that releases the lock or cleans up after a refusal.",
     },
     Fix {
-        name: "report-release",
+        advice: advice::REPORT_RELEASE,
         fits: |d| d.shows(Kind::NotOwner) && d.is_in(Release),
-        text: "Report a release as successful only if the server confirms that this client held the lock. If the result is unknown, return null.",
     },
     Fix {
-        name: "atomic-release",
+        advice: advice::ATOMIC_RELEASE,
         fits: |d| d.breaks_exclusion(Release) && d.role == Some(Role::StaleRelease),
-        text: "Check the owner and release the lock in one atomic step on the server.",
     },
     Fix {
-        name: "count-from-request",
+        advice: advice::COUNT_FROM_REQUEST,
         fits: |d| {
             let is_late = d.follows(LATE_RESPONSES) && d.role != Some(Role::StaleRenewal);
             d.shows(Kind::TwoHolders) && !d.is_in(Release) && (is_late || d.counts_from_response)
         },
-        text: "Count the lease from when the first request was sent, not from the response. Fail an operation that ends after that lease, and tell the holder when it ends without a renewal.",
     },
     Fix {
-        name: "own-deadline",
+        advice: advice::OWN_DEADLINE,
         fits: |d| d.is_stale_claim() && d.fault.is_some(),
-        text: "Keep a deadline in the client, one lease after the last successful acquire or renewal was sent. When it passes, tell the holder, without waiting for any response.",
     },
     Fix {
-        name: "renew-every-hold",
+        advice: advice::RENEW_EVERY_HOLD,
         fits: |d| d.shows(Kind::Lost) && d.is_in(Renew) && d.is_later_hold && d.was_silent,
-        text: "After the fault, the client no longer renewed a new grant. Start a renewal for every grant, whatever became of the last one.",
     },
     Fix {
-        name: "retry-renewal",
+        advice: advice::RETRY_RENEWAL,
         fits: |d| {
             d.shows(Kind::Lost)
                 && d.is_in(Renew)
@@ -218,44 +194,38 @@ const FIXES: &[Fix] = &[
                 && d.follows(&["error-reply"])
                 && !d.uses_quorum
         },
-        text: "If a renewal fails, try again while the lease lasts, or tell the holder at once.",
     },
     Fix {
-        name: "error-is-no-renewal",
+        advice: advice::ERROR_IS_NO_RENEWAL,
         fits: |d| {
             d.breaks_exclusion(Renew) && d.follows(ERRORS) && !d.shows(Kind::Lost) && !d.uses_quorum
         },
-        text: "Report a renewal as successful only if the server has confirmed it. An error extends nothing.",
     },
     ATOMIC_RENEWAL,
     Fix {
-        name: "atomic-acquire",
+        advice: advice::ATOMIC_ACQUIRE,
         fits: |d| {
             d.breaks_exclusion(Acquire)
                 && d.follows(INTERLEAVINGS)
                 && !d.precautions.acquires_in_one_request
         },
-        text: "The acquire relied on something that was no longer true. Check it and take the lock in one atomic step.",
     },
     Fix {
-        name: "error-is-no-grant",
+        advice: advice::ERROR_IS_NO_GRANT,
         fits: |d| d.breaks_exclusion(Acquire) && d.follows(ERRORS) && d.hit_acquire,
-        text: "After an error, report no grant unless the server confirms one, and clean up only what this attempt created.",
     },
     Fix {
-        name: "check-own-entry",
+        advice: advice::CHECK_OWN_ENTRY,
         fits: |d| {
             d.shows(Kind::TwoHolders) && d.is_in(Acquire) && d.follows(&["pause"]) && d.hit_acquire
         },
-        text: "After a wait, check that this client's own entry or session still exists before reporting a grant.",
     },
     Fix {
-        name: "look-at-queue-again",
+        advice: advice::LOOK_AT_QUEUE_AGAIN,
         fits: |d| d.breaks_exclusion(Acquire) && d.fault.is_none() && d.outlived_waiter,
-        text: "The client ahead of a waiter may only have given up. After a wake-up, check again that nobody is ahead.",
     },
     Fix {
-        name: "expiry-with-grant",
+        advice: advice::EXPIRY_WITH_GRANT,
         fits: |d| {
             d.blocks(Acquire)
                 && d.follows(&["kill"])
@@ -263,60 +233,53 @@ const FIXES: &[Fix] = &[
                 && d.was_cut_off
                 && !d.precautions.sets_expiry
         },
-        text: "Set the lease in the same request that takes the lock, so that the lock expires if its client crashes.",
     },
     Fix {
-        name: "expire-or-promise-delay",
+        advice: advice::EXPIRE_OR_PROMISE_DELAY,
         fits: |d| d.blocks(Acquire) && d.follows(&["kill"]) && d.hit_acquire && !d.was_cut_off,
-        text: "The acquire was complete, but the lock outlasted its lease. Give it an expiry. If the server removes it later, for example in a periodic sweep, promise that time as `lock_delay`.",
     },
     Fix {
-        name: "find-own-write",
+        advice: advice::FIND_OWN_WRITE,
         fits: |d| d.blocks(Acquire) && d.follows(&["drop-response", "silent-response"]),
-        text: "A request without a response may have been applied. Mark the entry with an ID of this attempt and give it an expiry in the same request. After an error, look for it, and use or remove it.",
     },
     Fix {
-        name: "retry-clean-up",
+        advice: advice::RETRY_CLEAN_UP,
         fits: |d| {
             d.shows(Kind::StaysTaken)
                 && d.follows(&["drop-request", "silent-request", "error-reply"])
                 && !d.precautions.retries
                 && !d.is_in(Renew)
         },
-        text: "After an error, retry the removal of this client's entry until the server confirms it, or stop keeping the entry alive.",
     },
     Fix {
-        name: "undo-cancelled",
+        advice: advice::UNDO_CANCELLED,
         fits: |d| d.blocks(Acquire) && (d.follows(&["cancel"]) || is_cancel_race(&d.case)),
-        text: "If an acquire is cancelled, wait for its open request, and release the lock if that request took it.",
     },
     Fix {
-        name: "undo-refused",
+        advice: advice::UNDO_REFUSED,
         fits: |d| {
             d.shows(Kind::StaysTaken) && d.is_in(Acquire) && d.fault.is_none() && d.follows_refusal
         },
-        text: "An acquire that gave up has left something on the server. Before it returns, remove its place in the queue, and release the lock if that was granted at the last moment.",
     },
     Fix {
-        name: "restore-server-state",
+        advice: advice::RESTORE_SERVER_STATE,
         fits: |d| d.blocks(Release) && d.follows(&["restart"]) && d.has_error,
-        text: "A server that has restarted has forgotten scripts and sessions. Create them again when it reports that they are missing.",
     },
     Fix {
-        name: "look-again",
+        advice: advice::LOOK_AGAIN,
         fits: |d| {
             let hang = d.failure.hang.as_ref();
             let sleeps_on = hang.is_some_and(|hang| hang.missed_release && !hang.is_loop);
             (sleeps_on || d.shows(Kind::MissedWakeup) || d.shows(Kind::Refused))
                 && d.follows(&["interleave"])
         },
-        text: "Check the lock again after subscribing to its release, so that a release in between is not missed.",
     },
 ];
 
 /// The first fix that fits `diagnosis`, if any.
-pub(super) fn choose(diagnosis: &Diagnosis) -> Option<&'static Fix> {
-    FIXES.iter().find(|fix| (fix.fits)(diagnosis))
+pub(super) fn choose(diagnosis: &Diagnosis) -> Option<Advice> {
+    let fix = FIXES.iter().find(|fix| (fix.fits)(diagnosis))?;
+    Some(fix.advice)
 }
 
 #[cfg(test)]

@@ -140,7 +140,7 @@ fn every_fix_has_a_case_that_gets_it_and_a_similar_one_that_does_not() {
         add_fact(&mut case, cells[2]);
         assert_ne!(fix(&case), Some(cells[0]), "{row}");
     }
-    for Fix { name, .. } in FIXES {
+    for name in FIXES.iter().map(|fix| fix.advice.name) {
         assert!(ROWS.contains(&format!("\n{name} |")), "{name}");
     }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::verdict::VerdictFile;
+use fencepost_findings::advice::{self, Advice};
 use fencepost_history::body::Body;
 use fencepost_history::{Event, EventType, F, Process, Reader, Refusal, Value};
 use fencepost_reports::suite::{CaseResult, Evidence, Failure, STORE};
@@ -16,57 +17,6 @@ use super::ledger::Violation;
 use super::violations::failed;
 use crate::cases::store::{Access, Interleaving, Kind, Resumption};
 use crate::cases::{Actor, Operation};
-
-#[derive(PartialEq, Eq)]
-pub(crate) struct Fix {
-    pub name: &'static str,
-    text: &'static str,
-}
-
-const COMPARE: Fix = Fix {
-    name: "compare-tokens",
-    text: "Keep the highest token in the store beside the data, and never lower it. Make every write compare its token with that one, and save its own.",
-};
-const REPORT_REJECTION: Fix = Fix {
-    name: "report-rejection",
-    text: "The late write was acknowledged, but did not change the value. Look at the result of the statement, such as its row count, and report a rejection. If it created a second record, make the key unique.",
-};
-pub(crate) const FENCE_THE_READ: Fix = Fix {
-    name: "fence-the-read",
-    text: "Make the read save its token too, so that an older holder cannot write between a new holder's read and its write. If your writes do not depend on a read, declare blind writes.",
-};
-const FENCE_LATE_READ: Fix = Fix {
-    name: "fence-late-read",
-    text: "The same write is safe if its holder has read in time. A read with an old token must neither lower the saved token nor make a later write valid.",
-};
-const ATOMIC: Fix = Fix {
-    name: "atomic-check",
-    text: "Another holder got in between two requests. Check the token and change the data in one atomic step, or keep what you checked locked or watched until the change is committed. A retry must check again.",
-};
-const ALLOW_EQUAL: Fix = Fix {
-    name: "allow-equal-token",
-    text: "Reject only a token that is lower than the highest one. A holder uses its token more than once.",
-};
-const FENCE_PER_LOCK: Fix = Fix {
-    name: "fence-per-lock",
-    text: "Keep the highest token and the value separately for each lock.",
-};
-const INTEGER: Fix = Fix {
-    name: "integer-tokens",
-    text: "The same steps pass with other tokens. Store and compare tokens as 64-bit integers, and not as text, floats or shorter integers.",
-};
-const KEEP_FENCE: Fix = Fix {
-    name: "keep-the-fence",
-    text: "The same write is safe if it comes at once. A paused holder can return at any time, so nothing that fences it may expire.",
-};
-const FENCE_AFTER_ERROR: Fix = Fix {
-    name: "fence-after-error",
-    text: "The same write is safe without the error. If the token cannot be checked, fail the write. A retry must check the token again.",
-};
-const UNDO: Fix = Fix {
-    name: "undo-rejected-write",
-    text: "Check the token before you change any data, or roll the change back when you reject it.",
-};
 
 /// The violation of an attempt, if it has one. Any further violated checks are its consequences.
 pub(super) fn find(
@@ -88,7 +38,7 @@ pub(super) fn find(
     let fix = kind.and_then(|kind| choose(kind, first, &events));
 
     // A write that had no effect was lost, and has overwritten nothing.
-    if fix == Some(&REPORT_REJECTION) {
+    if fix == Some(advice::REPORT_REJECTION) {
         violated.sort_by_key(|(name, _)| *name != checks::LOST_UPDATE);
     }
     let ((name, check), consequences) = violated.split_first()?;
@@ -106,39 +56,40 @@ pub(super) fn find(
     failure.since = first_call_of_a(&events).filter(|since| *since < failure.time);
 
     let mut result = failed(outcome, failure, evidence);
-    result.fix = fix.map(|fix| fix.name.into());
-    result.advice = fix.map(|fix| fix.text.into());
+    result.advise(fix);
     Some(Violation {
         result,
         excuse: None,
     })
 }
 
-fn choose(kind: Kind, check: &str, events: &[Event]) -> Option<&'static Fix> {
+fn choose(kind: Kind, check: &str, events: &[Event]) -> Option<Advice> {
     if check == checks::REJECTED_WRITE {
-        return Some(&UNDO);
+        return Some(advice::UNDO_REJECTED_WRITE);
     }
     let Interleaving {
         stop,
         rival,
         resumption,
     } = match kind {
-        Kind::InTurns => return repeats_accepted_token(events).then_some(&ALLOW_EQUAL),
-        Kind::TwoLocks => return Some(&FENCE_PER_LOCK),
-        Kind::Across(_) => return Some(&INTEGER),
+        Kind::InTurns => {
+            return repeats_accepted_token(events).then_some(advice::ALLOW_EQUAL_TOKEN);
+        }
+        Kind::TwoLocks => return Some(advice::FENCE_PER_LOCK),
+        Kind::Across(_) => return Some(advice::INTEGER_TOKENS),
         Kind::Interleaved(interleaving) => interleaving,
     };
 
     let is_in_middle = stop.request > 1 || rival.is_some_and(|point| point.request > 1);
     Some(match resumption {
-        Resumption::ConnectionError => &FENCE_AFTER_ERROR,
-        Resumption::LongWait | Resumption::NextMonth => &KEEP_FENCE,
+        Resumption::ConnectionError => advice::FENCE_AFTER_ERROR,
+        Resumption::LongWait | Resumption::NextMonth => advice::KEEP_THE_FENCE,
         Resumption::AtOnce if check == checks::HOLDER_REJECTED => return None,
-        Resumption::AtOnce if is_in_middle => &ATOMIC,
-        Resumption::AtOnce if stop.access.method() == Access::Read => &FENCE_LATE_READ,
-        Resumption::AtOnce if rival.is_some() => &FENCE_THE_READ,
-        Resumption::AtOnce if has_last_write_survived(events) => &COMPARE,
-        Resumption::AtOnce => &REPORT_REJECTION,
+        Resumption::AtOnce if is_in_middle => advice::ATOMIC_CHECK,
+        Resumption::AtOnce if stop.access.method() == Access::Read => advice::FENCE_LATE_READ,
+        Resumption::AtOnce if rival.is_some() => advice::FENCE_THE_READ,
+        Resumption::AtOnce if has_last_write_survived(events) => advice::COMPARE_TOKENS,
+        Resumption::AtOnce => advice::REPORT_REJECTION,
     })
 }
 

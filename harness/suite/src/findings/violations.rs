@@ -219,8 +219,7 @@ impl Search<'_> {
 
         failure.fingerprint = fingerprint::of(&failure, check, lock, self.events);
         let mut result = failed(self.outcome, failure, evidence);
-        result.fix = fix.map(|fix| fix.name.into());
-        result.advice = fix.map(|fix| fix.text.into());
+        result.advise(fix);
         let excuse = excuses::of_violation(&result, check, evidence);
         Violation { result, excuse }
     }

@@ -11,12 +11,12 @@ pub mod remedy;
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::{Expected, Outcome, Role, Verdict};
+use fencepost_findings::advice::{self, Advice};
 use fencepost_findings::incident::is_on_client;
 use fencepost_history::FaultKind;
 
 pub use self::late_write::Late;
 use self::phrases::fault_list;
-use self::remedy::Remedy;
 use super::fault_effects;
 use crate::read::cause::Cause;
 use crate::read::exhibit::Exhibit;
@@ -32,7 +32,7 @@ pub struct Headline {
     pub what: String,
     /// The details: which clients were involved, when, and the cause.
     pub how: String,
-    pub remedy: Option<Remedy>,
+    pub remedy: Option<Advice>,
     pub tone: Tone,
 }
 
@@ -175,7 +175,7 @@ fn stale_leader(run: &Run) -> Option<Headline> {
     let check = violated.find(|check| check.name == checks::DOUBLE_HOLDER_CLIENT)?;
     let what = "A leader kept leading after its successor was elected.";
     Some(Headline {
-        remedy: Some(remedy::STEP_DOWN),
+        remedy: Some(advice::STEP_DOWN),
         ..Headline::new(Tone::Bad, what, dated_reason(check) + &spared(run))
     })
 }
@@ -205,7 +205,7 @@ fn add_missing_token(line: &mut Headline, run: &Run) {
         line.how.push_str(
             " Without a token, the store cannot reject a late write, so lost-update is waived and does not fail the run.",
         );
-        line.remedy.get_or_insert(remedy::NO_FENCE);
+        line.remedy.get_or_insert(advice::ISSUE_TOKENS);
     }
 }
 
@@ -257,7 +257,7 @@ fn saved(run: &Run, late: &Late<'_>) -> Headline {
         "{client} could not overwrite newer data: the store rejected its old fencing token."
     );
     Headline {
-        remedy: Some(remedy::PROTECTED),
+        remedy: Some(advice::TOKENS_WERE_CHECKED),
         ..Headline::new(Tone::Good, what, late.account(run.naming(), run.scan.last))
     }
 }
@@ -349,8 +349,8 @@ fn inconclusive(run: &Run, outcome: Outcome, reason: String) -> Headline {
     let theirs = run.facts.foreign_worker;
     Headline {
         remedy: match outcome {
-            Outcome::HarnessFailure if theirs => Some(remedy::WORKER),
-            Outcome::NotSeen if theirs => Some(remedy::POINT),
+            Outcome::HarnessFailure if theirs => Some(advice::CHECK_WORKER),
+            Outcome::NotSeen if theirs => Some(advice::ADD_POINT),
             _ => None,
         },
         ..Headline::new(Tone::Unsure, what, reason)
@@ -454,7 +454,7 @@ pub struct Lines {
 impl Lines {
     pub fn of(run: &Run) -> Lines {
         let said = of(run);
-        let remedy = said.remedy.map(|r| match r.command(run) {
+        let remedy = said.remedy.map(|r| match remedy::command(r, run) {
             Some(command) => format!("{} To see it, run: {command}", r.text),
             None => r.text.to_owned(),
         });

@@ -1,13 +1,12 @@
 //! The outputs of `fencepost test`.
 
 mod html;
-mod junit;
-mod markdown;
 mod text;
 
 use std::path::Path;
 
 pub use self::text::{not_applicable, text};
+use super::{junit, summary};
 use crate::ReportError;
 pub use crate::read::suite::*;
 
@@ -26,7 +25,7 @@ pub fn write(dir: &Path, results: &Results) -> Result<(), ReportError> {
 /// # Errors
 /// If a file of the test's own folder cannot be written.
 pub fn write_reports(dir: &Path, results: &Results) -> Result<(), ReportError> {
-    super::files::write(dir, "summary.md", &markdown::summary(dir, results)?)?;
-    super::files::write(dir, "junit.xml", &junit::junit(dir, results)?)?;
+    super::files::write(dir, "summary.md", &summary::of_test(dir, results))?;
+    super::files::write(dir, "junit.xml", &junit::of_test(dir, results)?)?;
     super::files::write(dir, "report.html", &html::page(dir, results)?)
 }

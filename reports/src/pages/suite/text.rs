@@ -4,15 +4,11 @@ use std::path::Path;
 
 use fencepost_history::printable;
 
-use crate::explain::likely_fix::likely_fix;
-use crate::explain::suite::findings::{self, Finding, some_of};
+use crate::explain::suite::findings::{self, some_of};
 use crate::explain::suite::remarks;
-use crate::pages::wrap::{WIDTH, fill, wrap};
+use crate::pages::finding_text::{FindingText, case_title};
+use crate::pages::wrap::{fill, wrap};
 use crate::read::suite::{CaseStatus, Results};
-use crate::words::clip;
-
-/// With its indentation, a trace fits 100 columns.
-const TRACE_WIDTH: usize = 96;
 
 /// The findings of a test, then what it left open, and last its outcome. `dir` is the test's
 /// folder.
@@ -32,7 +28,7 @@ pub fn text(dir: &Path, results: &Results) -> String {
 
     for finding in &findings {
         lines.push(String::new());
-        lines.extend(of_finding(dir, finding));
+        lines.extend(FindingText::of_test(dir, finding).lines());
         if let Some((hint, accept)) = remarks::like_known(dir, results, finding) {
             lines.extend(wrap("", &hint));
             lines.push(format!("If it is: {accept}"));
@@ -48,7 +44,11 @@ pub fn text(dir: &Path, results: &Results) -> String {
     // The first findings may have scrolled out of view.
     if findings.len() > 1 {
         lines.push(format!("{} findings:", findings.len()));
-        lines.extend(findings.iter().flat_map(|finding| title("  ", finding)));
+        lines.extend(
+            findings
+                .iter()
+                .flat_map(|finding| case_title("  ", finding)),
+        );
     }
     let remarks = remarks::remarks(results).into_iter();
     let remarks = remarks.chain(findings::why_no_verdict(results));
@@ -76,7 +76,7 @@ fn without_new_finding(results: &Results) -> Vec<String> {
     }
 
     for finding in &findings::known_findings(results) {
-        lines.extend(title("KNOWN ", finding));
+        lines.extend(case_title("KNOWN ", finding));
         lines.extend(wrap("  ", &finding.known().unwrap_or_default()));
     }
     lines
@@ -113,62 +113,6 @@ pub fn not_applicable(results: &Results) -> Vec<String> {
         }
     }
     skipped.iter().map(|line| printable(line).into()).collect()
-}
-
-pub(super) fn of_finding(dir: &Path, finding: &Finding<'_>) -> Vec<String> {
-    const INDENT: &str = "    ";
-    let mut lines = title("FAIL  ", finding);
-    lines.extend(wrap("  ", &finding.case.description));
-    let call = finding
-        .source_lines()
-        .into_iter()
-        .find(|(is_call, ..)| *is_call);
-    let mut code =
-        call.map(|(.., text)| format!("{INDENT}> {}", clip(text.trim(), TRACE_WIDTH - 2)));
-    for frame in finding.sent_from() {
-        lines.extend(wrap("  ", &frame));
-        lines.extend(code.take());
-    }
-    // A response is not wrapped, so that it can be searched for.
-    if let Some(response) = &finding.failure.server.response {
-        lines.push(format!("  Commonest response: {}", clip(response, 400)));
-    }
-    let trace = finding.trace(dir, TRACE_WIDTH);
-    lines.extend(trace.iter().map(|line| format!("{INDENT}{line}")));
-    lines.extend(wrap("  ", &finding.explanation()));
-    lines.extend(
-        finding
-            .triggers()
-            .iter()
-            .flat_map(|text| wrap("  Trigger: ", text)),
-    );
-    if let Some(fix) = likely_fix(finding, dir) {
-        lines.extend(wrap("  Likely fix: ", fix));
-    }
-    for (introduction, variant) in finding.variants() {
-        lines.extend(wrap("  ", &introduction));
-        let trace = variant.trace(dir, TRACE_WIDTH);
-        lines.extend(trace.iter().map(|line| format!("{INDENT}{line}")));
-    }
-    for note in &finding.case.notes {
-        lines.extend(wrap("  Note: ", note));
-    }
-    if !finding.other_ids().is_empty() {
-        lines.extend(wrap("  Also fails: ", &some_of(&finding.other_ids())));
-    }
-    lines.push(format!("Repeat: {}", finding.repeat()));
-    lines
-}
-
-/// The name of the case and the headline, on one line if they fit.
-fn title(label: &str, finding: &Finding<'_>) -> Vec<String> {
-    let (id, headline) = (&finding.case.id, finding.headline());
-    let line = format!("{label}{id}   {headline}");
-    if line.chars().count() <= WIDTH {
-        vec![line]
-    } else {
-        vec![format!("{label}{id}"), format!("      {headline}")]
-    }
 }
 
 /// Wraps a comma-separated list between its items. An empty list gives no line.

@@ -245,6 +245,10 @@ pub struct Row {
     /// The notes that limit the meaning of a pass, such as gaps and excused violations.
     #[serde(default)]
     pub undemanded: Vec<String>,
+    /// The entries of the file of known findings that this run tests, and that have occurred in no
+    /// run of the batch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stale_known: Vec<String>,
     /// The reasons of earlier attempts that ended in a harness failure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_before: Vec<String>,
@@ -285,6 +289,7 @@ impl Row {
             reproduced: false,
             tolerated: String::new(),
             undemanded: Vec::new(),
+            stale_known: Vec::new(),
             failed_before: Vec::new(),
             figures: Figures::default(),
             measured: Vec::new(),

@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::path::Path;
 
 use fencepost_checker::checks;
+use fencepost_findings::advice;
 use fencepost_history::F;
 use fencepost_history::run::OwnStore;
 use fencepost_proxy::RequestId;
@@ -18,7 +19,6 @@ use crate::cases::store::{
 use crate::driver::client::call_site::align_helper;
 use crate::driver::{Cluster, Holders, StoreDriver};
 use crate::findings::ledger::{Attempt, Setting};
-use crate::findings::store_failure::FENCE_THE_READ;
 use crate::options::Options;
 use crate::schedule::folder::{self, Folder};
 
@@ -219,7 +219,7 @@ impl<'a> Bench<'a> {
             .failure
             .as_ref()
             .filter(|failure| failure.method == STORE)?;
-        let is_in_read = result.fix.as_deref() == Some(FENCE_THE_READ.name)
+        let is_in_read = result.fix.as_deref() == Some(advice::FENCE_THE_READ.name)
             || (failure.check == checks::HOLDER_REJECTED && has_rejected_read);
         if is_in_read {
             let requests = self.requests.get(&Access::Read)?;

@@ -1,6 +1,8 @@
 //! Renders `review.html` and `review.md`, from which a design review can choose a lock. Everything
 //! on them comes from the saved folders of the candidates' tests and loads.
 
+mod markdown;
+
 use std::path::{Path, PathBuf};
 
 use askama::Template;
@@ -17,7 +19,6 @@ use crate::explain::whose_store;
 use crate::pages::code::with_code;
 use crate::pages::comparison::overload_mark;
 use crate::pages::report::shown;
-use crate::pages::summary::md;
 use crate::pages::terminal::Digest;
 use crate::pages::{files, link};
 use crate::read::batch::row::{Came, Planned, Row};
@@ -62,12 +63,6 @@ struct Page<'a> {
 #[template(path = "review.html")]
 struct Html<'a> {
     review_css: &'static str,
-    page: &'a Page<'a>,
-}
-
-#[derive(Template)]
-#[template(path = "review.md", escape = "none")]
-struct Markdown<'a> {
     page: &'a Page<'a>,
 }
 
@@ -138,11 +133,11 @@ pub fn write(folder: &Path) -> Result<Overview, ReportError> {
     }
 
     let html = Html {
-        review_css: include_str!("../../assets/review.css"),
+        review_css: include_str!("../../../assets/review.css"),
         page: &page,
     };
     files::write(folder, PAGES[0], &shown(html.render()?))?;
-    files::write(folder, PAGES[1], &Markdown { page: &page }.render()?)?;
+    files::write(folder, PAGES[1], &markdown::of_review(&page))?;
     let short = |row: &GridRow| {
         let labels = row.entries.iter().map(|entry| entry.label.clone());
         std::iter::once(row.title.clone()).chain(labels).collect()
@@ -373,12 +368,6 @@ fn story((test, case): (&Test, &CaseResult)) -> Option<(String, Vec<String>)> {
         draw(false) + &draw(true)
     });
     Some((diagrams.unwrap_or_default(), trace))
-}
-
-/// One line of an indented code block in Markdown. Unlike a fenced block, no text can end it.
-fn code(line: &str) -> String {
-    let line = fencepost_history::printable(line).replace('\n', "\\n");
-    format!("    {line}")
 }
 
 const LEGEND: [&str; 5] = [

@@ -1,13 +1,13 @@
-//! Writes `junit.xml` for CI systems, with one test case for each check.
+//! The `junit.xml` of a run, with one test case for each check.
 
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_findings::Results;
-use quick_junit::{Report, TestCase, TestCaseStatus};
+use quick_junit::{TestCase, TestCaseStatus};
 
-use super::finding_text;
-use super::junit_builder::{case, error, failure, skipped, suite, text};
+use super::{case, error, failure, mark_as_failed, skipped, suite, text, xml};
 use crate::ReportError;
 use crate::explain::{headline, run_findings};
+use crate::pages::finding_text::FindingText;
 use crate::read::Run;
 use crate::read::verdict::{Check, excused, expected_word};
 use crate::words::seconds;
@@ -15,8 +15,7 @@ use crate::words::seconds;
 /// Renders the report as XML. A check fails if the scenario does not allow its verdict, and no
 /// file of known findings accepts it. An allowed
 /// `unknown` is skipped, with its reason. A failed or unchecked run adds a case with an error.
-pub fn junit(run: &Run) -> Result<String, ReportError> {
-    let mut report = Report::new("fencepost");
+pub(in crate::pages) fn of_run(run: &Run) -> Result<String, ReportError> {
     let length = run.scan.last.saturating_sub(run.scan.first.unwrap_or(0));
     let length = std::time::Duration::from_nanos(u64::try_from(length).unwrap_or(0));
     let (name, mut properties) = (run.name(), Vec::from_iter(run.properties()));
@@ -31,27 +30,12 @@ pub fn junit(run: &Run) -> Result<String, ReportError> {
     if let Some(why) = &run.facts.failure {
         suite.add_test_case(case("run", name, error(why)));
     }
-    // A run that did not pass must not look green to a CI system that reads only this file.
-    if run.outcome() != Some(Outcome::AsExpected) && suite.failures + suite.errors == 0 {
+    if run.outcome() != Some(Outcome::AsExpected) {
         let headline = headline::of(run);
         let why = format!("{} {}", headline.what, headline.how);
-        suite.add_test_case(case("run", name, error(&why)));
+        mark_as_failed(&mut suite, name, &why);
     }
-    report.add_test_suite(suite);
-    xml(&report)
-}
-
-/// Serializes the report, without the total of skipped cases, which is the first attribute of that
-/// name. Jenkins would reject the file, because its schema (junit-10.xsd) lacks that attribute.
-///
-/// # Errors
-/// If the report cannot be written as XML.
-pub fn xml(report: &Report) -> Result<String, ReportError> {
-    let text = report.to_string().map_err(|e| ReportError::Layout {
-        what: "junit.xml",
-        reason: e.to_string(),
-    })?;
-    Ok(text.replacen(&format!(" skipped=\"{}\"", report.skipped), "", 1))
+    xml("fencepost", vec![suite])
 }
 
 /// Whether a file of known findings accepts all that is unexpected in a check's result.
@@ -74,7 +58,8 @@ fn description(check: &Check, run: &Run) -> String {
     let own = exhibits.filter(|(_, exhibit)| exhibit.check.name == check.name);
     let accounts =
         own.filter_map(|(number, exhibit)| Some((number, run_findings::account(run, exhibit)?)));
-    let lines = accounts.flat_map(|(number, account)| finding_text::lines(number, &account));
+    let lines =
+        accounts.flat_map(|(number, account)| FindingText::of_run(number, &account).lines());
     Vec::from_iter(lines.map(|line| text(&[line])).chain([told(check)])).join("\n")
 }
 

@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quick_junit::{Report, TestCase, TestCaseStatus};
+use quick_junit::{TestCase, TestCaseStatus};
 
+use super::{case, error, failure, safe, skipped, suite, text, xml};
 use crate::ReportError;
 use crate::explain::suite::findings::{self, Finding};
-use crate::pages::junit::xml;
-use crate::pages::junit_builder::{case, error, failure, safe, skipped, suite, text};
+use crate::pages::finding_text::FindingText;
 use crate::read::metadata::shell_line;
 use crate::read::suite::{CaseResult, CaseStatus, Results};
 
-pub(super) fn junit(dir: &Path, results: &Results) -> Result<String, ReportError> {
+pub(in crate::pages) fn of_test(dir: &Path, results: &Results) -> Result<String, ReportError> {
     let time = Duration::try_from_secs_f64(results.seconds).unwrap_or_default();
     let properties = [
         ("system.name", results.lock.name.clone()),
@@ -21,13 +21,11 @@ pub(super) fn junit(dir: &Path, results: &Results) -> Result<String, ReportError
     ];
     let mut suite = suite("fencepost test", time, &properties);
     suite.add_test_cases(results.cases.iter().map(|result| of_result(dir, result)));
-    // A test that did not pass must not look green to a CI system that reads only this file.
+    // Even beside a failure, a CI system must show that further cases have not run.
     if let Some(why) = findings::why_no_verdict(results) {
         suite.add_test_case(case("test", "test", error(&why)));
     }
-    let mut report = Report::new("fencepost");
-    report.add_test_suite(suite);
-    xml(&report)
+    xml("fencepost", vec![suite])
 }
 
 fn status(dir: &Path, result: &CaseResult) -> TestCaseStatus {
@@ -38,7 +36,7 @@ fn status(dir: &Path, result: &CaseResult) -> TestCaseStatus {
             None => failure(check, headline),
         };
         status.set_type(safe(check));
-        status.set_description(text(&super::text::of_finding(dir, &finding)));
+        status.set_description(text(&FindingText::of_test(dir, &finding).lines()));
         return status;
     }
     let label = result

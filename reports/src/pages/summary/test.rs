@@ -1,0 +1,61 @@
+//! The `summary.md` of a test: its findings, its notes and what it covered.
+
+use std::path::Path;
+
+use super::Opening;
+use crate::explain::suite::findings::{self, some_of};
+use crate::explain::suite::remarks::remarks;
+use crate::pages::finding_text::FindingText;
+use crate::pages::markdown::Markdown;
+use crate::read::metadata::shell_line;
+use crate::read::suite::Results;
+
+/// `dir` is the folder of the test.
+pub(in crate::pages) fn of_test(dir: &Path, results: &Results) -> String {
+    let (status, tone) = findings::status(results);
+    let about = [findings::lock(results), findings::versions(results)].into_iter();
+    let about = about.chain(findings::basis(results));
+    let new = findings::findings(results).into_iter();
+    let opening = Opening {
+        headline: findings::verdict(results),
+        outcome: (status.into(), tone),
+        subject: findings::counts(results),
+        remarks: (about.chain(findings::why_no_verdict(results)))
+            .chain(remarks(results))
+            .collect(),
+        findings: Vec::from_iter(new.map(|finding| FindingText::of_test(dir, &finding))),
+    };
+    let mut document = opening.begin();
+
+    let known = findings::known_findings(results).into_iter().map(|known| {
+        let reason = known.known().unwrap_or_default();
+        format!("{}: {} {reason}", known.case.id, known.headline())
+    });
+    document.section(3, "Known findings", known.collect());
+    let notes = findings::notes(results).into_iter();
+    let notes = notes.map(|(note, cases)| format!("{note} ({})", some_of(&cases)));
+    document.section(3, "Notes", notes.collect());
+    add_coverage(&mut document, results);
+
+    document.heading(3, "Repeat this test");
+    document.code([shell_line(&results.command)]);
+    document.into_text()
+}
+
+fn add_coverage(document: &mut Markdown, results: &Results) {
+    document.heading(3, "Coverage");
+    document.paragraph(findings::lists(results).unwrap_or_else(|| findings::counts(results)));
+
+    let operations = results.operations.iter();
+    let rows = operations.map(|op| vec![(&op.operation).into(), findings::requests(op).into()]);
+    document.table(&["Operation", "Requests"], rows);
+
+    let open = findings::without_verdict(results).into_iter();
+    document.list(open.map(|(status, reason, cases)| {
+        format!(
+            "{}: {} ({reason})",
+            findings::label(status),
+            some_of(&cases)
+        )
+    }));
+}
