@@ -12,7 +12,6 @@
 #![warn(unreachable_pub)]
 
 pub mod env;
-mod family;
 pub mod far;
 mod fault;
 mod faults;
@@ -34,8 +33,8 @@ mod tree;
 pub mod vdso;
 
 pub use self::env::Env;
-pub use self::family::Family;
 pub use self::fault::{Fault, Handle, Installed};
+pub use self::faults::family::Family;
 pub use self::faults::misplaced_data::check_place_of_data;
 pub use self::order::Order;
 pub use self::process::{Members, Proc, ProcId, Stat, tree};

@@ -118,7 +118,8 @@ fn an_accepted_run_passes_until_its_bug_is_fixed_in_strict_mode() {
     assert!(output(dir, &format!("compare {fixed} buggy"), 1).contains("NEW"));
 
     // Gates are paired by their scenarios, whatever their runs' folders are called.
-    output(dir, "ci buggy.toml --seed 7 --out seeded", 1);
+    write("seeded.toml", &format!("{runs}seed = 7\n"));
+    output(dir, "ci seeded.toml --out seeded", 1);
     assert!(output(dir, "compare gate seeded", 0).contains("NEW"));
 }
 

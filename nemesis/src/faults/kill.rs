@@ -11,8 +11,8 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Map;
 
+use super::family::{Family, send};
 use crate::env::{Data, Env};
-use crate::family::{Family, send};
 use crate::fault::{Fault, Handle, Installed};
 use crate::net::listener;
 use crate::order::Order;

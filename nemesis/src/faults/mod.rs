@@ -22,6 +22,7 @@ pub(crate) mod disk_slow;
 mod dual_stack;
 pub(crate) mod elsewhere;
 pub(crate) mod failover;
+pub(crate) mod family;
 pub(crate) mod format_upgrade;
 pub(crate) mod kill;
 mod layered;

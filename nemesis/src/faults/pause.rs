@@ -10,8 +10,8 @@ use fencepost_history::FaultKind;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::family::{Family, TIME_TO_STOP};
 use crate::env::Env;
-use crate::family::{Family, TIME_TO_STOP};
 use crate::fault::{Fault, Handle, Installed};
 use crate::net::listener;
 use crate::order::Order;
@@ -114,7 +114,7 @@ mod tests {
     use nix::sys::signal::Signal;
 
     use super::*;
-    use crate::family::send;
+    use crate::faults::family::send;
     use crate::process::{ProcId, Stat};
     use crate::testing::{Started, TestEnv, block_on, order};
 

@@ -4,7 +4,7 @@ use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_findings::Results;
 use quick_junit::{TestCase, TestCaseStatus};
 
-use super::{case, error, failure, mark_as_failed, skipped, suite, text, xml};
+use super::elements::{case, error, failure, mark_as_failed, skipped, suite, text, xml};
 use crate::ReportError;
 use crate::explain::{headline, run_findings};
 use crate::pages::finding_text::FindingText;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quick_junit::{TestCase, TestCaseStatus};
 
-use super::{case, error, failure, safe, skipped, suite, text, xml};
+use super::elements::{case, error, failure, safe, skipped, suite, text, xml};
 use crate::ReportError;
 use crate::explain::suite::findings::{self, Finding};
 use crate::pages::finding_text::FindingText;

@@ -2,7 +2,7 @@
 
 use std::iter::once;
 
-use super::{Column, Entry, LEGEND, LOAD, OVERLOAD, Page, SETTINGS};
+use super::page::{Column, Entry, LEGEND, LOAD, OVERLOAD, Page, SETTINGS};
 use crate::pages::markdown::{Inline, Markdown};
 
 const LOAD_COLUMNS: [&str; 4] = [

@@ -2,11 +2,13 @@
 //! on them comes from the saved folders of the candidates' tests and loads.
 
 mod markdown;
+mod page;
 
 use std::path::{Path, PathBuf};
 
 use askama::Template;
 
+use self::page::{Column, Entry, GridRow, LEGEND, LOAD, Load, OVERLOAD, Page, SETTINGS};
 use crate::ReportError;
 use crate::draw::sequence;
 use crate::explain::headline::sentence;
@@ -47,73 +49,11 @@ pub struct Overview {
     pub races: Vec<Planned>,
 }
 
-struct Page<'a> {
-    headline: String,
-    stores: String,
-    errors: Vec<String>,
-    was_overloaded: bool,
-    columns: Vec<Column>,
-    rows: Vec<GridRow<'a>>,
-    /// The length of a full bar in each plot.
-    longest_ms: f64,
-    highest_rate: f64,
-}
-
 #[derive(Template)]
 #[template(path = "review.html")]
 struct Html<'a> {
     review_css: &'static str,
     page: &'a Page<'a>,
-}
-
-struct Column {
-    name: String,
-    conclusions: Vec<String>,
-    load: Option<Load>,
-    /// Why there is no load, or what went wrong under it.
-    load_note: String,
-    settings: [String; 6],
-}
-
-/// The headings of [`Column::settings`].
-const SETTINGS: [&str; 6] = [
-    "Service",
-    "Servers",
-    "Lock",
-    "Parameters",
-    "Worker",
-    "Store",
-];
-
-struct Load {
-    p50_ms: f64,
-    p99_ms: f64,
-    throughput: f64,
-    target: f64,
-    latency_text: String,
-    throughput_text: String,
-}
-
-struct GridRow<'a> {
-    title: String,
-    entries: Vec<Entry<'a>>,
-}
-
-/// A cell, with the section that it links to.
-struct Entry<'a> {
-    id: String,
-    candidate: String,
-    cell: Cell<'a>,
-    class: &'static str,
-    label: String,
-    /// The text of the cell below its label.
-    lines: Vec<String>,
-    repeat: String,
-    /// The link to the report of its case, or nothing if it has none.
-    report: String,
-    /// The diagrams for wide and narrow screens, or nothing if there is nothing to draw.
-    diagrams: String,
-    trace: Vec<String>,
 }
 
 /// Writes [`PAGES`] into the folder of a review.
@@ -369,15 +309,3 @@ fn story((test, case): (&Test, &CaseResult)) -> Option<(String, Vec<String>)> {
     });
     Some((diagrams.unwrap_or_default(), trace))
 }
-
-const LEGEND: [&str; 5] = [
-    "Safe: the event provably happened while a lock was held, and no second client got that lock while it was held. Needs fencing: two clients held it, but the lock has fencing tokens, and a store that checks them protected the data. Unsafe: the lock broke, and it has no tokens, or they did not protect the data. Failed: the lock stopped working, or it broke and no late write tested its tokens.",
-    "Data is damaged if an old holder's write arrives after a new holder's, and the store accepts both. An unfenced store always does.",
-    "Unavailable: the time from the event to the next grant. If the event strikes a holder, that is a grant of its lock, and otherwise of a new lock. Clients poll, so it is an upper bound. \"Until repair\" means that nothing was granted while the event lasted. Server events also hold locks with a lease of 120 s, to see whether they survive.",
-    "A cell with a count depends on a race inside the service. It was tried several times, and the worst try gives its grade. A safe cell is evidence and not a proof.",
-    "A grade holds only for the candidate's settings. The command \"fencepost explain services\" lists the defaults. For example, the built-in Redis, Sentinel and Redlock keep nothing on disk unless the parameter \"aof\" is set.",
-];
-
-const OVERLOAD: &str = "Other programs kept the processors busy during this review. The page omits the latencies, outages and stuck locks that this can explain. The remaining grades hold, because no delay can cause a safety violation. Run it again on an idle machine.";
-
-const LOAD: &str = "Each candidate ran the scenario \"healthy\" without faults, while no other candidate ran. A † marks a run that did not reach its target rate, so the machine or the service was overloaded.";

@@ -1,6 +1,6 @@
 //! The `summary.md` of a run: its findings, its checks, its figures and its faults.
 
-use super::Opening;
+use super::opening::Opening;
 use crate::explain::headline::{self, remedy};
 use crate::explain::leadership::{MAX_LOCKS, sentences};
 use crate::explain::outcome::{finding, outcome, tally};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::Opening;
+use super::opening::Opening;
 use crate::explain::suite::findings::{self, some_of};
 use crate::explain::suite::remarks::remarks;
 use crate::pages::finding_text::FindingText;
