@@ -1,8 +1,8 @@
 //! Cuts links with a dedicated nftables table in the targets' network namespaces.
 //!
 //! The parameter `how` decides what happens on a cut link. With `drop`, the receiver drops the
-//! other side's packets. With `reset`, outgoing packets are rejected with a TCP reset, so both ends
-//! notice at once.
+//! other side's packets. With `reset`, outgoing packets are rejected with a TCP reset, so their
+//! sender notices at once. If the other end is idle, it gets its reset when the fault is healed.
 //!
 //! The fault is verified by sending datagrams over the cut links. They must arrive before the
 //! fault, be lost during it, and arrive again after healing. Healing must also leave each
@@ -24,8 +24,8 @@ use super::dual_stack;
 use crate::env::Env;
 use crate::fault::{Fault, Handle, Installed, Place};
 use crate::net::firewall::{Apply, Firewall};
-use crate::net::nft;
 use crate::net::probe::{Link, Probe};
+use crate::net::{half_open, nft};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
@@ -172,6 +172,10 @@ async fn cut(
         links,
         probe,
         before,
+        reset_peers: match how {
+            How::Drop => Vec::new(),
+            How::Reset => involved.iter().filter_map(|p| p.addr).collect(),
+        },
     };
     let mut ready = Vec::new();
     for (id, commands) in rules(&held.table, &involved, &held.links, how)? {
@@ -257,6 +261,8 @@ struct Held {
     probe: Probe,
     /// The links on which datagrams arrived before the fault.
     before: BTreeSet<Link>,
+    /// The addresses that may have had their end of a connection reset.
+    reset_peers: Vec<IpAddr>,
 }
 
 impl Held {
@@ -305,6 +311,18 @@ impl Held {
             .proof("kept", during.difference(&self.links).count())
             .proof("tcp", answers))
     }
+
+    /// Without this, an idle server would keep the session of a reset client, and its locks, until
+    /// TCP's keepalive ends it after two hours.
+    async fn end_half_open_connections(&self) -> Result<(), Reason> {
+        for site in self.sites.iter().filter(|_| !self.reset_peers.is_empty()) {
+            if let Firewall::Near(namespace) = &site.firewall {
+                let peers = self.reset_peers.clone();
+                namespace.enter(move || half_open::end(&peers)).await?;
+            }
+        }
+        Ok(())
+    }
 }
 
 fn names(links: &BTreeSet<Link>) -> Vec<String> {
@@ -318,6 +336,9 @@ impl Handle for Held {
             if let Err(r) = firewall.delete_table(self.table.clone()).await {
                 return Receipt::indeterminate(Reason(format!("{id}: {r}")));
             }
+        }
+        if let Err(r) = self.end_half_open_connections().await {
+            return Receipt::indeterminate(r);
         }
         let mut changed = Vec::new();
         for Site { id, firewall, was } in std::mem::take(&mut self.sites) {

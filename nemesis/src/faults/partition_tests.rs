@@ -352,11 +352,19 @@ fn connections_that_were_open_before_are_cut_too() {
             .unwrap();
         assert_eq!(server.read(&mut byte).unwrap(), 1, "TCP sends it again");
 
-        let (mut client, _server) = connected(&rig, 3, 0);
-        let _held = install(&env, "worker:0", json!({"how": "reset"})).await;
+        let (mut idle_client, mut idle_server) = (client, server);
+        let (mut client, mut server) = connected(&rig, 3, 0);
+        let mut done = install(&env, "worker:0", json!({"how": "reset"})).await;
         client.write_all(b"x").unwrap();
         let e = client.read(&mut byte).unwrap_err();
         assert_eq!(e.kind(), ErrorKind::ConnectionReset);
+
+        // The heal ends the other half of that connection, and no other connection.
+        done.handle.as_mut().unwrap().heal(&env).await;
+        let e = server.read(&mut byte).unwrap_err();
+        assert_eq!(e.kind(), ErrorKind::ConnectionReset);
+        idle_client.write_all(b"x").unwrap();
+        assert_eq!(idle_server.read(&mut byte).unwrap(), 1);
     });
 }
 

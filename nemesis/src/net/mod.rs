@@ -4,6 +4,7 @@
 pub(crate) mod divert;
 pub(crate) mod end;
 pub(crate) mod firewall;
+pub(crate) mod half_open;
 pub(crate) mod listener;
 pub(crate) mod measure;
 pub(crate) mod nft;

@@ -162,7 +162,7 @@ fn open(ns: NetNs, number: u16) -> Result<Queue, Reason> {
     Ok(queue)
 }
 
-fn raw_socket(to: IpAddr) -> Result<OwnedFd, Reason> {
+pub(super) fn raw_socket(to: IpAddr) -> Result<OwnedFd, Reason> {
     let fd = socket(
         family(to),
         SockType::Raw,

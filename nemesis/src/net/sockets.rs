@@ -1,5 +1,5 @@
 //! Lists the established TCP connections in the calling thread's network namespace (proc_net(5)),
-//! so that the `connection-close` fault can find those that were open before it began.
+//! so that a fault can find those that were open before it began.
 
 use std::net::SocketAddr;
 
