@@ -80,6 +80,11 @@ pub const KEEP_COUNTER: Advice = Advice::new(
     "Never let the counter of fencing tokens expire. Your store remembers the last token for \
      longer than any lease.",
 );
+pub const KEEP_SESSION: Advice = Advice::new(
+    "keep-session",
+    "The lock ends with its connection, so keep that connection out of any pool that replaces old \
+     ones. If the client has to close it, report the loss first.",
+);
 pub const TOKEN_WITH_GRANT: Advice = Advice::new(
     "token-with-grant",
     "Keep one counter for each lock, and increment it in the same atomic step that grants the \

@@ -48,6 +48,9 @@ pub const WALL_CLOCK: &str = "wall-clock";
 /// The name of the fault that lets a day pass on the servers' wall clocks.
 pub const NEXT_DAY: &str = "next-day";
 
+/// The name of the fault that lets a day pass on both clocks of a worker.
+pub const AGED_CLIENT: &str = "aged-client";
+
 pub const NEMESIS: &str = "nemesis";
 pub const CONTROLLER: &str = "controller";
 

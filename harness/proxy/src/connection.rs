@@ -45,6 +45,8 @@ pub(super) struct Gate {
     pub is_cut: bool,
     /// The one connection whose responses are held.
     pub held_responses_of: Option<u64>,
+    /// Connections with this number or a higher one do not reach the server yet.
+    pub first_held_connection: Option<u64>,
     pub refused: Option<Refused>,
     /// The delay of each response.
     pub latency: Duration,
@@ -108,6 +110,9 @@ pub(super) async fn forward(shared: Arc<Shared>, route: Route, id: u64, mut clie
         resets: shared.gate.borrow().resets,
         has_refused: AtomicBool::new(false),
     };
+    connection
+        .until(|gate| gate.first_held_connection.is_none_or(|first| id < first))
+        .await;
     let Ok(mut upstream) = TcpStream::connect(route.address).await else {
         let _ = client.set_zero_linger();
         return;

@@ -157,6 +157,12 @@ impl Proxy {
         self.open_gate(|gate| gate.latency = latency);
     }
 
+    /// Lets the traffic of the open connections pass, and holds every new connection.
+    pub fn hold_new_connections(&self) {
+        let next = self.capture().accepted;
+        self.open_gate(|gate| gate.first_held_connection = Some(next));
+    }
+
     /// Delivers the responses, and holds the requests.
     pub fn hold_requests(&self) {
         self.open_gate(|gate| gate.hold_requests = true);

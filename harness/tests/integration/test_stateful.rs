@@ -123,6 +123,17 @@ fn a_day_passes_for_a_counter_that_expires() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_day_passes_for_a_pooled_session() {
+    let phrases = ["sees a day pass", "out of any pool"];
+    assert_finds("RetiresOldSession", "held-for-a-day", &phrases);
+
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--case held-for-a-day", "Session");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn renewals_must_end_with_the_release() {
     let symptom = "kept sending requests for a lock that it had released";
     assert_finds("NeverStopsWatchdog", "* --fail-fast", &[symptom]);

@@ -216,6 +216,50 @@ class LetsCounterExpire(CountsSeparately):
         return int(self.call("EVAL", script, 1, counter))
 
 
+class Session(Correct):
+    """Holds a lock for as long as its connection is open, and checks that connection regularly."""
+
+    promises: ClassVar = {"lease": False, "ends_with_connection": True, "fence": False, "waits": False}
+    max_age = float("inf")
+
+    def acquire(self, ask):
+        connection, done = self.connect(), threading.Event()
+        send(connection, "CLIENT", "ID")
+        owner, holder = receive(connection), self.call("GET", ask.key)
+        if holder and not self.is_connected(holder):
+            self.call("EVAL", RELEASE, 1, ask.key, holder)
+        if not self.call("SET", ask.key, owner, "NX"):
+            connection.close()
+            return None
+        threading.Thread(target=self.watch, args=(ask, connection, owner, done), daemon=True).start()
+        return Held(owner, handle=done)
+
+    def is_connected(self, client):
+        return bool(self.call("CLIENT", "LIST", "ID", client))
+
+    def watch(self, ask, connection, owner, done):
+        opened = time.monotonic()
+        with suppress(OSError):
+            while not done.wait(0.1):
+                if time.monotonic() - opened > self.max_age:
+                    connection.close()
+                    connection = self.connect()
+                send(connection, "CLIENT", "ID")
+                if receive(connection) != owner:
+                    break
+        ask.lose("the connection has ended")
+        connection.close()
+
+    def release(self, held):
+        released = super().release(held)
+        held.handle.set()
+        return released
+
+
+class RetiresOldSession(Session):
+    max_age = 3600
+
+
 class NeverStopsWatchdog(Watchdog):
     def release(self, held):
         return Correct.release(self, held)

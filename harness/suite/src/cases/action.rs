@@ -174,6 +174,10 @@ pub(crate) enum Action {
     /// The servers' wall clocks jump ahead by more than a day, while client A acquires and releases
     /// the lock. They are then set back.
     ReturnNextDay,
+    /// More than a day passes on both of client A's clocks, and the proxy holds A's new
+    /// connections. Timers that A sets afterwards may never fire, so a case must end with its
+    /// kill.
+    AgeClient,
     /// Kills all servers, restarts them, and waits until they are ready.
     Restart,
     /// An operator ends client A's hold. The evidence is the server's response.
@@ -221,7 +225,7 @@ impl Action {
             Pause | TakeOver(_) | Admit(Passage::OtherConnectionsAfterReset) => {
                 Trigger::ExpiredLease
             }
-            Skew(_) | ReturnNextDay | Restart => Trigger::ClockOrRestart,
+            Skew(_) | ReturnNextDay | AgeClient | Restart => Trigger::ClockOrRestart,
             ReleaseAgain(_) | Nest => Trigger::Misuse,
             Intervene(_) | DeleteAgain | Maintain => Trigger::Operator,
             _ => return None,

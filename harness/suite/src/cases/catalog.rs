@@ -75,6 +75,7 @@ fn describe(sequence: &Sequence) -> String {
 fn phrase(need: Need) -> &'static str {
     match need {
         Need::Lease => "a lease",
+        Need::NoLease => "a lock without a lease",
         Need::Renewal => "renewals",
         Need::Tokens => "fencing tokens",
         Need::Server => "a server",

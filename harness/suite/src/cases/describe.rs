@@ -152,6 +152,7 @@ fn of_rest(action: &Action) -> String {
         Action::Resume => "A is resumed".into(),
         Action::Skew(jump) => format!("A's wall clock jumps by {jump:+.1} s"),
         Action::ReturnNextDay => "A uses the lock a day later by the servers' clocks".into(),
+        Action::AgeClient => "A day passes on A's clocks".into(),
         Action::Restart => "All servers are killed and restarted".into(),
         Action::Intervene(Intervention::Delete) => "An operator deletes A's lock".into(),
         Action::Intervene(_) => "An operator ends A's session".into(),

@@ -46,6 +46,7 @@ const THINKING: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     Lease,
+    NoLease,
     Renewal,
     /// Its grants have fencing tokens.
     Tokens,
@@ -276,6 +277,7 @@ impl Lock {
         let (is_met, why) = match need {
             Need::Lease | Need::Renewal if !facts.lease => (false, "the lock has no lease"),
             Need::Lease => return None,
+            Need::NoLease => (!facts.lease, "the lock has a lease"),
             Need::Renewal => (self.renews, "the lock does not renew its lease"),
             Need::Tokens => (facts.fence, "the lock has no fencing tokens"),
             Need::Server => (self.endpoints > 0, "the lock has no server"),

@@ -12,6 +12,7 @@
 //! | [`overload`] | Measures how a busy machine delays a case. |
 
 pub(super) mod client;
+mod clocks;
 mod cluster;
 mod overload;
 mod proof;
@@ -19,7 +20,6 @@ mod recorder;
 mod servers;
 mod store;
 mod trace;
-mod wall_clock;
 mod workers;
 
 pub(super) use self::client::ClientCase;

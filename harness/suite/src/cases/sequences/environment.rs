@@ -111,6 +111,15 @@ pub(super) const ALL: &[Sequence] = &[
         ..PLAIN
     },
     Sequence {
+        name: "held-for-a-day",
+        description: "A day passes on A's clocks while it holds the lock",
+        exposes: Some("a pool that retires the holder's connection"),
+        // The holder of a lease must assume that such a jump has ended it.
+        needs: &[Need::NoLease, Need::Server, Need::LastingHold],
+        actions: |lock| vec![Regain, AgeClient, Contest(lock.lease), Notice, Kill(A)],
+        ..PLAIN
+    },
+    Sequence {
         name: "server-restart",
         description: "All servers are killed and restarted while A holds the lock",
         exposes: Some("a client that loads its script only once"),

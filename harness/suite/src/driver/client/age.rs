@@ -1,5 +1,6 @@
-//! Lets a day pass on the servers' wall clocks while the lock is unused. This exposes state that
-//! expires, such as a counter of fencing tokens.
+//! Lets a day pass, on the servers' wall clocks while the lock is unused, or on the clocks of its
+//! holder. This exposes state that expires, such as a counter of fencing tokens or a pooled
+//! connection.
 
 use std::time::Duration;
 
@@ -8,11 +9,11 @@ use fencepost_nemesis::Env;
 
 use super::calls::proved;
 use super::case::ClientCase;
-use super::{acquires, releases};
+use super::{acquires, faults, releases};
 use crate::cases::Actor::A;
 use crate::cases::Target;
+use crate::driver::clocks::{Clocks, Jump};
 use crate::driver::proof::{Proved, Stop};
-use crate::driver::wall_clock::Jump;
 
 /// It is longer than a day, which is a common time to keep a key.
 const AGE: Duration = Duration::from_secs(25 * 3600);
@@ -21,7 +22,13 @@ const AGE: Duration = Duration::from_secs(25 * 3600);
 pub(super) async fn return_next_day(case: &mut ClientCase) -> Result<Proved, Stop> {
     let env = (case.servers.as_ref()).and_then(|cluster| cluster.env.clone());
     let env = env.ok_or_else(|| Stop::NotApplicable("there are no servers".into()))?;
-    let jump = Jump::prepare(&*env, env.procs(), "the servers'", AGE.as_secs_f64())?;
+    let jump = Jump::prepare(
+        &*env,
+        env.procs(),
+        "the servers'",
+        Clocks::Wall,
+        AGE.as_secs_f64(),
+    )?;
 
     let fault = case.begin_fault(names::NEXT_DAY.into(), jump.kind(), jump.targets());
     let (handle, effect) = jump.inject().await;
@@ -48,4 +55,11 @@ async fn take_turn(case: &mut ClientCase) -> Result<Proved, Stop> {
 
     releases::release_fully(case, A, &case.name.clone()).await?;
     Ok(proved(A, &outcome))
+}
+
+/// Lets a day pass for client A. Its new connections are held, so a client that replaces the
+/// connection of its lock cannot find out in time that it has ended its own hold.
+pub(super) async fn age_client(case: &mut ClientCase) -> Result<Proved, Stop> {
+    case.process_of_a().proxy().hold_new_connections();
+    faults::jump(case, names::AGED_CLIENT, Clocks::Both, AGE.as_secs_f64()).await
 }

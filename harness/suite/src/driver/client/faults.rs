@@ -17,9 +17,9 @@ use super::case::ClientCase;
 use super::{calls, leases};
 use crate::cases::Actor::{self, A, A2};
 use crate::cases::SLACK;
+use crate::driver::clocks::{Clocks, Jump};
 use crate::driver::proof::{Proved, Stop};
 use crate::driver::recorder::Grant;
-use crate::driver::wall_clock::Jump;
 use crate::driver::workers::{describe_processes, now};
 
 /// How long the servers may take to become ready after a restart.
@@ -143,13 +143,22 @@ pub(super) async fn respawn(case: &mut ClientCase) -> Result<Proved, Stop> {
     Ok(Proved(ProofKind::Heal, text.into()))
 }
 
-/// Shifts client A's wall clock for the rest of the case. The skew is never healed, because a
-/// timer that was set under it could stay wrong afterwards.
 pub(super) async fn skew(case: &mut ClientCase, seconds: f64) -> Result<Proved, Stop> {
-    let targets = vec![case.process_of_a().proc(A.worker())];
-    let jump = Jump::prepare(&NoRun, targets, "the worker's", seconds)?;
+    jump(case, names::WALL_CLOCK, Clocks::Wall, seconds).await
+}
 
-    let fault = case.begin_fault(names::WALL_CLOCK.into(), jump.kind(), jump.targets());
+/// Shifts client A's clocks for the rest of the case, as the fault `name`. The jump is never
+/// healed, because a timer that was set under it could stay wrong afterwards.
+pub(super) async fn jump(
+    case: &mut ClientCase,
+    name: &str,
+    clocks: Clocks,
+    seconds: f64,
+) -> Result<Proved, Stop> {
+    let targets = vec![case.process_of_a().proc(A.worker())];
+    let jump = Jump::prepare(&NoRun, targets, "the worker's", clocks, seconds)?;
+
+    let fault = case.begin_fault(name.into(), jump.kind(), jump.targets());
     let (handle, effect) = jump.inject().await;
     *case.victim.skew.lock() = handle;
 

@@ -219,6 +219,7 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::Resume => faults::resume(case).await,
         Action::Skew(seconds) => faults::skew(case, *seconds).await,
         Action::ReturnNextDay => age::return_next_day(case).await,
+        Action::AgeClient => age::age_client(case).await,
         Action::Restart => faults::restart(case).await,
         Action::Intervene(intervention) => operator::intervene(case, *intervention).await,
         Action::DeleteAgain => operator::delete_again(case).await,

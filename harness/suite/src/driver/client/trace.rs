@@ -220,6 +220,7 @@ fn of_fault(
         "kill" => ("is killed", Some(Effect::Stops)),
         "restart" => ("loses its servers, which restart", None),
         names::WALL_CLOCK => ("has its wall clock skewed", None),
+        names::AGED_CLIENT => ("sees a day pass on its clocks", None),
         names::NEXT_DAY => ("returns a day later by the servers' clocks", None),
         _ => match name.strip_prefix(names::PROXY)? {
             "outage" => ("cannot reach any server", None),

@@ -15,8 +15,8 @@ use crate::cases::Actor::{self, A, B};
 use crate::cases::Name;
 use crate::cases::store::{Access, Move, Point, StoreAction};
 use crate::driver::client::call_site::sender;
+use crate::driver::clocks::{Clocks, Jump};
 use crate::driver::proof::{Proved, Stop, already};
-use crate::driver::wall_clock::Jump;
 use crate::driver::workers::{Process, describe_processes, now};
 
 const MONTH: Duration = Duration::from_secs(32 * 24 * 3600);
@@ -287,7 +287,13 @@ impl StoreDriver<'_> {
                 "the test has not started the store's servers".into(),
             ));
         };
-        let jump = Jump::prepare(env, env.procs(), "the store's", MONTH.as_secs_f64())?;
+        let jump = Jump::prepare(
+            env,
+            env.procs(),
+            "the store's",
+            Clocks::Wall,
+            MONTH.as_secs_f64(),
+        )?;
 
         let effect;
         (self.skew, effect) = jump.inject().await;

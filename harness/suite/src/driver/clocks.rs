@@ -1,4 +1,4 @@
-//! Makes the wall clock of processes jump, for a case that needs a wrong clock or much time.
+//! Makes the clocks of processes jump, for a case that needs a wrong clock or much time.
 
 use fencepost_history::FaultKind;
 use fencepost_history::body::FaultStatus;
@@ -7,7 +7,14 @@ use fencepost_nemesis::{Env, Fault, Handle, Order, Proc, ProcId};
 
 use super::proof::Stop;
 
-/// A jump of the wall clock that this machine can inject.
+#[derive(Clone, Copy)]
+pub(super) enum Clocks {
+    Wall,
+    /// The wall clock and the monotonic clock.
+    Both,
+}
+
+/// A jump of a clock that this machine can inject.
 pub(super) struct Jump<'a> {
     fault: Box<dyn Fault>,
     env: &'a dyn Env,
@@ -25,9 +32,17 @@ impl<'a> Jump<'a> {
         env: &'a dyn Env,
         targets: Vec<Proc>,
         whose: &'static str,
+        clocks: Clocks,
         seconds: f64,
     ) -> Result<Jump<'a>, Stop> {
-        let params = FromIterator::from_iter([("jump_s".to_owned(), seconds.into())]);
+        let clock = match clocks {
+            Clocks::Wall => "wall",
+            Clocks::Both => "both",
+        };
+        let params = FromIterator::from_iter([
+            ("clock".to_owned(), clock.into()),
+            ("jump_s".to_owned(), seconds.into()),
+        ]);
         let fault = build_fault("clock", &params).map_err(|why| impossible(whose, why))?;
         let available = fault.available(env, &Order::default(), &targets);
         available.map_err(|why| impossible(whose, why))?;
