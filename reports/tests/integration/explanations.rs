@@ -364,6 +364,15 @@ fn a_renewal_that_did_not_keep_the_lock_is_named_and_marked() {
 }
 
 #[test]
+fn a_waiter_that_misses_a_release_is_told_to_look_again() {
+    let wait = json!({"worker": 1, "ttl_ms": 10_000, "wait_ms": 30_000});
+    let busy = json!({"process": 1, "type": "fail", "f": "acquire", "key": "L", "error": "busy"});
+    let waiting = start().acquire(0).event(1, "invoke", "acquire", wait);
+    let report = waiting.release(0).wait(30_000).push(busy).report();
+    assert_has(&report.lines.remedy, "after subscribing");
+}
+
+#[test]
 fn setting_a_lease_is_not_advised_to_a_client_that_was_granted_one() {
     let crash = |h: History| {
         h.inject("kill", &["worker:0"], json!({}))

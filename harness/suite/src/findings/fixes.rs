@@ -82,6 +82,10 @@ const FIXES: &[Fix] = &[
         ..ATOMIC_RENEWAL
     },
     Fix {
+        advice: advice::KEEP_SESSION,
+        fits: |d| d.shows(Kind::TwoHolders) && d.follows(&[names::AGED_CLIENT]),
+    },
+    Fix {
         advice: advice::PROMISE_ENDS_WITH_CONNECTION,
         fits: |d| d.failure.holder_was_killed && !d.counts_from_response,
     },
@@ -172,7 +176,10 @@ const FIXES: &[Fix] = &[
     Fix {
         advice: advice::COUNT_FROM_REQUEST,
         fits: |d| {
-            let is_late = d.follows(LATE_RESPONSES) && d.role != Some(Role::StaleRenewal);
+            // A client that counts from the response still gives up a lease after it.
+            let never_gives_up = d.is_stale_claim() && d.hit_acquire && d.overlaps_for_a_lease;
+            let is_late =
+                d.follows(LATE_RESPONSES) && d.role != Some(Role::StaleRenewal) && !never_gives_up;
             d.shows(Kind::TwoHolders) && !d.is_in(Release) && (is_late || d.counts_from_response)
         },
     },

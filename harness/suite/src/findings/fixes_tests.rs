@@ -50,6 +50,7 @@ fn a_fix_needs_its_symptom_its_operation_and_its_fault() {
 /// Each row has a fix, the facts of a case that gets it, and one further fact that rules it out.
 const ROWS: &str = "
 atomic-renewal | granted renew stale-renewal | renews-atomically
+keep-session | granted fault=aged-client | fault=pause
 promise-ends-with-connection | granted killed | counts-from-response
 refuse-or-count-nesting | granted case=nested-acquire | fault=kill
 check-lock-at-renewal | claimed renew fault=operator | fault=outage
@@ -67,6 +68,7 @@ token-per-hold | granted release fault=late-request | varies-token
 report-release | not-owner release | renew
 atomic-release | granted release stale-release | shares-token
 count-from-request | granted fault=delay-response | stale-renewal
+count-from-request | claimed in-acquire fault=delay-response | long-overlap
 own-deadline | claimed fault=outage | counts-from-response
 renew-every-hold | lost renew later-hold silent | not-silent
 retry-renewal | lost renew fault=error-reply | retries
@@ -105,6 +107,7 @@ fn add_fact(d: &mut Diagnosis, fact: &str) {
         "silent" | "not-silent" => d.was_silent = fact == "silent",
         "in-acquire" | "after-acquire" => d.hit_acquire = fact == "in-acquire",
         "counts-from-response" => d.counts_from_response = true,
+        "long-overlap" => d.overlaps_for_a_lease = true,
         "within-process" => d.is_within_process = true,
         "cut-short" => d.was_cut_short = true,
         "cut-off" => d.was_cut_off = true,

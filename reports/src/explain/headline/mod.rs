@@ -13,7 +13,7 @@ use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::{Expected, Outcome, Role, Verdict};
 use fencepost_findings::advice::{self, Advice};
 use fencepost_findings::incident::is_on_client;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, Mode};
 
 pub use self::late_write::Late;
 use self::phrases::fault_list;
@@ -129,7 +129,9 @@ fn violated(run: &Run, exhibit: &Exhibit) -> Headline {
         if !exhibit.is_finding() {
             how.push_str(&often(run, check));
         }
-        how.push_str(&spared(run));
+        if exhibit.may_explain(checks::LOST_UPDATE) || !has_lost_updates(run) {
+            how.push_str(&spared(run));
+        }
     }
     if let Some(cause) = Cause::of(run, exhibit) {
         how = format!("{how} {}", sentence(&cause.said(run.naming())));
@@ -187,7 +189,7 @@ fn dated_reason(check: &Check) -> String {
 }
 
 fn is_semaphore(run: &Run) -> bool {
-    run.facts.permits.is_some_and(|permits| permits > 1)
+    run.facts.mode == Mode::Semaphore && run.facts.permits.is_some_and(|permits| permits > 1)
 }
 
 /// States that the lock has no fencing token, and whether that excuses a lost update.
@@ -272,7 +274,7 @@ fn broken(run: &Run, check: &Check) -> String {
     let details = &check.result.details;
     let role = details.operation.as_ref().map(|op| op.role);
     match check.name.as_str() {
-        checks::DOUBLE_HOLDER_SERVICE if is_semaphore(run) => "A semaphore had more holders than permits.".into(),
+        checks::DOUBLE_HOLDER_SERVICE if details.grants.len() > 2 => "A semaphore had more holders than permits.".into(),
         checks::DOUBLE_HOLDER_SERVICE => {
             let why = match role {
                 Some(Role::StaleRelease) => ", after a release by a client that no longer held it".into(),
@@ -318,6 +320,11 @@ fn broken(run: &Run, check: &Check) -> String {
         checks::LOST_EARLY => "A client abandoned a lock that it still held.".into(),
         other => format!("The check {} is violated.", clip(other, 60)),
     }
+}
+
+fn has_lost_updates(run: &Run) -> bool {
+    let mut violated = run.verdicts.iter().flat_map(|answers| answers.violated());
+    violated.any(|check| check.name == checks::LOST_UPDATE)
 }
 
 /// A sentence that states whether updates were lost.

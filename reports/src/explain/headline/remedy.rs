@@ -14,7 +14,7 @@ use crate::read::Run;
 use crate::read::cause::Cause;
 use crate::read::exhibit::Exhibit;
 use crate::read::metadata::quote;
-use crate::read::scan::excerpt::Answer;
+use crate::read::scan::excerpt::{Answer, Close};
 
 /// The controller polls for the leader, so it records a change up to this many nanoseconds late.
 const LEADER_POLL_LAG: i64 = 1_000_000_000;
@@ -132,6 +132,7 @@ fn proven(run: &Run, exhibit: &Exhibit) -> Option<Advice> {
         checks::FREED_IN_TIME | checks::FREED_IN_TIME_ORPHAN => Cause::of(run, exhibit)
             .filter(Cause::crashed_without_lease)
             .map(|_| advice::EXPIRY_WITH_GRANT),
+        checks::FREED_IN_TIME_LEAK if has_missed_release(close) => Some(advice::LOOK_AGAIN),
         checks::FENCE_MONOTONIC if details.grants.iter().any(|g| g.fence.is_none()) => None,
         checks::FENCE_MONOTONIC if server_faults().any(|f| f.after_grant) => {
             Some(advice::DURABLE_COUNTER)
@@ -175,6 +176,20 @@ fn proven(run: &Run, exhibit: &Exhibit) -> Option<Advice> {
         }
         _ => None,
     }
+}
+
+/// Whether the only acquire that did not get the lock began to wait just before a release. No other
+/// request can then have left the lock taken.
+fn has_missed_release(close: &Close) -> bool {
+    let acts = |f: F| close.acts.iter().filter(move |act| act.op.f == f);
+    let unsuccessful = Vec::from_iter(acts(F::Acquire).filter(|act| act.answer != Answer::Ok));
+    let [waiter] = unsuccessful[..] else {
+        return false;
+    };
+
+    let wait = waiter.op.invoke.index..waiter.answered.map_or(u64::MAX, |at| at.index);
+    let mut releases = acts(F::Release).filter(|act| act.answer == Answer::Ok);
+    releases.any(|act| act.answered.is_some_and(|at| wait.contains(&at.index)))
 }
 
 /// The remedy for a fault that can make a server lose a grant or expire it early.
