@@ -10,7 +10,7 @@ use rand_chacha::ChaCha8Rng;
 use tokio::time::{sleep, timeout};
 
 use super::clients::{Attempt, Held};
-use super::roles::{HOLDER, Lease};
+use super::roles::{HOLDER, Lease, renews_on_request};
 use super::shared::SharedCase;
 use super::{probes, recovery, visitor};
 use crate::cases::Actor;
@@ -21,14 +21,17 @@ const TRIED_LOCKS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(20);
 /// The most tries of one lock through one server, in case the service has no leader for long.
 const MOST_TRIES: usize = 100;
+/// How many answers in a row show that the service has a leader again.
+const ANSWERS: usize = 8;
 
 /// How many acquires reach the service together with the end of their sender's lease.
 const LAST_ACQUIRES: usize = 3;
 /// How long before the end of the visitor's silence it sends those acquires.
 const HEAD_START: Duration = Duration::from_millis(100);
 
-/// Has rivals try the newest held locks without a break, until a new leader has refused them. A
-/// leader that serves before it has applied its whole log does not know those grants yet.
+/// Has rivals try the newest held locks without a break, and their holders renew them, until a new
+/// leader has answered. A leader that serves before it has applied its whole log does not know
+/// those grants yet.
 pub(super) fn aim_at_new_leader(case: &Arc<SharedCase>) {
     let held: Vec<Held> = {
         let locks = case.locks.lock();
@@ -48,13 +51,39 @@ pub(super) fn aim_at_new_leader(case: &Arc<SharedCase>) {
             });
         }
     }
+
+    for held in held.into_iter().filter(|_| renews_on_request(&case.lock)) {
+        let shared = case.clone();
+        case.spawn_load(async move {
+            let limit = recovery::failover_limit(&shared);
+            let _ = timeout(limit, renew_until_served(&shared, &held)).await;
+        });
+    }
+}
+
+/// Renews a long lease back to back, until the service has confirmed that several times in a row.
+async fn renew_until_served(case: &SharedCase, held: &Held) {
+    let ttl = case.roles.ttl(held.actor.worker(), Lease::Long);
+
+    let mut answers = 0;
+    for _ in 0..MOST_TRIES {
+        let may_renew = case.clients.is_held(held) && case.clients.is_far_from_renewal(held);
+        if answers == ANSWERS || !may_renew {
+            return;
+        }
+
+        if case.clients.renew(held, ttl).await {
+            answers += 1;
+        } else {
+            answers = 0;
+            sleep(PAUSE).await;
+        }
+    }
 }
 
 /// Tries a held lock until the service has answered several times. The old leader may still give
 /// the first answers, so the count starts again after each error.
 async fn try_until_served(case: &SharedCase, rival: usize, held: &Held) {
-    const ANSWERS: usize = 8;
-
     let mut answers = 0;
     for _ in 0..MOST_TRIES {
         if answers == ANSWERS || !case.clients.is_held(held) {
