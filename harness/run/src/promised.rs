@@ -9,6 +9,7 @@ use fencepost_checker::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED};
 use fencepost_checker::verdict::{Excuse, Expected};
 use fencepost_history::RunFile;
 use fencepost_history::run::{OwnStore, StoreFacts};
+use fencepost_systems::scenario::situation::Feature;
 use fencepost_systems::scenario::{Mode, Scenario};
 use fencepost_systems::system::Facts;
 use fencepost_systems::system::promises::merged;
@@ -23,6 +24,7 @@ use super::store_watch::Watch;
 pub(crate) struct Promised {
     scenario: Scenario,
     service: Facts,
+    is_own_worker: bool,
     /// The promises that apply before any worker has declared its own.
     known: Facts,
     told: OnceLock<Facts>,
@@ -41,6 +43,7 @@ impl Promised {
             known: merged(&service, &[&scenario.promises]),
             scenario: scenario.clone(),
             service,
+            is_own_worker: false,
             told: OnceLock::new(),
             of_worker: OnceLock::new(),
             own_store: OnceLock::new(),
@@ -55,11 +58,32 @@ impl Promised {
         let modes = scenario.modes();
         service.shared |= modes.contains(&Mode::Shared);
         service.semaphore |= modes.contains(&Mode::Semaphore);
-        Self::new(scenario, service)
+        Promised {
+            is_own_worker: true,
+            ..Self::new(scenario, service)
+        }
     }
 
     pub(crate) fn facts(&self) -> &Facts {
         self.told.get().unwrap_or(&self.known)
+    }
+
+    /// Whether a situation may use this feature. A user's lock need not have the features of its
+    /// service, so its worker or the scenario must declare them.
+    pub(crate) fn offers(&self, feature: Feature) -> bool {
+        let declared = || {
+            let layers = self.of_worker.get().into_iter();
+            let layers = Vec::from_iter(layers.chain([&self.scenario.promises]));
+            merged(&Facts::default(), &layers)
+        };
+        let declared = self.is_own_worker.then(declared);
+
+        let facts = declared.as_ref().unwrap_or(self.facts());
+        match feature {
+            Feature::Shared => facts.shared,
+            Feature::Semaphore => facts.semaphore,
+            Feature::Reentrant => facts.reentrant,
+        }
     }
 
     /// Records the promises that a worker declares.
@@ -173,6 +197,22 @@ mod tests {
             ..Scenario::default()
         };
         Promised::new(&s, Facts::leased("redis"))
+    }
+
+    #[test]
+    fn own_worker_must_declare_a_feature_of_its_service() {
+        let scenario = Scenario::default();
+        let service = Facts {
+            shared: true,
+            ..Facts::leased("zookeeper")
+        };
+        assert!(Promised::new(&scenario, service.clone()).offers(Feature::Shared));
+
+        for (declared, is_offered) in [("", false), ("shared = true", true)] {
+            let lock = Promised::of_own_worker(&scenario, service.clone());
+            lock.hear(&toml::from_str(declared).unwrap()).unwrap();
+            assert_eq!(lock.offers(Feature::Shared), is_offered);
+        }
     }
 
     #[test]

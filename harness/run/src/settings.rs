@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_systems::scenario::situation::Feature;
 use fencepost_systems::scenario::{Mode, Scenario, longest};
 use fencepost_workloads::locks::client::param;
 
@@ -26,12 +27,15 @@ pub(crate) fn settings(options: &Options, promised: Arc<Promised>, run_dir: &Pat
         again: s.story.again,
         election: s.story.election,
     });
+    let semaphores = s.locks_for(&[Feature::Semaphore]).into_iter();
     Settings {
         seed: options.seed,
         workers: s.workers as usize,
         clients: s.clients,
         mode: s.mode,
         permits: s.modes().contains(&Mode::Semaphore).then_some(s.permits),
+        semaphores: semaphores.map(|lock| (lock, s.permits)).collect(),
+        scripted_wait: s.longest_situation_wait(),
         promised,
         ttl,
         timeout: s.timeout(),

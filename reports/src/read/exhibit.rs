@@ -114,6 +114,14 @@ impl Exhibit {
         !self.finding.is_empty()
     }
 
+    /// Whether the violations of `check` can be consequences of this one. A run may have several
+    /// findings, and each lists its own.
+    pub(crate) fn may_explain(&self, check: &str) -> bool {
+        let failures = self.finding.iter().flat_map(|case| &case.failure);
+        let mut consequences = failures.flat_map(|failure| &failure.consequences);
+        !self.is_finding() || consequences.any(|own| own == check)
+    }
+
     /// The earliest and latest times in its trace.
     pub(crate) fn span(&self) -> Option<(i64, i64)> {
         let times = self.story.steps.iter().map(|step| step.time);

@@ -22,6 +22,10 @@ pub struct Rules {
     pub ignores_deadlines: bool,
     /// The lock for which the clients hold an election.
     pub election: Option<String>,
+    /// The locks that situations use in another mode than the run's, which the model of
+    /// `linearizable` does not know.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub locks_in_other_modes: Vec<String>,
     /// Present if the history is one case of `fencepost test`.
     pub case: Option<CaseKind>,
 }

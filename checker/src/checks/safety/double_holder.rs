@@ -177,7 +177,7 @@ impl Met {
     /// How often the check was exercised, and its result if there is no violation.
     fn conclude(&self, handovers: u64, permits: u64) -> (u64, Otherwise) {
         let handed = plural(handovers, "handoff");
-        if self.most > 0 {
+        if self.most > 0 && self.exclusive == 0 {
             let why = format!(
                 "full {}, never more than {permits} at once",
                 times(self.full)

@@ -39,6 +39,8 @@ struct Linearizable {
     /// The operations for the model, if one fits. The follower collects them.
     history: Arc<Mutex<Option<LockHistory>>>,
     model: Result<String, &'static str>,
+    /// The locks that the model does not get.
+    other_locks: Vec<String>,
     /// The numbers of grants with and without a token.
     fences: u64,
     fenceless: u64,
@@ -82,6 +84,7 @@ impl Linearizable {
         Linearizable {
             history: Arc::new(Mutex::new(history)),
             model: model_of(run),
+            other_locks: run.rules.locks_in_other_modes.clone(),
             fences: 0,
             fenceless: 0,
             workers: HashMap::new(),
@@ -205,7 +208,10 @@ impl Check for Linearizable {
             return;
         }
 
-        if let Some(granted) = cx.seen.granted.and_then(|id| cx.fold.grant(id)) {
+        let granted = cx.seen.granted.and_then(|id| cx.fold.grant(id));
+        if let Some(granted) =
+            granted.filter(|g| g.mode == Mode::Exclusive || self.other_locks.is_empty())
+        {
             match granted.fence {
                 Some(_) => self.fences += 1,
                 None => self.fenceless += 1,
@@ -222,9 +228,11 @@ impl Check for Linearizable {
     }
 
     fn follower(&self) -> Option<Follower> {
-        let history = self.history.clone();
+        let (history, other_locks) = (self.history.clone(), self.other_locks.clone());
         Some(Box::new(move |event| {
+            let lock = event.key.as_deref().unwrap_or_default();
             if is_modelled(event)
+                && other_locks.iter().all(|other| other != lock)
                 && let Some(history) = &mut *history.lock().unwrap_or_else(PoisonError::into_inner)
             {
                 history.push(event);

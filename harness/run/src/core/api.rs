@@ -1,6 +1,7 @@
 //! The types through which the rest of `fencepost run` uses its event loop (the core): the loop's
 //! settings, the commands that it accepts, and its results.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -27,6 +28,10 @@ pub(crate) struct Settings {
     /// The mode in which the `[story]` lock is acquired.
     pub mode: Mode,
     pub permits: Option<u32>,
+    /// The permits of each lock that a situation uses as a semaphore.
+    pub semaphores: BTreeMap<String, u32>,
+    /// The longest time for which an acquire of a situation may wait.
+    pub scripted_wait: Duration,
     /// The guarantees that the lock declares, which decide what the load requests, such as a
     /// lease.
     pub promised: Arc<Promised>,
@@ -104,7 +109,7 @@ impl Settings {
     pub(crate) fn patience(&self) -> i64 {
         let waits = self.kinds.iter().map(|k| k.wait);
         let waits = waits.chain(self.story.iter().map(|s| s.wait));
-        let wait = waits.max().unwrap_or_default();
+        let wait = waits.fold(self.scripted_wait, Duration::max);
         let works = self.kinds.iter().map(|k| longest(&k.work, self.ttl));
         let work = works.max().unwrap_or_default();
         (wait + work + self.grace + self.timeout * 3 + Duration::from_secs(2)).as_nanos() as i64

@@ -12,7 +12,7 @@ use fencepost_workloads::protocol::{Answer, OpName};
 use foldhash::HashMap;
 
 use super::api::Settings;
-use super::scripted::{Call, Request, Rival, Scripted};
+use super::scripted::{Call, Request, Rival, Scripted, Wanted};
 use super::slot::{Role, Slot};
 use super::warm_up::is_served;
 
@@ -164,7 +164,7 @@ impl Audit {
             while let Some((_, lock)) = self.queue.pop_front_if(|(due, _)| *due <= now) {
                 if self.pending.contains_key(&lock) {
                     self.queue.push_back((now + RETRY, lock.clone()));
-                    return Some(Call::Acquire(lock, self.cfg.ttl));
+                    return Some(Call::Acquire(Wanted::once(lock, self.cfg.ttl)));
                 }
             }
             None

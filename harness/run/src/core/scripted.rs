@@ -30,16 +30,37 @@ pub(crate) struct Request {
 
 #[derive(Debug)]
 pub(crate) enum Call {
-    /// Tries the lock once, with this lease.
-    Acquire(Arc<str>, Duration),
-    /// Like `Acquire`, for a grant that its worker must not renew.
-    UnattendedAcquire(Arc<str>, Duration),
+    Acquire(Wanted),
     Read(Hold),
     Write(Hold),
     /// A write that stops just before it reaches the store.
     StoppedWrite(Hold),
     Renew(Hold),
     Release(Hold),
+}
+
+/// The arguments of an acquire.
+#[derive(Clone, Debug)]
+pub(crate) struct Wanted {
+    pub lock: Arc<str>,
+    pub ttl: Duration,
+    pub wait: Duration,
+    pub is_shared: bool,
+    /// Whether the worker must not renew the grant, if it can leave that to the script.
+    pub is_unattended: bool,
+}
+
+impl Wanted {
+    /// One attempt, without waiting.
+    pub(crate) fn once(lock: impl Into<Arc<str>>, ttl: Duration) -> Wanted {
+        Wanted {
+            lock: lock.into(),
+            ttl,
+            wait: Duration::ZERO,
+            is_shared: false,
+            is_unattended: false,
+        }
+    }
 }
 
 /// What is known about one scripted client.
@@ -61,6 +82,10 @@ pub(crate) struct Actor {
     pub response: Option<Answer>,
     /// Its last grant, which it keeps after a release or a loss.
     pub grant: Option<Hold>,
+    /// The grant inside which it has acquired `grant`, if it has re-entered its lock.
+    outer: Option<Hold>,
+    /// Whether it has asked its worker not to renew that grant.
+    pub is_unattended: bool,
     /// When that grant arrived, and the length of its lease, in nanoseconds.
     pub granted_at: i64,
     pub lease: i64,
@@ -118,6 +143,8 @@ impl Scripted {
                 exits: 0,
                 response: None,
                 grant: None,
+                outer: None,
+                is_unattended: false,
                 granted_at: 0,
                 lease: 0,
                 must_release: false,
@@ -169,7 +196,7 @@ impl Scripted {
     pub(crate) fn exited(&mut self, worker: usize) {
         for actor in self.of_worker(worker) {
             actor.exits += 1;
-            (actor.grant, actor.stopped_write) = (None, None);
+            (actor.grant, actor.outer, actor.stopped_write) = (None, None, None);
             (actor.is_idle, actor.must_release) = (false, false);
         }
     }
@@ -193,7 +220,6 @@ impl Scripted {
         let actor = &mut self.actors[request.actor];
         (actor.is_idle, actor.response) = (false, None);
 
-        let unattended = matches!(request.call, Call::UnattendedAcquire(..));
         let mut write = |hold: Hold, stop_at: Option<&str>| {
             let write = Write {
                 hold: hold.clone(),
@@ -207,25 +233,34 @@ impl Scripted {
             Call::Write(hold) => write(hold, None),
             Call::StoppedWrite(hold) => write(hold, Some(BEFORE_STORE_WRITE)),
             Call::Read(hold) => (hold.key.clone(), Op::Read(hold)),
-            Call::Acquire(lock, ttl) | Call::UnattendedAcquire(lock, ttl) => {
-                actor.ttl_ms = self.cfg.promised.lease(ttl.as_millis() as u64);
+            Call::Acquire(wanted) => {
+                let permits = self.cfg.semaphores.get(&*wanted.lock).copied();
+                let mode = match permits {
+                    Some(_) => Mode::Semaphore,
+                    None if wanted.is_shared => Mode::Shared,
+                    None => Mode::Exclusive,
+                };
+                actor.ttl_ms = self.cfg.promised.lease(wanted.ttl.as_millis() as u64);
+                actor.is_unattended = wanted.is_unattended && actor.can_leave_unattended;
+
                 let acquire = Acquire {
                     client: actor.number,
-                    key: lock.clone(),
-                    mode: Mode::Exclusive,
+                    key: wanted.lock.clone(),
+                    mode,
                     ttl_ms: actor.ttl_ms,
-                    wait_ms: 0,
-                    permits: None,
-                    unattended,
+                    wait_ms: wanted.wait.as_millis() as u64,
+                    permits,
+                    unattended: actor.is_unattended,
                 };
-                (lock, Op::Acquire(acquire))
+                (wanted.lock, Op::Acquire(acquire))
             }
             Call::Renew(hold) => {
                 let ttl_ms = actor.ttl_ms;
                 (hold.key.clone(), Op::Renew(Renew { hold, ttl_ms }))
             }
             Call::Release(hold) => {
-                actor.must_release = false;
+                actor.must_release = actor.outer.is_some();
+                actor.grant = actor.outer.take().or(actor.grant.take());
                 (hold.key.clone(), Op::Release(hold))
             }
         };
@@ -250,6 +285,7 @@ impl Scripted {
         };
         match answer {
             Answer::Granted(granted) => {
+                actor.outer = actor.grant.take().filter(|_| actor.must_release);
                 actor.grant = Some(Hold {
                     client: actor.number,
                     key: lock.clone(),

@@ -18,7 +18,7 @@ use fencepost_systems::scenario::situation::{Client, Situation, Step};
 use fencepost_workloads::protocol::{Answer, Hold};
 
 use super::api::Settings;
-use super::scripted::{ActorId, Call, Renewer, Request, Rival, Scripted};
+use super::scripted::{ActorId, Call, Renewer, Request, Rival, Scripted, Wanted};
 use super::warm_up::is_served;
 
 /// The pause before an acquire is tried again, in nanoseconds.
@@ -92,6 +92,10 @@ impl Situations {
 
     /// The next thing to do, if there is one now.
     pub(crate) fn next(&mut self, scripted: &mut Scripted, now: i64) -> Option<Effect> {
+        let promised = &self.shared.cfg.promised;
+        let is_unfit = |next: &mut Situation| next.needs.is_some_and(|it| !promised.offers(it));
+        while self.waiting.pop_front_if(is_unfit).is_some() {}
+
         let round = self.running.first().map(|running| running.situation.round);
         let is_due = |next: &mut Situation| round.is_none_or(|round| round == next.round);
         if let Some(situation) = self.waiting.pop_front_if(is_due) {
@@ -346,7 +350,8 @@ impl Running {
             contender.rival.next(scripted, now, || {
                 contender.trying = contender.locks.front().cloned();
                 contender.locks.rotate_left(1);
-                Some(Call::Acquire(contender.trying.clone()?, shared.cfg.ttl))
+                let lock = contender.trying.clone()?;
+                Some(Call::Acquire(Wanted::once(lock, shared.cfg.ttl)))
             })
         })
     }
@@ -381,21 +386,41 @@ impl Running {
                 lock,
                 ttl,
                 unattended,
+                shared: is_shared,
             } => {
                 let ttl = ttl
                     .as_ref()
                     .map_or(usual_ttl, |own| longest(own, usual_ttl));
-                let is_granted = |answer: &Answer| matches!(answer, Answer::Granted(_));
-                let call = if *unattended && scripted[scripted.find(*client)].can_leave_unattended {
-                    Call::UnattendedAcquire(lock.as_str().into(), ttl)
-                } else {
-                    Call::Acquire(lock.as_str().into(), ttl)
+                let wanted = Wanted {
+                    is_shared: *is_shared,
+                    is_unattended: *unattended,
+                    ..Wanted::once(lock.as_str(), ttl)
                 };
-                self.acquire(scripted, *client, call, is_granted, now)
+                let is_granted = |answer: &Answer| matches!(answer, Answer::Granted(_));
+                self.acquire(scripted, *client, Call::Acquire(wanted), is_granted, now)
+            }
+            Step::Reenter { client } => {
+                let is_unattended = scripted[scripted.find(*client)].is_unattended;
+                self.call(scripted, *client, |hold| {
+                    Call::Acquire(Wanted {
+                        is_unattended,
+                        ..Wanted::once(hold.key, usual_ttl)
+                    })
+                })
+            }
+            Step::StartWait { client, lock, time } => {
+                let wanted = Wanted {
+                    wait: longest(time, usual_ttl),
+                    ..Wanted::once(lock.as_str(), usual_ttl)
+                };
+                match self.acquire(scripted, *client, Call::Acquire(wanted), is_served, now) {
+                    Poll::Needs(acquire) if self.attempt.is_open => Poll::DoneAfter(acquire),
+                    other => other,
+                }
             }
             Step::Try { client, lock } => {
                 let actor = scripted.find(*client);
-                let call = Call::Acquire(lock.as_str().into(), usual_ttl);
+                let call = Call::Acquire(Wanted::once(lock.as_str(), usual_ttl));
                 match self.acquire(scripted, *client, call, is_served, now) {
                     Poll::Done => (scripted[actor].due_release()).map_or(Poll::Done, |call| {
                         Poll::DoneAfter(Effect::Request(Request { actor, call }))
@@ -522,7 +547,12 @@ impl Running {
     }
 
     /// Sends one operation under the client's grant. The step is done whatever the response is.
-    fn call(&mut self, scripted: &Scripted, client: Client, call: fn(Hold) -> Call) -> Poll {
+    fn call(
+        &mut self,
+        scripted: &Scripted,
+        client: Client,
+        call: impl FnOnce(Hold) -> Call,
+    ) -> Poll {
         let actor = scripted.find(client);
         let Some(grant) = scripted[actor].grant.clone() else {
             return Poll::End(gap(format!("the worker of client {client} has exited")));

@@ -125,6 +125,8 @@ pub(crate) fn settings(workers: usize) -> Settings {
         story: None,
         held: false,
         audited: false,
+        semaphores: [].into(),
+        scripted_wait: Duration::ZERO,
         situations: Vec::new(),
         scripted: Vec::new(),
         freed_factor: 2.0,

@@ -9,7 +9,7 @@ use fencepost_nemesis::registry::build_fault;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_workloads::protocol::Promiser;
 
-use super::situation::Step;
+use super::situation::{Feature, Step};
 use super::types::{Scenario, longest, shortest};
 use super::{Mode, builtin, builtins, mix, scripts, times};
 use crate::quantities;
@@ -173,7 +173,7 @@ pub fn validate(s: &Scenario) -> Result<(), String> {
             s.load.duration
         ));
     }
-    if s.permits > 1 && s.mode != Mode::Semaphore {
+    if s.permits > 1 && s.mode != Mode::Semaphore && s.locks_for(&[Feature::Semaphore]).is_empty() {
         return Err(format!(
             "`permits` is {} but `mode` is not semaphore; set mode = \"semaphore\"",
             s.permits

@@ -7,7 +7,7 @@ use fencepost_nemesis::schedule::Plan;
 use fencepost_nemesis::{ProcId, Target};
 
 use super::Mode;
-use super::situation::{Client, Step};
+use super::situation::{Client, Feature, Situation, Step};
 use super::times::in_order;
 use super::types::{Scenario, longest};
 
@@ -32,11 +32,12 @@ impl Scenario {
     }
 
     /// A rough estimate of how long the situations take: the waits of the longest one in each
-    /// round, and half a lease for the other steps.
+    /// round, and half a lease for the other steps. It leaves out those that only some locks can
+    /// run.
     pub fn situation_time(&self) -> Duration {
         let ttl = self.ttl();
         let mut rounds: BTreeMap<u32, Duration> = BTreeMap::new();
-        for situation in &self.situations {
+        for situation in self.situations.iter().filter(|own| own.needs.is_none()) {
             let waits = situation.steps.iter().filter_map(|step| match step {
                 Step::Wait { time } => Some(longest(time, ttl)),
                 _ => None,
@@ -60,6 +61,23 @@ impl Scenario {
         });
         locks.collect()
     }
+
+    /// The locks of the situations that need one of these features.
+    pub fn locks_for(&self, features: &[Feature]) -> BTreeSet<String> {
+        let mut situations = Vec::from_iter(&self.situations);
+        situations.retain(|own| own.needs.is_some_and(|needed| features.contains(&needed)));
+        let locks = situations.into_iter().flat_map(Situation::locks);
+        locks.cloned().collect()
+    }
+
+    /// The longest time for which an acquire of a situation may wait.
+    pub fn longest_situation_wait(&self) -> Duration {
+        let waits = self.steps().filter_map(|step| match step {
+            Step::StartWait { time, .. } => Some(longest(time, self.ttl())),
+            _ => None,
+        });
+        waits.max().unwrap_or_default()
+    }
 }
 
 /// Checks what the types of the situations do not enforce.
@@ -82,6 +100,16 @@ pub(super) fn validate(scenario: &Scenario) -> Result<(), String> {
             let place = format!("situations[{index}].steps[{position}]");
             validate_step(step, &situation.steps[..position], scenario.workers)
                 .map_err(|what| format!("`{place}` {what}"))?;
+            let lacking = match step {
+                Step::Acquire { shared: true, .. } => Some((Feature::Shared, "shared")),
+                Step::Reenter { .. } => Some((Feature::Reentrant, "reentrant")),
+                _ => None,
+            };
+            if let Some((_, name)) = lacking.filter(|(used, _)| situation.needs != Some(*used)) {
+                return Err(format!(
+                    "`{place}` works only with a {name} lock; add `needs = \"{name}\"` to its situation"
+                ));
+            }
 
             let Some(client) = step.client() else {
                 continue;
@@ -141,9 +169,11 @@ fn validate_step(step: &Step, earlier: &[Step], workers: u32) -> Result<(), Stri
         }
         let needs_grant = !matches!(
             step,
-            Step::Acquire { .. } | Step::Try { .. } | Step::Contend { .. }
+            Step::Acquire { .. } | Step::Try { .. } | Step::Contend { .. } | Step::StartWait { .. }
         );
-        if needs_grant && !own().any(|other| matches!(other, Step::Acquire { .. })) {
+        let may_grant =
+            |other: &Step| matches!(other, Step::Acquire { .. } | Step::StartWait { .. });
+        if needs_grant && !own().any(may_grant) {
             return Err(format!(
                 "needs a grant; let client {client} `acquire` a lock first"
             ));
@@ -217,6 +247,10 @@ mod tests {
             (
                 "{ do = 'acquire', client = '1/0', lock = 'x', unattended = true }, { do = 'renew-at', client = '1/0', age = nan }",
                 "a share of the lease",
+            ),
+            (
+                "{ do = 'acquire', client = '1/0', lock = 'x', shared = true }",
+                "add `needs = \"shared\"`",
             ),
             (acquire, "in the same round"),
         ] {

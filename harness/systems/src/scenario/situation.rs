@@ -20,7 +20,33 @@ pub struct Situation {
     /// Whether the situation is left out if the lock has no lease.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_lease: bool,
+    /// The situation is left out unless the lock promises this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub needs: Option<Feature>,
     pub steps: Vec<Step>,
+}
+
+/// A way to use a lock that only some locks offer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Feature {
+    Shared,
+    /// Every lock of the situation is a semaphore.
+    Semaphore,
+    Reentrant,
+}
+
+impl Situation {
+    /// The locks that its steps request.
+    pub(super) fn locks(&self) -> impl Iterator<Item = &String> {
+        self.steps.iter().flat_map(|step| match step {
+            Step::Acquire { lock, .. } | Step::Try { lock, .. } | Step::StartWait { lock, .. } => {
+                std::slice::from_ref(lock)
+            }
+            Step::Contend { locks, .. } => locks,
+            _ => &[],
+        })
+    }
 }
 
 /// One step of a situation. Each step begins when the one before it has its evidence.
@@ -37,6 +63,21 @@ pub enum Step {
         /// renewed.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         unattended: bool,
+        /// Acquires the lock as a reader.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        shared: bool,
+    },
+    /// Acquires the lock that the client holds once more, with the scenario's lease. The client's
+    /// next release ends that inner hold.
+    Reenter {
+        client: Client,
+    },
+    /// Sends an acquire that may wait for this long, and does not wait for its response.
+    StartWait {
+        client: Client,
+        lock: String,
+        #[serde(rename = "for")]
+        time: Span,
     },
     /// Tries the lock until it is granted or busy, and releases a grant.
     Try {
@@ -178,6 +219,8 @@ impl Step {
     pub fn client(&self) -> Option<Client> {
         match self {
             Step::Acquire { client, .. }
+            | Step::Reenter { client }
+            | Step::StartWait { client, .. }
             | Step::Try { client, .. }
             | Step::Contend { client, .. }
             | Step::Read { client }
@@ -224,7 +267,9 @@ impl Step {
         match self {
             Step::Acquire { ttl, .. } => ttl.iter().collect(),
             Step::Contend { every, hold, .. } => vec![every, hold],
-            Step::Wait { time } | Step::KeepRenewing { every: time, .. } => vec![time],
+            Step::Wait { time }
+            | Step::StartWait { time, .. }
+            | Step::KeepRenewing { every: time, .. } => vec![time],
             _ => Vec::new(),
         }
     }

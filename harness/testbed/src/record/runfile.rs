@@ -9,6 +9,7 @@ use fencepost_history::run::{
     Allow, Excuse, Facts, LeaseFacts, Rules, RunFile, Status, StoreFacts,
 };
 use fencepost_secrets::passwords;
+use fencepost_systems::scenario::situation::Feature;
 use fencepost_systems::scenario::{Scenario, longest};
 use fencepost_systems::system::{Which, saved};
 use serde::Serialize;
@@ -77,6 +78,7 @@ fn rules(s: &Scenario) -> Rules {
         required_rate: requires_rate.then_some(s.load.rate),
         ignores_deadlines: (s.params.get("deadline_check")).is_some_and(|check| check == false),
         election: s.story.election.then(|| s.story.lock.clone()),
+        locks_in_other_modes: Vec::from_iter(s.locks_for(&[Feature::Shared, Feature::Semaphore])),
         case: None,
     }
 }

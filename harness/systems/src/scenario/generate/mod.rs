@@ -8,6 +8,7 @@ mod clients;
 mod list;
 mod schedule;
 mod script;
+mod sharing;
 mod situations;
 #[cfg(test)]
 mod tests;
@@ -67,6 +68,7 @@ pub fn generate(
 
     // The situations take their time from the duration, but leave at least half of it.
     scenario.situations = situations::of(faults, servers);
+    scenario.permits = sharing::PERMITS;
     let duration = longest(&scenario.load.duration, ttl);
     let rest = duration.saturating_sub(scenario.situation_time());
     scenario.load.duration = Span::Fixed(rest.max(duration / 2));

@@ -6,7 +6,7 @@
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_nemesis::{ProcId, Target, Targets};
 
-use crate::scenario::situation::{Client, Situation, Step};
+use crate::scenario::situation::{Client, Feature, Situation, Step};
 
 /// The number of workers.
 pub(super) const WORKERS: u32 = 4;
@@ -15,6 +15,9 @@ pub(super) const KILLED: u32 = 1;
 pub(super) const PARTITIONED: u32 = 2;
 pub(super) const RIVALS: u32 = 3;
 
+/// A lease that outlasts an election or a restart without a renewal, as a multiple of the usual
+/// one.
+pub(super) const LONG_LEASE: f64 = 3.0;
 /// The clients that are in the middle of an operation when their worker is paused or killed.
 const BUSY_CLIENTS: usize = 6;
 /// How often a lock is used before it is left alone.
@@ -104,6 +107,7 @@ impl Script<'_> {
             lock: lock.clone(),
             ttl: leases.map(Span::Ttl),
             unattended: false,
+            shared: false,
         }]);
         Hold { client, lock }
     }
@@ -116,8 +120,39 @@ impl Script<'_> {
             lock: lock.clone(),
             ttl: None,
             unattended: true,
+            shared: false,
         }]);
         lock
+    }
+
+    /// Lets a reader acquire a lock. `leases` is its lease as a multiple of the usual one.
+    pub(super) fn read_lock(
+        &mut self,
+        worker: u32,
+        lock: &str,
+        leases: f64,
+        unattended: bool,
+    ) -> Client {
+        let client = self.client(worker);
+        self.push([Step::Acquire {
+            client,
+            lock: lock.into(),
+            ttl: Some(Span::Ttl(leases)),
+            unattended,
+            shared: true,
+        }]);
+        client
+    }
+
+    /// Lets `client` acquire a lock with the usual lease.
+    pub(super) fn acquire_as(&mut self, client: Client, lock: &str) {
+        self.push([Step::Acquire {
+            client,
+            lock: lock.into(),
+            ttl: None,
+            unattended: false,
+            shared: false,
+        }]);
     }
 
     /// Acquires and releases a lock several times, so that its last token is well above its first.
@@ -125,13 +160,8 @@ impl Script<'_> {
     pub(super) fn use_and_release(&mut self, worker: u32, name: &str) -> String {
         let (client, lock) = (self.client(worker), self.lock(name));
         for _ in 0..USES {
-            let acquire = Step::Acquire {
-                client,
-                lock: lock.clone(),
-                ttl: None,
-                unattended: false,
-            };
-            self.push([acquire, Step::Release { client }]);
+            self.acquire_as(client, &lock);
+            self.push([Step::Release { client }]);
         }
         lock
     }
@@ -223,6 +253,12 @@ impl Script<'_> {
 
     pub(super) fn wait(&mut self, time: Span) {
         self.push([Step::Wait { time }]);
+    }
+
+    /// Ends a situation that only a lock with this feature can run.
+    pub(super) fn finish_for(mut self, feature: Feature) {
+        self.situation.needs = Some(feature);
+        self.finish(false);
     }
 
     pub(super) fn finish(mut self, needs_lease: bool) {

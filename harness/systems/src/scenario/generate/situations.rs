@@ -7,14 +7,14 @@ use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_nemesis::{Target, Targets};
 
 use super::list::{FaultName, Possible};
-use super::script::{Hold, KILLED, PARTITIONED, PAUSED, RIVALS, Rounds, Script, worker};
+use super::script::{
+    Hold, KILLED, LONG_LEASE, PARTITIONED, PAUSED, RIVALS, Rounds, Script, worker,
+};
+use super::sharing;
 use crate::scenario::situation::{Situation, Step};
 
 /// The most servers that get a holder and a rival of their own.
 const MAX_SERVERS: usize = 5;
-/// A lease that outlasts an election or a restart without a renewal, as a multiple of the usual
-/// one.
-const LONG_LEASE: f64 = 3.0;
 const BRIEFLY: Span = Span::Fixed(Duration::from_millis(100));
 /// The ages at which leases are renewed in `late-renewal`, as shares of the lease. They are dense
 /// just after its end, because a service notices an expiry only at its next sweep. The last one
@@ -56,6 +56,12 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
         );
     }
 
+    // These come last, so that a worker with few clients has enough for the others.
+    sharing::add_to_round(&mut rounds);
+
+    let can_kill = forms(FaultName::Kill).next().is_some();
+    sharing::add_quiet_round(&mut rounds, can_kill);
+
     // Each fault on the servers gets a round, so that a violation has only one possible cause.
     if let Some(failover) = forms(FaultName::Failover).next() {
         rounds.begin();
@@ -70,7 +76,7 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
         rounds.begin();
         paused_leader(&mut rounds, pause);
     }
-    if forms(FaultName::Kill).next().is_some() {
+    if can_kill {
         rounds.begin();
         let kill_all = form(FaultName::Kill, Target::All);
         let about = match kill_all {
@@ -255,25 +261,44 @@ fn pause_between_requests(script: &mut Script<'_>, partition: &Plan) -> [Hold; 2
     [releasing, renewing]
 }
 
-/// Exposes a client without a deadline, and one that takes a connection error for a renewal.
+/// Exposes a client without a deadline, one that takes a connection error for a renewal, and a late
+/// release that frees its client's next hold.
 fn cut_off_holder(rounds: &mut Rounds, partition: &Plan, reset: Option<&Plan>) {
-    let about = "A holder is partitioned from every server until a rival takes its lock. Its packets are dropped at first, and its connections are reset the second time.";
+    let about = "A holder is partitioned from every server until a rival takes its lock. Its connections are reset at first, and its packets are dropped the second time. A release that was dropped then arrives late.";
     let mut script = rounds.script("partitioned-holder", about);
 
-    // A dropped request must first time out, whereas a reset one fails at once.
-    let dropped = Some((partition, "held", 1.8));
-    let refused = reset.map(|reset| (reset, "reset", 1.0));
-    for (form, name, leases) in dropped.into_iter().chain(refused) {
-        let lock = script.hold(PARTITIONED, name, None).lock;
-        script.inject(form);
+    if let Some(reset) = reset {
+        let lock = script.hold(PARTITIONED, "reset", None).lock;
+        script.inject(reset);
         script.contend(RIVALS, std::slice::from_ref(&lock));
-        script.wait(Span::Ttl(leases));
-        script.push([Step::AwaitGrant { lock }]);
-        script.wait(Span::Ttl(0.2));
-        script.heal();
+        script.wait(Span::Ttl(1.0));
+        heal_after_takeover(&mut script, lock);
     }
 
+    let lock = script.hold(PARTITIONED, "held", None).lock;
+    let client = script.client(PARTITIONED);
+    let released = script.hold_unattended(client, "released");
+    script.inject(partition);
+    script.contend(RIVALS, std::slice::from_ref(&lock));
+
+    // A dropped request must first time out, whereas a reset one fails at once.
+    script.wait(Span::Ttl(1.2));
+    script.push([Step::StartRelease { client }]);
+    script.wait(Span::Ttl(0.6));
+    heal_after_takeover(&mut script, lock);
+
+    // TCP sends the release again, although its client has given up on it.
+    script.acquire_as(client, &released);
+    script.contend(RIVALS, &[released]);
+    script.wait(Span::Ttl(0.4));
+
     script.finish(false);
+}
+
+fn heal_after_takeover(script: &mut Script<'_>, lock: String) {
+    script.push([Step::AwaitGrant { lock }]);
+    script.wait(Span::Ttl(0.2));
+    script.heal();
 }
 
 /// Exposes two leaders that both grant or renew.
@@ -286,29 +311,29 @@ fn isolated_leader(rounds: &mut Rounds, partition: &Plan) {
     let free = script.lock("free");
     locks.push(free.clone());
 
-    let late_holders = Vec::from_iter((0..script.servers()).map(|_| script.client(PARTITIONED)));
-    let mut late_locks = Vec::new();
-    for (server, client) in late_holders.iter().enumerate() {
-        late_locks.push(script.hold_unattended(*client, &format!("late-{server}")));
-    }
+    let [early, late] = ["early", "late"].map(|name| {
+        Vec::from_iter((0..script.servers()).map(|server| {
+            let client = script.client(PARTITIONED);
+            let lock = script.hold_unattended(client, &format!("{name}-{server}"));
+            Hold { client, lock }
+        }))
+    });
 
     script.inject(&Plan {
         target: Targets(vec![Target::Leader, worker(PARTITIONED)]),
         ..partition.clone()
     });
+    keep_renewing(&mut script, &early);
     script.contend_through_every_server(PARTITIONED, &[free]);
     script.contend_through_every_server(RIVALS, &locks);
-    for lock in late_locks {
-        script.rival(RIVALS, vec![lock], 0.01, 0.1);
+    for hold in early.iter().chain(&late) {
+        script.rival(RIVALS, vec![hold.lock.clone()], 0.01, 0.1);
     }
 
-    // These holders begin to renew only once there is a new leader. An earlier renewal would wait
-    // for a majority and fail, and its client would then turn to another server.
+    // An early renewal may wait for a majority and fail, and its client then turns to another
+    // server. These holders therefore begin only once there is a new leader.
     script.push([Step::AwaitLeader {}]);
-    for client in late_holders {
-        let every = Span::Ttl(0.01);
-        script.push([Step::KeepRenewing { client, every }]);
-    }
+    keep_renewing(&mut script, &late);
 
     // A new leader may restart every lease, so those that the old one renews end a lease later.
     script.wait(Span::Ttl(1.2));
@@ -316,6 +341,13 @@ fn isolated_leader(rounds: &mut Rounds, partition: &Plan) {
     script.push([Step::AwaitTries { locks }]);
 
     script.finish(false);
+}
+
+fn keep_renewing(script: &mut Script<'_>, holds: &[Hold]) {
+    script.push(holds.iter().map(|hold| Step::KeepRenewing {
+        client: hold.client,
+        every: Span::Ttl(0.01),
+    }));
 }
 
 /// Exposes a deposed leader that acts on its old state, for example by ending leases that its

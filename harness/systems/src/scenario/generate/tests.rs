@@ -118,11 +118,14 @@ fn no_seed_or_duration_changes_the_situations() {
         ),
         (
             "kill,power-cut",
-            "renewal late-renewal restart restart-in-silence power-cut power-cut-in-silence",
+            "renewal late-renewal dead-reader restart restart-in-silence power-cut power-cut-in-silence",
         ),
     ] {
         let first = situations(list, 1);
-        let names: Vec<&str> = first.iter().map(|each| each.name.as_str()).collect();
+        let mut names: Vec<&str> = first.iter().map(|each| each.name.as_str()).collect();
+        for always in ["handoff", "readers", "last-permit", "reentry"] {
+            names.remove(names.iter().position(|name| *name == always).unwrap());
+        }
         assert_eq!(names.join(" "), wanted);
         assert!((2..30).all(|seed| situations(list, seed) == first));
     }
