@@ -19,6 +19,8 @@ from run import Client, Run, read_clients, select
 from timed_run import timed_run
 
 NO_SYSTEM = "none"
+# Several of the services are themselves unsafe if their servers get `clock` or `kill`, whatever the client does.
+FAULTS = "pause,partition,client-kill"
 
 
 def last_line(log: Path) -> str:
@@ -64,8 +66,7 @@ def main() -> int:
     parser.add_argument("--out", type=Path, default=Path("runs"), help="where to create the folder of results")
     parser.add_argument("--jobs", type=int, default=1, help="how many clients run at once (default: 1)")
     parser.add_argument("--seed", type=int, default=1, help="the seed of every run (default: 1)")
-    # Several of the services are themselves unsafe under `clock` and `kill`, whatever the client does.
-    parser.add_argument("--faults", default="pause,partition", help="the list of faults (default: pause,partition)")
+    parser.add_argument("--faults", default=FAULTS, help=f"the list of faults (default: {FAULTS})")
     parser.add_argument("--duration", default="20s", help="the length of each run's load (default: 20s)")
     parser.add_argument("--rate", default="50", help="cycles per second (default: 50)")
     args = parser.parse_args()
