@@ -319,11 +319,12 @@ fn isolated_leader(rounds: &mut Rounds, partition: &Plan) {
         }))
     });
 
+    // The proof of a partition can take as long as an election, so these renewals begin before it.
+    keep_renewing(&mut script, &early);
     script.inject(&Plan {
         target: Targets(vec![Target::Leader, worker(PARTITIONED)]),
         ..partition.clone()
     });
-    keep_renewing(&mut script, &early);
     script.contend_through_every_server(PARTITIONED, &[free]);
     script.contend_through_every_server(RIVALS, &locks);
     for hold in early.iter().chain(&late) {
