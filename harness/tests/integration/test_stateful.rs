@@ -123,6 +123,14 @@ fn a_day_passes_for_a_counter_that_expires() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn a_skewed_clock_accuses_no_wait_until_a_time_of_day() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = test(dir.path(), "--case clock-ahead", "WaitsUntilTimeOfDay");
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn a_day_passes_for_a_pooled_session() {
     let phrases = ["sees a day pass", "out of any pool"];
     assert_finds("RetiresOldSession", "held-for-a-day", &phrases);

@@ -1,5 +1,6 @@
 """Redis locks whose bugs depend on what their process has been through. The argument names one."""
 
+import ctypes
 import os
 import secrets
 import socket
@@ -197,6 +198,19 @@ class Watchdog(Correct):
         released = super().release(held)
         held.handle.set()
         return released
+
+
+class WaitsUntilTimeOfDay(Watchdog):
+    """Times its renewals as `sem_timedwait` does, and with it `Event.wait` in some builds of Python."""
+
+    def keep(self, ask, held):
+        realtime, absolute = 0, 1
+        with suppress(OSError):
+            while not held.handle.is_set():
+                until = (ctypes.c_long * 2)(*divmod(time.time_ns() + round(ask.ttl / 3 * 1e9), 10**9))
+                ctypes.CDLL(None).clock_nanosleep(realtime, absolute, until, None)
+                if not held.handle.is_set():
+                    self.call("EVAL", RENEW, 1, ask.key, held.owner, round(ask.ttl * 1000))
 
 
 class CountsSeparately(Correct):

@@ -63,7 +63,16 @@ pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "clock-ahead",
         description: "A's wall clock is ahead when it tries a held lock",
-        actions: |lock| vec![skew(lock, AHEAD), Acquire(B, LOCK), Try(A, LOCK), Regain],
+        actions: |lock| {
+            // The kernel's clock is not skewed, so a wait until a time of day lasts too long. A
+            // correct library may time its renewals in that way, and must then not hold the lock.
+            let last = if lock.facts.self_renewing {
+                Kill(A)
+            } else {
+                Regain
+            };
+            vec![skew(lock, AHEAD), Acquire(B, LOCK), Try(A, LOCK), last]
+        },
         ..CLOCK
     },
     Sequence {
