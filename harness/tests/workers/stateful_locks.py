@@ -209,8 +209,12 @@ class WaitsUntilTimeOfDay(Watchdog):
             while not held.handle.is_set():
                 until = (ctypes.c_long * 2)(*divmod(time.time_ns() + round(ask.ttl / 3 * 1e9), 10**9))
                 ctypes.CDLL(None).clock_nanosleep(realtime, absolute, until, None)
-                if not held.handle.is_set():
-                    self.call("EVAL", RENEW, 1, ask.key, held.owner, round(ask.ttl * 1000))
+                if not self.call("EVAL", RENEW, 1, ask.key, held.owner, round(ask.ttl * 1000)):
+                    break
+        ask.lose("the lock was not renewed")
+
+    def is_held(self, held):
+        return True
 
 
 class CountsSeparately(Correct):
