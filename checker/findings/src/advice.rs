@@ -106,8 +106,8 @@ pub const ERROR_IS_ONE_VOTE: Advice = Advice::new(
 pub const TOKEN_PER_HOLD: Advice = Advice::new(
     "token-per-hold",
     "Use a new owner token for every acquire, and keep it with that hold, where no other caller \
-     can replace it. Check it in the same atomic step that releases the lock or cleans up after a \
-     refusal.",
+     can replace it. Otherwise a release or a clean-up can carry the next holder's token, and pass \
+     the owner check.",
 );
 pub const REPORT_RELEASE: Advice = Advice::new(
     "report-release",

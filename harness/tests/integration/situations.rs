@@ -102,7 +102,7 @@ fn a_renewal_at_the_end_of_a_lease_must_count() {
 
     let (code, text) = run_python_lock("none", "Renews");
     assert!(
-        code == 0 && text.contains("2 of 2 scripted situations"),
+        code == 0 && text.contains("3 of 3 scripted situations"),
         "{text}"
     );
 }

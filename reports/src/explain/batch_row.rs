@@ -5,13 +5,15 @@ use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_findings::Results;
 use fencepost_findings::gaps::some_of;
 
+use super::suite::aliases::with_lock_alias;
 use super::suite::findings::notes;
 use super::{passed, run_findings};
 use crate::read::batch::row::{Came, Planned, Row, UNTESTED};
 
 /// The row of `results`, without any figures. `verdict` is that of a run, or of a test's only case.
 pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile>) -> Row {
-    let mut row = Row::new(planned, Came::Judged(results.outcome()), results.reason());
+    let reason = with_lock_alias(&results.reason());
+    let mut row = Row::new(planned, Came::Judged(results.outcome()), reason);
     row.promises = Some(results.lock.clone());
     row.own_store.clone_from(&results.store);
     row.figures.version = Some(results.lock.version.clone());
@@ -47,7 +49,7 @@ pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile
 
 #[cfg(test)]
 mod tests {
-    use fencepost_findings::{CaseResult, CaseStatus, GapCause, RunSummary};
+    use fencepost_findings::{CaseResult, CaseStatus, Failure, GapCause, RunSummary};
     use serde_json::json;
 
     use super::*;
@@ -74,6 +76,22 @@ mod tests {
 
             assert!(said.contains(wanted), "{said}");
         }
+    }
+
+    #[test]
+    fn a_reason_calls_the_lock_what_the_trace_does() {
+        let mut failed = CaseResult::new("release", String::new(), "release");
+        failed.status = CaseStatus::Failed;
+        failed.reason = "C was granted lock \"fp4be088a8-0001\"".into();
+        failed.failure = Some(Failure::new("fair", "release", failed.reason.clone(), 0));
+        let results = Results {
+            cases: vec![failed],
+            ..Results::default()
+        };
+
+        let row = row_of(&Planned::default(), &results, None);
+
+        assert!(row.reason.contains("lock \"lock\""), "{}", row.reason);
     }
 
     #[test]

@@ -130,7 +130,7 @@ fn parts_of_run(account: &Account) -> Vec<Part> {
     let remedy = account.headline.remedy;
     parts.extend(remedy.map(|remedy| Part::Prose("What to do: ", remedy.text.into())));
     let demonstration = account.demonstration.clone();
-    parts.extend(demonstration.map(|command| Part::Exact("To see it, run: ", command)));
+    parts.extend(demonstration.map(|command| Part::Exact("To see the fix work, run: ", command)));
     parts
 }
 

@@ -241,7 +241,7 @@ impl Digest {
         let Some(command) = &self.command else {
             return paragraph(self.remedy);
         };
-        let mut lines = paragraph(&format!("{} To see it, run:", self.remedy));
+        let mut lines = paragraph(&format!("{} To see the fix work, run:", self.remedy));
         lines.push(format!("  {}", printable(command)));
         lines
     }

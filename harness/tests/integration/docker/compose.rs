@@ -229,7 +229,7 @@ fn a_mounted_file_is_not_taken_for_misplaced_data() {
     );
     fs::write(project.path().join("unused.conf"), "port 6379").unwrap();
     let line = "run --system service.toml --faults power-cut --duration 2s --rate 20 --best-effort --seed 1";
-    expect(project.path(), line, 1, "4 of 4 scripted situations");
+    expect(project.path(), line, 1, "5 of 5 scripted situations");
 }
 
 #[test]

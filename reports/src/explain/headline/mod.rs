@@ -462,7 +462,7 @@ impl Lines {
     pub fn of(run: &Run) -> Lines {
         let said = of(run);
         let remedy = said.remedy.map(|r| match remedy::command(r, run) {
-            Some(command) => format!("{} To see it, run: {command}", r.text),
+            Some(command) => format!("{} To see the fix work, run: {command}", r.text),
             None => r.text.to_owned(),
         });
         Lines {

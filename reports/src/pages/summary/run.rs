@@ -70,7 +70,7 @@ fn add_explanation(document: &mut Markdown, run: &Run) {
     };
     document.paragraph(advice.text);
     if let Some(command) = remedy::command(advice, run) {
-        document.paragraph("To see it, run:");
+        document.paragraph("To see the fix work, run:");
         document.code([command]);
     }
 }
@@ -108,9 +108,11 @@ fn figures(run: &Run) -> Vec<String> {
         let target = figures
             .target_rate
             .map_or(String::new(), |t| format!(" (target: {})", rate(t)));
+        // Like the other views, this leaves out the cycles that failed.
+        let measured = figures.rate.filter(|measured| measured.seconds > 0.0);
         lines.push(format!(
             "{} lock cycles/s{target}; {} requests/s over {:.1} s",
-            rate(figures.achieved_rate),
+            rate(measured.map_or(figures.achieved_rate, |measured| measured.served())),
             rate(figures.requests_per_s),
             figures.load_s
         ));
