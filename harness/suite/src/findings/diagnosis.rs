@@ -57,8 +57,7 @@ pub(super) struct Diagnosis {
     /// A killed holder's lock was granted again when its lease ended, but the holder had reported
     /// a later expiry.
     pub counts_from_response: bool,
-    /// Whether two clients held the lock for longer than a whole lease.
-    pub overlaps_for_a_lease: bool,
+    pub is_self_renewing: bool,
     /// Whether the client under test was killed before one of its requests reached the server.
     pub was_cut_off: bool,
     /// Whether the client uses a quorum, so that a request may have failed on only some servers.
@@ -147,7 +146,7 @@ pub(super) fn diagnose(
     let diagnosis = Diagnosis {
         counts_from_response: failure.holder_was_killed
             && grant.is_some_and(|grant| past.lasts_only_from_response(grant, time)),
-        overlaps_for_a_lease: (run.lease.ttl_ms).is_some_and(|ttl| overlap_ms(verdict) > ttl),
+        is_self_renewing: run.system.self_renewing,
         was_cut_off: case.id.ends_with("/kill-before"),
         uses_quorum: past.uses_quorum,
         failure,
@@ -168,13 +167,6 @@ pub(super) fn diagnose(
         ..Diagnosis::default()
     };
     diagnosis.with_requests(dir, run, &past)
-}
-
-/// For how long two clients provably held the lock. The case may end while both still hold it, so
-/// only this lower bound is useful.
-fn overlap_ms(verdict: &VerdictFile) -> u64 {
-    let leadership = verdict.leadership().first();
-    leadership.map_or(0, |lock| lock.two_leaders.at_least.total as u64 / 1_000_000)
 }
 
 /// The operation that caused the violation. The first rule that applies decides. `None` leaves the
@@ -373,7 +365,9 @@ fn refine(
             );
         }
         _ if is_double => {
-            let ms = overlap_ms(verdict);
+            // The case may end while both still hold the lock, so only the lower bound is useful.
+            let leadership = verdict.leadership().first();
+            let ms = leadership.map_or(0, |l| l.two_leaders.at_least.total / 1_000_000);
             if ms > 0 {
                 failure.explanation += &format!("; both held it for at least {ms} ms");
             }

@@ -176,10 +176,11 @@ const FIXES: &[Fix] = &[
     Fix {
         advice: advice::COUNT_FROM_REQUEST,
         fits: |d| {
-            // A client that counts from the response still gives up a lease after it.
-            let never_gives_up = d.is_stale_claim() && d.hit_acquire && d.overlaps_for_a_lease;
+            // A short trace does not show whether a watchdog has a wrong deadline or none. The next
+            // advice covers both.
+            let needs_deadline = d.is_stale_claim() && d.is_self_renewing;
             let is_late =
-                d.follows(LATE_RESPONSES) && d.role != Some(Role::StaleRenewal) && !never_gives_up;
+                d.follows(LATE_RESPONSES) && d.role != Some(Role::StaleRenewal) && !needs_deadline;
             d.shows(Kind::TwoHolders) && !d.is_in(Release) && (is_late || d.counts_from_response)
         },
     },

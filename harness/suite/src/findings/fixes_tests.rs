@@ -68,7 +68,7 @@ token-per-hold | granted release fault=late-request | varies-token
 report-release | not-owner release | renew
 atomic-release | granted release stale-release | shares-token
 count-from-request | granted fault=delay-response | stale-renewal
-count-from-request | claimed in-acquire fault=delay-response | long-overlap
+count-from-request | claimed fault=delay-response | self-renewing
 own-deadline | claimed fault=outage | counts-from-response
 renew-every-hold | lost renew later-hold silent | not-silent
 retry-renewal | lost renew fault=error-reply | retries
@@ -107,7 +107,7 @@ fn add_fact(d: &mut Diagnosis, fact: &str) {
         "silent" | "not-silent" => d.was_silent = fact == "silent",
         "in-acquire" | "after-acquire" => d.hit_acquire = fact == "in-acquire",
         "counts-from-response" => d.counts_from_response = true,
-        "long-overlap" => d.overlaps_for_a_lease = true,
+        "self-renewing" => d.is_self_renewing = true,
         "within-process" => d.is_within_process = true,
         "cut-short" => d.was_cut_short = true,
         "cut-off" => d.was_cut_off = true,
