@@ -211,10 +211,22 @@ impl Moment {
         chosen.extend(spread(&others, TRIES - chosen.len(), seed));
 
         match self.points {
-            Points::Ranked(rank) => Vec::from_iter(chosen.into_iter().cycle().nth(rank)),
+            Points::Ranked(rank) => {
+                // A phase has only a few tries, which would not get as far as its last points.
+                let first = spread(&after_renames(points), 1, seed);
+                chosen.retain(|at| !first.contains(at));
+                Vec::from_iter([first, chosen].concat().into_iter().cycle().nth(rank))
+            }
             _ => chosen,
         }
     }
+}
+
+/// The positions of the points that follow a rename. A rename publishes a new file, such as a
+/// snapshot, with which the other files do not agree yet.
+fn after_renames(points: &[Breakpoint]) -> Vec<usize> {
+    let follows_rename = |at: &usize| points[at - 1].operation.kind == Mutation::Rename;
+    (1..points.len()).filter(follows_rename).collect()
 }
 
 /// Whether the point at the position `at` is tried before the others. It must be the first point of

@@ -285,6 +285,22 @@ fn the_operations_of_a_start_are_no_points_in_whichever_order_they_come() {
 }
 
 #[test]
+fn the_first_try_follows_a_rename() {
+    let created = "abcdefghij".chars();
+    let mut operations =
+        Vec::from_iter(created.map(|file| Operation::new(Mutation::Create, &file.to_string())));
+    operations.push(Operation::new(Mutation::Rename, "snapshot.tmp"));
+    operations.push(Operation::new(Mutation::Sync, "snapshots"));
+    let points = crash_points(&operations, &[]);
+
+    let mut moment: Moment = "install".parse().unwrap();
+    moment.points = super::moment::Points::Ranked(0);
+    for seed in 0..10 {
+        assert_eq!(moment.choose(&points, seed), [points.len() - 1]);
+    }
+}
+
+#[test]
 fn consecutive_seeds_reach_every_crash_point() {
     let moment: Moment = "load".parse().unwrap();
     let point = |nth: usize| {
