@@ -85,9 +85,6 @@ fn check(model: &str, path: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // Like the command, it uses no huge pages for a short history.
-    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 0);
-
     let args: Vec<String> = std::env::args().skip(1).collect();
     match &args[..] {
         [verb, events, path] if verb == "write" => Ok(mutex(events.parse()?, Path::new(path))?),

@@ -9,12 +9,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// a second, the checker's memory would still be counted while the report is rendered.
 const PURGE_DELAY_MS: std::ffi::c_long = 25;
 
-/// The setting with which the allocator also returns a part of a huge page.
-const SPLIT_HUGE_PAGES: std::ffi::c_long = 1;
-
 fn main() -> ExitCode {
-    fencepost_systems::host::huge_pages::forbid();
-    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, SPLIT_HUGE_PAGES);
     mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
     fencepost::cli::main()
 }

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use fencepost_checker::exit;
-use fencepost_checker::judge::history_of;
 use fencepost_findings::FINDINGS_FILE;
 use fencepost_findings::file::{write_whole, write_whole_with};
 use fencepost_history::body::{self, Body, Call};
@@ -12,7 +11,6 @@ use fencepost_history::{EventType, F, Refusal, Status, Value};
 use fencepost_reports::terminal::Digest;
 use fencepost_reports::{Pass, row};
 use fencepost_secrets::passwords::mask_json;
-use fencepost_systems::host::huge_pages;
 use fencepost_testbed::RunError;
 use fencepost_testbed::record::{RunFolder, events};
 use fencepost_workloads::protocol::Item;
@@ -126,7 +124,6 @@ fn note<E: std::fmt::Display>(unsaved: &mut Vec<String>, what: &str, written: Re
 /// # Errors
 /// If it does not hold a run.
 fn judge(folder: &RunFolder) -> Result<(fencepost_checker::verdict::VerdictFile, Pass), RunError> {
-    huge_pages::allow_for(&history_of(&folder.dir));
     Pass::judge(&folder.dir).map_err(|e| RunError::Judge {
         dir: folder.dir.display().to_string(),
         cause: e.to_string(),

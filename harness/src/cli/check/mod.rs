@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use fencepost_checker::judge::{JudgeError, history_of};
+use fencepost_checker::judge::JudgeError;
 use fencepost_checker::{
     CheckError, Engine, Intake, Leases, MODELS, ModelEntry, ModelKind, Options, Outcome, OwnerBy,
     exit,
@@ -26,7 +26,6 @@ use fencepost_history::{F, ReadError, Value, Writer, units};
 use fencepost_reports::Pass;
 use fencepost_reports::terminal::Digest;
 use fencepost_secrets::out::raw;
-use fencepost_systems::host::huge_pages;
 use fencepost_systems::outputs;
 use fencepost_systems::scenario::absolute_time;
 
@@ -160,7 +159,6 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
     if let Err(e) = outputs::check_files(dir, &["verdict.json", FINDINGS_FILE]) {
         return fail(exit::USAGE, e);
     }
-    huge_pages::allow_for(&history_of(dir));
     let (verdict, mut pass) = match Pass::judge(dir) {
         Ok(v) => v,
         Err(e @ JudgeError::Read { .. }) => return fail(exit::USAGE, e),

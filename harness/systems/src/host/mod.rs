@@ -19,7 +19,6 @@ mod disk;
 pub mod docker;
 mod error;
 pub mod external;
-pub mod huge_pages;
 mod id;
 pub(crate) mod images;
 mod isolate;
