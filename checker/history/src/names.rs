@@ -5,6 +5,12 @@
 /// The prefix of an operation's `error` if its worker exited, broke the protocol or hung.
 pub const WORKER_GONE: &str = "its worker ";
 
+/// The name of the check for lost updates, as a key of `expect` in `run.json`.
+pub const LOST_UPDATE: &str = "lost-update";
+
+/// The `error` of an operation that the controller stopped waiting for, because the run was over.
+pub const RUN_ENDED: &str = "no answer when the run ended";
+
 /// Whether an operation was cut short by the failure of its worker. Such an error is no evidence
 /// about the service.
 pub fn worker_gone(error: Option<&str>) -> bool {

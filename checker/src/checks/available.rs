@@ -4,13 +4,14 @@
 //!
 //! A period is fault-free before the first fault, and once the allowed recovery time has passed
 //! after every fault. `busy` and a waiter's expired session are valid responses, not failures.
-//! Operations of the warm-up are not counted, and neither are those cut short by a worker's exit.
-//! Under load, a request that met the server's limit of connections is a gap in `coverage`.
+//! Operations of the warm-up are not counted, and neither are those cut short by a worker's exit or
+//! by the end of the run. An operation that completes after the load has ended counts like any
+//! other. Under load, a request that met the server's limit of connections is a gap in `coverage`.
 
 use std::collections::BTreeMap;
 
 use fencepost_history::body::Phase;
-use fencepost_history::names::worker_gone;
+use fencepost_history::names::{RUN_ENDED, worker_gone};
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, Refusal, RunFile};
 
@@ -62,7 +63,8 @@ struct Available {
     /// of a lock that nobody held.
     last: Option<Stamp>,
     vain: Option<Stamp>,
-    drained: bool,
+    is_load_over: bool,
+    is_shutting_down: bool,
     serving: Serving,
 }
 
@@ -80,7 +82,9 @@ impl Available {
         if !self.faulted {
             self.calm.add(cx, op, failed);
         }
-        self.serving.answered(cx, op, kind);
+        if !self.is_load_over {
+            self.serving.answered(cx, op, kind);
+        }
         let worker = op.worker.map(|w| self.workers.entry(w).or_default());
         let Some(healed) = self.healed else {
             if let Some(w) = worker {
@@ -163,7 +167,8 @@ impl Available {
                 }
             }
             Some(phase) if phase.is_over() => {
-                self.drained = true;
+                self.is_load_over = true;
+                self.is_shutting_down |= phase.ends_all();
                 self.serving.end(fold, now);
             }
             _ => {}
@@ -249,8 +254,9 @@ fn refusal(error: &str) -> bool {
 impl Check for Available {
     fn event(&mut self, cx: &Cx<'_>) {
         match &cx.seen.what {
-            What::Done(op, kind) if !self.drained => {
-                let is_cut_short = worker_gone(cx.event.error.as_deref());
+            What::Done(op, kind) if !self.is_shutting_down => {
+                let error = cx.event.error.as_deref();
+                let is_cut_short = worker_gone(error) || error == Some(RUN_ENDED);
                 if is_cut_short || cx.fold.is_cold(op.invoke) || met_connection_limit(cx) {
                     return;
                 }

@@ -67,9 +67,17 @@ fn every_kind_of_operation_is_to_be_answered_and_a_right_refusal_is_an_answer() 
 }
 
 #[test]
-fn nothing_is_demanded_once_the_load_is_over() {
-    fail(served().phase("load"), 3, "acquire", "down").violates(CHECK);
-    fail(served().phase("drain"), 3, "acquire", "down").holds(CHECK);
+fn failures_count_until_the_run_shuts_down() {
+    for f in ["acquire", "write"] {
+        for phase in ["load", "drain"] {
+            fail(served().phase(phase), 3, f, "down").violates(CHECK);
+        }
+        for phase in ["interrupted", "final"] {
+            fail(served().phase(phase), 3, f, "down").holds(CHECK);
+        }
+        let abandoned = fencepost_history::names::RUN_ENDED;
+        fail(served().phase("drain"), 3, f, abandoned).holds(CHECK);
+    }
 }
 
 #[test]

@@ -44,7 +44,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use fencepost_checker::checks::SERVERS_RUN_ON;
-use fencepost_history::{Event, Milestone, body};
+use fencepost_history::{Event, Milestone, body, names};
 use fencepost_nemesis::schedule::{Action, Scheduler};
 use fencepost_testbed::record::{Recorder, events};
 use tokio::sync::mpsc as tokio_mpsc;
@@ -342,7 +342,7 @@ impl Core {
                 router.load.end(now);
                 router.recording.record(events::phase(body::Phase::Drain));
             }
-            Phase::Closing => router.close_workers("no answer when the run ended"),
+            Phase::Closing => router.close_workers(names::RUN_ENDED),
             Phase::Setup | Phase::WarmUp | Phase::Situations | Phase::Load | Phase::Done => {}
         }
     }
