@@ -9,8 +9,9 @@
 
 use std::collections::BTreeSet;
 
+use fencepost_history::names::LOST_UPDATE;
 use fencepost_history::run::Excuse;
-use fencepost_history::{FaultKind, RunFile, Stamp};
+use fencepost_history::{Expected, FaultKind, RunFile, Stamp};
 
 use super::faults::{Fault, Faults};
 use super::leaders::Leaders;
@@ -44,12 +45,22 @@ const SETTLING: i64 = 3_000_000_000;
 pub(super) struct Excuses {
     allowed: Vec<Excuse>,
     weaknesses: Vec<Excuse>,
-    /// The store relies on a fencing token, but nobody has promised that the lock has one.
+    /// See [`token_is_optional`].
     token_is_optional: bool,
     /// The store is the worker's own, and keeps its data on the lock's servers.
     pub(super) store_shares_servers: bool,
     /// The number of servers, if it is known.
     nodes: Option<u64>,
+}
+
+/// Whether a fault can excuse the late write of a grant without a token, which the reference store
+/// cannot reject. That never applies to a lock that promises tokens. If the scenario expects that
+/// no update is lost, it applies only to a lock that is declared to have none.
+pub(crate) fn token_is_optional(run: &RunFile) -> bool {
+    let relies_on_token = run.store.fenced && run.store.own.is_none();
+    let expects_no_loss = run.expect.get(LOST_UPDATE) == Some(&Expected::Holds);
+    let is_required = run.fence_declared || (run.system.fence && expects_no_loss);
+    relies_on_token && !is_required
 }
 
 impl Excuses {
@@ -66,7 +77,7 @@ impl Excuses {
         Excuses {
             allowed: listed.copied().filter(fits).collect(),
             weaknesses: run.rules.weaknesses.clone(),
-            token_is_optional: run.store.fenced && !run.fence_declared && own_store.is_none(),
+            token_is_optional: token_is_optional(run),
             store_shares_servers: own_store.is_some_and(|own| own.service.is_none()),
             nodes: run.nodes,
         }

@@ -68,7 +68,7 @@ use self::archive::Grants;
 use self::book::Book;
 pub use self::client::{Clients, Naming, Who};
 use self::excuses::Excuses;
-pub(crate) use self::excuses::{Candidate, Harm};
+pub(crate) use self::excuses::{Candidate, Harm, token_is_optional};
 pub use self::faults::{Fault, Faults, Scope};
 pub use self::grant::{End, Grant, GrantId, KeyId};
 use self::leaders::Leaders;

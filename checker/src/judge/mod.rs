@@ -461,6 +461,7 @@ impl Judging {
             untested.retain(|own| never_applied.iter().all(|other| other.name != own.name));
             untested.extend(never_applied);
         }
+        self.tokens.require(run, &mut checks);
         outcome::expect(run, &mut checks);
         let occurrences = take_occurrences(&mut checks);
         self.warnings.extend(self.tokens.note(run));

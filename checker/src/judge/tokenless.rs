@@ -1,13 +1,16 @@
 //! Detects that a user's lock returns no fencing tokens, and warns of that. A store cannot reject
-//! the late write of such a lock, so a fault can excuse a lost update.
+//! the late write of such a lock, so a fault may excuse a lost update.
 //!
 //! For example, most Redis lock libraries have no token, although Fencepost's built-in Redis client
 //! has one.
 
+use std::collections::BTreeMap;
+
 use fencepost_history::RunFile;
 
-use crate::checks::LOST_UPDATE;
-use crate::fold::{Fold, Seen};
+use crate::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED, unknown};
+use crate::fold::{Fold, Seen, token_is_optional};
+use crate::verdict::{CheckResult, Expected};
 
 /// The prefix of the note in [`VerdictFile::warnings`](crate::verdict::VerdictFile::warnings) about
 /// a lock without a token.
@@ -34,10 +37,21 @@ impl Tokens {
         run.foreign_worker && !run.fence_declared && self.granted && !self.any_token
     }
 
+    /// Makes it a gap if the scenario is meant to show that the store rejects old tokens, and the
+    /// lock has turned out to have none. A lock that declares this is refused before the run.
+    pub(super) fn require(&self, run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) {
+        let needs_tokens = run.expect.get(STALE_FENCE_ACCEPTED) == Some(&Expected::Holds);
+        if needs_tokens
+            && self.absent(run)
+            && let Some(check) = checks.get_mut(STALE_FENCE_ACCEPTED)
+        {
+            *check = unknown(format!("{NO_TOKEN}, which this scenario needs"));
+        }
+    }
+
     /// What the user must know about this run, if the lock has no token.
     pub(super) fn note(&self, run: &RunFile) -> Option<String> {
-        let relies_on_token = run.store.fenced && run.store.own.is_none();
-        if self.absent(run) && relies_on_token && run.faults_planned > 0 {
+        if self.absent(run) && token_is_optional(run) && run.faults_planned > 0 {
             return Some(format!(
                 "{NO_TOKEN}, so the store cannot reject a late write; the token checks do not apply and {LOST_UPDATE} is waived during a fault"
             ));

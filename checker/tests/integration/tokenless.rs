@@ -10,7 +10,7 @@ fn run_file() -> Value {
         "format": 1, "foreign_worker": true, "faults_planned": 1,
         "system": {"name": "redis", "lease": true, "fence": true},
         "store": {"kind": "witness", "fenced": true}, "lease": {"ttl_ms": 1000},
-        "expect": {"lost-update": "holds", "fence-monotonic": "holds", "double-holder": "any",
+        "expect": {"fence-monotonic": "holds", "double-holder": "any",
                    "lease-overrun": "any", "stale-fence-accepted": "any", "linearizable": "any"},
     })
 }
@@ -132,4 +132,29 @@ fn a_declared_token_is_required() {
             .contains("without a token")
     );
     assert!(v.warnings.is_empty(), "{:?}", v.warnings);
+}
+
+#[test]
+fn only_a_declared_lack_of_tokens_excuses_a_loss_that_the_scenario_forbids() {
+    let mut run = run_file();
+    run["expect"]["lost-update"] = json!("holds");
+
+    let undeclared = verdict(&run, &history(NONE));
+    assert_eq!(undeclared.outcome, Outcome::Violated);
+    assert!(undeclared.reason.starts_with("lost-update"));
+    assert!(undeclared.warnings.iter().all(|w| !w.contains("waived")));
+
+    run["system"]["fence"] = json!(false);
+    assert_eq!(verdict(&run, &history(NONE)).outcome, Outcome::AsExpected);
+}
+
+#[test]
+fn a_scenario_about_tokens_does_not_pass_without_them() {
+    let mut run = run_file();
+    run["expect"]["stale-fence-accepted"] = json!("holds");
+
+    let v = verdict(&run, &history(NONE));
+
+    assert_eq!(v.outcome, Outcome::Unknown, "{}", v.to_json());
+    assert!(v.reason.contains("which this scenario needs"));
 }

@@ -30,7 +30,7 @@ use crate::packed::Packed;
 use crate::verdict::{Culprit, Role};
 
 pub(crate) const ENTRY: Entry = Entry {
-    name: "lost-update",
+    name: fencepost_history::names::LOST_UPDATE,
     about: "two updates started from the same value, or an acknowledged one is missing at the end",
     new: |run| Box::new(LostUpdate::new(run, true)),
     live: Some(|run| Box::new(LostUpdate::new(run, false))),
