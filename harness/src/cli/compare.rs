@@ -16,8 +16,8 @@ use crate::batch::{Row, Saved, noise, table};
 
 /// Show the differences between tests, runs, gates or matrices
 ///
-/// This lists the findings that are new, fixed and unchanged. For two tests, or two runs of one
-/// scenario on one service, the exit code is 1 if the second has a new one.
+/// This lists the findings that are new, fixed and unchanged. The exit code is 1 if any
+/// result has a finding that is new compared with the first.
 ///
 /// Runs are paired by scenario, service and settings. If one of these differs between all runs, it
 /// is the subject of the comparison. A result is called better or worse only if it differs by more
@@ -53,14 +53,7 @@ pub(crate) fn main(args: &Args) -> Exit {
         has_new_finding |= compare_findings(first, other).or_fail(exit::MALFORMED)?;
     }
 
-    let is_same_job = match &all[..] {
-        [a, b] if a.is_single && b.is_single => {
-            !has_figures || a.rows[0].planned.kind() == b.rows[0].planned.kind()
-        }
-        _ => false,
-    };
-    let has_failed = is_same_job && has_new_finding;
-    Ok(ExitCode::from(if has_failed {
+    Ok(ExitCode::from(if has_new_finding {
         exit::VIOLATED
     } else {
         exit::OK

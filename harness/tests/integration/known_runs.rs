@@ -120,7 +120,9 @@ fn an_accepted_run_passes_until_its_bug_is_fixed_in_strict_mode() {
     // Gates are paired by their scenarios, whatever their runs' folders are called.
     write("seeded.toml", &format!("{runs}seed = 7\n"));
     output(dir, "ci seeded.toml --out seeded", 1);
-    assert!(output(dir, "compare gate seeded", 0).contains("NEW"));
+    assert!(output(dir, "compare gate seeded", 1).contains("NEW"));
+    assert!(output(dir, "compare seeded gate", 0).contains("0 new"));
+    assert!(output(dir, "compare gate gate seeded", 1).contains("NEW"));
 }
 
 #[test]
