@@ -28,7 +28,7 @@ pub use self::pages::{
     junit, markdown, picture, review, riskmap, shelf, suite, terminal, track_record,
 };
 pub use self::read::Pass;
-pub use self::read::batch::{limits, row};
+pub use self::read::batch::{limits, row, thresholds};
 pub use self::read::rate::Rate;
 pub use self::read::scan::outage::{Outage, Outages};
 

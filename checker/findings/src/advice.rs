@@ -11,6 +11,8 @@ pub struct Advice {
     pub text: &'static str,
     /// A built-in scenario that shows what difference it makes.
     pub scenario: Option<&'static str>,
+    /// What that scenario shows, as the end of the words "To see".
+    pub shows: &'static str,
 }
 
 impl Advice {
@@ -19,6 +21,7 @@ impl Advice {
             name,
             text,
             scenario: None,
+            shows: "the fix work",
         }
     }
 
@@ -27,6 +30,10 @@ impl Advice {
             scenario: Some(scenario),
             ..self
         }
+    }
+
+    const fn showing(self, shows: &'static str) -> Advice {
+        Advice { shows, ..self }
     }
 }
 
@@ -293,6 +300,7 @@ pub const TOKENS_WERE_CHECKED: Advice = Advice::new(
     "tokens-were-checked",
     "The store checks fencing tokens. A store that does not check them accepts the same write.",
 )
+.showing("that happen")
 .shown_by("kleppmann-pause");
 pub const ISSUE_TOKENS: Advice = Advice::new(
     "issue-tokens",

@@ -13,7 +13,8 @@ use fencepost_nemesis::schedule::{Line, Plan, read_lines};
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
 use fencepost_reports::markdown::headline_of;
 use fencepost_reports::row::{Planned, Row, UNTESTED};
-use fencepost_reports::{Rate, row_of};
+use fencepost_reports::thresholds::Thresholds;
+use fencepost_reports::{Rate, ReportError, render, row_of};
 use fencepost_systems::scenario::{Scenario, Workload};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -132,7 +133,26 @@ pub fn alone(dir: &Path) -> Result<Row, String> {
         system: ran.system.name.clone(),
         ..plan::planned(&ran.scenario, &ran.scenario.name, ran.seed)
     };
-    row(&planned, dir)
+    Ok(Row {
+        measured: Thresholds::read(dir).map_err(|e| e.to_string())?.measured,
+        ..row(&planned, dir)?
+    })
+}
+
+/// Records in the run's folder what it measured for its thresholds. If it missed one, its reports
+/// are written again, because the run wrote them without knowing of any.
+pub(super) fn save_thresholds(row: &Row, dir: &Path) -> Result<(), ReportError> {
+    if row.measured.is_empty() {
+        return Ok(());
+    }
+
+    let measured = row.measured.clone();
+    let thresholds = Thresholds { measured };
+    thresholds.write(dir)?;
+    if thresholds.missed().is_some() {
+        render(dir)?;
+    }
+    Ok(())
 }
 
 /// Takes the figures from `latency.json`, and the outage and recovery times from the history.

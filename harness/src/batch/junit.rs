@@ -4,10 +4,10 @@
 
 use std::path::Path;
 
-use fencepost_checker::exit;
 use fencepost_checker::verdict::Outcome;
-use fencepost_reports::junit::{case, class, error, failure, mark_as_failed, skipped, text, xml};
-use fencepost_reports::limits::Measured;
+use fencepost_reports::junit::{
+    add_thresholds, case, class, error, failure, mark_as_failed, skipped, text, xml,
+};
 use fencepost_reports::row::{Came, Row};
 use quick_junit::{Report, TestCaseStatus, TestSuite};
 
@@ -26,7 +26,9 @@ pub(crate) fn summed(
         let mut suite = TestSuite::new("baseline");
         for c in compared {
             let kind = if c.is_gap() { "unknown" } else { "over-limit" };
-            suite.add_test_case(case(&c.metric, "baseline", status(c.complaint(), kind)));
+            let complaint = c.complaint();
+            let status = complaint.map_or(TestCaseStatus::success(), |why| failure(kind, &why));
+            suite.add_test_case(case(&c.metric, "baseline", status));
         }
         suites.push(suite);
     }
@@ -60,9 +62,7 @@ fn suite(dir: &Path, row: &Row) -> TestSuite {
     for case in &mut suite.test_cases {
         case.set_classname(class(run));
     }
-    for measured in &row.measured {
-        suite.add_test_case(case(&measured.limit, run, held(measured)));
-    }
+    add_thresholds(&mut suite, run, &row.measured);
     suite
 }
 
@@ -73,16 +73,4 @@ fn without_verdict(row: &Row) -> TestCaseStatus {
         Came::Judged(Outcome::Violated) => failure("violated", &row.reason),
         Came::Judged(_) => error(&row.reason),
     }
-}
-
-fn held(measured: &Measured) -> TestCaseStatus {
-    let unknown = measured.code() == exit::UNKNOWN;
-    status(
-        measured.complaint(),
-        if unknown { "unknown" } else { "over-limit" },
-    )
-}
-
-fn status(complaint: Option<String>, kind: &str) -> TestCaseStatus {
-    complaint.map_or(TestCaseStatus::success(), |why| failure(kind, &why))
 }

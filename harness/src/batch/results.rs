@@ -283,9 +283,12 @@ impl Batch {
         let mut failed = self.file.again.remove(&row.planned.run).unwrap_or_default();
         failed.append(&mut row.failed_before);
         row.failed_before = failed;
+        let saved = folder::save_thresholds(&row, &self.dir.join(&row.planned.run));
+
         self.file.rows.push(row);
         self.sort();
-        self.write()
+        self.write()?;
+        saved.map_err(|e| e.to_string())
     }
 
     fn sort(&mut self) {

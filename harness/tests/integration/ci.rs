@@ -191,6 +191,8 @@ fn a_gate_tells_every_finding_and_hides_none() {
         summary.contains("## raftlock-broken-1: violated") && summary.contains("Finding 1: "),
         "{summary}"
     );
+    assert_eq!(xml.matches("name=\"p50.acquire &lt; 0ms\"").count(), 1);
+    assert_folder_misses_its_threshold(&results.join("raftlock-short-9"));
     // Resuming repeats no run, and gives the same result.
     let again = fencepost(dir.path(), "ci --resume --format github");
     assert_eq!(code(&again), 1, "{}", told(&again));
@@ -207,6 +209,23 @@ fn a_gate_tells_every_finding_and_hides_none() {
         "{}",
         stderr(&taken)
     );
+}
+
+fn assert_folder_misses_its_threshold(run: &Path) {
+    for (report, wanted) in [
+        ("report.html", "Missed a threshold"),
+        ("summary.md", "Missed a threshold"),
+        ("junit.xml", "over-limit"),
+    ] {
+        let text = std::fs::read_to_string(run.join(report)).unwrap();
+        assert!(text.contains(wanted), "{report}");
+    }
+
+    let check = fencepost(run, "check .");
+    assert_eq!(code(&check), 9, "{}", told(&check));
+    let text = unwrapped(&check);
+    assert!(text.contains("FAIL The run missed a threshold"), "{text}");
+    assert!(!text.contains("PASS"), "{text}");
 }
 
 fn assert_unfinished_is_not_green(gate: &Path) {

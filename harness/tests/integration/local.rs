@@ -126,6 +126,10 @@ fn a_store_that_checks_fences_refuses_the_late_write() {
         e["f"] == "write" && e["type"] == "fail" && e["error"] == "stale-fence"
     };
     assert!(history(&dir.path().join("run")).iter().any(refused));
+
+    // The scenario without the check shows the damage, and not a fix.
+    let summary = std::fs::read_to_string(dir.path().join("run/summary.md")).unwrap();
+    assert!(summary.contains("To see that happen, run:"), "{summary}");
 }
 
 #[test]

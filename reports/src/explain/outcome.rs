@@ -10,6 +10,10 @@ use crate::words::{Tone, clip, list, of, outcome_of, plainly};
 
 /// The outcome in a few words, and the tone in which to show it.
 pub(crate) fn outcome(run: &Run) -> (String, Tone) {
+    if run.fails_by_threshold() {
+        return ("Missed a threshold".into(), Tone::Bad);
+    }
+
     let (words, tone) = outcome_of(run.outcome());
     if let Some(tally) = run.findings.as_ref().and_then(run_findings::tally) {
         return (tally, tone);
@@ -35,6 +39,7 @@ pub(crate) fn verdict(run: &Run) -> Option<&'static str> {
     let checks = run.verdicts.iter().flat_map(|verdicts| &verdicts.checks);
     let shown = reproduced(checks.map(|check| (check.name.as_str(), &check.result)));
     Some(match run.outcome()? {
+        _ if run.fails_by_threshold() => "FAIL",
         Outcome::AsExpected if shown.is_empty() => "PASS",
         Outcome::AsExpected => "REPRODUCED",
         _ => "FAIL",
@@ -46,7 +51,7 @@ pub(crate) fn finding(run: &Run) -> String {
     let Some(verdicts) = &run.verdicts else {
         return "No verdict.json was found: run `fencepost check .` in this folder.".into();
     };
-    let mut sentences = Vec::new();
+    let mut sentences = Vec::from_iter(run.thresholds.missed());
     let failure = run.facts.failure.as_deref().unwrap_or_default();
     // If there is no violation to report, the headline already gives the deciding reason.
     let above = verdicts.told().is_none();

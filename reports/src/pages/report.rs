@@ -48,6 +48,7 @@ pub(crate) struct Page<'a> {
 pub(crate) struct Advice {
     pub title: &'static str,
     pub text: &'static str,
+    pub shows: &'static str,
     /// The link to a sibling run that demonstrates the remedy, if there is one.
     pub href: String,
     pub command: String,
@@ -143,6 +144,7 @@ fn advice(remedy: &fencepost_findings::advice::Advice, tone: Tone, run: &Run) ->
             _ => "What would have prevented it",
         },
         text: remedy.text,
+        shows: remedy.shows,
         href: remedy
             .scenario
             .and_then(|name| run.sibling_reports.get(name))
@@ -191,7 +193,7 @@ fn facts(run: &Run) -> Vec<(&'static str, String)> {
         facts.extend(run.seed().map(|seed| ("seed", seed)));
     }
     if let Some(code) = run.outcome().map(|outcome| outcome.exit_code()) {
-        facts.push(("exit code", code.to_string()));
+        facts.push(("exit code", run.thresholds.exit_code(code).to_string()));
     }
     facts
 }

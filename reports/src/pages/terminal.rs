@@ -6,6 +6,7 @@ use std::path::Path;
 use fencepost_checker::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED, told};
 use fencepost_checker::verdict::{CheckResult, Expected, Outcome, Step, Verdict, VerdictFile};
 use fencepost_findings::Results;
+use fencepost_findings::advice::Advice;
 use fencepost_history::printable;
 
 use super::files::write_run;
@@ -18,6 +19,7 @@ use crate::explain::leadership::{MAX_LOCKS, sentences};
 use crate::explain::questions::{self, FENCING_UNTESTED, Question};
 use crate::explain::run_findings::{self, Account};
 use crate::explain::{passed, whose_store};
+use crate::read::batch::thresholds::Thresholds;
 use crate::read::verdict::excused;
 use crate::read::{Pass, Run};
 use crate::words::{clip, count, of, outcome_of, plainly};
@@ -35,7 +37,7 @@ pub struct Digest {
     pub headline: Lines,
     /// The reason of each check, with the names that the headline gives to the clients.
     pub reasons: BTreeMap<String, String>,
-    remedy: &'static str,
+    remedy: Option<Advice>,
     /// The command that demonstrates the remedy.
     command: Option<String>,
     /// Whose store the run used, if it used one.
@@ -46,6 +48,8 @@ pub struct Digest {
     leads_with_questions: bool,
     findings: Option<Results>,
     accounts: Vec<Account>,
+    /// The sentence about the thresholds of a gate that the run has missed.
+    missed_thresholds: Option<String>,
     /// The command that repeats the run.
     repeat: Option<String>,
 }
@@ -83,6 +87,14 @@ impl Digest {
         Ok(Digest::new(&run))
     }
 
+    /// The digest of a run whose folder cannot be read for a report.
+    pub fn unread(thresholds: &Thresholds) -> Digest {
+        Digest {
+            missed_thresholds: thresholds.missed(),
+            ..Digest::default()
+        }
+    }
+
     fn new(run: &Run) -> Digest {
         let remedy = headline::of(run).remedy;
         let checks = run.verdicts.iter().flat_map(|verdicts| &verdicts.checks);
@@ -93,11 +105,12 @@ impl Digest {
             leads_with_questions: run.is_generated(),
             findings: run.findings.clone(),
             accounts: run_findings::accounts(run),
+            missed_thresholds: run.thresholds.missed(),
             repeat: run.command(),
             reasons: checks
                 .map(|c| (c.name.clone(), c.result.reason.clone()))
                 .collect(),
-            remedy: remedy.as_ref().map_or("", |remedy| remedy.text),
+            remedy,
             command: remedy.and_then(|remedy| headline::remedy::command(remedy, run)),
             trace: run
                 .lead()
@@ -176,13 +189,16 @@ impl Digest {
         ])
     }
 
-    /// Like [`result`], with the findings that are known, and the command that repeats a failure.
+    /// The last lines of a run: its leaders, what happened to the data, the findings that are
+    /// known, PASS or FAIL and why, and the footer.
     pub fn result(&self, verdict: &VerdictFile, context: &Context) -> Vec<String> {
+        let mut lines = before_outcome(verdict);
         let Some(findings) = &self.findings else {
-            return result(verdict, context);
+            lines.extend(self.with_thresholds(verdict.outcome, outcome_lines(verdict)));
+            lines.extend(after_outcome(verdict, context));
+            return lines;
         };
 
-        let mut lines = before_outcome(verdict);
         let remarks = run_findings::remarks(findings);
         lines.extend(remarks.iter().flat_map(|remark| wrap("", remark)));
         lines.extend(self.outcome(verdict, findings));
@@ -206,10 +222,21 @@ impl Digest {
 
     /// PASS, REPRODUCED or FAIL, and why.
     fn outcome(&self, verdict: &VerdictFile, findings: &Results) -> Vec<String> {
-        match (findings.outcome(), run_findings::tally(findings)) {
+        let lines = match (findings.outcome(), run_findings::tally(findings)) {
             (Outcome::AsExpected, tally) => passed_lines(verdict, tally),
             (_, Some(tally)) => wrap("FAIL  ", &format!("{tally}.")),
             (other, None) => without_verdict(other, &findings.reason()),
+        };
+        self.with_thresholds(findings.outcome(), lines)
+    }
+
+    /// Adds the missed thresholds to the `lines` that state an outcome. They turn a pass into a
+    /// failure.
+    fn with_thresholds(&self, outcome: Outcome, lines: Vec<String>) -> Vec<String> {
+        match &self.missed_thresholds {
+            None => lines,
+            Some(missed) if outcome == Outcome::AsExpected => wrap("FAIL  ", missed),
+            Some(missed) => [lines, wrap("  ", missed)].concat(),
         }
     }
 
@@ -238,10 +265,14 @@ impl Digest {
     }
 
     fn remedy(&self) -> Vec<String> {
-        let Some(command) = &self.command else {
-            return paragraph(self.remedy);
+        let Some(Advice { text, shows, .. }) = self.remedy else {
+            return Vec::new();
         };
-        let mut lines = paragraph(&format!("{} To see the fix work, run:", self.remedy));
+        let Some(command) = &self.command else {
+            return paragraph(text);
+        };
+
+        let mut lines = paragraph(&format!("{text} To see {shows}, run:"));
         lines.push(format!("  {}", printable(command)));
         lines
     }
@@ -249,17 +280,6 @@ impl Digest {
     fn trace(&self) -> Vec<String> {
         finding_text::trace(&self.trace)
     }
-}
-
-/// The last lines of a run: its leaders, what happened to the data, PASS or FAIL and why, and the
-/// footer.
-pub fn result(verdict: &VerdictFile, context: &Context) -> Vec<String> {
-    [
-        before_outcome(verdict),
-        outcome_lines(verdict),
-        after_outcome(verdict, context),
-    ]
-    .concat()
 }
 
 fn before_outcome(verdict: &VerdictFile) -> Vec<String> {
@@ -433,7 +453,9 @@ mod tests {
     }
 
     fn last_lines(verdict: &VerdictFile) -> String {
-        result(verdict, &Context::default()).join("\n")
+        Digest::default()
+            .result(verdict, &Context::default())
+            .join("\n")
     }
 
     #[test]

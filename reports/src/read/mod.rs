@@ -33,6 +33,7 @@ use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_findings::{Results, incident};
 use fencepost_history::{RunFile, Status};
 
+use self::batch::thresholds::Thresholds;
 use self::exhibit::Exhibit;
 use self::metrics::Figures;
 pub use self::pass::Pass;
@@ -61,6 +62,7 @@ impl Run {
             run.describe(json);
         }
         run.read_verdicts(folder);
+        run.thresholds = Thresholds::read(folder)?;
         run.findings = run.read_findings(folder, pass.findings.take());
         run.exhibits = Exhibit::all(run.findings.as_ref(), run.verdicts.as_ref());
         let odd = pass.complete(&mut run, folder)?;

@@ -9,6 +9,7 @@ use fencepost_checker::verdict::{Details, FaultRecord, Leadership, Outcome};
 use fencepost_findings::Results;
 use fencepost_history::{Event, RunFile};
 
+use super::batch::thresholds::Thresholds;
 use super::exhibit::Exhibit;
 use super::store::Store;
 use super::verdict::Answers;
@@ -31,6 +32,7 @@ pub struct Run {
     pub store: Store,
     /// It is `None` for a case of a test, and if the verdict does not fit the history.
     pub(crate) findings: Option<Results>,
+    pub(crate) thresholds: Thresholds,
     pub(crate) exhibits: Vec<Exhibit>,
     pub focus: Option<Focus>,
     pub figures: Figures,
@@ -78,6 +80,11 @@ impl Run {
     pub(crate) fn outcome(&self) -> Option<Outcome> {
         let of_findings = self.findings.as_ref().map(Results::outcome);
         of_findings.or(self.verdicts.as_ref().map(|verdicts| verdicts.outcome))
+    }
+
+    /// Whether the run fails only because it missed a threshold of its gate.
+    pub(crate) fn fails_by_threshold(&self) -> bool {
+        self.outcome() == Some(Outcome::AsExpected) && self.thresholds.missed().is_some()
     }
 
     /// Whether the run tried many faults, so that the four answers matter more than any one check.

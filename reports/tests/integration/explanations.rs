@@ -640,3 +640,23 @@ fn the_narrow_diagram_keeps_whole_labels_and_the_names_of_the_text() {
     assert_has(svg, ">Worker 0</text>");
     assert!(!svg.contains('…') && !svg.contains("Client A"), "{svg}");
 }
+
+#[test]
+fn only_a_worker_that_lacks_the_scenarios_point_is_told_to_add_it() {
+    let is_told = |history: History, on: Value| {
+        let report = history.acquire(0).release(0).report_with(json!({
+            "foreign_worker": true,
+            "expect": {"available": "violated"},
+            "scenario": {"faults": [{"fault": "pause", "on": on}]},
+        }));
+        assert_has(&report.lines.what, "expected violation did not occur");
+        report.lines.remedy.contains("Add the point")
+    };
+    let at_point = || json!({"event": "point", "point": "before-store-write"});
+    let value = json!({"name": "before-store-write", "process": 0, "state": "reached"});
+    let point = json!({"process": "w0", "type": "info", "f": "point", "value": value});
+
+    assert!(is_told(start(), at_point()));
+    assert!(!is_told(start().push(point), at_point()));
+    assert!(!is_told(start(), json!({"event": "grant"})));
+}

@@ -25,6 +25,7 @@ use fencepost_history::import::{Settings, Unit};
 use fencepost_history::{F, ReadError, Value, Writer, units};
 use fencepost_reports::Pass;
 use fencepost_reports::terminal::Digest;
+use fencepost_reports::thresholds::Thresholds;
 use fencepost_secrets::out::raw;
 use fencepost_systems::outputs;
 use fencepost_systems::scenario::absolute_time;
@@ -159,6 +160,10 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
     if let Err(e) = outputs::check_files(dir, &["verdict.json", FINDINGS_FILE]) {
         return fail(exit::USAGE, e);
     }
+    let thresholds = match Thresholds::read(dir) {
+        Ok(thresholds) => thresholds,
+        Err(e) => return fail(exit::MALFORMED, e),
+    };
     let (verdict, mut pass) = match Pass::judge(dir) {
         Ok(v) => v,
         Err(e @ JudgeError::Read { .. }) => return fail(exit::USAGE, e),
@@ -194,9 +199,10 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
     if json {
         raw(text.trim_end())
     } else {
-        show::saved_run(dir, &digest.unwrap_or_default(), &verdict, &[], verbose);
+        let digest = digest.unwrap_or_else(|| Digest::unread(&thresholds));
+        show::saved_run(dir, &digest, &verdict, &[], verbose);
     }
-    ExitCode::from(code)
+    ExitCode::from(thresholds.exit_code(code))
 }
 
 /// Whether the folder has reports that Fencepost wrote, which must agree with its verdict.

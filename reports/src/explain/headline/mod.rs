@@ -357,11 +357,17 @@ fn inconclusive(run: &Run, outcome: Outcome, reason: String) -> Headline {
     Headline {
         remedy: match outcome {
             Outcome::HarnessFailure if theirs => Some(advice::CHECK_WORKER),
-            Outcome::NotSeen if theirs => Some(advice::ADD_POINT),
+            Outcome::NotSeen if theirs && lacks_point(run) => Some(advice::ADD_POINT),
             _ => None,
         },
         ..Headline::new(Tone::Unsure, what, reason)
     }
+}
+
+/// Whether a fault of the scenario waits for a named point, and no worker has stopped at one.
+fn lacks_point(run: &Run) -> bool {
+    let mut faults = run.scenario["faults"].as_array().into_iter().flatten();
+    !run.scan.has_points && faults.any(|fault| fault["on"]["point"].is_string())
 }
 
 /// The headline of a run in which no check has evidence of a violation.
@@ -462,7 +468,7 @@ impl Lines {
     pub fn of(run: &Run) -> Lines {
         let said = of(run);
         let remedy = said.remedy.map(|r| match remedy::command(r, run) {
-            Some(command) => format!("{} To see the fix work, run: {command}", r.text),
+            Some(command) => format!("{} To see {}, run: {command}", r.text, r.shows),
             None => r.text.to_owned(),
         });
         Lines {

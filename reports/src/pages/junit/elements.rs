@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use fencepost_checker::exit;
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 
 use crate::ReportError;
+use crate::read::batch::limits::Measured;
 use crate::words::clip;
 
 /// Serializes suites, without the total of skipped cases, which is the first attribute of that
@@ -51,6 +53,22 @@ pub fn case(name: &str, group: &str, status: TestCaseStatus) -> TestCase {
     let mut case = TestCase::new(safe(name), status);
     case.set_classname(class(group));
     case
+}
+
+/// Adds a case for each threshold that the suite does not have yet.
+pub fn add_thresholds(suite: &mut TestSuite, group: &str, thresholds: &[Measured]) {
+    for measured in thresholds {
+        let status = match measured.complaint() {
+            None => TestCaseStatus::success(),
+            Some(why) if measured.code() == exit::UNKNOWN => failure("unknown", &why),
+            Some(why) => failure("over-limit", &why),
+        };
+
+        let new = case(&measured.limit, group, status);
+        if suite.test_cases.iter().all(|old| old.name != new.name) {
+            suite.add_test_case(new);
+        }
+    }
 }
 
 pub fn failure(kind: &str, message: &str) -> TestCaseStatus {

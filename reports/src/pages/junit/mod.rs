@@ -5,6 +5,8 @@ mod elements;
 mod run;
 mod test;
 
-pub use self::elements::{case, class, error, failure, mark_as_failed, skipped, text, xml};
+pub use self::elements::{
+    add_thresholds, case, class, error, failure, mark_as_failed, skipped, text, xml,
+};
 pub(super) use self::run::of_run;
 pub(super) use self::test::of_test;

@@ -4,7 +4,9 @@ use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_findings::Results;
 use quick_junit::{TestCase, TestCaseStatus};
 
-use super::elements::{case, error, failure, mark_as_failed, skipped, suite, text, xml};
+use super::elements::{
+    add_thresholds, case, error, failure, mark_as_failed, skipped, suite, text, xml,
+};
 use crate::ReportError;
 use crate::explain::{headline, run_findings};
 use crate::pages::finding_text::FindingText;
@@ -35,6 +37,7 @@ pub(in crate::pages) fn of_run(run: &Run) -> Result<String, ReportError> {
         let why = format!("{} {}", headline.what, headline.how);
         mark_as_failed(&mut suite, name, &why);
     }
+    add_thresholds(&mut suite, name, &run.thresholds.measured);
     xml("fencepost", vec![suite])
 }
 

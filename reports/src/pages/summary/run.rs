@@ -70,7 +70,7 @@ fn add_explanation(document: &mut Markdown, run: &Run) {
     };
     document.paragraph(advice.text);
     if let Some(command) = remedy::command(advice, run) {
-        document.paragraph("To see the fix work, run:");
+        document.paragraph(format!("To see {}, run:", advice.shows));
         document.code([command]);
     }
 }

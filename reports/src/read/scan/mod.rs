@@ -46,6 +46,8 @@ pub struct Scan {
     pub outages: Outages,
     /// Whether the history records the scheduled start of its operations.
     pub intended: bool,
+    /// Whether a worker has stopped at a named point.
+    pub(crate) has_points: bool,
     pub faults: Vec<Told>,
     /// The number of faults beyond the limit, whose receipts are not kept.
     pub more_faults: u64,
@@ -84,6 +86,7 @@ impl Default for Scan {
             parts: Parts::default(),
             outages: Outages::default(),
             intended: false,
+            has_points: false,
             faults: Vec::new(),
             more_faults: 0,
             phases: Vec::new(),
@@ -138,6 +141,7 @@ impl Scan {
             What::Exit(_) => self.exit(event, &seen.said),
             _ => {}
         }
+        self.has_points |= matches!(seen.said, Body::Point { .. });
         if let Body::Leader { node } = &seen.said
             && self.leaders.len() < MAX_LEADERS
         {
