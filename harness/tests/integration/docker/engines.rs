@@ -41,7 +41,7 @@ impl MockEngine {
                 "create" if request.uri().path().ends_with("/images/create") => {
                     let header = request.headers().get("x-registry-auth");
                     let decoded = header.map(|h| BASE64_URL_SAFE.decode(h).unwrap());
-                    *seen.lock() = decoded.map(|json| serde_json::from_slice(&json).unwrap());
+                    *seen.lock() = decoded.map(|json| fields_with_values(&json));
                     StatusCode::OK
                 }
                 _ => StatusCode::NOT_FOUND,
@@ -55,6 +55,13 @@ impl MockEngine {
             _runtime: serve(|| UnixListener::bind(socket).unwrap(), router),
         }
     }
+}
+
+/// Parses a JSON object. Like the engine, it treats a null as a missing field.
+fn fields_with_values(json: &[u8]) -> Value {
+    let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(json).unwrap();
+    fields.retain(|_, value| !value.is_null());
+    fields.into()
 }
 
 /// `fencepost LINE`, which finds its engine only through `env` and `config`.

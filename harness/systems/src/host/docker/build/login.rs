@@ -6,11 +6,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use base64::Engine as _;
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
-use bollard::Docker;
+use base64::prelude::BASE64_STANDARD;
+use bollard::auth::DockerCredentials;
 use nix::unistd::{User, geteuid};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
@@ -22,45 +21,34 @@ const HUB: &str = "https://index.docker.io/v1/";
 /// The timeout of a credential helper, which may wait for a keyring to be unlocked.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Credentials in the form of the `X-Registry-Auth` header. It lacks `Debug`, to stay out of logs.
-pub(super) struct Login(Value);
-
-impl Login {
-    /// The login for an image's registry. Under `sudo`, the invoking user's login is the fallback.
-    pub(super) async fn find(image: &str) -> Result<Option<Self>, HostError> {
-        let registry = registry_of(image);
-        if let Some(dir) = Config::dir()
-            && let Some(login) = saved_in(&dir, registry, None).await?
-        {
-            return Ok(Some(login));
-        }
-        match sudo_user() {
-            Some(user) => saved_in(&user.dir.join(".docker"), registry, Some(&user)).await,
-            None => Ok(None),
-        }
+/// The login for an image's registry. Under `sudo`, the invoking user's login is the fallback.
+pub(super) async fn find(image: &str) -> Result<Option<DockerCredentials>, HostError> {
+    let registry = registry_of(image);
+    if let Some(dir) = Config::dir()
+        && let Some(login) = saved_in(&dir, registry, None).await?
+    {
+        return Ok(Some(login));
     }
-
-    /// A client that sends this login with each request.
-    ///
-    /// bollard would encode the header in standard base64, but the engine expects the URL-safe
-    /// alphabet, and ignores a header that it cannot decode. That breaks some passwords with `?`,
-    /// `>` or `~`.
-    pub(super) fn client(&self, docker: &Docker) -> Docker {
-        let header = BASE64_URL_SAFE.encode(self.0.to_string());
-        docker.clone().with_request_modifier(move |mut request| {
-            if let Ok(value) = header.parse() {
-                request.headers_mut().insert("x-registry-auth", value);
-            }
-            request
-        })
+    match sudo_user() {
+        Some(user) => saved_in(&user.dir.join(".docker"), registry, Some(&user)).await,
+        None => Ok(None),
     }
+}
 
-    fn password(registry: &str, user: &str, password: &str) -> Self {
-        Self(json!({ "serveraddress": registry, "username": user, "password": password }))
+fn with_password(registry: &str, user: &str, password: &str) -> DockerCredentials {
+    DockerCredentials {
+        serveraddress: Some(registry.into()),
+        username: Some(user.into()),
+        password: Some(password.into()),
+        ..DockerCredentials::default()
     }
+}
 
-    fn token(registry: &str, token: &str) -> Self {
-        Self(json!({ "serveraddress": registry, "identitytoken": token }))
+fn with_token(registry: &str, token: &str) -> DockerCredentials {
+    DockerCredentials {
+        serveraddress: Some(registry.into()),
+        identitytoken: Some(token.into()),
+        ..DockerCredentials::default()
     }
 }
 
@@ -89,7 +77,7 @@ async fn saved_in(
     dir: &Path,
     registry: &str,
     owner: Option<&User>,
-) -> Result<Option<Login>, HostError> {
+) -> Result<Option<DockerCredentials>, HostError> {
     let config = Config::read(dir)?;
     let unusable = |reason: String| HostError::Unavailable {
         what: format!("the login for {registry} in {}", dir.display()),
@@ -109,14 +97,14 @@ async fn saved_in(
         return Ok(None);
     };
     if !saved.identitytoken.is_empty() {
-        return Ok(Some(Login::token(registry, &saved.identitytoken)));
+        return Ok(Some(with_token(registry, &saved.identitytoken)));
     }
     if saved.auth.is_empty() {
         return Ok(None);
     }
     let decoded = BASE64_STANDARD.decode(&saved.auth).unwrap_or_default();
     match String::from_utf8_lossy(&decoded).split_once(':') {
-        Some((user, password)) => Ok(Some(Login::password(registry, user, password))),
+        Some((user, password)) => Ok(Some(with_password(registry, user, password))),
         None => Err(unusable("`auth` is not user:password in base64".into())),
     }
 }
@@ -126,7 +114,7 @@ async fn from_helper(
     program: &str,
     registry: &str,
     owner: Option<&User>,
-) -> std::io::Result<Option<Login>> {
+) -> std::io::Result<Option<DockerCredentials>> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Response {
@@ -161,7 +149,7 @@ async fn from_helper(
         .map_err(|_| std::io::Error::other("its output has no Username and Secret"))?;
     Ok(match response.username.as_str() {
         _ if response.secret.is_empty() => None,
-        "<token>" => Some(Login::token(registry, &response.secret)),
-        user => Some(Login::password(registry, user, &response.secret)),
+        "<token>" => Some(with_token(registry, &response.secret)),
+        user => Some(with_password(registry, user, &response.secret)),
     })
 }

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use bollard::Docker;
+use bollard::auth::DockerCredentials;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::StreamExt;
 
-use super::login::Login;
+use super::login;
 use crate::host::images::Say;
 
 /// How long a pull may report no progress, so that an unresponsive registry cannot block a build.
@@ -15,25 +16,29 @@ const PULL_WITHIN: Duration = Duration::from_secs(30);
 /// Pulls `NAME`, `NAME:TAG`, `NAME@DIGEST` or `NAME:TAG@DIGEST`, with the saved login if there is
 /// one.
 pub(super) async fn pull(docker: &Docker, name: &str, say: &Say) -> Result<(), String> {
-    match Login::find(name).await {
-        Ok(Some(login)) => download(&login.client(docker), name, say).await,
-        Ok(None) => download(docker, name, say).await,
+    match login::find(name).await {
+        Ok(login) => download(docker, name, login, say).await,
         // A public image needs no login.
         Err(unusable) => {
             say.line(&format!("pulling without a login: {unusable}"));
-            let pulled = download(docker, name, say).await;
+            let pulled = download(docker, name, None, say).await;
             pulled.map_err(|e| format!("{e} (tried without {unusable})"))
         }
     }
 }
 
-async fn download(docker: &Docker, name: &str, say: &Say) -> Result<(), String> {
+async fn download(
+    docker: &Docker,
+    name: &str,
+    login: Option<DockerCredentials>,
+    say: &Say,
+) -> Result<(), String> {
     let (repository, version) = split_reference(name);
     let options = CreateImageOptionsBuilder::default()
         .from_image(repository)
         .tag(version)
         .build();
-    let mut stream = Box::pin(docker.create_image(Some(options), None, None));
+    let mut stream = Box::pin(docker.create_image(Some(options), None, login));
     loop {
         let next = tokio::time::timeout(PULL_WITHIN, stream.next()).await;
         let progress = match next.map_err(|_| format!("silent for {PULL_WITHIN:?}"))? {
