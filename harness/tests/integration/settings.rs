@@ -357,3 +357,16 @@ fn independent_keys_are_suggested_and_not_reported_as_a_violation() {
     // This register holds pairs, and its read is stale.
     assert_prints(&check("nil", " --model register"), 1, "violated");
 }
+
+#[test]
+fn only_its_system_file_states_the_timer_of_a_running_sentinel() {
+    let system = "like = 'sentinel'\ncontainers = ['a', 'b', 'c']\n\
+        params = { sentinels = 1, down_after_ms = 30000 }";
+
+    let stated = plan(system, "");
+    let changed = plan(system, "--param down_after_ms=500");
+
+    assert_eq!(code(&stated), 0, "{}", told(&stated));
+    assert_eq!(code(&changed), 2, "{}", told(&changed));
+    assert!(stderr(&changed).contains("`down_after_ms` has no effect"));
+}

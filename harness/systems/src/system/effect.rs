@@ -11,7 +11,10 @@ use crate::host::{HostKind, Site};
 /// The parameters that only change how a server is started. Others, such as `aof`, also describe a
 /// server that is already running.
 const OF_STARTING: &str = "image program disk disk_mb jars heartbeat_ms reconfig groups \
-    snapshot_kb down_after_ms failover_timeout_ms pool_mode";
+    snapshot_kb failover_timeout_ms pool_mode";
+/// The timer of Sentinel, from which a run knows how long a failover may take. A system file may
+/// state it for servers that Fencepost does not configure, but no command can change it there.
+const SENTINEL_TIMER: &str = "down_after_ms";
 
 /// How a command uses a system.
 pub struct Usage<'a> {
@@ -52,16 +55,23 @@ impl Usage<'_> {
         let name = OF_STARTING
             .split(' ')
             .filter(|name| !common::is_of_disk(name))
-            .find(is_set)?;
+            .find(is_set)
+            .or_else(|| self.changed_timer())?;
         Some(format!(
             "`{name}` has no effect with `compose_file`; change the Compose file instead"
         ))
     }
 
+    /// The name of Sentinel's timer, if the command or its scenario sets it.
+    fn changed_timer(&self) -> Option<&'static str> {
+        (self.params.contains_key(SENTINEL_TIMER)).then_some(SENTINEL_TIMER)
+    }
+
     fn unused_by_servers(&self, system: &dyn System, params: &Params) -> Option<String> {
         let is_set = |name: &&str| params.contains_key(*name) || *name == "image" && self.has_image;
         if system.running().is_some() || system.nodes(&Site::planned(self.host)).is_empty() {
-            let name = OF_STARTING.split(' ').find(is_set)?;
+            let name = OF_STARTING.split(' ').find(is_set);
+            let name = name.or_else(|| self.changed_timer())?;
             Some(format!("`{name}` has no effect, as no server is started"))
         } else if self.host == HostKind::Local && is_set(&"image") {
             Some("an image has no effect on the local host; add --on docker".into())
