@@ -6,14 +6,13 @@ use std::fmt;
 use fencepost_secrets::passwords;
 use fencepost_systems::host::{NodeSpec, OwnImage, Running, Site};
 use fencepost_systems::scenario::{HostKind, Scenario};
-use fencepost_systems::system::promises::merged;
 use fencepost_systems::system::{System, Which, worker_line};
 use fencepost_systems::{images, quoting};
 use fencepost_workloads::stores::store::Home;
 use fencepost_workloads::stores::{self};
 use serde::Serialize;
 
-use super::{Options, RunError, fits, plan_text, replay};
+use super::{Options, RunError, plan_text};
 
 /// The plan of a run. Its fields are the output of `--plan --json`.
 #[derive(Serialize)]
@@ -60,13 +59,7 @@ impl fmt::Display for Outline {
 /// If a real run would be rejected before it starts anything.
 pub fn outline(options: &Options) -> Result<Outline, RunError> {
     let s = &options.scenario;
-    let system = s.system.open(s.params.clone())?;
-    // The promises of a user's worker are known only once it runs.
-    if options.worker.is_none() {
-        fits::fits(s, &merged(&system.facts(), &[&s.promises]))?;
-    }
-    fits::may_touch(s, &*system)?;
-    options.check_settings(&*system)?;
+    let system = options.validate()?;
     let mut outline = Outline {
         scenario: s.name.clone(),
         system: s.system.to_string(),
@@ -112,7 +105,7 @@ pub fn outline(options: &Options) -> Result<Outline, RunError> {
     for line in plan_text::situations(s) {
         outline.add("prove", &line);
     }
-    for line in faults(options)? {
+    for line in faults(options) {
         outline.add("break", &line);
     }
     if s.audited {
@@ -126,12 +119,11 @@ pub fn outline(options: &Options) -> Result<Outline, RunError> {
     Ok(outline)
 }
 
-fn faults(options: &Options) -> Result<Vec<String>, RunError> {
-    let Some(path) = &options.replay else {
-        return Ok(plan_text::faults(&options.scenario));
-    };
-    replay::read_schedule(path)?;
-    Ok(vec![format!("the faults recorded in {}", path.display())])
+fn faults(options: &Options) -> Vec<String> {
+    match &options.replay {
+        Some(path) => vec![format!("the faults recorded in {}", path.display())],
+        None => plan_text::faults(&options.scenario),
+    }
 }
 
 fn site(s: &Scenario) -> Site {

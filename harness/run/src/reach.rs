@@ -80,20 +80,27 @@ pub fn check_in_advance(plan: &Plan, s: &Scenario, system: &dyn System) -> Resul
     checked.map_err(|why| format!("system `{}` {}", s.system, why.lack))
 }
 
-/// Rejects the plans that need more servers than a run will start, whatever those turn out to
-/// offer.
+/// Rejects the plans that need more servers than a run will start, or a leader that those do not
+/// report, whatever else they turn out to offer.
 pub(crate) fn by_size(s: &Scenario, system: &dyn System) -> Result<(), String> {
+    let (leader, nodes) = (
+        system.leader_access(),
+        system.nodes(&Site::planned(s.host)).len(),
+    );
+    let has_leader = leader.is_reported || nodes == 1;
+    let may_change_leader = has_leader || leader.is_changeable;
+
     let cluster = Cluster {
         abilities: Abilities {
-            leader_hint: true,
-            transfer_leader: true,
-            promote: true,
+            leader_hint: has_leader,
+            transfer_leader: may_change_leader,
+            promote: may_change_leader,
             membership: true,
             admin: true,
         },
         has_hook: &|_| true,
         running: None,
-        nodes: system.nodes(&Site::planned(s.host)).len(),
+        nodes,
         workers: s.workers,
     };
     for plan in s.all_plans() {

@@ -20,12 +20,11 @@ pub(crate) fn wanted(plans: &[Plan]) -> Vec<Release> {
 pub(crate) fn nodes(
     wanted: &[Release],
     nodes: &[NodeSpec],
-    service: &Service,
     host: Option<HostKind>,
 ) -> Result<Vec<NodeSpec>, String> {
     let mut all = Vec::new();
     for release in wanted {
-        let cannot = |why: &str| format!("cannot restart as release {}: {why}", release.number);
+        let cannot = |why: &str| refusal(release, why);
         match host {
             None => return Err(cannot("its servers are external; let the run start them")),
             Some(HostKind::Local) => {
@@ -34,19 +33,6 @@ pub(crate) fn nodes(
                 ));
             }
             Some(HostKind::Docker | HostKind::Swarm) => {}
-        }
-        if service.server_version.is_none() {
-            return Err(cannot(
-                "its servers do not report their versions; see `fencepost explain faults`",
-            ));
-        }
-        if wanted
-            .iter()
-            .all(|r| is_release(&service.version, &r.number))
-        {
-            return Err(cannot(
-                "the servers already run that release; start from another `params.release`",
-            ));
         }
         for node in nodes {
             if node.layered || node.tmpfs_bytes.is_some() {
@@ -59,6 +45,33 @@ pub(crate) fn nodes(
         }
     }
     Ok(all)
+}
+
+/// Checks the wanted releases against what the started servers report.
+///
+/// # Errors
+/// If a change of release could not be proved, or would change nothing.
+pub(crate) fn check_service(wanted: &[Release], service: &Service) -> Result<(), String> {
+    let Some(first) = wanted.first() else {
+        return Ok(());
+    };
+
+    if service.server_version.is_none() {
+        let why = "its servers do not report their versions; see `fencepost explain faults`";
+        return Err(refusal(first, why));
+    }
+    if wanted
+        .iter()
+        .all(|r| is_release(&service.version, &r.number))
+    {
+        let why = "the servers already run that release; start from another `params.release`";
+        return Err(refusal(first, why));
+    }
+    Ok(())
+}
+
+fn refusal(release: &Release, why: &str) -> String {
+    format!("cannot restart as release {}: {why}", release.number)
 }
 
 #[cfg(test)]
@@ -96,7 +109,8 @@ mod tests {
             ..Service::default()
         };
         let wanted = wanted(&find(faults_of).unwrap().faults);
-        let all = nodes(&wanted, &specs[..1], &service, Some(host))?;
+        let all = nodes(&wanted, &specs[..1], Some(host))?;
+        check_service(&wanted, &service)?;
         Ok(all.into_iter().map(|node| node.recipe).collect())
     }
 

@@ -31,7 +31,7 @@ use super::promised::Promised;
 use super::settings::settings;
 use super::store_relay::Relays;
 use super::store_watch::WATCHED_WORKER;
-use super::{fail_fast, fits, reach, releases};
+use super::{fail_fast, reach, releases};
 
 /// The folder, processes and addresses of one run.
 pub(crate) struct Setup {
@@ -61,17 +61,11 @@ impl Setup {
     /// If the scenario does not fit the system, or the folder cannot be created.
     pub(crate) async fn open(options: &Options) -> Result<Self, RunError> {
         let s = &options.scenario;
-        let system = s.system.open(s.params.clone())?;
+        let system = options.validate()?;
         let promised = match options.worker {
             Some(_) => Promised::of_own_worker(s, system.facts()),
             None => Promised::new(s, system.facts()),
         };
-        // The promises of a user's worker are known only once it runs.
-        if options.worker.is_none() {
-            fits::fits(s, promised.facts())?;
-        }
-        fits::may_touch(s, &*system)?;
-        options.check_settings(&*system)?;
         let store_kind = stores::find(&s.store.kind).map_err(|e| RunError::Wrong(e.to_string()))?;
         let run_id = fencepost_testbed::new_run_id();
         let folder = match &options.out {
@@ -193,9 +187,8 @@ impl Setup {
         );
         let ours = host.owns_nodes().then_some(host.site().kind);
         let unfit = |why| RunError::Unfit(format!("system `{}` {why}", self.file.system.name));
-        for node in
-            releases::nodes(&wanted, &nodes, &self.testbed()?.service, ours).map_err(unfit)?
-        {
+        releases::check_service(&wanted, &self.testbed()?.service).map_err(unfit)?;
+        for node in releases::nodes(&wanted, &nodes, ours).map_err(unfit)? {
             host.fetch_image(&node).await?;
         }
         Ok(())

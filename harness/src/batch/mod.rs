@@ -28,6 +28,6 @@ pub(crate) use self::plan::{fits, found_by, lasting, scenario_of};
 pub use self::plan::{named, planned};
 pub(crate) use self::pool::carry_out_until;
 pub use self::pool::{Pool, carry_out};
-pub(crate) use self::results::output_folder;
 pub use self::results::{Batch, clear};
+pub(crate) use self::results::{check_output, check_unused, output_folder};
 pub(crate) use self::saved::{Saved, results_file};

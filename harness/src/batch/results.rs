@@ -74,6 +74,38 @@ pub(crate) fn output_folder<'a>(
     Ok(out.unwrap_or(default))
 }
 
+/// Checks, without changing anything, that a batch can start in its [`output_folder`].
+pub(crate) fn check_output(
+    out: Option<&Path>,
+    default: &str,
+    name: &str,
+    planned: &[Planned],
+) -> Result<(), String> {
+    let default = Path::new(default);
+    match out {
+        // The earlier results will be moved aside.
+        None if default.join(name).exists() => Ok(()),
+        _ => check_unused(out.unwrap_or(default), name, planned),
+    }
+}
+
+/// Checks that a new batch can write to `dir`, and would replace nothing there.
+pub(crate) fn check_unused(dir: &Path, name: &str, planned: &[Planned]) -> Result<(), String> {
+    let shown = dir.display();
+    outputs::check_writable(dir).map_err(|cause| format!("cannot use {shown}: {cause}"))?;
+    if dir.join(name).exists() {
+        return Err(format!("{shown} already holds {name}; name another --out"));
+    }
+    check_reports(dir, name)?;
+    check_run_folders(dir, planned)
+}
+
+fn check_run_folders(dir: &Path, runs: &[Planned]) -> Result<(), String> {
+    runs.iter()
+        .try_for_each(|run| outputs::check_absent(&dir.join(&run.run)))
+        .map_err(|e| e.to_string())
+}
+
 fn locked(dir: &Path) -> Result<Claim, String> {
     outputs::claim(dir).map_err(|e| e.to_string())
 }
@@ -113,18 +145,14 @@ impl Batch {
         title: &str,
         planned: Vec<Planned>,
     ) -> Result<Self, String> {
-        let shown = dir.display();
         let _lock = locked(dir)?;
-        if dir.join(name).exists() {
-            return Err(format!("{shown} already holds {name}; name another --out"));
-        }
+        check_unused(dir, name, &planned)?;
         let file = File {
             format: 1,
             planned,
             ..File::default()
         };
         let results = Self::of(dir, name, title, file, _lock)?;
-        results.check_run_folders()?;
         // Write at once, so that a batch that is killed during its first run can be resumed.
         results.write()?;
         Ok(results)
@@ -153,6 +181,7 @@ impl Batch {
                 path.display()
             ));
         }
+        check_reports(dir, name)?;
         let mut results = Self::of(dir, name, title, file, _lock)?;
         results.take_up()?;
         Ok(results)
@@ -165,7 +194,6 @@ impl Batch {
         file: File,
         _lock: Claim,
     ) -> Result<Self, String> {
-        check_reports(dir, name)?;
         let absolute = dir.canonicalize();
         Ok(Batch {
             dir: absolute.map_err(|e| format!("{}: {e}", dir.display()))?,
@@ -210,11 +238,7 @@ impl Batch {
 
     /// Checks that the folders of the remaining runs do not exist yet.
     pub(super) fn check_run_folders(&self) -> Result<(), String> {
-        let check = |run: &Planned| outputs::check_absent(&self.dir.join(&run.run));
-        self.left()
-            .iter()
-            .try_for_each(check)
-            .map_err(|e| e.to_string())
+        check_run_folders(&self.dir, &self.left())
     }
 
     pub fn dir(&self) -> &Path {

@@ -272,34 +272,3 @@ pub(super) fn print_plan(lines: &[String], json: bool) -> ExitCode {
     }
     ExitCode::SUCCESS
 }
-
-/// Refuses a plan whose worker does not exist. That is `given`, or else the one that the file of
-/// `system` names.
-pub(super) fn require_worker(system: &Which, given: &[String]) -> Result<(), String> {
-    match system {
-        Which::Described(file) if given.is_empty() => {
-            let line = system::worker_line(file, &Params::new(), &file.here);
-            launch::require_files(&shlex::split(&line).unwrap_or_default())
-        }
-        _ => launch::require_files(given),
-    }
-}
-
-/// Like [`require_worker`], for each run of a batch.
-pub(super) fn require_workers(runs: &[Planned]) -> Result<(), String> {
-    for run in runs {
-        let words = run.worker.as_deref().and_then(shlex::split);
-        let words = words.or_else(|| Some(run.test.as_ref()?.worker.clone()));
-        let system = Which::find(&run.system, Path::new(""));
-        let system = system.unwrap_or_else(|_| Which::Named(run.system.clone()));
-        require_worker(&system, &words.unwrap_or_default())
-            .map_err(|why| format!("{}: {why}", run.run))?;
-    }
-    Ok(())
-}
-
-/// Prints the plan of a batch: the name and the command of each run.
-pub(super) fn print_runs(runs: &[Planned], json: bool) -> ExitCode {
-    let line = |run: &Planned| format!("{}: fencepost {}", run.run, shell(&run.command()));
-    print_plan(&Vec::from_iter(runs.iter().map(line)), json)
-}

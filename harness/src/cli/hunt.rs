@@ -16,7 +16,7 @@ use fencepost_systems::scenario::generate::FaultList;
 
 use super::explored::{Explored, instead};
 use super::process::{Exit, OrFail, block_on};
-use super::{run, show};
+use super::{batch_plan, run, show};
 use crate::batch::{
     self, Batch, Planned, Pool, Row, carry_out, folder, named, output_folder, summary, table,
 };
@@ -81,14 +81,16 @@ impl Args {
 const IN_VAIN: usize = 3;
 
 pub(crate) fn main(args: &Args) -> Exit {
+    const FOLDER: &str = "runs/hunt";
     const FILE: &str = "hunt.json";
     let scenario = batch::scenario_of(&args.found_by()).or_fail(exit::USAGE)?;
     let first = plan(args, &scenario, args.seed).or_fail(exit::USAGE)?;
     run::check(&first.command()).or_fail(exit::USAGE)?;
+    batch::check_output(args.out.as_deref(), FOLDER, FILE, &[]).or_fail(exit::USAGE)?;
     if args.service.plan {
-        return Ok(arguments::print_runs(&named(vec![first]), false));
+        return batch_plan::check_and_print(&named(vec![first]), false);
     }
-    let dir = output_folder(args.out.as_deref(), "runs/hunt", FILE).or_fail(exit::USAGE)?;
+    let dir = output_folder(args.out.as_deref(), FOLDER, FILE).or_fail(exit::USAGE)?;
     let mut results = Batch::create(dir, FILE, &scenario.name, Vec::new()).or_fail(exit::USAGE)?;
     let interrupted = block_on(hunt(args, &scenario, &mut results))?.or_fail(exit::HARNESS)?;
     Ok(tell(&results, interrupted))

@@ -3,6 +3,7 @@
 
 mod accept;
 mod arguments;
+mod batch_plan;
 mod bench;
 mod check;
 mod ci;

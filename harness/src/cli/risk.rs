@@ -16,7 +16,7 @@ use fencepost_reports::riskmap::{Cell, Map};
 use fencepost_systems::outputs;
 
 use super::process::{Exit, OrFail, block_on, fail};
-use super::{run, show};
+use super::{batch_plan, run, show};
 use crate::batch::{self, Batch, Planned, Pool, Row, carry_out, folder, named};
 use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 use crate::hunt::{Place, to_toml};
@@ -74,14 +74,14 @@ pub(crate) struct Args {
     out: PathBuf,
 }
 
+const FILE: &str = "runs.json";
+
 pub(crate) fn main(args: &Args) -> Exit {
+    let scratch = tempfile::tempdir().or_fail(exit::HARNESS)?;
+    let runs = checked(args, scratch.path()).or_fail(exit::USAGE)?;
+    drop(scratch);
     if args.service.plan {
-        let scratch = tempfile::tempdir().or_fail(exit::HARNESS)?;
-        let mut runs = planned(args, scratch.path()).or_fail(exit::USAGE)?;
-        for run in &mut runs {
-            run.found_by = format!("{}/{}.toml", args.out.display(), run.fault);
-        }
-        return Ok(arguments::print_runs(&runs, false));
+        return batch_plan::check_and_print(&runs, false);
     }
     let mut results = open(args).or_fail(exit::USAGE)?;
     let pool = Pool::retrying_once(args.jobs.get());
@@ -97,9 +97,23 @@ pub(crate) fn main(args: &Args) -> Exit {
     Ok(ExitCode::SUCCESS)
 }
 
-fn open(args: &Args) -> Result<Batch, String> {
+/// Plans the runs with their scenarios in `scratch`, and checks that `--out` can take them.
+fn checked(args: &Args, scratch: &Path) -> Result<Vec<Planned>, String> {
+    let mut runs = planned(args, scratch)?;
     outputs::check_files(&args.out, &["risk.json", "risk.html"]).map_err(|e| e.to_string())?;
-    let mut results = Batch::create(&args.out, "runs.json", "risk", Vec::new())?;
+    batch::check_unused(&args.out, FILE, &runs)?;
+
+    for run in &mut runs {
+        let scenario = std::fs::read_to_string(&run.found_by).map_err(|e| e.to_string())?;
+        let path = args.out.join(format!("{}.toml", run.fault));
+        outputs::check_new(&path, &scenario).map_err(|e| e.to_string())?;
+        run.found_by = path.display().to_string();
+    }
+    Ok(runs)
+}
+
+fn open(args: &Args) -> Result<Batch, String> {
+    let mut results = Batch::create(&args.out, FILE, "risk", Vec::new())?;
     results.plan_more(planned(args, results.dir())?);
     Ok(results)
 }

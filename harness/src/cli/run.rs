@@ -15,6 +15,7 @@ use fencepost_systems::host::Running;
 use fencepost_systems::scenario::generate::FaultList;
 use fencepost_systems::scenario::{self, HostKind, Scenario};
 use fencepost_systems::system::{self, Params, Which};
+use fencepost_testbed::worker::launch;
 use fencepost_testbed::{RunError, network};
 use fencepost_workloads::{locks, stores};
 use serde_json::{Number, Value};
@@ -93,24 +94,7 @@ pub(crate) fn main(args: Args) -> ExitCode {
         Err(e) => return refuse(&e, json),
     };
     if plan {
-        let worker = options.worker.as_deref().and_then(shlex::split);
-        let scenario = &options.scenario;
-        if scenario.host != HostKind::Swarm
-            && let Err(e) = arguments::require_worker(&scenario.system, &worker.unwrap_or_default())
-        {
-            return fail(exit::USAGE, e);
-        }
-        return match fencepost_run::outline(&options) {
-            Ok(outline) => {
-                if json {
-                    raw(serde_json::json!(outline));
-                } else {
-                    println!("{outline}");
-                }
-                ExitCode::SUCCESS
-            }
-            Err(e) => refuse(&e, json),
-        };
+        return print_plan(&options, json).unwrap_or_else(|e| refuse(&e, json));
     }
     let s = &options.scenario;
     let system = s.system.open(s.params.clone()).ok();
@@ -142,6 +126,26 @@ pub(crate) fn main(args: Args) -> ExitCode {
             ExitCode::from(report.exit_code)
         }
     }
+}
+
+fn print_plan(options: &Options, json: bool) -> Result<ExitCode, RunError> {
+    let outline = fencepost_run::outline(options)?;
+    require_worker(options)?;
+
+    if json {
+        raw(serde_json::json!(outline));
+    } else {
+        println!("{outline}");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Refuses a plan whose worker does not exist. On a swarm, it runs on other machines.
+fn require_worker(options: &Options) -> Result<(), RunError> {
+    if options.scenario.host == HostKind::Swarm {
+        return Ok(());
+    }
+    launch::require_files(&options.users_worker()?).map_err(RunError::Wrong)
 }
 
 fn refuse(e: &RunError, json: bool) -> ExitCode {
@@ -322,6 +326,7 @@ pub(crate) fn check(command: &[String]) -> Result<(), String> {
     let s = &options.scenario;
     stores::find(&s.store.kind).map_err(|e| e.to_string())?;
     let system = s.system.open(s.params.clone()).map_err(|e| e.to_string())?;
+    options.check_worker(&*system).map_err(|e| e.to_string())?;
     // A batch skips a scenario that does not fit running servers, such as one with `disk`.
     if system.running().is_some() {
         return Ok(());

@@ -17,12 +17,12 @@ use fencepost_reports::suite::{self as pages, CaseStatus, GapCause, Results};
 use fencepost_secrets::out::raw;
 use fencepost_secrets::passwords;
 use fencepost_suite::{NO_SYSTEM, Options, Selection, known_file};
-use fencepost_systems::host::HostKind;
+use fencepost_systems::host::{HostKind, Site};
 use fencepost_systems::outputs;
 use fencepost_systems::system::{Params, System, SystemError, Which};
 use fencepost_testbed::store_service::NO_OWN_STORE;
 use fencepost_testbed::worker::launch;
-use fencepost_testbed::{StoreService, network};
+use fencepost_testbed::{RunError, StoreService, network, programs};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::process::{OrFail, block_on, fail, parse};
@@ -117,8 +117,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(opened) => opened,
         Err(e) => return fail(exit::USAGE, e),
     };
-    if args.service.plan {
-        return print_plan(args, system.as_deref(), &options.worker);
+    if let Some(Err(e)) = args.out.as_deref().map(fencepost_suite::check_empty) {
+        let e = RunError::from(e);
+        return fail(e.exit_code(), e);
     }
 
     let subject = runs::Subject {
@@ -132,6 +133,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(runs) => runs,
         Err(e) => return fail(exit::INTERNAL, e),
     };
+    if args.service.plan {
+        return print_plan(args, system.as_deref(), &options);
+    }
 
     let known = options.known.clone();
     let tested = if runs.is_empty() || args.cases_only {
@@ -199,13 +203,12 @@ fn run_cases(
     Ok((dir, results))
 }
 
-fn print_plan(args: &Args, system: Option<&dyn System>, worker: &[String]) -> ExitCode {
-    let which = Which::find(&args.system, Path::new("")).map_err(|e| e.to_string());
-    if let Err(e) = which.and_then(|which| arguments::require_worker(&which, worker)) {
+fn print_plan(args: &Args, system: Option<&dyn System>, options: &Options) -> ExitCode {
+    if let Err(e) = users_worker(options).and_then(|words| launch::require_files(&words)) {
         return fail(exit::USAGE, e);
     }
 
-    let mut lines = args.service.describe(system, worker);
+    let mut lines = args.service.describe(system, &options.worker);
     let subject = if args.servers { "servers" } else { "client" };
     let extent = if args.thorough { ", thoroughly" } else { "" };
     lines.push(format!("Tests: the {subject}{extent}"));
@@ -376,6 +379,14 @@ fn check_flags(args: &Args) -> Result<(), String> {
     args.service.refuse_swarm()
 }
 
+/// The command line of the user's worker. It is empty for a built-in client.
+fn users_worker(options: &Options) -> Result<Vec<String>, String> {
+    programs::users_worker(&options.worker, options.system.as_ref(), &options.params)
+        .map_err(|e| e.to_string())
+}
+
+/// Refuses whatever can be refused before a server starts. A test, its plan and a batch that
+/// contains it all begin here, so add any such check to this function.
 fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
     check_flags(args)?;
     let (mut params, worker) = (parameters(&args.service.params)?, worker(args)?);
@@ -406,6 +417,12 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
     let host = system
         .as_deref()
         .map_or(HostKind::Local, |system| args.service.host(system));
+    if let Some(system) = system.as_deref().filter(|_| args.servers)
+        && system.running().is_none()
+        && system.nodes(&Site::planned(host)).is_empty()
+    {
+        return Err("--servers needs a system with servers".into());
+    }
 
     let store = args.service.store()?;
     if let Some(store) = &store {
@@ -446,6 +463,8 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         out: args.out.clone(),
         flags: flags(args),
     };
+    programs::check_worker(&users_worker(&options)?, system.as_deref(), host)
+        .map_err(|e| e.to_string())?;
     Ok((options, system))
 }
 

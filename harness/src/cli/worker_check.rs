@@ -60,9 +60,10 @@ pub(crate) struct Args {
 
 pub(crate) fn main(args: &Args) -> Exit {
     let system = opened(args).or_fail(exit::USAGE)?;
+    let users_worker = checked_worker(args, system.as_deref()).or_fail(exit::USAGE)?;
     if args.service.plan {
         let worker = args.worker.words().or_fail(exit::USAGE)?;
-        fencepost_testbed::worker::launch::require_files(&worker).or_fail(exit::USAGE)?;
+        fencepost_testbed::worker::launch::require_files(&users_worker).or_fail(exit::USAGE)?;
         return Ok(arguments::print_plan(
             &args.service.describe(system.as_deref(), &worker),
             args.json,
@@ -95,6 +96,19 @@ fn opened(args: &Args) -> Result<Option<Box<dyn System>>, String> {
     args.service
         .check(Some((&which, &*system)), &params, true)?;
     Ok(Some(system))
+}
+
+/// Validates and returns the worker of the command line, or else that of the system file.
+fn checked_worker(args: &Args, system: Option<&dyn System>) -> Result<Vec<String>, String> {
+    let which = system.map(|_| Which::find(&args.system, Path::new("")));
+    let which = which.transpose().map_err(|e| e.to_string())?;
+    let params = parameters(&args.service.params)?;
+    let words = programs::users_worker(&args.worker.words()?, which.as_ref(), &params)
+        .map_err(|e| e.to_string())?;
+
+    let host = system.map_or(HostKind::Local, |system| args.service.host(system));
+    programs::check_worker(&words, system, host).map_err(|e| e.to_string())?;
+    Ok(words)
 }
 
 /// Starts the service and the store, checks the worker, and stops everything. Returns the number of

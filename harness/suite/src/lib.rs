@@ -86,11 +86,20 @@ pub fn empty_folder(out: Option<&Path>, run_id: &str) -> Result<RunFolder, Folde
     let Some(dir) = out else {
         return RunFolder::fresh(Path::new("runs"), "test", run_id);
     };
+    check_empty(dir)?;
+    RunFolder::at(dir)
+}
+
+/// Checks, without creating anything, that a test can be saved in `dir`.
+///
+/// # Errors
+/// If the folder is not empty, or cannot be created.
+pub fn check_empty(dir: &Path) -> Result<(), FolderError> {
     if (dir.read_dir()).is_ok_and(|mut entries| entries.next().is_some()) {
         let path = dir.display().to_string();
         return Err(FolderError::NotEmpty { path });
     }
-    RunFolder::at(dir)
+    RunFolder::check(dir)
 }
 
 /// Opens the host for the servers, runs the client cases, and stops the servers again, even after

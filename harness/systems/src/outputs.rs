@@ -8,6 +8,8 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use nix::unistd::{AccessFlags, access};
+
 /// The reports in the folder of a run or a test.
 pub const REPORTS: [&str; 3] = ["report.html", "summary.md", "junit.xml"];
 
@@ -62,6 +64,20 @@ pub fn claim(dir: &Path) -> Result<Claim, Occupied> {
         // Success, or a file system that does not support locks.
         _ => Ok(Claim { _lock: folder }),
     }
+}
+
+/// Checks, without creating anything, that `dir` is or can become a folder to write to.
+///
+/// # Errors
+/// If a file is in the way, or the nearest existing folder is not writable.
+pub fn check_writable(dir: &Path) -> io::Result<()> {
+    let mut ancestors = dir.ancestors();
+    let existing = ancestors.find(|path| path.symlink_metadata().is_ok());
+    let existing = existing.unwrap_or(Path::new("."));
+    if !existing.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
+    Ok(access(existing, AccessFlags::W_OK | AccessFlags::X_OK)?)
 }
 
 /// Checks that no command is still writing its results to a folder.
@@ -128,12 +144,20 @@ pub fn check_disposable(dir: &Path, marks: &[&str]) -> Result<(), Occupied> {
     Ok(())
 }
 
+/// Checks that writing `text` to a file would replace no different contents.
+///
+/// # Errors
+/// If the file has other contents.
+pub fn check_new(path: &Path, text: &str) -> Result<(), Occupied> {
+    check(path, |existing| existing == text)
+}
+
 /// Writes `text` to a file, unless that would replace different contents.
 ///
 /// # Errors
 /// If the file has other contents, or cannot be written.
 pub fn write_new(path: &Path, text: &str) -> Result<(), Occupied> {
-    check(path, |existing| existing == text)?;
+    check_new(path, text)?;
     fs::write(path, text).map_err(failed(path))
 }
 

@@ -128,3 +128,77 @@ fn a_program_that_is_not_there_is_named_with_the_way_to_get_it() {
     assert!(stderr(&out).contains("redis-server"), "{}", stderr(&out));
     assert_eq!(json(&dir.path().join("run/run.json"))["status"], "failed");
 }
+
+/// The commands that take a worker, with the options that they require.
+const WITH_WORKER: [&str; 6] = [
+    "run healthy",
+    "test --system raftlock",
+    "test --system raftlock --servers",
+    "worker-check --system raftlock",
+    "hunt healthy",
+    "risk --system raftlock",
+];
+
+#[test]
+fn a_command_and_its_plan_refuse_a_wrong_worker() {
+    for command in WITH_WORKER {
+        for (worker, wanted) in [
+            ("--env URL={nowhere} -- sh", "unknown placeholder {nowhere}"),
+            ("-- A=1", "add its command"),
+            ("-- sh {hold}", "the placeholder {lock}"),
+        ] {
+            refused(&format!("{command} {worker}"), 2, wanted);
+            refused(&format!("{command} --plan {worker}"), 2, wanted);
+        }
+    }
+    refused(
+        "test --system none --env U={addr} --plan -- sh",
+        2,
+        "needs a server",
+    );
+    refused(
+        "matrix --systems raftlock --faults none --plan -- A=1",
+        2,
+        "add its command",
+    );
+    refused(
+        "ci --system raftlock --worker A=1 --plan",
+        2,
+        "add its command",
+    );
+}
+
+#[test]
+fn init_refuses_servers_for_a_lock_without_any() {
+    refused(
+        "init --compose-file typo.toml --system none",
+        2,
+        "has no servers",
+    );
+}
+
+#[test]
+fn a_command_and_its_plan_refuse_the_same_folders_and_faults() {
+    for (line, exit_code, wanted) in [
+        ("run healthy --out taken", 2, "already holds a run"),
+        ("run healthy --out typo.toml/out", 3, "cannot create"),
+        ("test --system raftlock --out taken", 2, "is not empty"),
+        ("ci --system raftlock --out typo.toml", 2, "cannot use"),
+        ("hunt healthy --out typo.toml", 2, "cannot use"),
+        (
+            "matrix --systems raftlock --faults none --out typo.toml",
+            2,
+            "cannot use",
+        ),
+        ("risk --system raftlock --out typo.toml", 2, "cannot use"),
+        (
+            "run leader-kill --system redlock",
+            2,
+            "which server is the leader",
+        ),
+        ("run etcd-upgrade --on local", 2, "docker"),
+    ] {
+        refused(line, exit_code, wanted);
+        refused(&format!("{line} --plan"), exit_code, wanted);
+    }
+}

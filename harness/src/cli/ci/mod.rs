@@ -19,7 +19,7 @@ use fencepost_suite::known_file;
 use self::file::Gate;
 pub(super) use self::file::param;
 use super::process::{Exit, OrFail, block_on};
-use super::{packages, show, test};
+use super::{batch_plan, packages, show, test};
 use crate::batch::{self, Batch, Planned, Pool, Row, carry_out, clear, noise};
 use crate::cli::arguments;
 
@@ -100,6 +100,9 @@ fn shard(text: &str) -> Result<(usize, usize), String> {
     }
 }
 
+const FOLDER: &str = "runs/ci";
+const FILE: &str = "ci.json";
+
 /// An example gate that needs nothing installed.
 const EXAMPLE: &str = include_str!("../../../embedded/gate.toml");
 
@@ -118,12 +121,15 @@ pub(crate) fn main(args: &Args) -> Exit {
     }
     let before = baselines(&args.baselines, &planned).or_fail(exit::USAGE)?;
     let known = known_findings(args, &gate).or_fail(exit::USAGE)?;
+    if !args.resume {
+        batch::check_output(args.out.as_deref(), FOLDER, FILE, &planned).or_fail(exit::USAGE)?;
+    }
     if args.plan {
-        // The gate's `build` may create the worker.
-        if gate.build.is_none() {
-            arguments::require_workers(&planned).or_fail(exit::USAGE)?;
-        }
-        return Ok(arguments::print_runs(&planned, false));
+        return match gate.build {
+            // The build may create the worker.
+            Some(_) => Ok(batch_plan::print(&planned, false)),
+            None => batch_plan::check_and_print(&planned, false),
+        };
     }
     gate.build
         .as_deref()
@@ -281,24 +287,30 @@ fn read(args: &Args) -> Result<(Gate, Vec<Planned>), String> {
         .plan(&args.workers)
         .map_err(|e| format!("{path}: {e}"))?;
     let mut checked = BTreeSet::new();
-    for one in planned.iter().filter(|one| checked.insert(one.kind())) {
+    for one in &planned {
+        let with_any_seed = Planned {
+            seed: 0,
+            ..one.clone()
+        };
+        if !checked.insert(with_any_seed.command()) {
+            continue;
+        }
         test::check_planned(one).map_err(|e| format!("{path}: {}: {e}", one.run))?;
     }
     Ok((gate, file::part(planned, args.shard.unwrap_or((1, 1)))))
 }
 
 fn open(args: &Args, planned: Vec<Planned>) -> Result<Batch, String> {
-    const NAME: &str = "ci.json";
     let title = args.file.file_stem().unwrap_or_default().to_string_lossy();
-    let usual = PathBuf::from("runs/ci");
+    let usual = PathBuf::from(FOLDER);
     let dir = args.out.as_ref().unwrap_or(&usual);
     if args.resume {
-        return Batch::resume(dir, NAME, &title, planned);
+        return Batch::resume(dir, FILE, &title, planned);
     }
     if args.out.is_none() {
-        clear(dir, NAME)?;
+        clear(dir, FILE)?;
     }
-    Batch::create(dir, NAME, &title, planned)
+    Batch::create(dir, FILE, &title, planned)
 }
 
 /// Reads the baselines. Each must have enough runs to distinguish a change from noise.

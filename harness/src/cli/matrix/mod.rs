@@ -13,20 +13,22 @@ use fencepost_secrets::out::raw;
 pub(crate) use self::args::Args;
 use super::explored::{Explored, instead};
 use super::process::{Exit, OrFail, block_on};
-use super::{arguments, show};
-use crate::batch::{Batch, Pool, Row, carry_out, output_folder};
+use super::{batch_plan, show};
+use crate::batch::{Batch, Pool, Row, carry_out, check_output, output_folder};
 
 pub(crate) fn main(args: &Args) -> Exit {
+    const FOLDER: &str = "runs/matrix";
     const FILE: &str = "matrix.json";
     if args.systems.is_empty() && (args.worker.is_given() || args.service.image.is_some()) {
         return Err("a worker or an image is made for certain services; name them in --systems")
             .or_fail(exit::USAGE);
     }
     let planned = plan::round(args, 0).or_fail(exit::USAGE)?;
+    check_output(args.out.as_deref(), FOLDER, FILE, &planned).or_fail(exit::USAGE)?;
     if args.service.plan {
-        return Ok(arguments::print_runs(&planned, args.json));
+        return batch_plan::check_and_print(&planned, args.json);
     }
-    let dir = output_folder(args.out.as_deref(), "runs/matrix", FILE).or_fail(exit::USAGE)?;
+    let dir = output_folder(args.out.as_deref(), FOLDER, FILE).or_fail(exit::USAGE)?;
     let mut results = Batch::create(dir, FILE, "matrix", planned).or_fail(exit::USAGE)?;
     let left_out = plan::left_out(args);
     if !left_out.is_empty() {

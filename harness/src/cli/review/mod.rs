@@ -20,9 +20,9 @@ use serde_json::json;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 pub(crate) use self::args::Args;
-use crate::batch::{Batch, Planned, Pool, Row, carry_out, output_folder, table};
+use crate::batch::{Batch, Planned, Pool, Row, carry_out, check_output, output_folder, table};
 use crate::cli::process::{Exit, OrFail, block_on};
-use crate::cli::{arguments, show};
+use crate::cli::{batch_plan, show};
 
 /// How many times the review runs a case whose result depends on timing (a race).
 const TRIES: u64 = 5;
@@ -31,12 +31,13 @@ const LIGHT_JOBS: usize = 5;
 
 /// Runs the review. An unsafe lock is a valid result, so it does not affect the exit code.
 pub(super) fn main(args: &Args) -> Exit {
+    const FOLDER: &str = "runs/review";
     let planned = candidates::plan(args).or_fail(exit::USAGE)?;
+    check_output(args.out.as_deref(), FOLDER, REVIEW_FILE, &planned).or_fail(exit::USAGE)?;
     if args.service.plan {
-        return Ok(arguments::print_runs(&planned, args.json));
+        return batch_plan::check_and_print(&planned, args.json);
     }
-    let dir =
-        output_folder(args.out.as_deref(), "runs/review", REVIEW_FILE).or_fail(exit::USAGE)?;
+    let dir = output_folder(args.out.as_deref(), FOLDER, REVIEW_FILE).or_fail(exit::USAGE)?;
     let mut results = Batch::create(dir, REVIEW_FILE, "review", planned).or_fail(exit::USAGE)?;
     let interrupted = block_on(run_all(args, &mut results))?.or_fail(exit::HARNESS)?;
     let overview = review::write(results.dir()).or_fail(exit::HARNESS)?;

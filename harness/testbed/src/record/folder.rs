@@ -40,6 +40,25 @@ pub struct RunFolder {
 }
 
 impl RunFolder {
+    /// Checks, without creating anything, that a run can be saved in `dir`.
+    ///
+    /// # Errors
+    /// If it already holds a run, has a file that a run would replace, or cannot be created.
+    pub fn check(dir: &Path) -> Result<(), FolderError> {
+        let path = dir.display().to_string();
+        if let Err(cause) = outputs::check_writable(dir) {
+            return Err(FolderError::Create { path, cause });
+        }
+        if dir.join("run.json").exists() || dir.join("history.jsonl").exists() {
+            return Err(FolderError::Taken { path });
+        }
+
+        outputs::check_files(dir, &outputs::REPORTS)?;
+        outputs::check_files(dir, &FILES)?;
+        logs_in(&dir.join("logs")).try_for_each(|log| outputs::check_absent(&log))?;
+        Ok(())
+    }
+
     /// Creates and claims the folder that `--out` names.
     ///
     /// # Errors
@@ -53,13 +72,8 @@ impl RunFolder {
         };
         fs::create_dir_all(dir).map_err(failed)?;
         let claim = outputs::claim(dir);
-        if dir.join("run.json").exists() || dir.join("history.jsonl").exists() {
-            return Err(FolderError::Taken { path });
-        }
+        Self::check(dir)?;
         let claim = claim?;
-        outputs::check_files(dir, &outputs::REPORTS)?;
-        outputs::check_files(dir, &FILES)?;
-        logs_in(&dir.join("logs")).try_for_each(|log| outputs::check_absent(&log))?;
         fs::create_dir_all(dir.join("logs")).map_err(failed)?;
         Ok(RunFolder {
             dir: dir.canonicalize().map_err(failed)?,

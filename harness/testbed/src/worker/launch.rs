@@ -60,10 +60,20 @@ pub(super) fn server(name: &str, endpoints: &[String]) -> Option<String> {
     Some([first, &endpoints.join(","), host, port][at].into())
 }
 
-/// Validates a worker's command line.
+/// Validates a worker's command line, and returns it with its references to variables resolved. The
+/// program need not exist yet.
 ///
 /// # Errors
-/// If a placeholder is unknown or has no value, or if the program is missing.
+/// If a placeholder is unknown or has no value, or if a variable is not set.
+pub(crate) fn validated(words: &[String], has_servers: bool) -> Result<Vec<String>, String> {
+    let resolved = words
+        .iter()
+        .map(|word| fencepost_secrets::passwords::resolve(word));
+    let resolved = resolved.collect::<Result<Vec<_>, _>>()?;
+    check(&resolved, has_servers)?;
+    Ok(resolved)
+}
+
 fn check(words: &[String], has_servers: bool) -> Result<(), String> {
     let ((assignments, command), is_lock) = (split(words), is_command_lock(words));
     let mut known = if has_servers {
@@ -93,13 +103,19 @@ fn check(words: &[String], has_servers: bool) -> Result<(), String> {
         Some(_) if is_lock && !uses(words, "lock") => {
             Err("the lock command must contain the placeholder {lock}, which stands for the lock's name".into())
         }
-        Some(program) if is_lock => require_program(program),
         Some(_) => Ok(()),
     }
 }
 
-fn require_program(program: &str) -> Result<(), String> {
-    if Path::new(program).is_file() || find_program(program).is_some() {
+/// Checks that the program of a command line exists, unless the line sets its own `PATH`.
+fn require_program(words: &[String]) -> Result<(), String> {
+    let (assignments, command) = split(words);
+    let Some(program) = command.first() else {
+        return Ok(());
+    };
+
+    let has_own_path = assignments.iter().any(|word| word.starts_with("PATH="));
+    if has_own_path || Path::new(program).is_file() || find_program(program).is_some() {
         return Ok(());
     }
     if program.contains('/') {
@@ -117,13 +133,11 @@ fn require_program(program: &str) -> Result<(), String> {
 /// # Errors
 /// If one of them is missing.
 pub fn require_files(words: &[String]) -> Result<(), String> {
-    let (assignments, command) = split(words);
+    require_program(words)?;
+    let (_, command) = split(words);
     let Some(program) = command.first() else {
         return Ok(());
     };
-    if !assignments.iter().any(|word| word.starts_with("PATH=")) {
-        require_program(program)?;
-    }
 
     // The arguments of any other program may mean files in another folder or on another machine.
     let name = program.rsplit('/').next().unwrap_or_default();
@@ -150,11 +164,7 @@ pub(crate) fn command_line(
     own: &str,
     dir: &Path,
 ) -> Result<Vec<String>, String> {
-    let words = words
-        .iter()
-        .map(|word| fencepost_secrets::passwords::resolve(word));
-    let words = &words.collect::<Result<Vec<_>, _>>()?;
-    check(words, !system.endpoints.is_empty())?;
+    let words = &validated(words, !system.endpoints.is_empty())?;
     let endpoints: Vec<String> = system.endpoints.iter().map(|e| e.addr.clone()).collect();
     let mut line = Vec::new();
     system.params.retain(|name, value| {
@@ -164,6 +174,7 @@ pub(crate) fn command_line(
         variable.is_none()
     });
     if is_command_lock(words) {
+        require_program(words)?;
         line.extend([own, "command-lock", &dir.to_string_lossy(), "--", "env"].map(String::from));
         line.extend_from_slice(words);
     } else {
