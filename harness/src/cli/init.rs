@@ -38,7 +38,8 @@ use super::process::fail;
 /// A second call adds what is missing, and never replaces a file that you have changed.
 ///
 /// With --store, this also writes lock-test/fenced_store.py, a store that rejects old fencing
-/// tokens. Replace its read and write with calls to your own store.
+/// tokens, and lock-test/requirements.txt, which names its driver. Replace its read and write with
+/// calls to your own store.
 ///
 /// For a Compose file, this also writes the system file service.toml, and the gate tests the
 /// servers. If they are Redis, Sentinel, etcd, ZooKeeper, Consul or PostgreSQL, it finds their
@@ -140,6 +141,9 @@ fn print_next_steps(toolchain: &Toolchain, system: &str, store: Option<&Store>) 
     if !packages.is_empty() {
         let packages = Vec::from_iter(packages).join(" ");
         println!("    sudo apt-get install {packages}");
+    }
+    if store.is_some() {
+        println!("    {}", Store::install_command());
     }
     println!("    fencepost ci\n");
 

@@ -20,6 +20,10 @@ impl Compose {
     /// Reads the files that are `named`, or else those of the current folder, and prints what they
     /// contain.
     pub(super) fn read(named: &[PathBuf], like: Option<&str>) -> Result<Compose, InitError> {
+        if like == Some(fencepost_suite::NO_SYSTEM) {
+            return Err(InitError::NoneWithCompose);
+        }
+
         let paths = compose_files(named);
         if paths.is_empty() {
             return Err(InitError::NoSystem);

@@ -30,6 +30,10 @@ pub(super) enum InitError {
     )]
     StoreWithCompose,
     #[error(
+        "--system none has no servers, but --compose-file tests servers; leave out one of them"
+    )]
+    NoneWithCompose,
+    #[error(
         "{} already exists and is in the way, so nothing was written; move it away, or run this in another folder",
         .0.display()
     )]

@@ -41,8 +41,7 @@ pub(super) fn project(
         files.push((Path::new(FOLDER).join(name.trim_end_matches(".in")), text));
     }
 
-    let step = |name: &str| template(&format!("steps/{name}.yml")).unwrap_or_default();
-    let steps = String::from_iter(services(system, store).map(step)) + step(&toolchain.steps);
+    let steps = workflow_steps(toolchain, system, store);
     for (name, path) in [
         ("gate.toml", GATE.into()),
         ("workflow.yml", WORKFLOW.into()),
@@ -61,6 +60,19 @@ pub(super) fn project(
         store.add_to(&mut files, toolchain, system);
     }
     Ok(files)
+}
+
+/// The steps that install the servers, the language, the project's dependencies and the store's
+/// driver. Most systems need no step of their own.
+fn workflow_steps(toolchain: &Toolchain, system: &str, store: Option<&Store>) -> String {
+    let mut names = Vec::from_iter(services(system, store));
+    names.extend(toolchain.steps.iter().map(String::as_str));
+    names.extend(store.map(|_| "store-driver"));
+
+    let steps = names
+        .iter()
+        .filter_map(|name| template(&format!("steps/{name}.yml")));
+    steps.collect()
 }
 
 /// The systems whose servers the gate starts.

@@ -1,7 +1,7 @@
 //! `fencepost init --store`: adds a fenced store to the files of a new project.
 //!
 //! `templates/init/python-stores/SYSTEM.py` is the store for one system. It is also a worker that
-//! tests the store alone.
+//! tests the store alone. `SYSTEM.txt` names its driver, as a requirement for pip.
 
 use std::path::{Path, PathBuf};
 
@@ -15,16 +15,20 @@ const TEMPLATE_FOLDER: &str = "python-stores";
 /// The store's module. It must not hide a module of the project, as `store` might.
 const MODULE: &str = "fenced_store";
 const CLASS: &str = "FencedStore";
+const REQUIREMENTS: &str = "requirements.txt";
 
 pub(super) struct Store {
     pub system: String,
     source: &'static str,
+    requirement: &'static str,
 }
 
 impl Store {
     pub(super) fn find(system: &str, toolchain: &Toolchain) -> Result<Store, InitError> {
         let system = canonical(system).to_owned();
-        let Some(source) = template(&format!("{TEMPLATE_FOLDER}/{system}.py")) else {
+        let source = template(&format!("{TEMPLATE_FOLDER}/{system}.py"));
+        let requirement = template(&format!("{TEMPLATE_FOLDER}/{system}.txt"));
+        let Some((source, requirement)) = source.zip(requirement) else {
             let offered = templates_in(TEMPLATE_FOLDER);
             let offered = Vec::from_iter(offered.filter_map(|(name, _)| name.strip_suffix(".py")));
             return Err(InitError::UnknownStore(system, offered.join(", ")));
@@ -32,10 +36,14 @@ impl Store {
         if toolchain.language != Some(Language::Python) {
             return Err(InitError::StoreLanguage);
         }
-        Ok(Store { system, source })
+        Ok(Store {
+            system,
+            source,
+            requirement,
+        })
     }
 
-    /// Adds the store's file, and makes the worker and the gate use it.
+    /// Adds the store's files, and makes the worker and the gate use the store.
     pub(super) fn add_to(
         &self,
         files: &mut Vec<(PathBuf, String)>,
@@ -54,6 +62,10 @@ impl Store {
             }
         }
         files.push((file().into(), self.source.into()));
+        files.push((
+            Path::new(FOLDER).join(REQUIREMENTS),
+            self.requirement.into(),
+        ));
     }
 
     /// Adds the key `store` to each run, including those that are commented out.
@@ -86,10 +98,17 @@ impl Store {
             ""
         };
         format!(
-            "Wrote {}, a fenced store on {}. Call your own store from its read and write.\n{tokens}",
+            "Wrote {}, a fenced store on {}. Call your own store from its read and write.\n\
+            It needs the driver {}. Install that in your virtual environment, as shown below.\n{tokens}",
             file(),
-            self.system
+            self.system,
+            self.requirement.trim()
         )
+    }
+
+    /// The command that installs the store's driver.
+    pub(super) fn install_command() -> String {
+        format!("python3 -m pip install --requirement {FOLDER}/{REQUIREMENTS}")
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) struct Toolchain {
     pub edits: Vec<[String; 3]>,
     pub build: Option<String>,
     pub run: String,
-    pub steps: String,
+    pub steps: Vec<String>,
     pub note: String,
 }
 

@@ -1,4 +1,4 @@
-"""A fenced store in PostgreSQL. Each row remembers the highest token that has read or written it.
+"""A fenced store in PostgreSQL, on psycopg. Each row remembers the highest token that has read or written it.
 
 To test your own store, call it in read and write. Connect it to `self.setup.store_address()` as the user `postgres`, to
 the database `postgres`, without a password. fencepost_worker/store.py documents these methods.
@@ -6,11 +6,11 @@ the database `postgres`, without a password. fencepost_worker/store.py documents
 
 from __future__ import annotations
 
-import socket
-import struct
-from typing import BinaryIO
+import math
 
+import psycopg
 from fencepost_worker import Held, NoEffect, Rejected, Setup, Store, run
+from psycopg.rows import TupleRow
 
 # Two sessions that create a table at once need a lock.
 SCHEMA = """SELECT pg_advisory_xact_lock(0, 1);
@@ -20,84 +20,51 @@ SCHEMA = """SELECT pg_advisory_xact_lock(0, 1);
 class FencedStore(Store):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        self.database = Database(setup)
+        self.connection: psycopg.Connection | None = None
 
-    def read(self, held: Held) -> str | None:
+    def read(self, held: Held) -> int | None:
         # The read raises the fence too. Otherwise, an old holder could still write between this read and its write.
         sql = """INSERT INTO ledger (name, fence) VALUES (%(name)s, %(token)s)
             ON CONFLICT (name) DO UPDATE SET fence = EXCLUDED.fence WHERE ledger.fence <= EXCLUDED.fence
             RETURNING value"""
-        rows = self.database.query(sql, name=held.key, token=held.fence)
-        if not rows:
+        row = self.execute(sql, name=held.key, token=held.fence).fetchone()
+        if row is None:
             raise Rejected
-        return rows[0]
+        value: int | None = row[0]
+        return value
 
     def write(self, held: Held, value: int) -> None:
         # One statement checks and writes. It accepts an equal token, because a holder may write more than once.
         sql = """UPDATE ledger SET value = %(value)s, fence = %(token)s
-            WHERE name = %(name)s AND fence <= %(token)s RETURNING name"""
-        if not self.database.query(sql, name=held.key, token=held.fence, value=value):
+            WHERE name = %(name)s AND fence <= %(token)s"""
+        if self.execute(sql, name=held.key, token=held.fence, value=value).rowcount == 0:
             raise Rejected
 
-
-# The rest is a minimal client, so that this example needs no package. Replace it with your driver, such as psycopg.
-
-PROTOCOL_3 = "\0\3\0\0"
-
-
-class Database:
-    def __init__(self, setup: Setup) -> None:
-        self.setup = setup
-        self.connection: socket.socket | None = None
-
-    def query(self, sql: str, **values: str | int | None) -> list[str | None]:
-        """Returns the first column of each row. After an error, the next query opens a new connection."""
-        connection, self.connection = self.connection or self.connect(), None
-        rows = exchange(connection, b"Q", sql % {name: quote(value) for name, value in values.items()})
-        self.connection = connection
-        return rows
-
-    def connect(self) -> socket.socket:
-        try:
-            connection = socket.create_connection(self.setup.store_address(), self.setup.timeout)
-            exchange(connection, b"", PROTOCOL_3 + "user\0postgres\0database\0postgres\0")
-            exchange(connection, b"Q", SCHEMA)
-        except OSError as error:
-            raise NoEffect(f"connect: {error}") from error
-        return connection
+    def execute(self, sql: str, **values: str | int | None) -> psycopg.Cursor[TupleRow]:
+        """Runs one statement. It is never retried, because a statement whose connection broke may still take effect."""
+        if self.connection is None or self.connection.closed:
+            self.connection = connect(self.setup)
+        return self.connection.execute(sql, values)
 
 
-def quote(value: str | int | None) -> str:
-    if isinstance(value, str):
-        return "'" + value.replace("'", "''") + "'"
-    return "NULL" if value is None else str(value)
-
-
-def exchange(connection: socket.socket, kind: bytes, text: str) -> list[str | None]:
-    """Sends one message, and reads until the server is ready for the next."""
-    body = text.encode() + b"\0"
-    connection.sendall(kind + struct.pack("!I", len(body) + 4) + body)
-
-    rows: list[str | None] = []
-    with connection.makefile("rb") as stream:
-        while kind != b"Z":
-            kind, length = struct.unpack("!cI", receive(stream, 5))
-            body = receive(stream, length - 4)
-            if kind == b"E":
-                raise ConnectionError(body.replace(b"\0", b" ").decode(errors="replace"))
-            if kind == b"R" and any(body):
-                raise ConnectionError("the server requires authentication, which this example does not implement")
-            if kind == b"D":
-                size = int.from_bytes(body[2:6], "big", signed=True)
-                rows.append(None if size < 0 else body[6 : 6 + size].decode())
-    return rows
-
-
-def receive(stream: BinaryIO, size: int) -> bytes:
-    data = stream.read(size)
-    if len(data) < size:
-        raise ConnectionError("the server closed the connection")
-    return data
+def connect(setup: Setup) -> psycopg.Connection:
+    host, port = setup.store_address()
+    try:
+        connection = psycopg.connect(
+            host=host,
+            port=port,
+            user=setup.store_params.get("user", "postgres"),
+            password=setup.store_params.get("password"),
+            dbname=setup.store_params.get("dbname", "postgres"),
+            connect_timeout=math.ceil(setup.timeout),
+            tcp_user_timeout=math.ceil(setup.timeout * 1000),
+            autocommit=True,
+            prepare_threshold=None,  # A pooler may give each statement another session.
+        )
+        connection.execute(SCHEMA)
+    except psycopg.Error as error:
+        raise NoEffect(f"connect: {error}") from error
+    return connection
 
 
 if __name__ == "__main__":

@@ -1,4 +1,12 @@
-"""A fenced store in Redis or Valkey. Each hash remembers the highest token that has read or written it.
+"""A fenced store in Redis or Valkey, on redis-py. Each hash remembers the highest token that has read or written it.
+
+A restart or a failover of Redis can lose the fence, and the store then accepts an old holder's write.
+
+- To survive a restart, run Redis with `appendonly yes` and `appendfsync always`. The defaults lose recent writes.
+- Replication is asynchronous, so a promoted replica may lack the fence. WAIT or WAITAOF for every replica after each
+  script makes that less likely, but does not rule it out. If the fence must survive a failover, keep the data in a store
+  with synchronous replication.
+- The hash must never expire or be evicted, so set `maxmemory-policy noeviction`.
 
 To test your own store, call it in read and write, and connect it to `self.setup.store_address()`.
 fencepost_worker/store.py documents these methods.
@@ -6,12 +14,13 @@ fencepost_worker/store.py documents these methods.
 
 from __future__ import annotations
 
-import socket
-
-from fencepost_worker import Held, NoEffect, Rejected, Store, run
+from fencepost_worker import Held, Rejected, Setup, Store, run
+from redis import Redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 # The guard accepts an equal token, because a holder may write more than once. It compares the tokens as text, by length
-# and then by digits, because Lua's numbers are inexact above 2^53. The hash must never expire or be evicted.
+# and then by digits, because Lua's numbers are inexact above 2^53.
 GUARD = """
 local fence, token = redis.call('HGET', KEYS[1], 'fence') or '0', ARGV[1]
 if #token < #fence or (#token == #fence and token < fence) then return 'rejected' end
@@ -24,33 +33,29 @@ WRITE = GUARD + "redis.call('HSET', KEYS[1], 'value', ARGV[2]) return 'written'"
 
 
 class FencedStore(Store):
+    def __init__(self, setup: Setup) -> None:
+        super().__init__(setup)
+        host, port = setup.store_address()
+        self.redis = Redis(
+            host,
+            port,
+            password=setup.store_params.get("password"),
+            socket_connect_timeout=setup.timeout,
+            socket_timeout=setup.timeout,
+            # After a retry, the first attempt could still arrive, and overwrite a later write of the same holder.
+            retry=Retry(NoBackoff(), retries=0),
+            decode_responses=True,
+        )
+
     def read(self, held: Held) -> str | None:
-        response = self.evaluate(READ, f"ledger:{held.key}", f"{held.fence:d}")
+        response: str = self.redis.eval(READ, 1, f"ledger:{held.key}", f"{held.fence:d}")
         if response == "rejected":
             raise Rejected
         return response or None
 
     def write(self, held: Held, value: int) -> None:
-        if self.evaluate(WRITE, f"ledger:{held.key}", f"{held.fence:d}", str(value)) == "rejected":
+        if self.redis.eval(WRITE, 1, f"ledger:{held.key}", f"{held.fence:d}", value) == "rejected":
             raise Rejected
-
-    # The rest is a minimal client, so that this example needs no package. Replace it with your driver, such as redis-py.
-
-    def evaluate(self, script: str, key: str, *arguments: str) -> str:
-        """Runs a script that returns one line of text, on a new connection."""
-        words = ["EVAL", script, "1", key, *arguments]
-        request = f"*{len(words)}\r\n" + "".join(f"${len(word.encode())}\r\n{word}\r\n" for word in words)
-        try:
-            connection = socket.create_connection(self.setup.store_address(), self.setup.timeout)
-        except OSError as error:
-            raise NoEffect(f"connect: {error}") from error
-        with connection, connection.makefile() as responses:
-            connection.sendall(request.encode())
-            header = responses.readline()
-            line = responses.readline() if header.startswith("$") else ""
-        if not line.endswith("\n"):
-            raise ConnectionError(header.strip() or "the server closed the connection")
-        return line.strip()
 
 
 if __name__ == "__main__":

@@ -1,6 +1,3 @@
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
-          go-version-file: go.mod
-      - name: Install the project's dependencies
-        run: |
-          go mod download
+          go-version-file: lock-test/go.mod

@@ -1,4 +1,4 @@
-      - uses: actions/setup-java@v5
+      - uses: actions/setup-java@v6
         with:
           distribution: temurin
           # This must be a JDK that builds your project.

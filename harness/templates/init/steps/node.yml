@@ -1,10 +1,3 @@
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: "26"
-      - name: Install the project's dependencies
-        run: |
-          if [ -f pnpm-lock.yaml ]; then npx --yes corepack pnpm install --frozen-lockfile
-          elif [ -f yarn.lock ]; then npx --yes corepack yarn install --frozen-lockfile
-          elif [ -f package-lock.json ]; then npm ci
-          else npm install
-          fi

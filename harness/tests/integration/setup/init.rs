@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use tempfile::TempDir;
 
@@ -27,6 +28,23 @@ fn project(language: &str, system: &str) -> (TempDir, String) {
         .filter_map(|l| l.strip_prefix("    "))
         .collect();
     (dir, commands.join("\n"))
+}
+
+/// Plans the gate of a project. A plan looks for the worker's interpreter but never starts it, so
+/// this machine need not have a real one.
+#[track_caller]
+fn assert_can_be_planned(dir: &Path) {
+    let tools = tempfile::tempdir().unwrap();
+    for interpreter in ["python3", "node"] {
+        tool(tools.path(), interpreter, "exit 99");
+    }
+
+    let mut plan = Command::new(PROGRAM);
+    plan.args(["ci", "--plan"]).current_dir(dir);
+    let out = plan.env("PATH", tools.path().join("bin")).output().unwrap();
+
+    let gate = fs::read_to_string(dir.join("gate.toml")).unwrap();
+    assert_eq!(code(&out), 0, "{gate}\n{}", told(&out));
 }
 
 fn passes_as_generated(language: &str, system: &str, needs: &[&str]) {
@@ -206,8 +224,7 @@ fn every_offered_project_has_a_valid_gate_and_cites_no_file_of_the_checkout() {
                         && file.parent().unwrap().ends_with("lock-test")
                 });
             assert!(worker.unwrap().metadata().unwrap().len() > 0);
-            let out = fencepost(dir.path(), "ci --missing-packages");
-            assert_eq!(code(&out), 0, "{}", told(&out));
+            assert_can_be_planned(dir.path());
             for file in files(dir.path()).iter().filter(|path| path.is_file()) {
                 let text = fs::read_to_string(file).unwrap();
                 for banned in ["docs/guides", "docs/reference", "workloads/", "examples/"] {
@@ -257,8 +274,7 @@ fn every_lock_can_have_a_store() {
             assert_eq!(text.contains(part), expected, "{system}: {part}");
         }
 
-        let out = fencepost(dir.path(), "ci --missing-packages");
-        assert_eq!(code(&out), 0, "{system}: {}", told(&out));
+        assert_can_be_planned(dir.path());
     }
 }
 
@@ -273,6 +289,66 @@ fn a_fork_gets_the_store_of_its_relative() {
         let name = "lock-test/fenced_store.py";
         assert_eq!(text_of(&of_fork, name), text_of(&of_relative, name));
         assert!(text_of(&of_fork, "gate.toml").contains(&format!("\nstore = \"{fork}\"\n")));
+    }
+}
+
+/// Each store that `init` writes, with the package of its driver.
+const STORES: [(&str, &str); 7] = [
+    ("postgres", "psycopg"),
+    ("pgbouncer", "psycopg"),
+    ("mysql", "PyMySQL"),
+    ("mariadb", "PyMySQL"),
+    ("mongodb", "pymongo"),
+    ("redis", "redis"),
+    ("valkey", "redis"),
+];
+
+#[test]
+fn a_store_comes_with_its_driver() {
+    let install = "python3 -m pip install --requirement lock-test/requirements.txt";
+    for (store, driver) in STORES {
+        let (dir, commands) = project("python", &format!("raftlock --store {store}"));
+
+        assert!(text_of(&dir, "lock-test/requirements.txt").starts_with(driver));
+        assert!(commands.contains(install), "{commands}");
+        assert!(text_of(&dir, WORKFLOW).contains(install));
+        assert_can_be_planned(dir.path());
+    }
+}
+
+#[test]
+#[ignore = "needs python3 with the drivers, PostgreSQL, PgBouncer, MySQL, MariaDB, MongoDB, Redis and Valkey"]
+fn every_store_passes_on_its_server() {
+    require(&["python3"]);
+    for (store, _) in STORES {
+        let dir = store_project(store, store);
+        let line = format!("test --system {store} -- python3 lock-test/fenced_store.py");
+        let out = fencepost(dir.path(), &line);
+        assert_eq!(code(&out), 0, "{store}: {}", told(&out));
+    }
+}
+
+#[test]
+fn the_workflow_installs_the_language() {
+    for (language, file, installation) in [
+        ("python", "requirements.txt", "actions/setup-python@"),
+        ("go", "go.mod", "actions/setup-go@"),
+        ("java", "pom.xml", "actions/setup-java@"),
+        ("node", "package.json", "actions/setup-node@"),
+        ("rust", "Cargo.toml", "rustup update"),
+    ] {
+        for file in [file, "README.md"] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::write(dir.path().join(file), "").unwrap();
+
+            fencepost(
+                dir.path(),
+                &format!("init --system redis --lang {language}"),
+            );
+
+            let count = text_of(&dir, WORKFLOW).matches(installation).count();
+            assert_eq!(count, 1, "{language} with {file}");
+        }
     }
 }
 
@@ -326,7 +402,7 @@ fn a_store_without_a_template_is_refused() {
 }
 
 #[test]
-#[ignore = "needs python3, redis-server and psql"]
+#[ignore = "needs python3 with psycopg, redis-server and psql"]
 fn a_store_passes_until_its_guard_is_removed() {
     require(&["python3", "redis-server", "psql"]);
     let dir = store_project("redis", "postgres");
@@ -368,6 +444,7 @@ fn the_language_is_that_of_the_project() {
         assert!(source.contains("TODO") && read("gate.toml").contains(in_gate));
         assert!(names != "go.mod" || source.contains("\"example.com/app/lock-test/fencepost\""));
         assert!(names.split(' ').all(|name| read(name) == text));
+        assert_can_be_planned(dir.path());
         assert_eq!(
             read(WORKFLOW).contains("setup-java"),
             worker == "Worker.java"
@@ -394,6 +471,7 @@ fn tsc_builds_the_worker_only_if_node_can_run_its_output() {
         fencepost(dir.path(), "init --system redis");
         let gate = fs::read_to_string(dir.path().join("gate.toml")).unwrap();
         assert!(gate.contains(tool), "{options}: {gate}");
+        assert_can_be_planned(dir.path());
     }
 }
 
@@ -498,6 +576,39 @@ fn second_call_adds_the_worker() {
     assert_eq!(text_of(&dir, "service.toml"), "mine");
 }
 
+/// The Compose projects of the tests, the example and the guide.
+fn compose_files() -> Vec<String> {
+    let mut paths = files(&repo("harness/tests/compose"));
+    paths.retain(|path| path.is_file());
+    paths.push(repo("examples/compose/compose.yml"));
+    let mut texts = Vec::from_iter(paths.iter().map(|path| fs::read_to_string(path).unwrap()));
+
+    let guide = fs::read_to_string(repo("docs/guides/docker.md")).unwrap();
+    for block in guide.split("```yaml\n").skip(1) {
+        texts.push(block.split_once("```").unwrap().0.replace("$ETCD", "etcd"));
+    }
+    texts
+}
+
+#[test]
+#[ignore = "needs Compose and python3"]
+fn every_compose_project_can_be_planned() {
+    require(&["docker-compose", "python3"]);
+    for compose in compose_files() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("compose.yml"), &compose).unwrap();
+
+        for line in [
+            "init --lang python",
+            "ci --plan",
+            "run --system service.toml --faults all --plan",
+        ] {
+            let out = fencepost(dir.path(), line);
+            assert_eq!(code(&out), 0, "{line}:\n{compose}\n{}", told(&out));
+        }
+    }
+}
+
 #[test]
 fn changed_gate_is_kept() {
     let dir = tempfile::tempdir().unwrap();
@@ -524,6 +635,8 @@ fn plan_refuses_a_missing_worker() {
         "ci --plan",
         "test --system raftlock --plan -- sh absent.sh",
         "run healthy --plan -- build/absent",
+        "hunt healthy --plan -- sh absent.sh",
+        "matrix --systems raftlock --faults none --plan -- sh absent.sh",
     ] {
         let out = fencepost(dir.path(), line);
         assert_eq!(code(&out), 2, "{line}: {}", told(&out));

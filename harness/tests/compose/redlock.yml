@@ -1,0 +1,7 @@
+services:
+  redis1:
+    image: valkey/valkey
+  redis2:
+    image: valkey/valkey
+  redis3:
+    image: valkey/valkey

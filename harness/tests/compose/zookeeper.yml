@@ -1,0 +1,4 @@
+services:
+  zookeeper:
+    image: zookeeper
+    environment: {ZOO_TICK_TIME: "3000"}
