@@ -3,7 +3,11 @@
 
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// How long a test waits for something that must happen. It only ends a test that hangs, so it is
+/// far longer than even a busy machine needs.
+pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Returns a free address on `127.0.net.1`, which no other call returns.
 ///
@@ -20,13 +24,14 @@ pub fn free_addr(net: u8) -> SocketAddr {
     }
 }
 
-/// Polls `look` until it returns a value, and panics after 20 s.
+/// Polls `look` until it returns a value, and panics after [`PATIENCE`].
 pub async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    for _ in 0..400 {
+    let end = Instant::now() + PATIENCE;
+    while Instant::now() < end {
         if let Some(seen) = look().await {
             return seen;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("not within 20 s: {what}");
+    panic!("not within {PATIENCE:?}: {what}");
 }

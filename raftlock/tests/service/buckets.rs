@@ -14,7 +14,7 @@ use raftlock::{Config, Handle, ServeError, serve};
 use raftlock_client::{Api, Client, ClientOptions, Mode, Security, Stream};
 use serde_json::{Value, json};
 
-use crate::common::{eventually, free_addr, hold, peers, scratch};
+use crate::common::{PATIENCE, eventually, free_addr, hold, peers, scratch};
 
 async fn json_of(handle: &Handle, path: &str) -> Value {
     let http = Security::default().http(None).unwrap();
@@ -41,7 +41,7 @@ async fn the_map_is_kept_in_a_group_of_its_own() {
     let even =
         json!({ "version": 1, "buckets": 4096, "groups": BucketMap::even(4).groups, "nodes": [] });
     for node in &nodes {
-        assert!(node.wait_ready(Duration::from_secs(20)).await);
+        assert!(node.wait_ready(PATIENCE).await);
         assert_eq!(json_of(node, "/v1/map").await, even);
         let status = json_of(node, "/v1/status").await;
         assert_eq!(
@@ -73,7 +73,7 @@ async fn the_map_is_kept_in_a_group_of_its_own() {
     }
     // Check all nodes before stopping any, because a node without a majority is not ready.
     for node in &nodes {
-        assert!(node.wait_ready(Duration::from_secs(20)).await);
+        assert!(node.wait_ready(PATIENCE).await);
         assert_eq!(json_of(node, "/v1/map").await, even, "after a restart");
     }
     for node in nodes {
@@ -100,7 +100,7 @@ async fn a_session_of_another_group_is_refused_with_the_maps_version() {
     let url = format!("http://{}", handle.addr());
     let (stream, _events) = Stream::connect(&url).await.unwrap();
     let (session, _) = hold(&stream, &name_in(0), 5000).await;
-    let api = Api::new(&[url], Duration::from_secs(5)).unwrap();
+    let api = Api::new(&[url], PATIENCE).unwrap();
     let opened = api.create_session(5000, "", Some(&name_in(0))).await;
     assert_eq!(opened.result().unwrap().map, 1);
     let stray = name_in(1);

@@ -10,7 +10,7 @@ use raftlock_client::{Api, Stream};
 use tokio::time::timeout;
 
 use crate::common::replicas::Replicas;
-use crate::common::{Server, eventually, hold, open, scratch, wait};
+use crate::common::{PATIENCE, Server, eventually, hold, open, scratch, wait};
 
 /// How far the clock is set back. No request may wait for it to catch up.
 const BACK: Duration = Duration::from_secs(60);
@@ -129,7 +129,7 @@ async fn a_holder_keeps_its_lock_and_believes_its_lease_no_longer() {
         .stdin(Stdio::null())
         .spawn()
         .unwrap();
-    let api = Api::new(&[node.url()], Duration::from_secs(5)).unwrap();
+    let api = Api::new(&[node.url()], PATIENCE).unwrap();
     let token = async || api.show("job").await.result().ok()?.holders.first()?["token"].as_u64();
     let held = eventually("a holder", token).await;
     let _bent = set_back(holder.id());

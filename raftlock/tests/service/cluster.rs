@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security};
 
-use crate::common::{free_addr, peers, scratch};
+use crate::common::{PATIENCE, free_addr, peers, scratch};
 
 struct Cluster {
     nodes: BTreeMap<u64, Handle>,
@@ -37,7 +37,7 @@ impl Cluster {
             nodes.insert(*id, serve(config.clone()).await.unwrap());
         }
         for node in nodes.values() {
-            assert!(node.wait_ready(Duration::from_secs(20)).await, "no leader");
+            assert!(node.wait_ready(PATIENCE).await, "no leader");
         }
         Cluster {
             nodes,
@@ -67,7 +67,7 @@ impl Cluster {
 
 /// Repeats a call until it succeeds.
 async fn until_ok<T, F: Future<Output = Outcome<T>>>(mut call: impl FnMut() -> F) -> T {
-    let until = Instant::now() + Duration::from_secs(20);
+    let until = Instant::now() + PATIENCE;
     loop {
         match call().await {
             Outcome::Ok(value) => return value,
@@ -112,7 +112,7 @@ async fn a_grant_outlives_its_leader_and_the_session_goes_on() {
     );
     // The stopped replica comes back and catches up.
     let back = serve(cluster.configs[&leader].clone()).await.unwrap();
-    assert!(back.wait_ready(Duration::from_secs(10)).await);
+    assert!(back.wait_ready(PATIENCE).await);
     cluster.nodes.insert(leader, back);
     cluster.stop_all().await;
 }

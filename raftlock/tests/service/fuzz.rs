@@ -1,8 +1,6 @@
 //! Sends seeded random invalid requests and stream messages. Each must get a typed error, nothing
 //! may panic, and no lock may change its holder.
 
-use std::time::Duration;
-
 use futures_util::{SinkExt, StreamExt};
 use raftlock_client::Stream;
 use rand::rngs::SmallRng;
@@ -13,9 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::{Bytes, Message};
 
-use crate::common::{Server, hold, scratch};
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use crate::common::{PATIENCE, Server, hold, scratch};
 
 fn pick<'a, T>(rng: &mut SmallRng, of: &'a [T]) -> &'a T {
     &of[rng.random_range(0..of.len())]

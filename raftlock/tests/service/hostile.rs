@@ -16,15 +16,13 @@ use tokio::net::tcp::OwnedReadHalf;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::common::{Server, certificates, eventually, free_addr, hold, scratch, wait};
+use crate::common::{PATIENCE, Server, certificates, eventually, free_addr, hold, scratch, wait};
 
 const UPGRADE: &str = "GET /v1/stream HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
                        sec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
 
 async fn get(url: &str) -> String {
-    let http = Security::default()
-        .http(Some(Duration::from_secs(10)))
-        .unwrap();
+    let http = Security::default().http(Some(PATIENCE)).unwrap();
     http.get(url).send().await.unwrap().text().await.unwrap()
 }
 
@@ -38,10 +36,12 @@ async fn metric(server: &Server, name: &str) -> u64 {
         .sum()
 }
 
-/// A guard whose session lives for 20 s if it is not kept alive.
+/// A lock that the flood must not affect. It has the longest lease and waits long for a response,
+/// because a flooded server on a busy machine can take seconds to send one.
 async fn victim(addrs: &[String], name: &str) -> (Client, Guard) {
     let options = ClientOptions {
-        ttl: Duration::from_secs(20),
+        ttl: Duration::from_secs(60),
+        timeout: PATIENCE,
         ..ClientOptions::default()
     };
     let client = Client::new(addrs, options).unwrap();
@@ -154,7 +154,7 @@ async fn who_never_reads_a_stream_is_dropped_with_a_reason() {
     let ends = slow.into_iter().map(async |(mut unread, writing)| {
         writing.abort();
         let mut rest = Vec::new();
-        let ended = timeout(Duration::from_secs(30), unread.read_to_end(&mut rest)).await;
+        let ended = timeout(PATIENCE, unread.read_to_end(&mut rest)).await;
         assert!(ended.is_ok(), "its stream is still open");
         rest.windows(12).any(|part| part == b"slow_reader:")
     });

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use raftlock_client::Api;
 
-use crate::common::{Server, eventually, scratch};
+use crate::common::{PATIENCE, Server, eventually, scratch};
 
 /// `raftlock lock job …` at this server.
 fn lock(server: &Server, args: &[&str]) -> Command {
@@ -31,7 +31,7 @@ fn output(server: &Server, args: &[&str]) -> (Option<i32>, String, String) {
 }
 
 async fn held(server: &Server) -> (bool, u64) {
-    let api = Api::new(&[server.url()], Duration::from_secs(5)).unwrap();
+    let api = Api::new(&[server.url()], PATIENCE).unwrap();
     let lock = api.show("job").await.result().unwrap();
     (lock.held, lock.waiters)
 }

@@ -9,13 +9,13 @@ use raftlock_client::{
     AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security, Stream, Undone,
 };
 
-use crate::common::scratch;
+use crate::common::{PATIENCE, scratch};
 
 async fn start(dir: &Path) -> (Handle, Api, String) {
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.to_owned());
     let handle = serve(config).await.unwrap();
     let endpoint = handle.addr().to_string();
-    let api = Api::new(std::slice::from_ref(&endpoint), Duration::from_secs(5)).unwrap();
+    let api = Api::new(std::slice::from_ref(&endpoint), PATIENCE).unwrap();
     (handle, api, endpoint)
 }
 

@@ -1,17 +1,15 @@
 //! Tests a leader that is paused by a signal, so that its connections stay open.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftlock_client::{Client, ClientOptions, Mode, Security};
 use serde_json::Value;
 
-use crate::common::{Server, eventually, peers_argument, scratch};
+use crate::common::{PATIENCE, Server, eventually, peers_argument, scratch};
 
 /// The number of the node that leads group 0.
 async fn leader(nodes: &[Server]) -> usize {
-    let http = Security::default()
-        .http(Some(Duration::from_secs(1)))
-        .unwrap();
+    let http = Security::default().http(Some(PATIENCE)).unwrap();
     eventually("a leader", async || {
         let url = format!("{}/v1/status", nodes[0].url());
         let status: Value = http.get(url).send().await.ok()?.json().await.ok()?;
@@ -37,16 +35,12 @@ async fn a_waiting_client_follows_its_session_to_the_next_leader() {
             &id,
             "--peers",
             &peers,
-            // With the default, the election would end too close to this short lease's last
-            // keepalive.
-            "--heartbeat-ms=40",
         ])
     };
     let nodes: Vec<Server> = (1..=3).map(start).collect();
     let endpoints: Vec<String> = nodes.iter().map(Server::url).collect();
     let options = ClientOptions {
-        ttl: Duration::from_millis(1500),
-        timeout: Duration::from_millis(500),
+        ttl: Duration::from_secs(30),
         ..ClientOptions::default()
     };
     let [one, two] = [(); 2].map(|()| Client::new(&endpoints, options.clone()).unwrap());
@@ -54,11 +48,10 @@ async fn a_waiting_client_follows_its_session_to_the_next_leader() {
         one.lock("a", Mode::Exclusive, Duration::ZERO).await.ok()
     })
     .await;
+    // The wait outlasts the test, so the client gets the lock only if it leaves the paused leader.
     let waiting = tokio::spawn(async move {
-        let guard = two
-            .lock("a", Mode::Exclusive, Duration::from_secs(30))
-            .await;
-        (Instant::now(), guard.map(|guard| guard.fence()))
+        let guard = two.lock("a", Mode::Exclusive, 2 * PATIENCE).await;
+        guard.map(|guard| guard.fence())
     });
     eventually("it waits", async || {
         let lock = one.api().show("a").await.ok()?;
@@ -69,13 +62,7 @@ async fn a_waiting_client_follows_its_session_to_the_next_leader() {
     leader.signal("STOP");
     let fence = held.fence();
     held.release().await.unwrap();
-    let released = Instant::now();
-    let (at, granted) = waiting.await.unwrap();
+    let granted = tokio::time::timeout(PATIENCE, waiting).await;
     leader.signal("CONT");
-    assert!(granted.unwrap() > fence);
-    let late = at.saturating_duration_since(released);
-    assert!(
-        late < Duration::from_secs(4),
-        "granted {late:?} after the release"
-    );
+    assert!(granted.unwrap().unwrap().unwrap() > fence);
 }

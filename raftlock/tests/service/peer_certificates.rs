@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raftlock_client::{Client, ClientOptions, Mode};
 
-use crate::common::{Authority, Server, eventually, peers, scratch};
+use crate::common::{Authority, PATIENCE, Server, eventually, peers, scratch};
 
 /// The replicas' address.
 const HOST: &str = "127.0.64.1";
@@ -50,7 +50,12 @@ async fn a_wrong_certificate_keeps_its_replica_out_and_is_told() {
         .map(|id| node(dir.path(), id, &peers, (&cert, &key, &ca)))
         .collect();
     let endpoints: Vec<String> = good.iter().map(Server::url).collect();
-    let client = Client::new(&endpoints, ClientOptions::default()).unwrap();
+    let options = ClientOptions {
+        ttl: Duration::from_secs(60),
+        timeout: PATIENCE,
+        ..ClientOptions::default()
+    };
+    let client = Client::new(&endpoints, options).unwrap();
     let lock = async || {
         client
             .lock("a", Mode::Exclusive, Duration::from_secs(5))

@@ -3,12 +3,11 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use raftlock::format::FORMAT;
 use raftlock_client::Api;
 
-use crate::common::{Server, eventually, scratch, wait};
+use crate::common::{PATIENCE, Server, eventually, scratch, wait};
 
 fn raftlock(dir: &Path, release: u32, arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftlock"));
@@ -21,7 +20,7 @@ fn raftlock(dir: &Path, release: u32, arguments: &str) -> Command {
 async fn assert_opens(dir: &Path, release: u32, data: &str, tokens: &str) {
     let serve = format!("serve --listen=127.0.0.1:0 --groups=2 --data={data}");
     let node = Server::run(&mut raftlock(dir, release, &serve));
-    let api = Api::new(&[node.url()], Duration::from_secs(20)).unwrap();
+    let api = Api::new(&[node.url()], PATIENCE).unwrap();
     let grants = std::fs::read_to_string(dir.join(tokens)).unwrap();
     assert!(grants.lines().count() >= 10);
     for (lock, token) in grants.lines().map(|line| line.split_once(' ').unwrap()) {

@@ -7,7 +7,7 @@ use raftlock::{Config, serve};
 use raftlock_client::{Api, Event, Security, Stream};
 use tokio::time::timeout;
 
-use crate::common::{Server, certificates, eventually, hold, scratch, wait};
+use crate::common::{PATIENCE, Server, certificates, eventually, hold, scratch, wait};
 
 const OLD: &str = "token-of-last-year-0001";
 const NEW: &str = "token-of-this-year-0002";
@@ -22,7 +22,7 @@ fn security(token: &str, ca: &Path) -> Security {
 
 async fn answers(server: &Server, token: &str, ca: &Path) -> Result<bool, String> {
     let endpoint = [server.addr.to_string()];
-    let api = Api::secured(&endpoint, Duration::from_secs(5), security(token, ca)).unwrap();
+    let api = Api::secured(&endpoint, PATIENCE, security(token, ca)).unwrap();
     let shown = api.show("jobs/a").await.result();
     shown.map(|lock| lock.held).map_err(|error| error.code)
 }
@@ -77,9 +77,7 @@ async fn tokens_namespaces_and_certificates_are_read_anew_on_a_hangup() {
     );
     assert_eq!(answers(&server, NEW, &first.0).await, Err("tls".to_owned()));
     // The stream of a revoked token ends. The other token keeps its stream, session and lock.
-    let ended = timeout(Duration::from_secs(5), events.recv())
-        .await
-        .unwrap();
+    let ended = timeout(PATIENCE, events.recv()).await.unwrap();
     assert_eq!(ended, None);
     assert!(stream.show("jobs/a").await.result().is_err());
     assert!(kept.check("jobs/a", grant.token).await.result().unwrap());
@@ -131,18 +129,11 @@ async fn a_stop_answers_what_waits_and_lets_the_directory_go() {
     let lock = std::fs::File::open(dir.path().join("LOCK")).unwrap();
     assert!(lock.try_lock().is_ok(), "somebody still uses the directory");
     for wait in waits {
-        let error = timeout(Duration::from_secs(5), wait)
-            .await
-            .unwrap()
-            .unwrap()
-            .unwrap_err();
+        let error = timeout(PATIENCE, wait).await.unwrap().unwrap().unwrap_err();
         assert_eq!(error.code, "unknown_outcome");
     }
     let mut told = Vec::new();
-    while let Some(event) = timeout(Duration::from_secs(5), events.recv())
-        .await
-        .unwrap()
-    {
+    while let Some(event) = timeout(PATIENCE, events.recv()).await.unwrap() {
         told.push(event);
     }
     assert!(told.contains(&Event::Deposed), "{told:?}");
@@ -164,7 +155,7 @@ async fn events_end_with_the_token_that_was_shown_for_them() {
     let (mut old, mut kept) = (watch(OLD).await, watch(BOTH).await);
     config.admin_tokens = vec![NEW.to_owned(), BOTH.to_owned()];
     handle.reload(&config).unwrap();
-    let ended = timeout(Duration::from_secs(5), old.chunk()).await;
+    let ended = timeout(PATIENCE, old.chunk()).await;
     assert_eq!(ended.expect("it goes on").unwrap(), None);
     let quiet = timeout(Duration::from_millis(200), kept.chunk()).await;
     assert!(quiet.is_err(), "{quiet:?}");

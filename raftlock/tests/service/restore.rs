@@ -14,7 +14,7 @@ use raftlock::wal::RealDir;
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{AcquireOptions, Api, Outcome, Security, Stream};
 
-use crate::common::{Server, free_addr, hold, peers, scratch};
+use crate::common::{PATIENCE, Server, free_addr, hold, peers, scratch};
 
 const NET: u8 = 41;
 
@@ -31,10 +31,10 @@ async fn cluster(dir: &Path) -> (Vec<Handle>, Api) {
         nodes.push(serve(config).await.unwrap());
     }
     for node in &nodes {
-        assert!(node.wait_ready(Duration::from_secs(20)).await, "no leader");
+        assert!(node.wait_ready(PATIENCE).await, "no leader");
     }
     let endpoints: Vec<String> = nodes.iter().map(|node| node.addr().to_string()).collect();
-    let api = Api::new(&endpoints, Duration::from_secs(5)).unwrap();
+    let api = Api::new(&endpoints, PATIENCE).unwrap();
     (nodes, api)
 }
 

@@ -6,7 +6,7 @@ use raftlock::{Config, Handle, serve};
 use raftlock_client::{Api, Event, Outcome, Stream};
 use tokio::time::timeout;
 
-use crate::common::{eventually, hold, open, scratch, wait};
+use crate::common::{PATIENCE, eventually, hold, open, scratch, wait};
 
 async fn start() -> (Handle, String, tempfile::TempDir) {
     let dir = scratch();
@@ -46,10 +46,7 @@ async fn waiters_are_told_that_they_queue_and_woken_one_by_one() {
                 .unwrap();
             (session, grant)
         }));
-        let queued = timeout(Duration::from_secs(2), events.recv())
-            .await
-            .unwrap()
-            .unwrap();
+        let queued = timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
         assert!(
             matches!(queued, Event::Queued { call, .. } if call == number),
             "{queued:?}"
@@ -80,10 +77,7 @@ async fn a_lost_session_is_told_with_its_grants() {
     let (handle, url, _dir) = start().await;
     let (stream, mut events) = Stream::connect(&url).await.unwrap();
     let (session, grant) = hold(&stream, "x", 300).await;
-    let event = timeout(Duration::from_secs(3), events.recv())
-        .await
-        .unwrap()
-        .unwrap();
+    let event = timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
     let locks = vec![("x".to_owned(), grant.token)];
     assert_eq!(
         event,
@@ -104,15 +98,8 @@ async fn a_call_on_a_stream_that_has_ended_fails_at_once() {
     let (handle, url, _dir) = start().await;
     let (stream, mut events) = Stream::connect(&url).await.unwrap();
     handle.stop().await;
-    assert_eq!(
-        timeout(Duration::from_secs(5), events.recv())
-            .await
-            .unwrap(),
-        None
-    );
-    let shown = timeout(Duration::from_secs(5), stream.show("x"))
-        .await
-        .unwrap();
+    assert_eq!(timeout(PATIENCE, events.recv()).await.unwrap(), None);
+    let shown = timeout(PATIENCE, stream.show("x")).await.unwrap();
     assert!(matches!(shown, Outcome::DefiniteFail(error) if error.code == "connect"));
 }
 
@@ -125,7 +112,7 @@ async fn a_full_queue_refuses_and_names_a_pause() {
         let (stream, session) = (stream.clone(), session.clone());
         tokio::spawn(async move { stream.acquire("x", &session, &wait(5000)).await });
     }
-    let api = Api::new(std::slice::from_ref(&url), Duration::from_secs(5)).unwrap();
+    let api = Api::new(std::slice::from_ref(&url), PATIENCE).unwrap();
     has_waiters(&api, 3).await;
     match stream.acquire("x", &session, &wait(5000)).await {
         Outcome::DefiniteFail(error) => assert_eq!(

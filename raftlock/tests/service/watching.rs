@@ -7,7 +7,7 @@ use raftlock_client::{AcquireOptions, Api, Security};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
-use crate::common::scratch;
+use crate::common::{PATIENCE, scratch};
 
 /// A session that is left to expire. It must first outlast a few syncs on a busy disk.
 const SHORT_TTL_MS: u64 = 3_000;
@@ -16,7 +16,7 @@ async fn start() -> (Handle, Api, tempfile::TempDir) {
     let dir = scratch();
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned());
     let handle = serve(config).await.unwrap();
-    let api = Api::new(&[handle.addr().to_string()], Duration::from_secs(5)).unwrap();
+    let api = Api::new(&[handle.addr().to_string()], PATIENCE).unwrap();
     (handle, api, dir)
 }
 
@@ -58,7 +58,7 @@ async fn metrics_count_what_happened() {
         .result()
         .unwrap();
     api.acquire("c", &keeper, &try_it).await.result().unwrap();
-    let until = Instant::now() + Duration::from_secs(30);
+    let until = Instant::now() + PATIENCE;
     let mut metrics = get(&handle, "/metrics").await;
     while value(&metrics, "raftlock_expired_while_held_total") < 1.0 && Instant::now() < until {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -141,7 +141,7 @@ async fn events_tell_what_happens_to_locks_of_a_prefix() {
         .unwrap();
     let mut text = String::new();
     while text.lines().count() < 5 {
-        let chunk = timeout(Duration::from_secs(30), events.chunk()).await;
+        let chunk = timeout(PATIENCE, events.chunk()).await;
         let chunk = chunk
             .unwrap_or_else(|_| panic!("only {text}"))
             .unwrap()

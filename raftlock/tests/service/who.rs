@@ -3,14 +3,12 @@
 //! that `/metrics` counts refusals by namespace and error code.
 
 use std::process::Command;
-use std::time::Duration;
 
 use raftlock_client::{AcquireOptions, Api, CallError, Outcome, Security, Stream};
 use serde_json::{Value, json};
 
-use crate::common::{Server, eventually, scratch, wait};
+use crate::common::{PATIENCE, Server, eventually, scratch, wait};
 
-const LIMIT: Duration = Duration::from_secs(5);
 const JOBS: &str = "a-token-for-the-jobs-1";
 const OTHER: &str = "a-token-for-others-01";
 
@@ -29,7 +27,7 @@ fn security(token: &str) -> Security {
 }
 
 async fn get(server: &Server, token: &str, path: &str) -> (u16, Value) {
-    let http = security(token).http(Some(LIMIT)).unwrap();
+    let http = security(token).http(Some(PATIENCE)).unwrap();
     let url = format!("{}{path}", server.url());
     let answer = http.get(url).send().await.unwrap();
     (answer.status().as_u16(), answer.json().await.unwrap())
@@ -47,7 +45,7 @@ fn ahead(error: &CallError) -> u64 {
 async fn the_holder_is_named_in_reads_lists_and_refusals() {
     let dir = scratch();
     let server = server(dir.path());
-    let api = Api::secured(&[server.url()], LIMIT, security(JOBS)).unwrap();
+    let api = Api::secured(&[server.url()], PATIENCE, security(JOBS)).unwrap();
     let open = async |label: &str| {
         let opened = api.create_session(30_000, label, Some("jobs/a")).await;
         opened.result().unwrap().session
@@ -139,7 +137,7 @@ async fn the_holder_is_named_in_reads_lists_and_refusals() {
 async fn refusals_are_counted_by_namespace_and_code() {
     let dir = scratch();
     let server = server(dir.path());
-    let api = |token: &str| Api::secured(&[server.url()], LIMIT, security(token)).unwrap();
+    let api = |token: &str| Api::secured(&[server.url()], PATIENCE, security(token)).unwrap();
     let (jobs, strange) = (api(JOBS), api("a-token-of-nobody-01"));
     let opened = jobs.create_session(30_000, "", Some("jobs/a")).await;
     let session = opened.result().unwrap().session;
@@ -171,7 +169,7 @@ async fn refusals_are_counted_by_namespace_and_code() {
             .is_none()
     );
     assert!(stream.create_session(1, "", "other/b").await.ok().is_none());
-    let http = security(JOBS).http(Some(LIMIT)).unwrap();
+    let http = security(JOBS).http(Some(PATIENCE)).unwrap();
     let url = format!("{}/metrics", server.url());
     let metrics = http.get(url).send().await.unwrap().text().await.unwrap();
     for (namespace, code, count) in [

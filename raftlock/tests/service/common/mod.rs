@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-pub use fencepost_testkit::servers::{eventually, free_addr};
+pub use fencepost_testkit::servers::{PATIENCE, eventually, free_addr};
 use raftlock_client::{AcquireOptions, Grant, Stream};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 pub use scratch::scratch;

@@ -7,11 +7,10 @@ use std::time::Duration;
 use raftlock_client::{Api, RequestBuilder, Security};
 use serde_json::Value;
 
-use super::{Server, eventually, free_addr, peers_argument, scratch};
+use super::{PATIENCE, Server, eventually, free_addr, peers_argument, scratch};
 
 pub fn get(url: String) -> RequestBuilder {
-    let limit = Some(Duration::from_secs(1));
-    Security::default().http(limit).unwrap().get(url)
+    Security::default().http(Some(PATIENCE)).unwrap().get(url)
 }
 
 pub fn post(url: String) -> RequestBuilder {
