@@ -1,6 +1,7 @@
 //! Tests that data from released builds keeps working. Each archive in `released/` is named after a
-//! release. The two oldest hold three run folders and the release's example worker. The newest
-//! holds a result of each kind, and the file of known findings that accepts their failures.
+//! release. The two oldest hold three run folders and the release's example worker. 9512d076
+//! holds a result of each kind, and 801cb023 a store's test, a run with rules and a gate. Both have
+//! the file of known findings that accepts their failures.
 
 use std::path::Path;
 use std::process::Command;
@@ -92,6 +93,29 @@ fn released_results_of_every_kind_keep_their_outcome() {
     let review = expect_code(dir.path(), "report review", 0);
     assert!(review.contains("Unsafe"), "{review}");
     expect_code(dir.path(), "compare gate gate", 0);
+}
+
+#[test]
+fn a_released_store_test_and_gate_keep_their_outcome() {
+    let dir = unpack("801cb023");
+    for (folder, outcome, wanted) in [
+        ("store-test", 1, "accepted a write with a lower token"),
+        ("faults", 1, "Two clients held one lock"),
+        ("gate/redis-test-w2", 0, "known"),
+        ("gate/raftlock-kleppmann-pause-fenced-w1-1", 0, "PASS"),
+    ] {
+        expect_code(dir.path(), &format!("report {folder}"), 0);
+        let checked = expect_code(dir.path(), &format!("check {folder}"), outcome);
+        assert!(checked.contains(wanted), "{folder}: {checked}");
+    }
+
+    let compared = expect_code(dir.path(), "compare gate gate", 0);
+    assert!(
+        compared.contains("0 new, 0 fixed, 1 unchanged"),
+        "{compared}"
+    );
+    let accepted = expect_code(dir.path(), "accept store-test faults gate", 0);
+    assert!(accepted.contains("was not changed"), "{accepted}");
 }
 
 #[test]
