@@ -10,6 +10,7 @@ use crate::kind::Kind;
 
 const ENDS: &str = "ends by itself";
 const LASTS: &str = "lasts";
+const STUCK_IN: &str = "stuck in ";
 /// The most words that are kept of a crash's cause.
 const WORDS: usize = 16;
 
@@ -31,7 +32,7 @@ pub fn of(
         // Compilers number the closures of a function.
         let function = &hang.source.frames.first()?.function;
         return Some(format!(
-            "stuck in {}",
+            "{STUCK_IN}{}",
             function.replace(char::is_numeric, "")
         ));
     }
@@ -49,6 +50,23 @@ pub fn of(
         _ => return None,
     };
     Some(if has_ended { ENDS } else { LASTS }.into())
+}
+
+/// Whether the fingerprint of a known finding covers the one that was `seen`.
+///
+/// A stored fingerprint may have the compiler's name for a closure or a generic function, whereas
+/// the kits report the name in the source. Most of Go's names do not identify any function.
+pub(crate) fn covers(accepted: &str, seen: &str) -> bool {
+    let functions = accepted
+        .strip_prefix(STUCK_IN)
+        .zip(seen.strip_prefix(STUCK_IN));
+    let is_renamed = functions.is_some_and(|(stored, function)| {
+        // Go appends `-range` for the body of a loop over an iterator.
+        let stored = stored.trim_end_matches("-range");
+        ["", "]", "func", "gowrap", "deferwrap", function].contains(&stored)
+            || stored == format!("lambda${function}$")
+    });
+    accepted == seen || is_renamed
 }
 
 /// Whether `worker` was told to release `lock` within a third of a lease after `time`, or after a
@@ -167,6 +185,16 @@ mod tests {
 
             assert_eq!(is_released_early(&events, 1, Some("a"), Some(0)), is_early);
         }
+    }
+
+    #[test]
+    fn a_hang_that_was_stored_under_a_compilers_name_stays_known() {
+        for stored in ["func", "]", "", "unlock-range", "lambda$unlock$", "unlock"] {
+            assert!(covers(&format!("stuck in {stored}"), "stuck in unlock"));
+        }
+        assert!(!covers("stuck in lambda$renew$", "stuck in unlock"));
+        assert!(!covers("stuck in renew", "stuck in unlock"));
+        assert!(!covers("stuck in func", LASTS));
     }
 
     #[test]

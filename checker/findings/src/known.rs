@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::evidence::{GapCause, Trigger};
 use crate::failure::{ALL_FAULTS, Failure, NO_FAULT, SERVICE};
+use crate::fingerprint;
 use crate::incident::{Incident, is_on_client};
 use crate::kind::Kind;
 use crate::results::{CaseResult, CaseStatus, Known, RUN, Results};
@@ -242,7 +243,7 @@ impl Entry {
         }
         // A failure has no fingerprint if it is from an earlier release, or a worker gave no stack.
         let fingerprints = self.fingerprint.as_ref().zip(failure.fingerprint.as_ref());
-        if fingerprints.is_some_and(|(accepted, seen)| accepted != seen) {
+        if fingerprints.is_some_and(|(accepted, seen)| !fingerprint::covers(accepted, seen)) {
             return false;
         }
         match (&self.fault, &failure.fault) {

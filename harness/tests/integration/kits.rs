@@ -1,8 +1,9 @@
 //! Tests each language's kit, the library that turns a lock client into a worker. Most tests use
 //! the built-in raftlock or Redis, and none downloads anything.
 
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::common::*;
 
@@ -159,6 +160,76 @@ fn a_worker_in_go() {
     renews_on_request(&worker);
     let elector = format!("{worker} --self-renewing");
     tests_an_elector("raftlock", &elector, "--keeps-leading");
+}
+
+/// Starts an acquire that never returns. Returns the functions on the stack that waits in
+/// `innermost`.
+fn functions_of_stuck_acquire(worker: &mut Command, innermost: &str) -> Vec<String> {
+    const INIT: &str = r#"{"id":1,"op":"init","protocol":1,"worker":0,"clients":1,"seed":0,"timeout_ms":1000,"system":{"name":"none","endpoints":[],"params":{}},"store":{"kind":"none","addr":"","params":{}}}"#;
+    const ACQUIRE: &str = r#"{"id":2,"op":"acquire","client":0,"key":"a","mode":"exclusive","ttl_ms":1000,"wait_ms":0}"#;
+    let worker = worker.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut worker = worker.spawn().unwrap();
+    let mut requests = worker.stdin.take().unwrap();
+    let mut responses = BufReader::new(worker.stdout.take().unwrap()).lines();
+    writeln!(requests, "{INIT}").unwrap();
+    responses.next().unwrap().unwrap();
+    writeln!(requests, "{ACQUIRE}").unwrap();
+
+    let mut functions = None;
+    wait_until(&format!("a stack waits in {innermost}"), || {
+        writeln!(requests, r#"{{"id":3,"op":"stack"}}"#).unwrap();
+        let line = responses.next().unwrap().unwrap();
+        let response: serde_json::Value = serde_json::from_str(&line).unwrap();
+        let mut stacks = response["value"]["stacks"].as_array().unwrap().iter();
+        let stuck = stacks.find(|stack| stack["frames"][0]["function"] == innermost);
+        functions = stuck.map(|stack| {
+            let frames = stack["frames"].as_array().unwrap().iter();
+            Vec::from_iter(frames.map(|frame| frame["function"].as_str().unwrap().to_owned()))
+        });
+        functions.is_some()
+    });
+
+    worker.kill().unwrap();
+    worker.wait().unwrap();
+    functions.unwrap()
+}
+
+#[test]
+#[ignore = "needs go"]
+fn a_worker_in_go_names_closures_and_generic_functions() {
+    require(&["go"]);
+    let dir = tempfile::tempdir().unwrap();
+    let program = dir.path().join("worker");
+    built(
+        Command::new("go")
+            .args(["build", "-o"])
+            .arg(&program)
+            .current_dir(repo("harness/tests/workers/stacks"))
+            .env("GOCACHE", dir.path().join("cache")),
+    );
+
+    let functions = functions_of_stuck_acquire(&mut Command::new(program), "wait");
+    let expected = "wait Acquire init.func1 Acquire init.func1 Acquire";
+    assert_eq!(functions.join(" "), expected);
+}
+
+#[test]
+#[ignore = "needs java and javac"]
+fn a_worker_in_java_reports_virtual_threads_and_names_lambdas() {
+    require(&["java", "javac"]);
+    let dir = tempfile::tempdir().unwrap();
+    built(
+        Command::new("javac")
+            .arg("-d")
+            .arg(dir.path())
+            .arg(repo("workloads/kits/java/Fencepost.java"))
+            .arg(repo("harness/tests/workers/stacks/Worker.java")),
+    );
+
+    let mut worker = Command::new("java");
+    worker.arg("-cp").arg(dir.path()).arg("Worker");
+    let functions = functions_of_stuck_acquire(&mut worker, "send");
+    assert_eq!(functions, ["send", "acquire"]);
 }
 
 /// The example of a kit follows the protocol, and its bug is found.

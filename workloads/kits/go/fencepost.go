@@ -381,6 +381,23 @@ func goroutineName(trace string) string {
 	return name
 }
 
+// What the compiler appends to a function's name for a closure, a go or defer statement, a loop body or a method value.
+var generatedSuffix = regexp.MustCompile(`(\.(func|gowrap|deferwrap)?\d+|-range\d+|-fm)+$`)
+
+// functionName returns the name that the source gives a symbol such as "main.(*Lock[...]).Release.func1".
+// A closure is named after the function that contains it.
+func functionName(symbol string) string {
+	symbol = strings.ReplaceAll(symbol, "[...]", "")
+	suffix := generatedSuffix.FindString(symbol)
+	named := strings.TrimSuffix(symbol, suffix)
+	name := named[strings.LastIndex(named, ".")+1:]
+	// These functions contain closures that have nothing to do with each other.
+	if name == "main" || name == "init" {
+		return name + suffix
+	}
+	return name
+}
+
 // stacks reports where each goroutine is waiting, without the frames of the kit and the standard library.
 func stacks(withClients bool) []object {
 	dump := make([]byte, 512<<10)
@@ -389,12 +406,12 @@ func stacks(withClients bool) []object {
 	known := runtime.FuncForPC(reflect.ValueOf(fmt.Sprint).Pointer())
 	standard, _ := known.FileLine(known.Entry())
 	standard = strings.TrimSuffix(standard, "fmt/print.go") // empty in a build with -trimpath
-	call := regexp.MustCompile(`(?m)^\S*\.([^.\s]+?)(?:\.func[\d.]+)?\([^()]*\)\n\t(.+):(\d+)`)
+	call := regexp.MustCompile(`(?m)^(\S+)\([^()]*\)\n\t(.+):(\d+)`)
 	all := []object{}
 	for _, goroutine := range strings.Split(string(dump), "\n\n") {
 		frames := []object{}
 		for _, found := range call.FindAllStringSubmatch(goroutine, -1) {
-			function, file := found[1], found[2]
+			function, file := functionName(found[1]), found[2]
 			line, _ := strconv.Atoi(found[3])
 			root, _, _ := strings.Cut(file, "/")
 			isStandard := strings.HasPrefix(file, standard) && (standard != "" || strings.Contains(trimmedPackages, " "+root+" "))

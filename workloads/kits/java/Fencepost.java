@@ -1,6 +1,9 @@
+import com.sun.management.HotSpotDiagnosticMXBean;
 import java.io.*;
+import java.lang.management.ManagementFactory;
 import java.math.BigInteger;
 import java.net.*;
+import java.nio.file.*;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.function.*;
@@ -518,31 +521,93 @@ public final class Fencepost {
 
     /** Where each thread is waiting, without the frames of the kit and the standard library. */
     private List<Object> stacks(boolean withClients) {
-        var stacks = new ArrayList<Object>();
-        for (var thread : Thread.getAllStackTraces().entrySet()) {
+        var stacks = new LinkedHashSet<Object>(); // thousands of virtual threads may wait in one place
+        var threads = Thread.getAllStackTraces();
+        threads.forEach((thread, calls) -> Stacks.describe(List.of(calls)).ifPresent(stack -> {
+            for (var client : clients) {
+                if (withClients && client.runsOn(thread)) {
+                    stack.put("client", client.setup.client());
+                }
+            }
+            stacks.add(stack);
+        }));
+        if (threads.keySet().stream().anyMatch(Stacks::servesVirtualThreads)) {
+            Stacks.ofVirtualThreads().forEach(calls -> Stacks.describe(calls).ifPresent(stacks::add));
+        }
+        return new ArrayList<>(stacks);
+    }
+
+    /** Reads and describes call stacks. */
+    private static final class Stacks {
+        /** A frame with a line, as StackTraceElement prints it: loader/module/class.method(file:line). */
+        private static final Pattern FRAME = Pattern.compile("(?:(?:[^/]*/)?([^/]*)/)?([^/]+)\\.([^.(]+)\\((.+):(\\d+)\\)");
+        /** The lambdas of main and of initialisers have nothing to do with each other, so they keep their numbers. */
+        private static final Pattern LAMBDA = Pattern.compile("lambda\\$(?!(?:main|new|static)\\$)([^$]+)\\$.*");
+
+        /** A stack as the protocol has it, unless all its frames belong to the kit and the standard library. */
+        static Optional<Map<String, Object>> describe(List<StackTraceElement> calls) {
             var frames = new ArrayList<Object>();
             boolean io = false;
-            for (var call : thread.getValue()) {
+            for (var call : calls) {
                 String type = call.getClassName(), module = String.valueOf(call.getModuleName());
                 if (module.startsWith("java.") || module.startsWith("jdk.")) {
                     io |= type.contains(".net.") || type.startsWith("sun.nio.ch.");
                 } else if (call.getLineNumber() > 0 && !"Fencepost.java".equals(call.getFileName())) {
                     String folder = type.substring(0, type.lastIndexOf('.') + 1).replace('.', '/');
                     String file = folder.concat(String.valueOf(call.getFileName()));
-                    frames.add(Json.map("file", file, "line", call.getLineNumber(), "function", call.getMethodName()));
+                    frames.add(Json.map("file", file, "line", call.getLineNumber(), "function", functionName(call)));
                 }
             }
-            if (!frames.isEmpty()) {
-                var stack = Json.map("io", io, "frames", frames);
-                for (var client : clients) {
-                    if (withClients && client.runsOn(thread.getKey())) {
-                        stack.put("client", client.setup.client());
+            return frames.isEmpty() ? Optional.empty() : Optional.of(Json.map("io", io, "frames", frames));
+        }
+
+        /** A lambda is named after the method that contains it. */
+        static String functionName(StackTraceElement call) {
+            var lambda = LAMBDA.matcher(call.getMethodName());
+            return lambda.matches() ? lambda.group(1) : call.getMethodName();
+        }
+
+        /** The JVM starts such a thread with the first virtual thread. */
+        static boolean servesVirtualThreads(Thread thread) {
+            return thread.getName().startsWith("VirtualThread-") || thread.getClass().getSimpleName().equals("CarrierThread");
+        }
+
+        /** Only a thread dump lists virtual threads, and the JVM writes it only to a file. */
+        @SuppressWarnings("unchecked")
+        static List<List<StackTraceElement>> ofVirtualThreads() {
+            var stacks = new ArrayList<List<StackTraceElement>>();
+            var name = "fencepost-threads-".concat(Long.toHexString(ThreadLocalRandom.current().nextLong()));
+            var file = Path.of(System.getProperty("java.io.tmpdir"), name).toAbsolutePath();
+            try {
+                var diagnostics = ManagementFactory.getPlatformMXBean(HotSpotDiagnosticMXBean.class);
+                diagnostics.dumpThreads(file.toString(), HotSpotDiagnosticMXBean.ThreadDumpFormat.JSON);
+                var dump = (Map<String, Object>) Json.object(Files.readString(file)).get("threadDump");
+                for (var container : (List<Map<String, Object>>) dump.get("threadContainers")) {
+                    for (var thread : (List<Map<String, Object>>) container.get("threads")) {
+                        if (Boolean.TRUE.equals(thread.get("virtual"))) {
+                            stacks.add(parse((List<String>) thread.getOrDefault("stack", List.of())));
+                        }
                     }
                 }
-                stacks.add(stack);
+            } catch (IOException | RuntimeException | LinkageError e) {
+                System.err.println("cannot read the stacks of virtual threads: " + e);
+            } finally {
+                file.toFile().delete();
             }
+            return stacks;
         }
-        return stacks;
+
+        static List<StackTraceElement> parse(List<String> lines) {
+            var calls = new ArrayList<StackTraceElement>();
+            for (var line : lines) {
+                var frame = FRAME.matcher(line);
+                if (frame.matches()) {
+                    int number = Integer.parseInt(frame.group(5));
+                    calls.add(new StackTraceElement(null, frame.group(1), null, frame.group(2), frame.group(3), frame.group(4), number));
+                }
+            }
+            return calls;
+        }
     }
 
     private void await(long millis) {
@@ -598,6 +663,9 @@ public final class Fencepost {
         if (storeSpec != null) {
             hello.put("store", Json.map("name", storeSpec.name(), "blind_writes", storeSpec.blindWrites(), "without_lock", make == null));
         }
+        // The first calls load many classes, and a test waits only a fifth of a lease for the stacks.
+        stacks(false);
+        Stacks.ofVirtualThreads();
         say("id", id, "type", "ok", "value", hello);
     }
 
