@@ -261,7 +261,8 @@ impl Connection<'_> {
             }
             let exchange = &mut self.shared.capture.lock().exchanges[position];
             let request = exchange.request.as_ref().filter(|_| offset >= start);
-            let Some((reply, end)) = request.and_then(|r| Some((r.error_reply, r.end?))) else {
+            let Some((reply, end)) = request.and_then(|r| Some((r.error_reply.clone(), r.end?)))
+            else {
                 continue;
             };
             rest.to_server.extend(&bytes[start..offset]);

@@ -5,22 +5,19 @@
 //! If the protocol allows it, the request is replaced by one that makes the server itself raise the
 //! error. That keeps the replies in order, and aborts an open transaction.
 
-use super::bson;
+use super::redis_error::Commands;
+use super::{bson, redis_error};
 
 /// How a request can be answered with an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ErrorReply {
-    Redis {
-        writes: bool,
-    },
-    /// A transaction: `MULTI`, at most 64 commands, and `EXEC`. Bit n of `refused` is set if
-    /// command n gets an error.
-    RedisTransaction {
-        commands: usize,
-        refused: u64,
-        writes: bool,
-    },
+    Redis(Commands),
+    /// The requests between `MULTI` and `EXEC`. Those that cannot fail are `None`.
+    RedisTransaction(Vec<Option<Commands>>),
+    /// A simple query of PostgreSQL.
     Postgres,
+    /// A statement of PostgreSQL's extended protocol, without the Sync that follows it.
+    PostgresExtended,
     /// A PostgreSQL `COMMIT`, whose failure must also end the transaction.
     PostgresCommit,
     /// A MySQL request. `has_attributes` is whether queries begin with their attributes.
@@ -52,65 +49,18 @@ pub(crate) struct Substitute {
     pub ends_monitors: bool,
 }
 
-const READONLY: &str = "READONLY You can't write against a read only replica.";
-const MISCONF: &str = "MISCONF Errors writing to the AOF file: No space left on device";
-const LOADING: &str = "LOADING Redis is loading the dataset in memory";
-const EXECABORT: &str = "EXECABORT Transaction discarded because of previous errors.";
 const SERIALIZATION_FAILURE: &str = "could not serialize access due to concurrent update";
-/// The text that marks the error with which the proxy simulates a failed `COMMIT`.
-const FAILED_COMMIT: &str = "fencepost-failed-commit";
-
-/// Commands that every Redis replica refuses.
-const REDIS_WRITES: &str = "set setnx setex psetex mset msetnx getset getdel getex append del \
-    unlink rename renamenx incr incrby decr decrby expire pexpire expireat pexpireat persist hset \
-    hsetnx hmset hdel hincrby lpush rpush lpop rpop blpop brpop lmove blmove rpoplpush brpoplpush \
-    linsert lrem lset ltrim sadd srem spop zadd zrem zincrby zpopmin zpopmax bzpopmin bzpopmax \
-    zremrangebyrank zremrangebyscore xadd xdel";
-/// Commands that Redis 7.0 or Sentinel serves even while it loads its data.
-const REDIS_ALWAYS_SERVES: &str = "echo info time role lastsave watch unwatch publish spublish \
-    pubsub sentinel readonly readwrite quit reset exec discard select auth hello client command \
-    config acl slowlog latency monitor debug shutdown";
+/// The text that marks an error which the proxy has caused, and turns into a serialization failure.
+const REFUSED: &str = "fencepost-refused-request";
 
 impl ErrorReply {
-    /// The error reply to a Redis command, if any. For a script, `calls` lists its commands.
-    pub(super) fn redis(name: &str, calls: &str) -> Option<Self> {
-        let is_in = |list: &str, name: &str| list.split(' ').any(|c| c.eq_ignore_ascii_case(name));
-        let mut commands = calls.split(',').chain([name]);
-        let writes = commands.any(|command| is_in(REDIS_WRITES, command));
-        let is_served = is_in(REDIS_ALWAYS_SERVES, name) || name.ends_with("SUBSCRIBE");
-        (!is_served).then_some(Self::Redis { writes })
-    }
-
-    /// Builds the error reply to a transaction from the replies to its commands. If it has writes,
-    /// only those are refused, as by a replica. Otherwise the reply imitates a server that is
-    /// loading its data.
-    pub(super) fn redis_transaction(queued: &[Option<Self>]) -> Option<Self> {
-        let writes = queued.contains(&Some(Self::Redis { writes: true }));
-        let mut refused = 0;
-        for (bit, reply) in queued.iter().enumerate() {
-            if *reply == Some(Self::Redis { writes }) {
-                refused |= 1_u64.checked_shl(bit as u32)?;
-            }
-        }
-        (refused != 0 && queued.len() <= 64).then_some(Self::RedisTransaction {
-            commands: queued.len(),
-            refused,
-            writes,
-        })
-    }
-
     /// Builds what the proxy sends instead of the request. `lasting` is true if every request fails
     /// for a while, and not only this one.
-    pub(crate) fn substitute(self, lasting: bool) -> Substitute {
-        let (to_server, to_client) = match self {
-            Self::Redis { writes } => (redis_error(writes, lasting), vec![]),
-            Self::RedisTransaction {
-                commands,
-                refused,
-                writes,
-            } => {
-                let error = redis_error(writes, lasting);
-                (redis_transaction(commands, refused, &error), vec![])
+    pub(crate) fn substitute(&self, lasting: bool) -> Substitute {
+        let (to_server, to_client) = match *self {
+            Self::Redis(ref commands) => (redis_error::request(commands, &[], lasting), vec![]),
+            Self::RedisTransaction(ref queued) => {
+                (redis_error::transaction(queued, lasting), vec![])
             }
             Self::Postgres => {
                 let raise =
@@ -120,11 +70,14 @@ impl ErrorReply {
                     vec![],
                 )
             }
+            // The Execute of a missing portal gets an error and no other response. The server then
+            // skips the client's messages up to its Sync, as after any error in a pipeline.
+            Self::PostgresExtended => (postgres(b'E', &format!("{REFUSED}\0\0\0\0")), vec![]),
             // A raised error would leave the transaction open. An identifier of 200 bytes is too
             // long, so this statement fails and rolls back with a single response, as a COMMIT
             // does.
             Self::PostgresCommit => {
-                let prepare = format!("PREPARE TRANSACTION '{FAILED_COMMIT:200}'");
+                let prepare = format!("PREPARE TRANSACTION '{REFUSED:200}'");
                 (postgres(b'Q', &prepare), vec![])
             }
             Self::MySql { has_attributes } => (mysql(has_attributes), vec![]),
@@ -155,48 +108,14 @@ impl ErrorReply {
     }
 }
 
-/// Builds the error for a refused Redis command. A single refused write gets `MISCONF`, because
-/// many drivers retry `READONLY` themselves and would hide it from the lock's code.
-fn redis_error(writes: bool, lasting: bool) -> Vec<u8> {
-    let text = match (writes, lasting) {
-        (true, true) => READONLY,
-        (true, false) => MISCONF,
-        (false, _) => LOADING,
-    };
-    redis("err", text)
-}
-
-fn redis_transaction(commands: usize, refused: u64, error: &[u8]) -> Vec<u8> {
-    // UNWATCH responds as MULTI does, and ends a watch as a discarded transaction does.
-    let mut requests = b"*1\r\n$7\r\nUNWATCH\r\n".to_vec();
-    for bit in 0..commands {
-        if refused >> bit & 1 == 1 {
-            requests.extend(error);
-        } else {
-            requests.extend(redis("ok", "QUEUED"));
-        }
-    }
-    [requests, redis("err", EXECABORT)].concat()
-}
-
-/// Builds a request for a Lua script that makes Redis respond with an error or a status.
-fn redis(kind: &str, text: &str) -> Vec<u8> {
-    let script = format!("return {{{kind}=\"{text}\"}}");
-    format!(
-        "*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n",
-        script.len()
-    )
-    .into_bytes()
-}
-
 fn postgres(kind: u8, text: &str) -> Vec<u8> {
     let length = (text.len() as u32 + 5).to_be_bytes();
     [&[kind], &length[..], text.as_bytes(), b"\0"].concat()
 }
 
-/// If [`ErrorReply::PostgresCommit`] caused `error`, builds the error to send in its place.
-pub(super) fn failed_commit(error: &[u8]) -> Option<Vec<u8>> {
-    let is_marked = String::from_utf8_lossy(error).contains(FAILED_COMMIT);
+/// If the proxy has caused this error of PostgreSQL, builds the error to send in its place.
+pub(super) fn serialization_failure(error: &[u8]) -> Option<Vec<u8>> {
+    let is_marked = String::from_utf8_lossy(error).contains(REFUSED);
     let fields = format!("SERROR\0VERROR\0C40001\0M{SERIALIZATION_FAILURE}\0");
     is_marked.then(|| postgres(b'E', &fields))
 }

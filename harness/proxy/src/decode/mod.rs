@@ -22,6 +22,7 @@ mod postgres_types;
 mod protobuf;
 mod protocol;
 mod reads;
+mod redis_error;
 mod resp;
 mod sniff;
 mod sql;

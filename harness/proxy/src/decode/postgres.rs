@@ -1,8 +1,12 @@
 //! Decodes the PostgreSQL protocol, version 3.
+//!
+//! In the extended protocol, the server acts on each message as it arrives. A Flush or Sync only
+//! makes it send its responses, and may follow much later. Each statement is therefore a request of
+//! its own, and is reported at its Bind, where the server may already take its snapshot.
 
 use std::collections::{HashMap, VecDeque};
 
-use super::error_reply::{ErrorReply, failed_commit};
+use super::error_reply::{ErrorReply, serialization_failure};
 use super::input::{Fields, Input, Stop, big_endian, require};
 use super::message::{Announces, Dialogue, Purpose, Redirect};
 use super::protocol::{MAX_PENDING, Output, Protocol};
@@ -54,7 +58,19 @@ impl Parser {
     }
 }
 
-/// The messages of the extended protocol since the last Sync or Flush.
+/// The response that a trace shows for a statement which the server has not run.
+const SKIPPED: &str = "skipped after an error";
+
+/// How far the last statement since a Flush or Sync has got.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    NoStatement,
+    Bound,
+    Executed,
+}
+
+/// The messages that are not part of a request yet.
 #[derive(Default)]
 struct Batch {
     start: u64,
@@ -81,8 +97,8 @@ impl Batch {
 struct Pending {
     /// The request's id, or `None` once its response has been reported.
     id: Option<u64>,
-    /// If the request ends with Flush, the number of its messages that are still unanswered.
-    /// Otherwise this is `None`, and ReadyForQuery ends the response.
+    /// The number of the request's messages that are still unanswered. It is `None` if the request
+    /// ends with Sync or is a simple query, so that ReadyForQuery ends the response.
     unanswered: Option<usize>,
     secret: bool,
     first_row: Option<String>,
@@ -105,17 +121,24 @@ pub(super) struct Postgres {
     /// batch, and may then run that statement.
     has_bound_secret: bool,
     batch: Batch,
+    stage: Stage,
+    /// Whether a statement has been sent since the last Sync.
+    is_unsynced: bool,
+    /// The start of the last request, if it is a `COMMIT` whose error reply must replace its Sync.
+    commit_start: Option<u64>,
+    /// Whether the server has reported an error since its last ReadyForQuery.
+    has_failed: bool,
     pending: VecDeque<Pending>,
 }
 
 impl Dialogue for Postgres {
-    /// PostgreSQL announces no address, but the error of a refused `COMMIT` must be rewritten.
+    /// PostgreSQL announces no address, but the error of a refused request must be rewritten.
     fn announces_addresses(&self) -> bool {
         true
     }
 
     fn redirect(&self, response: &[u8], _: Announces, _: &Redirect) -> Option<Vec<u8>> {
-        failed_commit(response.strip_prefix(b"E")?)
+        serialization_failure(response.strip_prefix(b"E")?)
     }
 }
 
@@ -134,23 +157,17 @@ impl Protocol for Postgres {
         }
         match kind {
             UNTYPED => self.startup(fields.i32().ok_or(Stop::Undecodable)?, output),
-            b'Q' => {
-                self.batch.add(&Statement::new(fields.c_string()), "");
-                self.end_batch(None, output);
+            b'Q' => self.query(fields.c_string(), output),
+            b'F' => self.query(b"FUNCTION CALL", output),
+            b'P' | b'D' | b'C' => self.extend_batch(kind, fields),
+            b'B' => {
+                self.extend_batch(kind, fields);
+                self.begin_statement(output);
+                self.stage = Stage::Bound;
             }
-            b'F' => {
-                self.batch.add(&Statement::new(b"FUNCTION CALL"), "");
-                self.end_batch(None, output);
-            }
-            b'P' | b'B' | b'D' | b'E' | b'C' => self.extend_batch(kind, fields),
-            b'S' => {
-                // A Sync on its own commits what was executed before a Flush.
-                if self.batch.messages == 0 {
-                    self.batch.add(&Statement::new(b"SYNC"), "");
-                }
-                self.end_batch(None, output);
-            }
-            b'H' if self.batch.messages > 0 => self.end_batch(Some(self.batch.messages), output),
+            b'E' => self.execute(output),
+            b'H' => self.flush(output),
+            b'S' => self.sync(input.position(), output),
             b'X' => _ = output.request(start, Purpose::Operation, "TERMINATE", "TERMINATE"),
             b'p' => _ = output.request(start, Purpose::Handshake, "PASSWORD", "PASSWORD"),
             _ => {}
@@ -182,7 +199,8 @@ impl Protocol for Postgres {
             (b'E', None) => output.response(None, &describe_error(fields, false)),
             // A fatal error is not followed by ReadyForQuery, so every error is reported at once.
             (b'E', Some(pending)) => {
-                let rewritten = failed_commit(&body);
+                self.has_failed = true;
+                let rewritten = serialization_failure(&body);
                 let fields = rewritten
                     .as_ref()
                     .map_or(fields, |error| Fields(&error[HEADER..]));
@@ -202,18 +220,17 @@ impl Protocol for Postgres {
             }
             (b'Z', _) => {
                 // After an error, the server skips everything up to the next Sync.
-                while self
-                    .pending
-                    .pop_front_if(|p| p.unanswered.is_some())
-                    .is_some()
-                {}
+                while self.pending.front().is_some_and(|p| p.unanswered.is_some()) {
+                    self.finish(output);
+                }
                 self.finish(output);
+                self.has_failed = false;
             }
             (b'1' | b'2' | b'3' | b'T' | b'n' | b'C' | b'I' | b's', Some(pending)) => {
                 if kind == b'C' {
                     pending.tag = Some(text::argument(fields.c_string()));
                 }
-                pending.unanswered = pending.unanswered.map(|count| count - 1);
+                pending.unanswered = pending.unanswered.map(|count| count.saturating_sub(1));
                 if pending.unanswered == Some(0) {
                     self.finish(output);
                 }
@@ -240,6 +257,68 @@ impl Postgres {
                 });
             }
         }
+    }
+
+    fn query(&mut self, sql: &[u8], output: &mut Output) {
+        self.batch.add(&Statement::new(sql), "");
+        let reply = error_reply(&self.batch.command, ErrorReply::Postgres);
+        self.report(None, reply, output);
+        (self.stage, self.is_unsynced) = (Stage::NoStatement, false);
+    }
+
+    /// Reports the statement in the batch, whose Flush or Sync is yet to come.
+    fn begin_statement(&mut self, output: &mut Output) {
+        // A COMMIT and its Sync are replaced by a simple query. The server would ignore that query
+        // after an error in an earlier statement of the pipeline.
+        let reply = error_reply(&self.batch.command, ErrorReply::PostgresExtended);
+        let reply = reply.filter(|reply| *reply != ErrorReply::PostgresCommit || !self.is_unsynced);
+        let (start, is_commit) = (self.batch.start, reply == Some(ErrorReply::PostgresCommit));
+
+        self.report(Some(self.batch.messages), reply, output);
+        self.is_unsynced = true;
+        if is_commit {
+            self.commit_start = Some(start);
+            output.await_end();
+        }
+    }
+
+    fn execute(&mut self, output: &mut Output) {
+        self.batch.messages += 1;
+        if self.stage == Stage::Bound {
+            self.continue_request(Some(self.batch.messages));
+        } else {
+            // The portal was bound earlier, as that of a cursor is.
+            self.batch.add(&Statement::new(b"EXECUTE"), "");
+            self.batch.secret |= self.has_bound_secret;
+            self.begin_statement(output);
+        }
+        self.stage = Stage::Executed;
+    }
+
+    fn flush(&mut self, output: &mut Output) {
+        let stage = std::mem::take(&mut self.stage);
+        match (self.batch.messages, stage) {
+            (0, _) => {}
+            (messages, Stage::NoStatement) => self.report(Some(messages), None, output),
+            (messages, _) => self.continue_request(Some(messages)),
+        }
+    }
+
+    /// Handles a Sync, which ends at position `end` of the client's stream.
+    fn sync(&mut self, end: u64, output: &mut Output) {
+        let is_unsynced = std::mem::take(&mut self.is_unsynced);
+        if std::mem::take(&mut self.stage) != Stage::NoStatement {
+            if let Some(start) = self.commit_start.take() {
+                output.end_at(start, end);
+            }
+            return self.continue_request(None);
+        }
+
+        // A Sync on its own commits what was executed before a Flush.
+        if is_unsynced || self.batch.messages == 0 {
+            self.batch.add(&Statement::new(b"SYNC"), "");
+        }
+        self.report(None, None, output);
     }
 
     fn extend_batch(&mut self, kind: u8, mut fields: Fields) {
@@ -289,15 +368,18 @@ impl Postgres {
                 self.batch.add(&statement, &parameters);
                 self.has_bound_secret |= statement.secret;
             }
-            b'E' if self.batch.command.is_empty() => {
-                self.batch.add(&Statement::new(b"EXECUTE"), "");
-                self.batch.secret |= self.has_bound_secret;
-            }
             _ => {}
         }
     }
 
-    fn end_batch(&mut self, unanswered: Option<usize>, output: &mut Output) {
+    /// Reports the batch as a request. `unanswered` is the value for [`Pending::unanswered`].
+    fn report(
+        &mut self,
+        unanswered: Option<usize>,
+        reply: Option<ErrorReply>,
+        output: &mut Output,
+    ) {
+        self.commit_start = None;
         let batch = std::mem::take(&mut self.batch);
         let (purpose, command, text) = match &*batch.text {
             // Drivers cache prepared statements, so whether they prepare one varies between runs.
@@ -307,8 +389,8 @@ impl Postgres {
             text => (Purpose::Operation, &*batch.command, text),
         };
         let id = Some(output.request(batch.start, purpose, command, text));
-        if purpose == Purpose::Operation && unanswered.is_none() {
-            output.can_fail(error_reply(command));
+        if purpose == Purpose::Operation {
+            output.can_fail(reply);
         }
         self.pending.push_back(Pending {
             id,
@@ -319,28 +401,42 @@ impl Postgres {
         });
     }
 
+    /// Adds the batch to the last request, or awaits its responses alone if that has been answered.
+    fn continue_request(&mut self, unanswered: Option<usize>) {
+        let batch = std::mem::take(&mut self.batch);
+        let mut last = self.pending.pop_back().unwrap_or_else(|| Pending {
+            unanswered: Some(0),
+            ..Pending::default()
+        });
+
+        last.unanswered = last.unanswered.zip(unanswered).map(|(old, new)| old + new);
+        last.secret |= batch.secret;
+        last.described.extend(batch.described);
+        self.pending.push_back(last);
+    }
+
     fn finish(&mut self, output: &mut Output) {
         if let Some(pending) = self.pending.pop_front().filter(|p| p.id.is_some()) {
-            output.response(
-                pending.id,
-                pending.first_row.or(pending.tag).as_deref().unwrap_or("OK"),
-            );
+            let otherwise = if self.has_failed { SKIPPED } else { "OK" };
+            let result = pending.first_row.or(pending.tag);
+            output.response(pending.id, result.as_deref().unwrap_or(otherwise));
         }
     }
 }
 
-/// The error reply for this command. Among transaction commands, only a plain commit has one.
-fn error_reply(command: &str) -> Option<ErrorReply> {
+/// The error reply for this command, which is `usual` unless it controls a transaction. Among such
+/// commands, only a plain commit has one.
+fn error_reply(command: &str, usual: ErrorReply) -> Option<ErrorReply> {
     let command = command.to_ascii_uppercase();
     match command.split([' ', ';']).collect::<Vec<_>>()[..] {
         ["COMMIT" | "END"] | ["COMMIT" | "END", "WORK" | "TRANSACTION"] => {
             Some(ErrorReply::PostgresCommit)
         }
         [
-            "BEGIN" | "START" | "COMMIT" | "END" | "ROLLBACK" | "ABORT" | "SYNC",
+            "BEGIN" | "START" | "COMMIT" | "END" | "ROLLBACK" | "ABORT",
             ..,
         ] => None,
-        _ => Some(ErrorReply::Postgres),
+        _ => Some(usual),
     }
 }
 

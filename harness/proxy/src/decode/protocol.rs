@@ -75,6 +75,23 @@ impl Output {
         }
     }
 
+    /// Makes the last request impossible to replace, until [`Output::end_at`].
+    pub(super) fn await_end(&mut self) {
+        if let Some(request) = self.requests.last_mut() {
+            request.end = None;
+        }
+    }
+
+    /// Supplies the end of the last request, as a position in the client's stream. That has an
+    /// effect only if the request's `start` is in the current read too.
+    pub(super) fn end_at(&mut self, start: u64, end: u64) {
+        if let Some(request) = self.requests.last_mut()
+            && start >= self.read_start
+        {
+            request.end = Some((end - self.read_start) as usize);
+        }
+    }
+
     /// Marks the last request as partial, until [`Output::complete`].
     pub(super) fn await_body(&mut self) {
         if let Some(request) = self.requests.last_mut() {

@@ -8,11 +8,14 @@ use super::error_reply::ErrorReply;
 use super::input::{Input, Stop, require};
 use super::message::{Announces, Dialogue, Purpose, Redirect};
 use super::protocol::{MAX_PENDING, Output, Protocol};
+use super::redis_error::{self, Commands, UNKNOWN_COMMAND};
 use super::{announce, lua, text};
 
 /// The most scalar values that are kept of one message.
 const MAX_SCALARS: usize = 32;
 const MAX_DEPTH: usize = 32;
+/// A transaction with more commands than this has no error reply.
+const MAX_REFUSED: usize = 64;
 
 /// The kind of an inline command, which has no type byte.
 const INLINE: u8 = 0;
@@ -154,8 +157,15 @@ struct Transaction {
     command: String,
     text: String,
     secret: bool,
-    /// The error reply that each command could get on its own.
-    queued: Vec<Option<ErrorReply>>,
+    /// What each queued request runs, or `None` if it cannot fail.
+    queued: Vec<Option<Commands>>,
+}
+
+impl Transaction {
+    fn error_reply(self) -> Option<ErrorReply> {
+        let can_fail = self.queued.iter().any(Option::is_some) && self.queued.len() <= MAX_REFUSED;
+        can_fail.then_some(ErrorReply::RedisTransaction(self.queued))
+    }
 }
 
 #[derive(Default)]
@@ -171,12 +181,12 @@ pub(super) struct Resp {
 impl Resp {
     /// The error reply to a command outside a transaction. A subscriber's `PING` has none, because
     /// the error is raised by a script, and a RESP2 subscriber cannot run scripts.
-    fn error_reply(&self, name: &str, text: &str) -> Option<ErrorReply> {
+    fn error_reply(&self, name: &str, message: &Message) -> Option<ErrorReply> {
         let subscribes = self
             .pending
             .back()
             .is_some_and(|p| p.subscription.is_some());
-        let reply = ErrorReply::redis(name, script_calls(name, text));
+        let reply = refusable_commands(name, message).map(ErrorReply::Redis);
         reply.filter(|_| name != "PING" || !(self.subscribed || subscribes))
     }
 }
@@ -226,11 +236,10 @@ impl Protocol for Resp {
                     &whole.text,
                 ));
                 if name == "EXEC" {
-                    output.can_fail(ErrorReply::redis_transaction(&whole.queued));
+                    output.can_fail(whole.error_reply());
                 }
             } else if let Some(open) = &mut self.transaction {
-                // A replica queues a script, whatever it calls.
-                open.queued.push(ErrorReply::redis(&name, ""));
+                open.queued.push(refusable_commands(&name, &message));
             }
         } else if name == "MULTI" {
             self.transaction = Some(Transaction {
@@ -249,10 +258,10 @@ impl Protocol for Resp {
                 _ => Purpose::Operation,
             };
             id = Some(output.request(message.start, purpose, &command, &text));
-            output.can_fail(self.error_reply(&name, &text));
+            output.can_fail(self.error_reply(&name, &message));
             // The source of a script may contain values, so its calls stand for it.
             match name.trim_end_matches("_RO") {
-                "EVAL" => output.runs_script(script_calls("EVAL", &text)),
+                "EVAL" => output.runs_script(script_calls(&text)),
                 "EVALSHA" | "FCALL" => output.runs_script(&message.word(1)),
                 _ => {}
             }
@@ -306,12 +315,20 @@ impl Protocol for Resp {
     }
 }
 
-/// Extracts a script's calls from a request's text: `get,del` from `EVALSHA {get,del} key`.
-fn script_calls<'a>(name: &str, text: &'a str) -> &'a str {
-    let calls = match name {
-        "EVAL" | "EVALSHA" => text[name.len()..].strip_prefix(" {"),
-        _ => None,
-    };
+/// The commands that a request runs, or `None` if it has no error reply.
+fn refusable_commands(name: &str, message: &Message) -> Option<Commands> {
+    redis_error::can_fail(name).then(|| match name {
+        "EVAL" => lua::commands(message.scalar(1)),
+        "EVALSHA" => lua::commands_of_digest(message.scalar(1)),
+        "FCALL" => vec![UNKNOWN_COMMAND.into()],
+        // Only the server knows whether the first argument is a subcommand.
+        _ => vec![format!("{name}|{}", message.word(1))],
+    })
+}
+
+/// Extracts a script's calls from a request's text: `get,del` from `EVAL {get,del} key`.
+fn script_calls(text: &str) -> &str {
+    let calls = text.strip_prefix("EVAL {");
     calls
         .and_then(|calls| calls.split('}').next())
         .unwrap_or("")

@@ -170,7 +170,7 @@ fn the_server_may_send_its_settings_first() {
 fn the_data_of_a_refused_request_is_credited_to_the_connection() {
     let call = call(&mut Encoder::new(), 1, "/KV/Put");
     let request = [PREFACE.into(), call, data(1, &[0; 995])].concat();
-    let reply = super::super::new().requests(&request)[0].error_reply;
+    let reply = super::super::new().requests(&request).remove(0).error_reply;
     let to_client = reply.unwrap().substitute(false).to_client;
     assert!(to_client.starts_with(&frame(8, 0, 0, &1000_u32.to_be_bytes())));
 }

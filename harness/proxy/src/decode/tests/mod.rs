@@ -8,6 +8,7 @@ mod http;
 mod mongodb;
 mod mysql;
 mod postgres;
+mod redis_error;
 mod resp;
 mod zookeeper;
 

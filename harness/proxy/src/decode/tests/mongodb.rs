@@ -103,7 +103,10 @@ fn an_error_tells_the_driver_what_it_may_retry() {
         ),
     ] {
         let mut decoder = super::super::new();
-        let reply = decoder.requests(&message(7, 0, fields, &[]))[0].error_reply;
+        let reply = decoder
+            .requests(&message(7, 0, fields, &[]))
+            .remove(0)
+            .error_reply;
         let responses = decoder.responses(&reply.unwrap().substitute(false).to_client);
         let label = responses[0].text.split(['[', ']']).nth(1);
         assert_eq!(label, wanted, "{fields:?}");

@@ -1,3 +1,5 @@
+use super::super::error_reply::ErrorReply;
+use super::super::message::Request;
 use super::super::sql::Statement;
 use super::{LOCK, Turn, check, client, offsets, server};
 
@@ -200,6 +202,107 @@ fn an_extended_query_is_one_request() {
     );
 }
 
+/// The messages with which libpq sends a statement in a pipeline.
+fn statement(sql: &str) -> Vec<u8> {
+    [message('P', format!("\0{sql}\0\0\0")), execute("", &[])].concat()
+}
+
+fn completed(tag: &str) -> Vec<u8> {
+    let complete = message('C', format!("{tag}\0"));
+    [message('1', ""), message('2', ""), complete].concat()
+}
+
+/// The requests that are reported for this read, which is the first after the startup.
+fn requests_in(read: &[u8]) -> Vec<Request> {
+    let mut decoder = super::super::new();
+    decoder.requests(b"\0\0\0\x09\0\x03\0\0\0");
+    decoder.requests(read)
+}
+
+#[test]
+fn statement_is_reported_before_its_flush() {
+    let (first, second) = (statement("DELETE FROM a"), statement("DELETE FROM b"));
+    let requests = requests_in(&[&first[..], &second].concat());
+    let found = Vec::from_iter(requests.iter().map(|r| (r.offset, &*r.text)));
+    assert_eq!(
+        found,
+        [(0, "DELETE FROM a"), (first.len(), "DELETE FROM b")]
+    );
+}
+
+#[test]
+fn pipeline_has_a_response_for_each_statement() {
+    let (flush, sync) = (message('H', ""), message('S', ""));
+    let close_portal = message('C', "P\0");
+    check_session(
+        &[
+            client([statement("BEGIN"), statement("DELETE FROM a"), sync.clone()].concat()),
+            ready(&[completed("BEGIN"), completed("DELETE 1")]),
+            client([statement("COMMIT"), close_portal.clone(), sync.clone()].concat()),
+            ready(&[completed("COMMIT"), message('3', "")]),
+            client([statement("DELETE FROM b"), flush].concat()),
+            server(completed("DELETE 2")),
+            client([close_portal, sync].concat()),
+            ready(&[message('3', "")]),
+        ],
+        &[
+            "4 [BEGIN] BEGIN",
+            "5 [DELETE FROM a] DELETE FROM a",
+            "4 -> BEGIN",
+            "5 -> DELETE 1",
+            "6 [COMMIT] COMMIT",
+            "6 -> COMMIT",
+            "7 [DELETE FROM b] DELETE FROM b",
+            "7 -> DELETE 2",
+            "8 [SYNC] SYNC",
+            "8 -> OK",
+        ],
+    );
+}
+
+#[test]
+fn error_skips_the_rest_of_a_pipeline() {
+    let (error, sync) = (message('E', "C40001\0Mconflict\0\0"), message('S', ""));
+    let pipeline = ["DELETE FROM a", "DELETE FROM b", "DELETE FROM c"].map(statement);
+    check_session(
+        &[
+            client([pipeline.concat(), sync.clone()].concat()),
+            ready(std::slice::from_ref(&error)),
+            // This statement fails only when its Sync commits it.
+            client([statement("DELETE FROM d"), sync].concat()),
+            ready(&[completed("DELETE 1"), error]),
+        ],
+        &[
+            "4 [DELETE FROM a] DELETE FROM a",
+            "5 [DELETE FROM b] DELETE FROM b",
+            "6 [DELETE FROM c] DELETE FROM c",
+            "4 -> ERROR 40001 conflict",
+            "5 -> skipped after an error",
+            "6 -> skipped after an error",
+            "7 [DELETE FROM d] DELETE FROM d",
+            "7 -> ERROR 40001 conflict",
+        ],
+    );
+}
+
+#[test]
+fn only_a_refused_commit_takes_its_sync_along() {
+    let sync = message('S', "");
+    let delete = [statement("DELETE FROM a"), sync.clone()].concat();
+    let request = requests_in(&delete).remove(0);
+    assert_eq!(request.error_reply, Some(ErrorReply::PostgresExtended));
+    assert!(delete[request.end.unwrap()..].ends_with(&sync));
+
+    let commit = [statement("COMMIT"), sync].concat();
+    let request = requests_in(&commit).remove(0);
+    assert_eq!(request.error_reply, Some(ErrorReply::PostgresCommit));
+    assert_eq!(request.end, Some(commit.len()));
+    assert_eq!(requests_in(&statement("COMMIT"))[0].end, None);
+
+    let pipeline = [statement("DELETE FROM a"), commit].concat();
+    assert_eq!(requests_in(&pipeline)[1].error_reply, None);
+}
+
 #[test]
 fn passwords_are_hidden() {
     check_session(
@@ -274,7 +377,10 @@ fn a_refused_commit_reaches_the_client_as_one_serialization_failure() {
     let reply = |sql: &str| {
         let mut decoder = super::super::new();
         decoder.requests(startup);
-        decoder.requests(&message('Q', format!("{sql}\0")))[0].error_reply
+        decoder
+            .requests(&message('Q', format!("{sql}\0")))
+            .remove(0)
+            .error_reply
     };
     assert_eq!([reply("ROLLBACK"), reply("COMMIT; BEGIN")], [None, None]);
     let query = reply("commit work").unwrap().substitute(false).to_server;

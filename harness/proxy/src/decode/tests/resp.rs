@@ -1,6 +1,6 @@
 use super::{LOCK, check, client, offsets, redirected, server};
 
-fn command(words: &[&str]) -> String {
+pub(super) fn command(words: &[&str]) -> String {
     let bulks: String = words
         .iter()
         .map(|word| format!("${}\r\n{word}\r\n", word.len()))
@@ -196,50 +196,4 @@ fn a_response_that_is_too_long_to_hold_is_forwarded_unchanged() {
     let sent = long.clone() + "$2\r\ndb\r\n";
     let got = super::redirected_in_reads(cluster.as_bytes(), sent.as_bytes(), 16 << 10);
     assert!(got == (long + "$9\r\n127.2.2.2\r\n").as_bytes());
-}
-
-#[test]
-fn only_what_a_replica_refuses_gets_readonly() {
-    for (commands, wanted) in [
-        ("SET a b", "READONLY"),
-        ("HKEYS a", "LOADING"),
-        ("EVAL redis.call('get') 0", "LOADING"),
-        ("EVAL redis.call('get')redis.call('DEL') 0", "READONLY"),
-        ("EVALSHA 0123 0", "LOADING"),
-        ("MULTI;GET a;DEL a;EXEC", "QUEUED READONLY EXECABORT"),
-        (
-            "MULTI;EVAL redis.call('del') 0;PUBLISH a b;EXEC",
-            "LOADING QUEUED EXECABORT",
-        ),
-        ("MULTI;DEL a;DISCARD", ""),
-        ("MULTI;EXEC", ""),
-        ("PUBLISH a b", ""),
-        ("WAIT 1 0", "LOADING"),
-        ("PING", "LOADING"),
-        ("SCRIPT LOAD a", "LOADING"),
-        ("SUBSCRIBE a;PING", ""),
-    ] {
-        let mut bytes = String::new();
-        for command in commands.split(';') {
-            bytes += &format!("*{}\r\n", command.split(' ').count());
-            bytes.extend(
-                command
-                    .split(' ')
-                    .map(|w| format!("${}\r\n{w}\r\n", w.len())),
-            );
-        }
-        let requests = super::super::new().requests(bytes.as_bytes());
-        let reply = requests.last().unwrap().error_reply;
-        for (lasting, of_write) in [(true, "READONLY"), (false, "MISCONF")] {
-            let scripts = reply.map(|reply| reply.substitute(lasting).to_server);
-            let scripts = String::from_utf8(scripts.unwrap_or_default()).unwrap();
-            let texts = scripts.split("=\"").skip(1);
-            let codes: Vec<_> = texts.filter_map(|t| t.split([' ', '"']).next()).collect();
-            assert_eq!(
-                codes.join(" "),
-                wanted.replace("READONLY", of_write),
-                "{commands}"
-            );
-        }
-    }
 }
