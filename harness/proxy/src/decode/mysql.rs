@@ -11,7 +11,7 @@ use super::protocol::{MAX_PENDING, Output, Protocol};
 use super::sql::Statement;
 use super::text;
 
-// Capabilities of a client.
+// Capabilities. One is in use only if both the client and the server have it.
 const COMPRESS_OR_TLS: usize = 1 << 5 | 1 << 11 | 1 << 26;
 const DEPRECATE_EOF: usize = 1 << 24;
 const QUERY_ATTRIBUTES: usize = 1 << 27;
@@ -70,7 +70,8 @@ struct Rows {
 pub(super) struct MySql {
     requests: Packets,
     responses: Packets,
-    capabilities: Option<usize>,
+    client_capabilities: Option<usize>,
+    server_capabilities: Option<usize>,
     last_sequence: u8,
     in_transaction: bool,
     pending: VecDeque<Pending>,
@@ -119,9 +120,21 @@ fn after_attributes(mut fields: Fields<'_>) -> Option<&[u8]> {
     Some(fields.0)
 }
 
+/// Reads the capabilities in a server's greeting, which has them in two halves.
+fn server_capabilities(mut greeting: Fields) -> Option<usize> {
+    let _protocol_and_version = greeting.c_string();
+    let _connection_id_and_challenge = greeting.take(13)?;
+    let low = greeting.little_endian(2)?;
+
+    let _character_set_and_status = greeting.take_kept(3);
+    let high = greeting.little_endian(2).unwrap_or(0);
+    Some(high << 16 | low)
+}
+
 impl MySql {
     fn has(&self, capability: usize) -> bool {
-        self.capabilities.is_some_and(|all| all & capability != 0)
+        let both = self.client_capabilities.zip(self.server_capabilities);
+        both.is_some_and(|(client, server)| client & server & capability != 0)
     }
 
     /// Reads the status in the OK or EOF packet that ends a response.
@@ -225,7 +238,7 @@ impl Protocol for MySql {
 
     fn client(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
         let (sequence, payload) = self.requests.next(input)?;
-        self.capabilities
+        self.client_capabilities
             .get_or_insert(little_endian(payload.get(..4).unwrap_or_default()));
         require(!self.has(COMPRESS_OR_TLS) && self.pending.len() < MAX_PENDING)?;
         // Only a command begins a sequence. Other packets authenticate the client, or carry a file.
@@ -277,6 +290,11 @@ impl Protocol for MySql {
 
     fn server(&mut self, input: &mut Input, output: &mut Output) -> Result<(), Stop> {
         let (sequence, payload) = self.responses.next(input)?;
+        if self.server_capabilities.is_none() {
+            let capabilities = server_capabilities(Fields(&payload));
+            self.server_capabilities = Some(capabilities.ok_or(Stop::Undecodable)?);
+        }
+
         // In a long response, the sequence number wraps around.
         let is_first = std::mem::replace(&mut self.last_sequence, sequence) != 0 && sequence == 1;
         if let Some(of) = self.pending.pop_front_if(|_| is_first) {

@@ -12,9 +12,17 @@ const EOF: &[u8] = b"\xfe\0\0\x02\0";
 /// The definition of a column of type LONGLONG.
 const COLUMN: &[u8] = b"\x03def\0\0\0\x01a\0\x0c\x3f\0\x01\0\0\0\x08\0\0\0\0\0";
 
+/// A session with a server that has every capability.
 fn session(capabilities: u32, turns: &[Turn]) -> Vec<Turn> {
+    session_with_server(capabilities, u32::MAX, turns)
+}
+
+fn session_with_server(capabilities: u32, of_server: u32, turns: &[Turn]) -> Vec<Turn> {
     let login = [&capabilities.to_le_bytes()[..], b"user\0scrambled"].concat();
-    let greeting = whole(server(packets(0, &[b"\x0a8.0.36\0"])));
+    let halves = of_server.to_le_bytes();
+    let head = b"\x0a8.0.36\0\x07\0\0\0scramble\0";
+    let greeting = [&head[..], &halves[..2], b"\xff\x02\0", &halves[2..]].concat();
+    let greeting = whole(server(packets(0, &[&greeting])));
     [
         &[
             greeting,
@@ -89,6 +97,21 @@ fn a_query_with_attributes_shows_its_sql() {
         &session(1 << 27, &turns),
         &["1 [DO ?] DO 1", "1 -> OK, 1 changed"],
     );
+}
+
+#[test]
+fn capability_that_the_server_lacks_is_unused() {
+    let turns = [
+        client(packets(0, &[b"\x03SELECT 2"])),
+        server(packets(1, &[b"\x01", COLUMN, EOF, b"\x012", EOF])),
+    ];
+    // These are query attributes, result sets without EOF packets, and zstd compression.
+    for capability in [1 << 27, 1 << 24, 1 << 26] {
+        check(
+            &session_with_server(capability, !capability, &turns),
+            &["1 [SELECT ?] SELECT 2", "1 -> (2)"],
+        );
+    }
 }
 
 #[test]
