@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
+use super::background::{Background, Previous, Sender};
 use super::decode::{Purpose, Request, is_read};
 
 /// The most exchanges that one proxy stores. Later ones are only forwarded and counted.
@@ -19,6 +20,8 @@ pub struct Exchange {
     pub connection: u64,
     /// Whether the proxy answered with an error instead of forwarding the request.
     pub is_refused: bool,
+    /// Whether the request was sent by a task in the [`Scope`]'s background.
+    pub is_background: bool,
     /// The request, or `None` if the exchange is a notification from the server.
     pub request: Option<Request>,
     /// When the proxy read the request or notification.
@@ -69,8 +72,7 @@ pub enum StopAt {
 pub struct Scope {
     /// Whether the operation under test is the handshake of a connection.
     pub is_handshake: bool,
-    /// The signatures of the requests that the library sends when the worker polls `is_held`.
-    pub polls: Vec<String>,
+    pub background: Background,
     /// The prefix of all lock names in the test, and the prefix of the current case's lock names.
     pub prefixes: Option<(String, String)>,
 }
@@ -84,9 +86,7 @@ impl Scope {
             let mut mentions = request.text.split(case).skip(1);
             request.text.contains(test) && mentions.all(|rest| rest.starts_with(Scope::WARM_UP))
         });
-        (request.purpose == Purpose::Handshake) == self.is_handshake
-            && !self.polls.contains(&request.signature)
-            && !is_about_another_lock
+        (request.purpose == Purpose::Handshake) == self.is_handshake && !is_about_another_lock
     }
 }
 
@@ -136,6 +136,9 @@ pub struct Capture {
     pub most_open: usize,
     pub scope: Scope,
     trap: Option<Trap>,
+    /// For each open connection, the index in `exchanges` of its last request that is no
+    /// keepalive.
+    last_requests: HashMap<u64, usize>,
 }
 
 impl Capture {
@@ -172,6 +175,7 @@ impl Capture {
 
     pub(super) fn disconnect(&mut self, number: u64) {
         self.open.remove(&number);
+        self.last_requests.remove(&number);
         self.closed += 1;
     }
 
@@ -195,9 +199,13 @@ impl Capture {
             return None;
         }
         let position = self.exchanges.len();
+        let is_background = request
+            .as_ref()
+            .is_some_and(|request| self.attribute(connection, request));
         let sprung = self.trap.take_if(|trap| {
             request.as_ref().is_some_and(|request| {
-                self.scope.includes(request)
+                !is_background
+                    && self.scope.includes(request)
                     && (trap.request.as_ref())
                         .is_none_or(|awaited| trap.counter.next(server, request) == *awaited)
             })
@@ -209,6 +217,7 @@ impl Capture {
             server,
             connection,
             is_refused: false,
+            is_background,
             request,
             seen: Instant::now(),
             forwarded: None,
@@ -219,13 +228,37 @@ impl Capture {
         Some((position, sprung.map(|trap| trap.stop_at)))
     }
 
+    /// Returns whether the request that is about to be stored was sent in the background.
+    fn attribute(&mut self, connection: u64, request: &Request) -> bool {
+        let last = if request.purpose == Purpose::Keepalive {
+            None
+        } else {
+            self.last_requests.insert(connection, self.exchanges.len())
+        };
+        let previous = last.and_then(|last| {
+            let exchange = &self.exchanges[last];
+            Some(Previous {
+                signature: &exchange.request.as_ref()?.signature,
+                is_background: exchange.is_background,
+            })
+        });
+
+        // A request such as BEGIN may turn out to be a task's only by what follows it.
+        let sender = self.scope.background.sender(&request.signature, previous);
+        if let (Sender::TaskWithPrevious, Some(last)) = (sender, last) {
+            self.exchanges[last].is_background = true;
+        }
+        sender != Sender::Operation
+    }
+
     /// Lists the distinct requests in `exchanges[from..]` that are in the [`Scope`], in order.
     pub fn requests(&self, from: usize, with_keepalives: bool) -> Vec<RequestId> {
         let mut counter = Counter::default();
         let mut distinct = Vec::new();
         for exchange in &self.exchanges[from..] {
             let wanted = |request: &&Request| {
-                self.scope.includes(request)
+                !exchange.is_background
+                    && self.scope.includes(request)
                     && (with_keepalives || request.purpose != Purpose::Keepalive)
             };
             if let Some(request) = exchange.request.as_ref().filter(wanted) {
@@ -246,11 +279,16 @@ mod tests {
     use super::*;
     use crate::decode;
 
+    /// Sends a command on the first connection. Returns whether the trap has stopped it.
     fn send(capture: &mut Capture, command: &str) -> bool {
+        send_on(capture, 0, command)
+    }
+
+    fn send_on(capture: &mut Capture, connection: u64, command: &str) -> bool {
         let request = decode::new()
             .requests(format!("*1\r\n$4\r\nPING\r\n{command}\r\n").as_bytes())
             .pop();
-        let added = capture.add((0, 0), request);
+        let added = capture.add((0, connection), request);
         added.is_some_and(|(_, stop_at)| stop_at.is_some())
     }
 
@@ -265,5 +303,70 @@ mod tests {
         assert!(!send(&mut capture, "EVALSHA aaaa 1 test-7"));
         assert!(!send(&mut capture, "EVALSHA aaaa 1 test-8-warmup-A"));
         assert!(send(&mut capture, "EVALSHA aaaa 1 test-8"));
+    }
+
+    fn with_background(task: &str, own: &str) -> Capture {
+        let words = |text: &str| Vec::from_iter(text.split_whitespace().map(String::from));
+        let mut capture = Capture::default();
+        capture.scope.background = Background {
+            tasks: vec![words(task)],
+            own: words(own),
+        };
+        capture
+    }
+
+    fn recorded(capture: &Capture) -> Vec<String> {
+        let requests = capture.requests(0, false).into_iter();
+        Vec::from_iter(requests.map(|request| request.command))
+    }
+
+    #[test]
+    fn trap_skips_the_commit_of_a_renewal() {
+        let mut capture = with_background("BEGIN RENEW COMMIT", "BEGIN INSERT COMMIT");
+        for command in ["BEGIN", "RENEW", "COMMIT", "BEGIN", "INSERT", "COMMIT"] {
+            send(&mut capture, command);
+        }
+        assert_eq!(recorded(&capture), ["BEGIN", "INSERT", "COMMIT"]);
+
+        let commit = capture.requests(0, false).pop();
+        capture.set_trap(Some((commit, StopAt::Request)));
+        let (lock, store) = (1, 2);
+        for (connection, command) in [
+            (store, "BEGIN"),
+            (lock, "BEGIN"),
+            (lock, "RENEW"),
+            (store, "INSERT"),
+            (lock, "COMMIT"),
+        ] {
+            assert!(!send_on(&mut capture, connection, command), "{command}");
+        }
+        assert!(send_on(&mut capture, store, "COMMIT"));
+    }
+
+    #[test]
+    fn renewal_keeps_a_commit_that_polls_also_send() {
+        let mut capture = with_background("BEGIN CHECK COMMIT", "");
+        for command in ["BEGIN", "CHECK", "COMMIT", "BEGIN", "RENEW", "COMMIT"] {
+            send(&mut capture, command);
+        }
+        assert_eq!(recorded(&capture), ["RENEW", "COMMIT"]);
+    }
+
+    #[test]
+    fn operation_can_send_all_requests_of_a_task() {
+        let mut capture = with_background("GET PEXPIRE", "GET PEXPIRE SET");
+        for command in ["GET", "PEXPIRE", "SET"] {
+            send(&mut capture, command);
+        }
+        assert_eq!(recorded(&capture), ["GET", "PEXPIRE", "SET"]);
+    }
+
+    #[test]
+    fn task_can_use_several_connections() {
+        let mut capture = with_background("GET PTTL", "");
+        for (connection, command) in [(0, "GET"), (1, "PTTL"), (1, "GET"), (0, "PTTL")] {
+            send_on(&mut capture, connection, command);
+        }
+        assert_eq!(capture.requests(0, false), []);
     }
 }

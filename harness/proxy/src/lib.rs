@@ -6,6 +6,7 @@
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
 mod alias;
+mod background;
 mod capture;
 mod connection;
 mod decode;
@@ -29,6 +30,7 @@ use tokio::task::JoinSet;
 
 use self::alias::Aliases;
 pub use self::alias::replace_address;
+pub use self::background::Background;
 pub(crate) use self::capture::Capture;
 pub use self::capture::{Exchange, RequestId, Scope, StopAt};
 pub use self::connection::Refused;

@@ -77,6 +77,55 @@ fn row_lock_in_a_read_passes() {
     test("--system postgres --case store/read/*", &worker, None);
 }
 
+/// Runs some cases of a worker of `lease_table.py`, and returns the output.
+#[track_caller]
+fn test_lease_table(cases: &str, arguments: &str, exit_code: i32) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    let worker = python("lease_table.py", arguments);
+    let line = format!("test --system postgres --case {cases} --start-timeout 60s -- {worker}");
+    unwrapped(&exits(dir.path(), &line, exit_code))
+}
+
+#[test]
+#[ignore = "needs PostgreSQL and python3 with psycopg"]
+fn request_that_the_lock_also_sends_gets_its_cases() {
+    for (worker, check) in [
+        ("LateCommit", "lost-update"),
+        ("LateCommit pipeline", "lost-update"),
+        ("LateCommit watchdog", "lost-update"),
+        ("RenewThenWrite", "stale-fence-accepted"),
+    ] {
+        let report = test_lease_table("store/write/*/overtaken", worker, 1);
+        assert!(report.contains(check), "{worker}: {report}");
+    }
+    for worker in ["Ok", "Ok pipeline", "Ok watchdog"] {
+        test_lease_table("store/write/*/overtaken", worker, 0);
+    }
+}
+
+/// If the server had run A's release, B would wait for its row lock until the delay is over.
+#[test]
+#[ignore = "needs PostgreSQL and python3 with psycopg"]
+fn held_statement_of_a_pipeline_has_not_run() {
+    let report = test_lease_table(
+        "release/1/delay-past-lease",
+        "Ok pipeline unchecked-release",
+        1,
+    );
+    let position = |text: &str| report.find(text).expect(&report);
+    assert!(
+        position("B acquires the lock") < position("A releases the lock"),
+        "{report}"
+    );
+}
+
+/// The next case would otherwise blame the store for what the lock has left behind.
+#[test]
+#[ignore = "needs PostgreSQL and python3 with psycopg"]
+fn process_that_a_failed_release_has_broken_is_replaced() {
+    test_lease_table("store/write/*/overtaken --jobs 1", "Ok fragile", 0);
+}
+
 /// A process that cannot write any more would pass every case in which its write must fail.
 #[test]
 #[ignore = "needs python3 and redis-server"]
@@ -136,6 +185,8 @@ fn pauses_of_a_run_strike_inside_an_update() {
     for (what, store, violated) in [
         ("twice.toml", "Ok", None),
         ("twice.toml", "CheckThenWrite", Some("stale-fence-accepted")),
+        (under_faults, "Ok", None),
+        (under_faults, "CheckThenWrite", Some("stale-fence-accepted")),
         (under_faults, "UnfencedRead", Some("lost-update")),
     ] {
         let dir = tempfile::tempdir().unwrap();

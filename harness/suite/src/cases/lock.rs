@@ -132,11 +132,14 @@ pub(crate) struct Lock {
     pub least_wait: Duration,
     /// Whether the lock's name is visible in the requests of an acquire.
     pub requests_contain_key: bool,
+    /// The requests that an acquire of a free lock sends.
+    pub acquire: Vec<RequestId>,
     /// The requests that an explicit renewal sends.
     pub renewal: Vec<RequestId>,
     /// The requests that a release sends.
     pub release: Vec<RequestId>,
-    /// The signatures of the requests that the worker sends to check that it still holds a lock.
+    /// The signatures of the requests that the worker sends to check that it still holds a lock,
+    /// in order.
     pub polls: Vec<String>,
     /// The number of server addresses. It is zero for a lock without a server.
     pub endpoints: usize,
@@ -180,6 +183,13 @@ impl Lock {
             facts,
             ..Lock::default()
         }
+    }
+
+    /// Whether a renewal or a poll of `is_held` also sends a request with this signature.
+    pub(crate) fn sends_in_background(&self, request: &RequestId) -> bool {
+        let mut renewal = self.renewal.iter();
+        renewal.any(|own| own.signature == request.signature)
+            || self.polls.contains(&request.signature)
     }
 
     /// Returns a copy that includes what the worker declared in its response to `init`.

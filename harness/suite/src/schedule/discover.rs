@@ -442,8 +442,8 @@ async fn measure_alone(driver: &mut ClientCase, times: &mut Times) -> Result<(),
         } else if has_number {
             driver.lock.shows_lease = false;
         }
-        times.was_silent =
-            driver.lock.endpoints > 0 && calls::requests_since(driver, first_exchange).is_empty();
+        driver.lock.acquire = calls::requests_since(driver, first_exchange);
+        times.was_silent = driver.lock.endpoints > 0 && driver.lock.acquire.is_empty();
 
         // Record the requests of a renewal and of a release.
         if driver.lock.renews && !driver.lock.facts.self_renewing {
@@ -474,6 +474,9 @@ async fn measure_alone(driver: &mut ClientCase, times: &mut Times) -> Result<(),
 async fn find_polls(driver: &mut ClientCase) -> Result<Vec<String>, Stop> {
     const PINGS: usize = 5;
     const MOST_RENEWALS_PER_LEASE: f64 = 12.0;
+
+    // The recording begins just after a check, so that it has the requests of each in their order.
+    calls::synchronise(driver, A, now()).await?;
     let (first_exchange, began) = (driver.proxy().capture().exchanges.len(), now());
     for _ in 0..PINGS {
         calls::synchronise(driver, A, now()).await?;

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use fencepost_proxy::{RequestId, Scope};
+use fencepost_proxy::{Background, RequestId, Scope};
 use fencepost_reports::suite::ProofKind;
 
 use super::calls::proved;
@@ -84,21 +84,19 @@ pub(super) async fn start_operation(
     }))
 }
 
-/// Decides which requests belong to the operation. Polls of `is_held` are excluded while client
-/// A holds the lock, unless a release sends the same request and so looks the same.
+/// Decides which requests belong to the operation. While client A holds the lock, its worker polls
+/// `is_held` in the background.
 pub(super) fn scope(case: &ClientCase, operation: Operation) -> Scope {
-    let is_in_release = |poll: &String| {
-        case.lock
-            .release
-            .iter()
-            .any(|request| request.signature == *poll)
+    let beside_polls = |own: &[RequestId]| Background {
+        tasks: vec![case.lock.polls.clone()],
+        own: Vec::from_iter(own.iter().map(|request| request.signature.clone())),
     };
-    let mut polls = case.lock.polls.clone();
-    polls.retain(|poll| match operation {
-        Operation::Renew | Operation::Reacquire => true,
-        Operation::Release => !is_in_release(poll),
-        _ => false,
-    });
+    let background = match operation {
+        Operation::Renew => beside_polls(&case.lock.renewal),
+        Operation::Reacquire => beside_polls(&case.lock.acquire),
+        Operation::Release => beside_polls(&case.lock.release),
+        _ => Background::default(),
+    };
 
     // The names of the locks of one test differ only in the number after their last hyphen.
     let test = case
@@ -109,7 +107,7 @@ pub(super) fn scope(case: &ClientCase, operation: Operation) -> Scope {
 
     Scope {
         is_handshake: operation == Operation::Connect,
-        polls,
+        background,
         prefixes: test.map(|test| (test, case.recorder.prefix.to_string())),
     }
 }

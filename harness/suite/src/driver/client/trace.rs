@@ -279,6 +279,7 @@ mod tests {
             server: 0,
             connection: 0,
             is_refused: false,
+            is_background: false,
             request: None,
             seen: Instant::now(),
             forwarded: None,

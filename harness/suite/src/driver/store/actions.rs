@@ -163,10 +163,12 @@ impl StoreDriver<'_> {
         let mut proved = already("A has not begun its call");
         if let Some(request) = trap {
             let Halt::Trapped(exchange) = self.advance(A).await? else {
-                return Err(Stop::Missing(format!(
-                    "A did not send the request {}",
-                    request.command
-                )));
+                // If the call is slow, the lock may have sent the request during each rehearsal.
+                let why = format!("A did not send the request {}", request.command);
+                if is_granted && self.lock.sends_in_background(request) {
+                    return Err(Stop::OtherPath(why));
+                }
+                return Err(Stop::Missing(why));
             };
             self.ask_stack(point.access).await?;
             proved = self.record_delay(A)?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fencepost_history::{F, Mode, Refusal};
 use fencepost_nemesis::Handle;
-use fencepost_proxy::{Exchange, RequestId, StopAt};
+use fencepost_proxy::{Background, Exchange, RequestId, StopAt};
 use fencepost_reports::suite::Frame;
 use fencepost_workloads::protocol::{Answer, Item, Tokens};
 
@@ -69,14 +69,6 @@ impl Holders {
                 ..WorkerSpec::default()
             };
             let (worker, _) = cluster.start_worker(spec).await?;
-
-            // Neither the lock's background requests nor a goodbye are part of a read or a write.
-            let mut ignored = vec![GOODBYE.to_owned()];
-            if tokens == Tokens::Granted {
-                ignored.extend(lock.renewal.iter().map(|request| request.signature.clone()));
-                ignored.extend(lock.polls.iter().cloned());
-            }
-            worker.proxy().capture().scope.polls = ignored.into_iter().collect();
             Ok::<_, String>(worker)
         };
         let (a, b) = tokio::try_join!(start(A), start(B))?;
@@ -244,7 +236,9 @@ impl<'a> StoreDriver<'a> {
             Name::Other => format!("{}{OTHER}1", self.recorder.prefix),
         };
         let trap = planned.trap.map(|request| (request, StopAt::Request));
-        self.processes.of(actor).proxy().set_trap(trap);
+        let proxy = self.processes.of(actor).proxy();
+        proxy.capture().scope.background = self.background();
+        proxy.set_trap(trap);
 
         let request = match planned.call {
             Move::Acquire => Request::Acquire {
@@ -277,6 +271,24 @@ impl<'a> StoreDriver<'a> {
         }?;
         self.holder(actor).open = Some(call);
         Ok(call)
+    }
+
+    /// The requests that are no part of a read or a write: a goodbye, and the lock's renewals and
+    /// polls. The store may send the same requests as those, so the survey must record everything.
+    fn background(&self) -> Background {
+        let mut tasks = vec![vec![GOODBYE.to_owned()]];
+        let is_surveyed = !self.requests.is_empty();
+        if is_surveyed && self.processes.tokens == Tokens::Granted {
+            let renewal = self.lock.renewal.iter();
+            tasks.push(Vec::from_iter(renewal.map(|id| id.signature.clone())));
+            tasks.push(self.lock.polls.clone());
+        }
+
+        let own = self.requests.values().flatten();
+        Background {
+            tasks,
+            own: Vec::from_iter(own.map(|id| id.signature.clone())),
+        }
     }
 
     /// How long an acquire may wait. That covers the old holder's lease and any wait of the case.

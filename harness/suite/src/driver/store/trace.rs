@@ -2,6 +2,7 @@
 //! of their calls. The requests of the lock are left out.
 
 use std::collections::HashMap;
+use std::time::Instant;
 
 use fencepost_history::body::{Body, Call};
 use fencepost_history::json::write_value;
@@ -49,27 +50,30 @@ impl StoreDriver<'_> {
             let is_in_call = |exchange: &&Exchange| {
                 (call.result.as_ref()).is_none_or(|(returned, _)| exchange.seen <= *returned)
             };
-            for exchange in capture.exchanges[call.first_exchange..]
-                .iter()
-                .take_while(is_in_call)
-            {
-                let is_statement = exchange.request.as_ref().is_some_and(|request| {
-                    request.purpose == Purpose::Operation
-                        && !capture.scope.polls.contains(&request.signature)
-                });
-                if is_statement {
-                    lines.extend(self.of_statement(call.actor, exchange));
-                }
+            let is_statement = |exchange: &&Exchange| {
+                let purpose = exchange.request.as_ref().map(|request| request.purpose);
+                purpose == Some(Purpose::Operation) && !exchange.is_background
+            };
+
+            let exchanges = capture.exchanges[call.first_exchange..].iter();
+            let statements = Vec::from_iter(exchanges.take_while(is_in_call).filter(is_statement));
+            for exchange in &statements {
+                lines.extend(self.of_statement(call.actor, exchange, &statements));
             }
         }
         lines
     }
 
     /// A statement that has waited at the server, as for a row lock, is shown where it took effect.
-    fn of_statement(&self, actor: Actor, exchange: &Exchange) -> Vec<TraceLine> {
+    fn of_statement(
+        &self,
+        actor: Actor,
+        exchange: &Exchange,
+        call: &[&Exchange],
+    ) -> Vec<TraceLine> {
         let mut lines = of_exchange(&self.recorder, actor, exchange, false);
-        if let Some((forwarded, responded)) = exchange.forwarded.zip(exchange.responded)
-            && responded - forwarded > BLOCKED_AFTER
+        if let Some(responded) = exchange.responded
+            && has_waited(exchange, responded, call)
             && let Some(line) = lines.last_mut()
         {
             line.time = self.recorder.history.time(responded);
@@ -78,6 +82,17 @@ impl StoreDriver<'_> {
         }
         lines
     }
+}
+
+/// Whether the server took long to respond. In a pipeline, it may respond only after the later
+/// statements of the `call` have arrived, so the time counts from the last of those.
+fn has_waited(exchange: &Exchange, responded: Instant, call: &[&Exchange]) -> bool {
+    let pipeline = call
+        .iter()
+        .filter(|other| other.connection == exchange.connection);
+    let arrivals = pipeline.filter_map(|other| other.forwarded);
+    let last = arrivals.filter(|arrival| *arrival <= responded).max();
+    last.is_some_and(|last| responded - last > BLOCKED_AFTER)
 }
 
 /// A line for the result of each call. The old holder's release says nothing about the store.

@@ -97,11 +97,12 @@ impl<'a> Bench<'a> {
         Ok(holders)
     }
 
-    /// Lets both holders use the store undisturbed, and returns whether they got no error.
+    /// Lets both holders use the store undisturbed, and returns whether every call succeeded.
     async fn rehearse(&self, holders: &Holders) -> bool {
         let mut driver = self.driver(holders, None);
         driver.try_out(&rehearsal()).await;
-        driver.first_error().is_none()
+        let mut calls = driver.recorder.calls.iter();
+        !calls.any(|call| matches!(&call.result, Some((_, response)) if is_failure(response)))
     }
 
     pub(super) fn put_back(&self, holders: Holders) {
@@ -157,11 +158,12 @@ impl<'a> Bench<'a> {
         let mut attempt = tokio::task::block_in_place(|| self.save(&case, &mut driver));
         let has_rejected_read =
             (driver.responses(F::Read).iter()).any(|read| matches!(read, Answer::Fail(_)));
-        let had_error = driver.first_error().is_some();
+        let had_error =
+            driver.first_error().is_some() || driver.responses(F::Release).iter().any(is_failure);
         drop(driver);
 
-        // After an error or a reset, a process may have broken connections. Its next case would
-        // pass for no better reason than that it cannot write at all.
+        // After an error or a reset, a process may have broken connections or an open transaction.
+        // Its next case would pass or fail for no better reason than that it cannot write at all.
         let was_reset = (case.kind.interleaving()).is_some_and(|own| {
             own.resumption == Resumption::ConnectionError
                 || (case.tokens == Tokens::Granted && !self.lock.facts.lease)
@@ -303,6 +305,11 @@ impl<'a> Bench<'a> {
         driver.try_out(&actions).await;
         driver.stack.unwrap_or_default()
     }
+}
+
+/// Whether a response is an error or a rejection.
+fn is_failure(response: &Answer) -> bool {
+    matches!(response, Answer::Fail(_) | Answer::Info(_))
 }
 
 /// A pipeline such as `MULTI SET EXEC` is one request, and does more than that.

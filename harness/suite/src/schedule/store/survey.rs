@@ -12,6 +12,9 @@ use super::bench::Bench;
 use crate::cases::store::{Access, Requests, rehearsal, trial};
 use crate::driver::{Holders, StoreDriver};
 
+/// The accesses are rehearsed twice, or up to this often if they may have met requests of the lock.
+const MOST_REHEARSALS: usize = 6;
+
 const NEEDS_LOCK: &str = "the store rejected every write, although each holder had a new and higher token. If it checks the lease itself, it needs the real lock: give the worker your lock too (see `fencepost explain testing-a-store`)";
 
 const NEEDS_TOKENS: &str = "the store checks fencing tokens, but the worker's lock returns none. Make the lock return its token, or test the store without the lock (see `fencepost explain testing-a-store`)";
@@ -31,17 +34,7 @@ pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
             .map_err(RunError::Setup)?;
     }
 
-    // Only a request that is sent both times can be stopped reliably.
-    let first = rehearse(bench, &holders).await?;
-    let mut requests = rehearse(bench, &holders).await?;
-    for (access, sent) in &mut requests {
-        sent.retain(|request| {
-            first
-                .get(access)
-                .is_some_and(|earlier| earlier.contains(request))
-        });
-    }
-    bench.requests = requests;
+    bench.requests = regular_requests(bench, &holders).await?;
 
     let tokens = holders.tokens;
     bench.put_back(holders);
@@ -69,6 +62,30 @@ async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunErr
     }
     require_no_error(bench, &driver, holders)?;
     Err(RunError::Wrong(NEEDS_LOCK.into()))
+}
+
+/// The requests that each access sends in every rehearsal. Only those can be stopped reliably.
+///
+/// That also leaves out the lock's renewals and polls, which come during an access only by chance.
+/// Their text would not do that, because the store may send the same, such as `COMMIT`.
+async fn regular_requests(bench: &Bench<'_>, holders: &Holders) -> Result<Requests, RunError> {
+    let mut regular = rehearse(bench, holders).await?;
+    for _ in 1..MOST_REHEARSALS {
+        let mut latest = rehearse(bench, holders).await?;
+        for (access, sent) in &mut latest {
+            let earlier = regular.remove(access).unwrap_or_default();
+            sent.retain(|request| earlier.contains(request));
+        }
+        regular = latest;
+
+        let mut requests = regular.values().flatten();
+        let may_be_of_lock = holders.tokens == Tokens::Granted
+            && requests.any(|request| bench.lock.sends_in_background(request));
+        if !may_be_of_lock {
+            break;
+        }
+    }
+    Ok(regular)
 }
 
 async fn rehearse(bench: &Bench<'_>, holders: &Holders) -> Result<Requests, RunError> {
