@@ -32,6 +32,12 @@ class Unknown(Exception):
     """It may have had an effect, or may have one yet."""
 
 
+def is_readable(sock: socket.socket) -> bool:
+    poll = select.poll()  # select.select fails on a descriptor above 1023
+    poll.register(sock, select.POLLIN)
+    return bool(poll.poll(0))
+
+
 class Connection:
     """One connection, opened when needed, dropped after any answer that did not come."""
 
@@ -40,7 +46,7 @@ class Connection:
         self.port, self.timeout, self.sock = int(port), timeout, None
 
     def open(self):
-        if self.sock is not None and select.select([self.sock], [], [], 0)[0]:
+        if self.sock is not None and is_readable(self.sock):
             self.drop()  # closed by the other side while idle
         if self.sock is None:
             try:

@@ -48,6 +48,12 @@ class Connection:
         return [self.answer() for _ in range(int(rest))] if kind == b"*" else self.file.read(int(rest) + 2)[:-2].decode()
 
 
+def is_readable(sock: socket.socket) -> bool:
+    poll = select.poll()  # select.select fails on a descriptor above 1023
+    poll.register(sock, select.POLLIN)
+    return bool(poll.poll(0))
+
+
 class Right(Lock):
     """SET NX PX with a random owner and a counter for the fence in one transaction; who releases or renews must be the owner."""
 
@@ -61,7 +67,7 @@ class Right(Lock):
 
     def ask(self, *commands):
         wire = getattr(self.own, "wire", None)
-        if wire is None or select.select([wire.sock], [], [], 0)[0]:  # closed by the other side while idle
+        if wire is None or is_readable(wire.sock):  # closed by the other side while idle
             wire = self.own.wire = Connection(self.setup.address(self.server), self.setup.timeout)
         try:
             answers = wire.ask(*commands)

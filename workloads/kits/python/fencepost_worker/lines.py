@@ -9,6 +9,8 @@ from typing import Any
 
 MARK = b" \t \t"
 """Tells the lines of the protocol from whatever else the program prints."""
+LONGEST_ERROR = 4096
+"""Keeps a line within the protocol's limit. The controller masks secrets first, and then keeps less than this."""
 
 
 class Lines:
@@ -19,6 +21,8 @@ class Lines:
         """Id of the last request that was read: the only clock of a worker."""
 
     def say(self, **line: Any) -> None:
+        if "error" in line:
+            line["error"] = line["error"][:LONGEST_ERROR]
         data = MARK + json.dumps(line, separators=(",", ":")).encode() + b"\n"
         with self.lock:
             while data:

@@ -10,6 +10,12 @@ from typing import Any, BinaryIO, Optional
 from .lock import NoEffect
 
 
+def is_readable(sock: socket.socket) -> bool:
+    poll = select.poll()  # select.select fails on a descriptor above 1023
+    poll.register(sock, select.POLLIN)
+    return bool(poll.poll(0))
+
+
 class Witness:
     """One connection, opened when it is needed, dropped after an answer that did not come. Without an address it is the
     store `none`, which keeps nothing."""
@@ -21,7 +27,7 @@ class Witness:
 
     def open(self) -> None:
         """After this only the write to the socket is left."""
-        if self.sock is not None and select.select([self.sock], [], [], 0)[0]:
+        if self.sock is not None and is_readable(self.sock):
             self.drop()  # closed by the other side meanwhile
         if self.sock is not None or not self.addr:
             return
