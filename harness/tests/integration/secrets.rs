@@ -294,3 +294,63 @@ fn a_killed_run_keeps_no_secret() {
     let owner_end = " {secret:DB_PASSWORD}\"";
     assert!(store.contains(owner_end) && history.contains(owner_end));
 }
+
+/// A worker that repeats variables with harmless names: escaped, in the middle of a long error, as
+/// the name of its store, in a request and in its owners.
+const ESCAPING: &str = r#"
+import json, os, secrets, socket, urllib.parse
+from fencepost_worker import Held, Lock, Store, run
+
+ODD, HEX = os.environ["DBPASS"], os.environ["TEXT"]
+print(json.dumps(ODD), ascii(ODD), ODD.encode(), urllib.parse.quote_plus(ODD))
+
+class Talks(Lock):
+    promises = {"fence": False}
+
+    def acquire(self, ask):
+        with socket.create_connection(self.setup.address()) as server:
+            server.sendall(f"GET /{HEX} HTTP/1.1\r\nHost: a\r\n\r\n".encode())
+            server.recv(100)
+        return Held(secrets.token_hex(8) + HEX, ttl=ask.ttl)
+
+    def release(self, held):
+        raise RuntimeError("." * 475 + ODD + "." * 5000)
+
+class Named(Store):
+    name = HEX
+
+    def read(self, held):
+        return None
+
+    def write(self, held, value):
+        pass
+
+run(Talks, store=Named if os.environ.get("HAS_STORE") else None)
+"#;
+
+#[test]
+#[ignore = "needs python3"]
+fn a_variable_is_masked_whatever_its_name() {
+    let dir = project();
+    fs::write(dir.path().join("worker.py"), ESCAPING).unwrap();
+    for (line, has_store) in [
+        ("test --system raftlock --case acquire --out runs/test", ""),
+        ("run healthy --duration 1s --rate 20 --out runs/run", ""),
+        ("run healthy --duration 1s --rate 20 --out runs/store", "1"),
+    ] {
+        let words = Vec::from_iter(line.split(' ').chain(["--", "python3", "worker.py"]));
+        let variables = [
+            ("DBPASS", "Plant3d \"é\\ 🔒"),
+            ("TEXT", "Plant3d0c5e9fc54"),
+            ("HAS_STORE", has_store),
+        ];
+        let out = run(dir.path(), &words, &variables);
+        assert_eq!(code(&out), 1, "{}", told(&out));
+    }
+
+    // The checker matches the store's operations with the history's by their owners.
+    for file in ["store.jsonl", "history.jsonl"] {
+        let text = fs::read_to_string(dir.path().join("runs/run").join(file)).unwrap();
+        assert!(text.contains("{secret:TEXT}\""), "{file}");
+    }
+}

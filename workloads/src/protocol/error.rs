@@ -22,10 +22,7 @@ pub(super) fn object<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, Protoc
         return Err(ProtocolError(format!("longer than {MAX_LINE} bytes")));
     }
     if line.trim_ascii_start().first() != Some(&b'{') {
-        let start: String = String::from_utf8_lossy(line).chars().take(60).collect();
-        return Err(ProtocolError(format!(
-            "expected a JSON object, found {start:?}"
-        )));
+        return Err(ProtocolError("expected a JSON object".into()));
     }
     match str::from_utf8(line) {
         // Validating UTF-8 once for the whole line is faster than doing so for each string.

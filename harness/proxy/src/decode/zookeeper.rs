@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use fencepost_secrets::passwords::mask_bytes;
+
 use super::input::{Fields, Input, Stop, big_endian, require};
 use super::message::Purpose;
 use super::protocol::{MAX_PENDING, Output, Protocol};
@@ -269,6 +271,7 @@ fn describe_event(mut fields: Fields) -> Option<String> {
 fn describe_path(path: &[u8]) -> String {
     const LONGEST: usize = 24;
     const TAIL: usize = 16;
+    let path = mask_bytes(path);
     let names = path.split(|byte| *byte == b'/').map(|name| {
         if name.len() > LONGEST && text::find_lock_name(name).is_none() {
             format!("…{}", text::escape(&name[name.len() - TAIL..]))

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::patterns::closing_quote;
+use super::patterns::{closing_quote, nested_length};
 
 /// The JSON fields whose values come from other programs. Secrets in them are masked even if the
 /// value looks like an identifier.
@@ -13,6 +13,23 @@ const FOREIGN: [&str; 6] = ["error", "failure", "reason", "response", "text", "v
 pub(super) fn is_identifier(field: &str, text: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_./:+".contains(c);
     !FOREIGN.contains(&field) && text.chars().all(is_allowed)
+}
+
+/// The values of the fields `owner` and `owners`, in a JSON document or in JSON lines.
+pub(super) fn owners(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    const NAME: &str = "\"owner";
+    memchr::memmem::find_iter(json, NAME).filter_map(|at| {
+        let rest = &json[at + NAME.len()..];
+        let rest = rest.strip_prefix(b"s").unwrap_or(rest);
+        let value = rest.strip_prefix(b"\":")?.trim_ascii_start();
+        let length = match value {
+            [b'"', text @ ..] => closing_quote(text, b'"')? + 2,
+            [b'[', ..] => nested_length(value)?,
+            _ => return None,
+        };
+        let start = json.len() - value.len();
+        Some(start..start + length)
+    })
 }
 
 /// Returns a replacement for each string value that contains one of the `secrets`, in a JSON

@@ -12,10 +12,9 @@ use std::path::Path;
 use parking_lot::RwLock;
 use serde_json::Value;
 
+use super::dictionary::{Dictionary, Entry, Found};
 use super::patterns::{self, is_secret, is_secret_number};
-use super::spelling::{
-    self, is_distinctive, looks_generated, may_be_credential, names_code, quoted_forms,
-};
+use super::spelling::{is_distinctive, looks_generated, quoted_forms};
 
 const REFERENCE: &str = "{secret:";
 
@@ -31,17 +30,8 @@ const COMMAND_LINES: [&str; 4] = ["--worker", "--command", "worker", "workers"];
 /// The options and keys whose values have names that the user chooses.
 const USER_NAMED: [&str; 4] = ["--env", "--param", "env", "params"];
 
-struct Secret {
-    variable: String,
-    value: String,
-    /// The secret's [`spelling::forms`], cached because the proxy searches every request for them.
-    forms: Vec<String>,
-}
-
-static SECRETS: RwLock<Vec<Secret>> = RwLock::new(Vec::new());
-
-/// Words of system files that may be credentials. They are masked only in logs and error messages.
-static SUSPECTS: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
+/// The secrets, each named after the environment variable that holds it.
+static SECRETS: RwLock<Dictionary> = RwLock::new(Dictionary::new());
 
 /// The names and paths of systems and scenarios, which [`publish`] has declared not to be secret.
 static PUBLIC: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
@@ -55,21 +45,14 @@ pub fn publish(name: &str) {
     }
 }
 
-/// Whether the user's inputs have any value that must be masked.
-pub(super) fn has_secrets() -> bool {
-    !SECRETS.read().is_empty() || !SUSPECTS.read().is_empty()
-}
-
-/// The environment variable with which a helper process can [`inherit`] the secrets, if there are
-/// any.
-pub fn bequest() -> Option<(String, String)> {
-    let secrets = Some(variables()).filter(|secrets| !secrets.is_empty())?;
-    let known = serde_json::json!([secrets, *PUBLIC.read()]);
-    Some((BEQUEST.into(), known.to_string()))
+/// The environment variable with which a helper process can [`inherit`] the secrets.
+pub(super) fn bequest() -> (String, String) {
+    let known = serde_json::json!([variables(), *PUBLIC.read()]);
+    (BEQUEST.into(), known.to_string())
 }
 
 /// Learns the secrets in a parent's [`bequest`], so that this process masks JSON in the same way.
-pub fn inherit() {
+pub(super) fn inherit() {
     let known = std::env::var(BEQUEST).unwrap_or_default();
     let (secrets, public): (Vec<(String, String)>, Vec<String>) =
         serde_json::from_str(&known).unwrap_or_default();
@@ -79,7 +62,7 @@ pub fn inherit() {
     PUBLIC.write().extend(public);
 }
 
-fn is_masked_anywhere(value: &str) -> bool {
+pub(super) fn is_masked_anywhere(value: &str) -> bool {
     is_distinctive(value) && !is_public(value)
 }
 
@@ -88,7 +71,7 @@ fn is_public(value: &str) -> bool {
 }
 
 /// Whether a user's setting is a credential. Here, a name such as `lock_token` counts as one too.
-fn is_secret_setting(name: &str, value: &str) -> bool {
+pub(super) fn is_secret_setting(name: &str, value: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     is_secret(name.as_bytes(), value.as_bytes())
         || lower.ends_with("token") && is_secret(b"token", value.as_bytes())
@@ -98,19 +81,12 @@ fn is_secret_setting(name: &str, value: &str) -> bool {
 /// Registers a secret. `variable` is the environment variable that holds it, if there is one.
 fn add(variable: Option<&str>, value: &str) {
     let mut secrets = SECRETS.write();
-    let is_new = !secrets.iter().any(|known| known.value == value);
-    if is_new && !value.is_empty() {
-        let is_free = |name: &String| {
-            std::env::var_os(name).is_none() && secrets.iter().all(|s| s.variable != *name)
-        };
-        let mut numbered = (1..).map(|n| format!("FENCEPOST_SECRET_{n}"));
-        let variable = variable.map(Into::into).or_else(|| numbered.find(is_free));
-        secrets.extend(variable.map(|variable| Secret {
-            variable,
-            value: value.into(),
-            forms: spelling::forms(value),
-        }));
-    }
+    let is_free = |name: &String| {
+        std::env::var_os(name).is_none() && secrets.entries().iter().all(|s| s.name != *name)
+    };
+    let mut numbered = (1..).map(|n| format!("FENCEPOST_SECRET_{n}"));
+    let variable = variable.map(Into::into).or_else(|| numbered.find(is_free));
+    secrets.insert(&variable.unwrap_or_default(), value);
 }
 
 /// Registers a value as a secret, unless it is only a placeholder, a variable or the path of a
@@ -134,21 +110,16 @@ fn learn_patterns(text: &str) {
     }
 }
 
-pub fn learn_environment() {
-    for (name, value) in std::env::vars_os() {
-        let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else {
-            continue;
-        };
-        if is_secret_setting(name, value) && !matches!(name, "PWD" | "OLDPWD") {
-            add_literal(Some(name), value);
-        }
-        // A variable such as `ETCDCTL_USER` takes what the option takes, which can be
-        // `root:PASSWORD`.
-        if name.ends_with("USER") {
-            learn_patterns(&format!("--user {value}"));
-        }
-        learn_patterns(value);
+/// Collects the secrets in one variable of the environment.
+pub(super) fn learn_variable(name: &str, value: &str) {
+    if is_secret_setting(name, value) && !matches!(name, "PWD" | "OLDPWD") {
+        add_literal(Some(name), value);
     }
+    // A variable such as `ETCDCTL_USER` takes what the option takes, which can be `root:PASSWORD`.
+    if name.ends_with("USER") {
+        learn_patterns(&format!("--user {value}"));
+    }
+    learn_patterns(value);
 }
 
 /// Collects the secrets in the setting `name`. An array may be the words of a command.
@@ -205,80 +176,30 @@ fn learn_field(outer: &str, name: &str, value: &Value) {
     }
 }
 
-fn is_jvm_flag(word: &str) -> bool {
-    word.starts_with("-XX:") || word.starts_with("-Xm")
-}
-
-/// Marks a whole value to be masked in logs and errors, if it is long enough to be a passphrase.
-pub fn suspect(value: &str) {
-    if value.len() >= 12
-        && !value.starts_with('/')
-        && !names_code(value)
-        && !value.split(' ').all(is_jvm_flag)
-    {
-        SUSPECTS.write().insert(value.into());
-    }
-}
-
-/// The value in a line such as `tls-key-file-pass VALUE`, if its name marks it as a credential.
-fn secret_of_directive(line: &str) -> Option<&str> {
-    let (name, rest) = line.trim().split_once([' ', '\t'])?;
-    let value = rest
-        .trim_start()
-        .trim_end_matches(';')
-        .trim_matches(['"', '\'']);
-    is_secret_setting(name, value).then_some(value)
-}
-
-/// Collects the words that may be credentials in a setting whose value is not saved.
-pub fn learn_withheld(value: &Value) {
-    match value {
-        Value::String(text) => {
-            let is_separator = |c: char| c.is_whitespace() || "\"'<>:=,;(){}[]".contains(c);
-            let parts = text.split_whitespace().filter(|part| !is_jvm_flag(part));
-            let words = parts.flat_map(|part| part.split(is_separator));
-            let words = words.filter(|word| may_be_credential(word) && !names_code(word));
-            let directives = text.lines().filter_map(secret_of_directive);
-            SUSPECTS
-                .write()
-                .extend(words.chain(directives).map(String::from));
-        }
-        Value::Array(items) => {
-            // Java's class path is followed by the main class.
-            let option = items
-                .iter()
-                .position(|word| word == "-cp" || word == "-classpath");
-            for (at, item) in items.iter().enumerate() {
-                let is_class = option.is_some_and(|option| at == option + 2)
-                    && item.as_str().is_some_and(|word| !word.starts_with('-'));
-                if !is_class {
-                    learn_withheld(item);
-                }
-            }
-        }
-        Value::Object(fields) => fields.values().for_each(learn_withheld),
-        _ => {}
-    }
-}
-
-/// Finds the known secrets in `text`. A secret that could occur by chance, such as `postgres`,
-/// counts only at the start of one of the `recognised` ranges.
-pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>> {
-    let mut found = Vec::new();
-    for Secret { value, forms, .. } in SECRETS.read().iter() {
-        let is_anywhere = is_masked_anywhere(value);
-        if is_anywhere || !recognised.is_empty() {
-            let is_recognised = |at: &Range<usize>| recognised.iter().any(|r| r.start == at.start);
-            let ranges = spelling::find(text, forms).into_iter();
-            found.extend(ranges.filter(|range| is_anywhere || is_recognised(range)));
-        }
-    }
+/// Finds the secrets in `text`. A secret that could occur by chance, such as `postgres`, counts
+/// only at the start of one of the `recognised` ranges.
+fn occurrences<'a>(
+    secrets: &'a Dictionary,
+    text: &[u8],
+    recognised: &[Range<usize>],
+) -> Vec<Found<'a>> {
+    let mut found = secrets.find(text);
+    found.retain(|Found { range, entry }| {
+        is_masked_anywhere(&entry.value) || recognised.iter().any(|r| r.start == range.start)
+    });
     found
 }
 
-/// Finds the known secrets that could occur by chance, such as `sunshine` or `1234`, wherever they
-/// stand as whole words. Use it only for text from other programs, on which no verdict depends.
-pub(super) fn find_words(text: &[u8]) -> Vec<Range<usize>> {
+/// The ranges of the [`occurrences`] of known secrets.
+pub(super) fn find(text: &[u8], recognised: &[Range<usize>]) -> Vec<Range<usize>> {
+    let secrets = SECRETS.read();
+    let found = occurrences(&secrets, text, recognised).into_iter();
+    found.map(|found| found.range).collect()
+}
+
+/// Like [`find`], but a secret that could occur by chance, such as `sunshine` or `1234`, counts
+/// wherever it stands as a whole word. Use it only for text on which no verdict depends.
+pub(super) fn find_with_words(text: &[u8]) -> Vec<Range<usize>> {
     let is_word = |range: &Range<usize>| {
         let neighbours = [text[..range.start].last(), text.get(range.end)];
         !neighbours
@@ -287,52 +208,38 @@ pub(super) fn find_words(text: &[u8]) -> Vec<Range<usize>> {
             .any(u8::is_ascii_alphanumeric)
     };
     let secrets = SECRETS.read();
-    let words = secrets.iter().filter(|Secret { value, .. }| {
-        value.len() >= SHORTEST_WORD && !is_distinctive(value) && !is_public(value)
+    let mut found = secrets.find(text);
+    found.retain(|Found { range, entry }| {
+        let value = &entry.value;
+        (is_distinctive(value) || value.len() >= SHORTEST_WORD && is_word(range))
+            && !is_public(value)
     });
-    let found = words.flat_map(|secret| spelling::find(text, &secret.forms));
-    found.filter(is_word).collect()
+    found.into_iter().map(|found| found.range).collect()
 }
 
-/// Finds the words that [`suspect`] and [`learn_withheld`] have collected.
-pub(super) fn find_suspects(text: &[u8]) -> Vec<Range<usize>> {
-    let suspects = SUSPECTS.read();
-    let masked = suspects.iter().filter(|word| is_masked_anywhere(word));
-    masked
-        .flat_map(|word| spelling::find(text, &spelling::forms(word)))
-        .collect()
+/// The positions from which the rest of `text` may be the start of a secret.
+pub(super) fn unfinished(text: &[u8]) -> Vec<usize> {
+    SECRETS.read().unfinished(text)
 }
 
-/// If `text` ends with the start of a secret or a suspect, returns where that begins.
-pub(super) fn unfinished(text: &[u8]) -> Option<usize> {
-    let mut forms = Vec::from_iter(
-        SUSPECTS
-            .read()
-            .iter()
-            .flat_map(|word| spelling::forms(word)),
-    );
-    forms.extend(SECRETS.read().iter().flat_map(|s| s.forms.clone()));
-    let starts = forms
-        .iter()
-        .filter_map(|form| spelling::unfinished(text, form));
-    starts.min()
+/// Finds the secrets in an owner, each with its [`label`].
+pub(super) fn labels(owner: &[u8]) -> Vec<(Range<usize>, String)> {
+    let secrets = SECRETS.read();
+    let found = occurrences(&secrets, owner, &patterns::find(owner));
+    found.into_iter().map(label).collect()
 }
 
-/// The reference to the secret that `spelled` is an encoding of. Unlike [`reference`], it is the
-/// same for every encoding.
-pub(super) fn label(spelled: &[u8]) -> String {
-    let (secrets, whole) = (SECRETS.read(), 0..spelled.len());
-    let is_same = |secret: &&Secret| spelling::find(spelled, &secret.forms).contains(&whole);
-    let variable = secrets.iter().find(is_same).map_or("", |s| &s.variable);
-    format!("{REFERENCE}{variable}}}")
+/// Pairs an occurrence with a reference. Unlike [`reference`], it is the same for every spelling.
+pub(super) fn label(found: Found<'_>) -> (Range<usize>, String) {
+    (found.range, format!("{REFERENCE}{}}}", found.entry.name))
 }
 
 /// The reference to an environment variable that replaces a secret in saved text. Each encoding of
 /// a secret gets its own variable, so that the reference resolves to the same spelling.
 pub(super) fn reference(spelled: &str) -> String {
     let variable = || {
-        let is_same = |secret: &&Secret| quoted_forms(&secret.value).iter().any(|f| f == spelled);
-        Some(SECRETS.read().iter().find(is_same)?.variable.clone())
+        let is_same = |secret: &&Entry| quoted_forms(&secret.value).iter().any(|f| f == spelled);
+        Some(SECRETS.read().entries().iter().find(is_same)?.name.clone())
     };
     if variable().is_none() {
         add(None, spelled);
@@ -342,8 +249,8 @@ pub(super) fn reference(spelled: &str) -> String {
 
 /// The name and value of each variable that a child process needs to resolve `{secret:NAME}`.
 pub fn variables() -> Vec<(String, String)> {
-    let pair = |secret: &Secret| (secret.variable.clone(), secret.value.clone());
-    SECRETS.read().iter().map(pair).collect()
+    let pair = |secret: &Entry| (secret.name.clone(), secret.value.clone());
+    SECRETS.read().entries().iter().map(pair).collect()
 }
 
 /// Replaces each `{secret:NAME}` in `text` by its secret, after applying `quote` to the secret.

@@ -2,11 +2,14 @@
 //!
 //! [`patterns`] recognises a credential by the text around it, as in `password=…`. [`known`]
 //! collects the credentials in the user's inputs, so that they are also found without such a hint.
+//! [`suspects`] collects every other value that could be one.
 
+mod dictionary;
 mod json;
 mod known;
 mod patterns;
 mod spelling;
+mod suspects;
 #[cfg(test)]
 mod tests;
 
@@ -18,12 +21,38 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use toml_parser::lexer::TokenKind;
 
-pub use self::known::{
-    bequest, inherit, learn, learn_environment, learn_withheld, publish, suspect, variables,
-};
+pub use self::known::{learn, publish, variables};
 pub use self::patterns::is_secret;
+pub use self::suspects::{learn_withheld, suspect};
 
 pub const HIDDEN: &str = "***";
+
+/// A text ends with fewer bytes of some secret's start by chance, and they give little away.
+const SHORTEST_FRAGMENT: usize = 4;
+
+/// Collects the values in this process's environment that are secrets, or could be.
+pub fn learn_environment() {
+    for (name, value) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        if let Some(value) = value.to_str() {
+            known::learn_variable(&name, value);
+        }
+        suspects::learn_variable(&name, &value.to_string_lossy());
+    }
+}
+
+/// The environment variables with which a helper process can [`inherit`] what must be masked.
+pub fn bequest() -> Vec<(String, String)> {
+    let mut variables = suspects::bequest();
+    variables.push(known::bequest());
+    variables
+}
+
+/// Learns a parent's [`bequest`], so that this process masks JSON in the same way.
+pub fn inherit() {
+    known::inherit();
+    suspects::inherit();
+}
 
 /// Applies the replacements to `text`. Overlapping ranges are replaced as one.
 fn replace(text: &[u8], mut changes: Vec<(Range<usize>, String)>) -> Vec<u8> {
@@ -42,15 +71,21 @@ fn find_known(text: &[u8]) -> Vec<Range<usize>> {
     known::find(text, &[])
 }
 
-fn find_all(text: &[u8]) -> Vec<Range<usize>> {
-    [patterns::find(text), find_known(text)].concat()
+fn find_in_message(text: &[u8]) -> Vec<Range<usize>> {
+    [
+        patterns::find(text),
+        find_known(text),
+        suspects::find_of_environment(text),
+    ]
+    .concat()
 }
 
 fn find_in_log(text: &[u8]) -> Vec<Range<usize>> {
     [
-        find_all(text),
-        known::find_words(text),
-        known::find_suspects(text),
+        patterns::find(text),
+        known::find_with_words(text),
+        suspects::find_of_environment(text),
+        suspects::find_of_system_files(text),
     ]
     .concat()
 }
@@ -64,7 +99,7 @@ fn hide(text: &[u8], ranges: Vec<Range<usize>>) -> Vec<u8> {
 
 /// Masks every credential in a part of a request or response.
 pub fn mask_bytes(text: &[u8]) -> Vec<u8> {
-    hide(text, find_all(text))
+    hide(text, find_in_message(text))
 }
 
 /// Masks every credential in text that another program printed.
@@ -77,13 +112,34 @@ pub fn mask_output(text: &[u8]) -> Vec<u8> {
     hide(text, find_in_log(text))
 }
 
+/// Like [`mask`], for text that another program may have cut off in the middle of a secret.
+pub fn mask_cut(text: &str) -> String {
+    let kept = text.trim_end_matches(['.', '…', ' ']).as_bytes();
+    let starts = [known::unfinished(kept), suspects::unfinished(kept)].concat();
+    let fragments = starts.into_iter().map(|start| start..kept.len());
+
+    let mut found = find_in_log(text.as_bytes());
+    found.extend(fragments.filter(|fragment| fragment.len() >= SHORTEST_FRAGMENT));
+    String::from_utf8_lossy(&hide(text.as_bytes(), found)).into()
+}
+
 /// Masks the first `length` bytes of output that will go on, or fewer if that would split a secret.
 /// Returns the masked text, and the number of bytes that it stands for.
 pub fn mask_start(text: &[u8], length: usize) -> (Vec<u8>, usize) {
     if length == 0 {
         return (Vec::new(), 0);
     }
-    let mut end = length.min(known::unfinished(text).unwrap_or(length));
+
+    // There are so many suspects that the last letter of most words is the start of one.
+    let is_likely = |start: &usize| {
+        let is_inside_word = text[..*start].last().is_some_and(u8::is_ascii_alphanumeric);
+        !is_inside_word || text.len() - start >= SHORTEST_FRAGMENT
+    };
+    let starts = suspects::unfinished(text).into_iter().filter(is_likely);
+    let mut end = starts
+        .chain(known::unfinished(text))
+        .fold(length, usize::min);
+
     let mut found = find_in_log(text);
     found.sort_unstable_by_key(|range| Reverse(range.start));
     for range in &found {
@@ -115,7 +171,13 @@ pub fn mask_json(text: &str) -> String {
 
 /// Applies [`mask_json`] to complete lines of JSON before they are written.
 pub fn mask_json_lines(json: &mut Vec<u8>) {
-    let found = [find_known(json), known::find_words(json)].concat();
+    let mut found = known::find_with_words(json);
+    // Other text has lost its suspects as it entered, but a worker needs its owners back unchanged.
+    for owner in json::owners(json) {
+        let ranges = suspects::find_of_environment(&json[owner.clone()]);
+        let shift = |range: Range<usize>| owner.start + range.start..owner.start + range.end;
+        found.extend(ranges.into_iter().map(shift));
+    }
     if found.is_empty() {
         return;
     }
@@ -131,18 +193,18 @@ pub fn mask_json_lines(json: &mut Vec<u8>) {
 /// secrets remain different. The controller and the reference store get the same result.
 fn mask_owner(owner: &str) -> String {
     let text = owner.as_bytes();
-    let found = known::find(text, &patterns::find(text)).into_iter();
-    let referred = found.map(|range| (range.clone(), known::label(&text[range])));
-    String::from_utf8_lossy(&replace(text, referred.collect())).into()
+    let labels = [known::labels(text), suspects::labels(text)].concat();
+    String::from_utf8_lossy(&replace(text, labels)).into()
 }
 
 /// Applies [`mask_json`] to results before they are saved, or reports are made from them.
 pub fn masked<T: Serialize + DeserializeOwned>(results: T) -> T {
-    if !known::has_secrets() {
+    let text = serde_json::to_string(&results).unwrap_or_default();
+    let masked = mask_json(&text);
+    if masked == text {
         return results;
     }
-    let text = serde_json::to_string(&results).unwrap_or_default();
-    serde_json::from_str(&mask_json(&text)).unwrap_or(results)
+    serde_json::from_str(&masked).unwrap_or(results)
 }
 
 /// Keeps an option's name and hides its value, so `--user=root` becomes `--user=***`.

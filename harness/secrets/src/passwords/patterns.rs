@@ -198,7 +198,7 @@ pub(super) fn closing_quote(bytes: &[u8], quote: u8) -> Option<usize> {
 }
 
 /// The length of the JSON object or array at the start of `bytes`.
-fn nested_length(bytes: &[u8]) -> Option<usize> {
+pub(super) fn nested_length(bytes: &[u8]) -> Option<usize> {
     let (mut at, mut depth) = (0, 0);
     loop {
         match bytes.get(at)? {

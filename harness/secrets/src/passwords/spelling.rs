@@ -1,9 +1,18 @@
-//! Finds a value in a text even if a program has quoted, URL-encoded or URL-decoded it, and judges
-//! from its characters whether a word may be a credential.
+//! Recognises a value in a text even if a program has escaped, URL-encoded or URL-decoded it, and
+//! judges from its characters whether a word may be a credential.
 
-use std::ops::Range;
+use std::collections::BTreeSet;
 
-use percent_encoding::{percent_decode, percent_decode_str};
+use percent_encoding::percent_decode_str;
+
+/// The bytes that can stand for something other than themselves.
+pub(super) const ESCAPES: [u8; 4] = *b"\\%+'";
+
+/// The most backslashes in front of a character. Three levels of quoting turn one into eight.
+const BACKSLASHES: usize = 8;
+
+/// The most bytes in the spelling of one character, which is a pair of escaped surrogates.
+pub(super) const LONGEST_ESCAPE: usize = 2 * (BACKSLASHES + "ud83d".len());
 
 /// Escapes a text as in a double-quoted JSON or TOML string.
 pub(super) fn escaped(value: &str) -> String {
@@ -31,51 +40,164 @@ pub(super) fn forms(value: &str) -> Vec<String> {
     forms
 }
 
-/// Finds the [`forms`] of a value in `text`, whether they are URL-encoded or not.
-pub(super) fn find(text: &[u8], forms: &[String]) -> Vec<Range<usize>> {
-    let mut found = Vec::new();
-    for form in forms.iter().map(String::as_bytes) {
-        let Some(first) = form.first() else { continue };
-        let starts = memchr::memchr2_iter(*first, b'%', text);
-        found.extend(starts.filter_map(|at| Some(at..at + encoded_length(&text[at..], form)?)));
-    }
-    found
+/// One way to read the start of a text.
+pub(super) struct Reading {
+    /// What it stands for. This is never empty.
+    pub bytes: Vec<u8>,
+    /// How many bytes of the text spell that.
+    length: usize,
 }
 
-/// If `text` ends in the middle of some encoding of `form`, returns where that begins.
-pub(super) fn unfinished(text: &[u8], form: &str) -> Option<usize> {
-    // The longest encoding has three bytes for each byte.
-    let earliest = text.len().saturating_sub(3 * form.len());
-    (earliest..text.len()).find(|start| {
-        let mut rest = &text[*start..];
-        for byte in form.bytes() {
-            if matches!(rest, [] | [b'%' | b'\\'] | [b'%', b'0'..=b'9' | b'a'..=b'f' | b'A'..=b'F'])
-            {
-                return true;
+impl Reading {
+    fn byte(byte: u8, length: usize) -> Reading {
+        let bytes = vec![byte];
+        Reading { bytes, length }
+    }
+
+    fn character(code: u32, length: usize) -> Option<Reading> {
+        let bytes = char::from_u32(code)?.to_string().into_bytes();
+        Some(Reading { bytes, length })
+    }
+}
+
+/// Every way to read an escape at the start of `text`. Its first byte may also be literal.
+pub(super) fn escapes(text: &[u8]) -> Vec<Reading> {
+    let mut readings = Vec::new();
+    match text {
+        [b'+', ..] => readings.push(Reading::byte(b' ', 1)),
+        // SQL doubles a quote, and Python's `shlex` puts it between double quotes.
+        [b'\'', b'\'', ..] => readings.push(Reading::byte(b'\'', 2)),
+        [b'\'', b'"', b'\'', b'"', b'\'', ..] => readings.push(Reading::byte(b'\'', 5)),
+        [b'%', ..] => {
+            // A URL inside a URL is encoded twice.
+            for prefix in ["%", "%25"] {
+                let digits = text.strip_prefix(prefix.as_bytes());
+                let code = digits.and_then(|digits| number(digits, 2, 16));
+                readings.extend(code.map(|code| Reading::byte(code as u8, prefix.len() + 2)));
             }
-            let Some(length) = encoded_length(rest, &[byte]) else {
-                break;
-            };
-            rest = &rest[length..];
         }
-        false
-    })
+        [b'\\', ..] => {
+            let count = backslashes(text);
+            readings.extend((2..=count).map(|length| Reading::byte(b'\\', length)));
+            for mut reading in after_backslash(&text[count..]) {
+                reading.length += count;
+                readings.push(reading);
+            }
+        }
+        _ => {}
+    }
+    readings
 }
 
-/// If `text` starts with some encoding of `value`, returns its length. Each byte may be literal or
-/// encoded, because encoders differ. Python escapes `'`, and PHP's JSON escapes `/`.
-fn encoded_length(text: &[u8], value: &[u8]) -> Option<usize> {
-    let mut length = 0;
-    for byte in value {
-        length += match &text[length..] {
-            [b'%', high, low, ..] if percent_decode(&[b'%', *high, *low]).eq([*byte]) => 3,
-            [b'\\', quoted @ (b'\'' | b'/'), ..] if quoted == byte => 2,
-            [b'+', ..] if *byte == b' ' => 1,
-            [literal, ..] if literal == byte => 1,
-            _ => return None,
-        };
+fn backslashes(text: &[u8]) -> usize {
+    let start = text.iter().take(BACKSLASHES);
+    start.take_while(|byte| **byte == b'\\').count()
+}
+
+/// The number that the first `digits` bytes of `text` spell.
+fn number(text: &[u8], digits: usize, radix: u32) -> Option<u32> {
+    u32::from_str_radix(str::from_utf8(text.get(..digits)?).ok()?, radix).ok()
+}
+
+/// Reads the rest of an escape sequence of JSON, Python, Go, Java, JavaScript or Rust.
+fn after_backslash(text: &[u8]) -> Vec<Reading> {
+    let control = |byte: u8| vec![Reading::byte(byte, 1)];
+    match text {
+        [b'a', ..] => control(0x07),
+        [b'b', ..] => control(0x08),
+        [b't', ..] => control(b'\t'),
+        [b'n', ..] => control(b'\n'),
+        [b'v', ..] => control(0x0b),
+        [b'f', ..] => control(0x0c),
+        [b'r', ..] => control(b'\r'),
+        [b'x', digits @ ..] => byte_or_character(number(digits, 2, 16), 3),
+        [b'0'..=b'3', ..] => byte_or_character(number(text, 3, 8), 3),
+        [b'u' | b'U', ..] => Vec::from_iter(unicode_escape(text)),
+        [byte, ..] if byte.is_ascii_punctuation() || *byte == b' ' => vec![Reading::byte(*byte, 1)],
+        _ => Vec::new(),
     }
-    Some(length)
+}
+
+/// `\xe9` is one byte of UTF-8 in Go and in Python's bytes, but it is `é` in Python's strings.
+fn byte_or_character(code: Option<u32>, length: usize) -> Vec<Reading> {
+    let byte = code.map(|code| Reading::byte(code as u8, length));
+    let character = code.and_then(|code| Reading::character(code, length));
+    byte.into_iter().chain(character).collect()
+}
+
+/// Reads `u00e9`, `u{e9}`, `U000000e9`, or a pair of surrogates such as `ud83d\udd12`.
+fn unicode_escape(text: &[u8]) -> Option<Reading> {
+    match text {
+        [b'U', digits @ ..] => Reading::character(number(digits, 8, 16)?, 9),
+        [b'u', b'{', digits @ ..] => {
+            let count = digits.iter().take(7).position(|byte| *byte == b'}')?;
+            Reading::character(number(digits, count, 16)?, count + 3)
+        }
+        _ => {
+            let high = number(&text[1..], 4, 16)?;
+            Reading::character(high, 5).or_else(|| {
+                let second = 5 + backslashes(&text[5..]);
+                let low = number(text[second..].strip_prefix(b"u")?, 4, 16)?;
+                let character = char::decode_utf16([high as u16, low as u16]).next()?.ok()?;
+                Reading::character(character.into(), second + 5)
+            })
+        }
+    }
+}
+
+/// Whether `text` may be an escape sequence whose end is still to come.
+pub(super) fn is_partial_escape(text: &[u8]) -> bool {
+    match text {
+        [b'%', digits @ ..] => digits.len() < 4 && digits.iter().all(u8::is_ascii_hexdigit),
+        [b'\\', rest @ ..] => {
+            let is_part = |byte: &u8| byte.is_ascii_hexdigit() || b"\\xuU{".contains(byte);
+            text.len() < LONGEST_ESCAPE && rest.iter().all(is_part)
+        }
+        _ => text.len() > 1 && text.len() < 5 && b"'\"'\"".starts_with(text),
+    }
+}
+
+/// How the start of a text compares with a value.
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// The length of the longest spelling of the value with which the text starts.
+    pub length: Option<usize>,
+    /// Whether the text may end in the middle of a spelling of the value.
+    pub is_unfinished: bool,
+}
+
+/// Compares the start of `text` with `value`. Encoders differ in what they escape, and a value may
+/// itself contain what looks like an escape, so each character may be literal or escaped.
+pub(super) fn compare(text: &[u8], value: &[u8]) -> Comparison {
+    let mut comparison = Comparison::default();
+    // Each open path is a position in the text and one in the value. The set merges equal paths,
+    // of which a run of backslashes has exponentially many.
+    let mut paths = BTreeSet::new();
+    let mut path = Some((0_usize, 0_usize));
+
+    while let Some((mut read, mut matched)) = path {
+        while let Some(byte) = text.get(read)
+            && value.get(matched) == Some(byte)
+            && !ESCAPES.contains(byte)
+        {
+            (read, matched) = (read + 1, matched + 1);
+        }
+
+        let rest = &text[read..];
+        if matched == value.len() {
+            comparison.length = comparison.length.max(Some(read));
+        } else if rest.first().is_none_or(|byte| ESCAPES.contains(byte)) {
+            comparison.is_unfinished |= rest.is_empty() || is_partial_escape(rest);
+            let literal = rest.first().map(|byte| Reading::byte(*byte, 1));
+            for reading in escapes(rest).into_iter().chain(literal) {
+                if value[matched..].starts_with(&reading.bytes) {
+                    paths.insert((read + reading.length, matched + reading.bytes.len()));
+                }
+            }
+        }
+        path = paths.pop_first();
+    }
+    comparison
 }
 
 /// Whether a value is unlikely to occur in a text by chance, unlike the password `postgres`.
@@ -84,13 +206,18 @@ pub(super) fn is_distinctive(value: &str) -> bool {
     value.len() >= 6 && !is_word && value.parse::<f64>().is_err()
 }
 
-/// Whether a word mixes letters with digits or capitals, as `hunter-22` and `OpenSesame` do, and is
-/// neither an option nor a path.
-pub(super) fn may_be_credential(word: &str) -> bool {
-    let count = |class: fn(&u8) -> bool| word.bytes().filter(class).count();
+/// Whether a text has eight characters, and mixes letters with digits or capitals, as `hunter-22`
+/// and `OpenSesame` do.
+pub(super) fn is_mixed(text: &str) -> bool {
+    let count = |class: fn(&u8) -> bool| text.bytes().filter(class).count();
     let has_digits = count(u8::is_ascii_digit) > 0 && count(u8::is_ascii_alphabetic) > 0;
     let has_capitals = count(u8::is_ascii_uppercase) > 1 && count(u8::is_ascii_lowercase) > 0;
-    word.len() >= 8 && !word.starts_with(['-', '/', '.']) && (has_digits || has_capitals)
+    text.len() >= 8 && (has_digits || has_capitals)
+}
+
+/// Whether a word [`is_mixed`], and is neither an option nor a path.
+pub(super) fn may_be_credential(word: &str) -> bool {
+    is_mixed(word) && !word.starts_with(['-', '/', '.'])
 }
 
 /// Whether a word is a qualified Java class name, or the name of a program or configuration file.
@@ -111,8 +238,8 @@ pub(super) fn names_code(word: &str) -> bool {
 /// a long run of letters and digits. File names, addresses and versions do not.
 pub(super) fn looks_generated(value: &str) -> bool {
     let has = |class: fn(&u8) -> bool| value.as_bytes().iter().any(class);
-    let is_mixed =
+    let has_all =
         has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase) && has(u8::is_ascii_digit);
     let is_long = value.len() >= 20 && value.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    may_be_credential(value) && !value.contains([' ', '.', '{']) && (is_mixed || is_long)
+    may_be_credential(value) && !value.contains([' ', '.', '{']) && (has_all || is_long)
 }

@@ -234,3 +234,109 @@ fn a_reference_in_a_comment_is_not_resolved() {
         assert!(read_toml(&format!("# a\na = {string} # b")).is_err());
     }
 }
+
+#[test]
+fn a_variable_is_masked_whatever_its_name() {
+    for (value, secret) in [
+        ("Kq4Tn8Vw", "Kq4Tn8Vw"),
+        ("staple-horse-lantern", "staple-horse-lantern"),
+        ("9c1185a5c5e9fc54", "9c1185a5c5e9fc54"),
+        ("/Jr5+Lm0/Zp2Yh7c", "/Jr5+Lm0/Zp2Yh7c"),
+        ("u;n:i$q(e", "u;n:i$q(e"),
+        ("with a newline 7\n", "with a newline 7"),
+        ("app/Hd6Rs1Bx9@db", "Hd6Rs1Bx9"),
+        (r#"{"id": "Wf3Gc5Nu2"}"#, "Wf3Gc5Nu2"),
+    ] {
+        suspects::learn_variable("X", value);
+        let text = format!("<{secret}>");
+        assert_eq!(mask(&text), "<***>");
+        assert_eq!(mask_bytes(text.as_bytes()), b"<***>");
+        // Fencepost's own text, such as a saved command, stays usable.
+        assert_eq!(mask_known(&text), text);
+    }
+}
+
+#[test]
+fn ordinary_variables_stay_visible() {
+    let folder = std::env::current_dir().unwrap();
+    let project = folder.to_str().unwrap().trim_start_matches('/');
+    for (name, value) in [
+        ("PATH", "/opt/Python3/bin:/usr/lib/jvm/temurin-25/bin"),
+        ("HOME", "/home/runner42"),
+        ("LANG", "en_US.UTF-8"),
+        ("GITHUB_HEAD_REF", "fix-lease-renewal"),
+        ("CI_COMMIT_TITLE", "Retry RedisLock after ConnectionError"),
+        ("X", project),
+        ("X", "1700000000123456"),
+        ("X", "true"),
+        ("X", "redis"),
+        ("X", "production"),
+        ("X", "unix:///var/run/docker.sock"),
+        ("X", "192.168.100.200"),
+        ("X", "redis://localhost:6379/0"),
+        ("X", "com.example.locks.OrderLock"),
+    ] {
+        suspects::learn_variable(name, value);
+        assert_eq!(mask(value), value);
+    }
+}
+
+#[test]
+fn every_spelling_is_masked_wherever_the_output_is_split() {
+    suspects::learn_variable("X", "é<'\"\\\t🔒 z");
+    for spelling in [
+        // JSON in JavaScript, Python and Go, and in the Java kit.
+        r#"é<'\"\\\t🔒 z"#,
+        r#"\u00e9<'\"\\\t\ud83d\udd12 z"#,
+        r#"é\u003c'\"\\\t🔒 z"#,
+        r"é<'\u0022\u005C\u0009🔒 z",
+        // Python's `repr` and `ascii`, and its bytes.
+        r#"é<\'"\\\t🔒 z"#,
+        r#"\xe9<\'"\\\t\U0001f512 z"#,
+        r#"\xc3\xa9<\'"\\\t\xf0\x9f\x94\x92 z"#,
+        // Go's `%+q`, Rust's `escape_default`, and the text format of Protocol Buffers.
+        r#"\u00e9<'\"\\\t\U0001f512 z"#,
+        r#"\u{e9}<\'\"\\\t\u{1f512} z"#,
+        r#"\303\251<\'\"\\\t\360\237\224\222 z"#,
+        // JSON inside JSON.
+        r#"\\u00e9<'\\\"\\\\\\t\\ud83d\\udd12 z"#,
+        // A form, and a URL inside a URL.
+        "%C3%A9%3C%27%22%5C%09%F0%9F%94%92+z",
+        "%25C3%25A9%253C'%2522%255C%2509%25F0%259F%2594%2592%2520z",
+        // SQL, and Python's `shlex`.
+        "é<''\"\\\t🔒 z",
+        "é<'\"'\"'\"\\\t🔒 z",
+    ] {
+        let text = format!("({spelling})").into_bytes();
+        for split in 0..=text.len() {
+            let (start, used) = mask_start(&text[..split], split);
+            let masked = String::from_utf8([start, mask_output(&text[used..])].concat());
+            assert_eq!(masked.unwrap(), "(***)", "{spelling} at {split}");
+        }
+    }
+}
+
+#[test]
+fn runs_of_backslashes_are_compared_without_backtracking() {
+    let value = "\\".repeat(60) + "end";
+    let text = "\\".repeat(120) + "end";
+    let comparison = spelling::compare(text.as_bytes(), value.as_bytes());
+    assert_eq!(comparison.length, Some(text.len()));
+}
+
+#[test]
+fn the_start_of_a_secret_is_masked_where_a_text_was_cut() {
+    suspects::learn_variable("X", "Ty6\"Pe3Ma8Lc");
+    assert_eq!(mask_cut("login with Ty6\"Pe3M"), "login with ***");
+    assert_eq!(mask_cut("login with Ty6\\u00..."), "login with ***...");
+    assert_eq!(mask_cut("login with T"), "login with T");
+}
+
+#[test]
+fn owners_with_different_suspects_stay_different() {
+    suspects::learn_variable("PODS", "pod-7f9c-a,pod-7f9c-b");
+    let saved = json!({"owner": "pod-7f9c-a:1", "owners": ["pod-7f9c-b:1"], "key": "pod-7f9c-a"});
+    let expected = json!({"owner": "{secret:PODS#1}:1", "owners": ["{secret:PODS#2}:1"],
+        "key": "pod-7f9c-a"});
+    assert_eq!(masked(saved), expected);
+}

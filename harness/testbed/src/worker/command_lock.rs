@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use fencepost_reports::words::clip;
 use fencepost_systems::system::fill;
 use fencepost_worker::{Acquire, Held, Lock, NoEffect, Result, Setup, Value, json};
 use nix::poll::{PollFd, PollFlags, ppoll};
@@ -32,6 +33,9 @@ const SHORTEST_POLL: Duration = Duration::from_millis(4);
 const LONGEST_POLL: Duration = Duration::from_millis(100);
 /// How long to wait before the lock command is run again, if it did not get the lock.
 const RETRY: Duration = Duration::from_millis(100);
+/// The most characters of a command's output that fit into an error. The controller masks the
+/// error, and then shortens it further.
+const LONGEST_ERROR: usize = 4096;
 
 /// Acts as the program `{hold}`, which a lock command runs while it holds the lock. It waits until
 /// the worker closes its socket. Returns `None` if this process was not started as `{hold}`.
@@ -126,7 +130,7 @@ impl CommandLock {
         };
         let mut printed = Vec::new();
         io::Seek::rewind(&mut errors)?;
-        errors.take(4096).read_to_end(&mut printed)?;
+        errors.read_to_end(&mut printed)?;
         let printed = String::from_utf8_lossy(&printed);
         let _ = io::Write::write_all(&mut io::stderr(), printed.as_bytes());
         // A command that refuses without waiting, such as `flock -n`, prints nothing.
@@ -136,7 +140,7 @@ impl CommandLock {
         }
         // The last line is often only a pointer to `--help`.
         let last = &lines[lines.len().saturating_sub(3)..];
-        Err(format!("{status}: {}", last.join(" ")).into())
+        Err(format!("{status}: {}", clip(&last.join(" "), LONGEST_ERROR)).into())
     }
 }
 

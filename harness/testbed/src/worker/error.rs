@@ -100,9 +100,8 @@ pub(super) fn greeting(answer: Answer) -> Result<Hello, BadGreeting> {
 
 /// Formats a line for an error message: decoded lossily, without control characters, and truncated.
 pub(crate) fn shown(line: &[u8]) -> String {
-    let text = String::from_utf8_lossy(&line[..line.len().min(SHOWN * 4)]);
+    let text = fencepost_secrets::passwords::mask(&String::from_utf8_lossy(line));
     let length = text.chars().count();
-    let text = fencepost_secrets::passwords::mask(&text);
     let mut out: String = text
         .chars()
         .map(|c| if c.is_control() { '·' } else { c })

@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 
 use fencepost_history::{Refusal, Stamp};
+use fencepost_reports::words::clip;
 use fencepost_secrets::passwords;
 use fencepost_workloads::protocol::{
     Answer, Claim, FromWorker, Hello, MAX_LINE, Op, OpName, Reply, Request, ToWorker, WorkerEvent,
@@ -34,6 +35,11 @@ const LINES_PER_REQUEST: usize = 16;
 const LINES_PER_CLIENT: usize = 4;
 /// A long line counts as one extra line for every this many bytes.
 const LINE_BYTES: usize = 256;
+
+/// The most characters of a worker's error that are recorded.
+const LONGEST_ERROR: usize = 2000;
+/// An error of this many bytes may have been cut off by the worker or its library.
+const POSSIBLY_CUT: usize = 80;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -345,10 +351,10 @@ impl Session {
     }
 
     fn answer(&mut self, Reply { id, mut answer }: Reply) -> Result<Heard, WorkerError> {
-        if let Answer::Fail(text) | Answer::Info(text) | Answer::Hello(Hello { name: text, .. }) =
-            &mut answer
-        {
-            mask_passwords(text);
+        match &mut answer {
+            Answer::Fail(error) | Answer::Info(error) => mask_error(error),
+            Answer::Hello(hello) => mask_names(hello),
+            _ => {}
         }
         let Some(asked) = self.pending.remove(&id) else {
             return Err(self.unasked(id));
@@ -382,7 +388,7 @@ impl Session {
 
     fn event(&mut self, mut event: WorkerEvent) -> Result<Heard, WorkerError> {
         if let WorkerEvent::Lost { reason, .. } = &mut event {
-            mask_passwords(reason);
+            mask_error(reason);
         }
         match &event {
             WorkerEvent::Renew { after, .. } | WorkerEvent::Lost { after, .. } => {
@@ -446,9 +452,27 @@ impl Session {
     }
 }
 
-fn mask_passwords(text: &mut Arc<str>) {
-    // Verdicts depend on these words, which a password could equal.
-    if !Refusal::ALL.iter().any(|refusal| refusal.name() == &**text) {
-        *text = passwords::mask(text).into();
+fn mask_names(hello: &mut Hello) {
+    hello.name = passwords::mask(&hello.name).into();
+    if let Some(store) = &mut hello.store {
+        store.name = passwords::mask(&store.name);
     }
+}
+
+/// Masks the secrets in a worker's error, and only then shortens it.
+fn mask_error(error: &mut Arc<str>) {
+    // Verdicts depend on the name of a refusal, which a password could equal.
+    let name = error.split(':').next().unwrap_or_default();
+    let is_refusal = Refusal::ALL.iter().any(|refusal| refusal.name() == name);
+    let (name, details) = error.split_at(if is_refusal { name.len() } else { 0 });
+    if details.is_empty() {
+        return;
+    }
+
+    let details = if error.len() >= POSSIBLY_CUT {
+        passwords::mask_cut(details)
+    } else {
+        passwords::mask(details)
+    };
+    *error = format!("{name}{}", clip(&details, LONGEST_ERROR)).into();
 }

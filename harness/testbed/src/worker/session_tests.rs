@@ -234,3 +234,38 @@ fn the_wait_at_a_pause_point_does_not_make_a_request_overdue() {
     assert_eq!(f.session.overdue(5000, 0, |_| true), None);
     assert!(f.session.overdue(5001, 0, |_| true).is_some());
 }
+
+/// What the session makes of a `fail` response with this error.
+fn recorded_error(error: &str) -> String {
+    let mut f = fake();
+    let id = f.ask(2);
+    let line = serde_json::json!({"id": id, "type": "fail", "error": error});
+    match &f.hears(&format!("{line}\n")).0[..] {
+        [
+            Heard::Answer {
+                answer: fencepost_workloads::protocol::Answer::Fail(error),
+                ..
+            },
+        ] => error.to_string(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn no_cut_leaves_the_start_of_a_secret() {
+    let secret = format!("Zr8{}", "Qw".repeat(400));
+    fencepost_secrets::passwords::learn("password", &secret.as_str().into());
+
+    // The worker has cut the error, or the session does.
+    let padding = "x".repeat(490);
+    let cut = format!("{padding}{}", &secret[..10]);
+    assert_eq!(recorded_error(&cut), format!("{padding}***"));
+    let long = recorded_error(&format!("{}{secret}{padding}", "x".repeat(1990)));
+    assert!(long.ends_with('…') && !long.contains("Zr8"), "{long}");
+    let refusal = recorded_error(&format!("stale-fence: {secret}"));
+    assert_eq!(refusal, "stale-fence: ***");
+
+    let error = fake().hears(&format!("using {secret}\n")).1.unwrap();
+    assert!(error.to_string().contains("`using ***`"), "{error}");
+    assert!(!error.to_string().contains("Zr8"), "{error}");
+}

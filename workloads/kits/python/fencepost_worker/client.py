@@ -101,7 +101,7 @@ class Client:
         except Exception as e:
             print(f"{r['op']} {r.get('key')}:", file=sys.stderr)
             traceback.print_exc()
-            self.lines.say(id=r["id"], type="info", error=f"{type(e).__name__}: {e}"[:500])
+            self.lines.say(id=r["id"], type="info", error=f"{type(e).__name__}: {e}")
         finally:
             self.cancellations.pop(r["id"], None)
 
@@ -129,7 +129,7 @@ class Client:
             except Exception as e:
                 traceback.print_exc()
                 advice = "if each client opens connections, share one pool with setup.once"
-                raise NoEffect(f"the worker cannot create client {self.number} ({advice}): {e}"[:500]) from e
+                raise NoEffect(f"the worker cannot create client {self.number} ({advice}): {e}") from e
         sent, after, losses = 0.0, 0, 0
 
         def stamp() -> None:

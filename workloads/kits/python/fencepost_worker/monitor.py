@@ -66,7 +66,7 @@ class Monitor:
         try:
             held = self.is_held()
         except Exception as e:
-            raise NoEffect(f"is_held failed: {type(e).__name__}: {e}"[:500]) from e
+            raise NoEffect(f"is_held failed: {type(e).__name__}: {e}") from e
         with self.progress:
             if held:
                 self.confirmed = max(self.confirmed, after)

@@ -49,7 +49,7 @@ class OwnStore:
                 self.store = self.make()
             except Exception as e:
                 traceback.print_exc()
-                raise NoEffect(f"the worker cannot create its store: {type(e).__name__}: {e}"[:500]) from e
+                raise NoEffect(f"the worker cannot create its store: {type(e).__name__}: {e}") from e
         return self.store
 
     def ask(self, held: Held, op: str, value: Any) -> dict[str, Any]:
@@ -61,7 +61,7 @@ class OwnStore:
             if settled(self.open().write(held, value)) is False:
                 raise TypeError("write() returned False; raise Rejected if the store has refused the write")
         except Rejected as e:
-            raise NoEffect(f"stale-fence: {e}"[:500] if str(e) else "stale-fence") from e
+            raise NoEffect(f"stale-fence: {e}" if str(e) else "stale-fence") from e
         return {}
 
 

@@ -130,3 +130,11 @@ fn a_multi_shows_its_parts_and_its_error() {
         ],
     );
 }
+
+#[test]
+fn a_long_node_name_is_masked_before_it_is_cut() {
+    let secret = "Zk-5d41402abc4b2a76b9719d911017c592";
+    fencepost_secrets::passwords::learn("password", &secret.into());
+    let delete = request(1, 2, &[string(format!("/a/{secret}")), int(4)]);
+    check_session(&[delete], &["2 [delete] delete /a/*** version=4"]);
+}
