@@ -36,6 +36,25 @@ pub struct Incident {
     /// The kinds of all faults on the servers that began before the example, however long before.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub earlier_kinds: BTreeSet<String>,
+    /// If the run's situations showed several bugs, the one to which it belongs: `stale-release`,
+    /// `stale-renewal`, `clock`, `client-clock`, `restart` or `interruption`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mechanism: Option<Mechanism>,
+}
+
+/// How a violation comes about. Each mechanism needs a fix of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Mechanism {
+    StaleRelease,
+    StaleRenewal,
+    /// The wall clock of a server jumps.
+    Clock,
+    ClientClock,
+    /// A server loses what it had not stored.
+    Restart,
+    /// A process falls silent, or the leader changes. Each can lead to the other.
+    Interruption,
 }
 
 /// A fault that could have caused a violation.

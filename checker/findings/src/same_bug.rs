@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
+use crate::incident::Mechanism;
 use crate::results::RUN;
 use crate::{
     ALL_FAULTS, CaseResult, Failure, Frame, Hang, Kind, MANY_CALLS, NO_FAULT, SERVICE, STORE,
@@ -98,6 +99,11 @@ impl Failure {
     /// Whether one bug probably causes both violations of a run. One bug can follow several faults,
     /// and the damage that it did on one lock can appear without it on another.
     fn explains_in_run(&self, later: &Failure) -> bool {
+        let mechanisms = self.mechanism().zip(later.mechanism());
+        if mechanisms.is_some_and(|(own, other)| own != other) {
+            return false;
+        }
+
         // A holder that loses its lock goes on claiming it until it notices.
         let is_unnoticed_loss =
             self.symptom == Some(Symptom::Lost) && later.check == checks::DOUBLE_HOLDER_CLIENT;
@@ -108,6 +114,10 @@ impl Failure {
             || self.consequences.contains(&later.check)
             || is_unnoticed_loss
             || is_leftover
+    }
+
+    fn mechanism(&self) -> Option<Mechanism> {
+        self.incident.as_ref()?.mechanism
     }
 }
 

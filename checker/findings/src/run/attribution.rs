@@ -6,9 +6,11 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use fencepost_checker::judge::Judged;
 
+use super::mechanisms::{self, Candidate};
 use super::violations::{Occurrence, add_consequence};
 use crate::failure::{Failure, NO_FAULT};
 use crate::incident::{Incident, is_on_client, kinds_before, suspects};
@@ -19,6 +21,8 @@ struct Class {
     kinds: BTreeSet<String>,
     failure: Failure,
     incident: Incident,
+    /// Whether one of the violations occurred during a situation.
+    is_scripted: bool,
 }
 
 impl Class {
@@ -48,6 +52,7 @@ impl Class {
         if other.complexity() < self.complexity() {
             std::mem::swap(self, &mut other);
         }
+        self.is_scripted |= other.is_scripted;
         self.incident.example.count += other.incident.example.count;
         for check in &other.failure.consequences {
             add_consequence(&mut self.failure, check);
@@ -56,9 +61,13 @@ impl Class {
 }
 
 /// The distinct violations, each with its `fault` and its `incident`. The one that shows its cause
-/// most clearly comes first.
-pub(super) fn by_fault(occurrences: Vec<Occurrence>, judged: &Judged) -> Vec<Failure> {
-    let mut classes = classify(occurrences, judged);
+/// most clearly comes first. `situations` is the period in which the run's situations took place.
+pub(super) fn by_fault(
+    occurrences: Vec<Occurrence>,
+    judged: &Judged,
+    situations: &Range<i64>,
+) -> Vec<Failure> {
+    let mut classes = classify(occurrences, judged, situations);
     name_faults(&mut classes);
 
     // The checker can blame a request that only happened to be near, so the commonest blame leads.
@@ -77,14 +86,17 @@ pub(super) fn by_fault(occurrences: Vec<Occurrence>, judged: &Judged) -> Vec<Fai
         )
     });
 
-    let complete = |class: Class| Failure {
-        incident: Some(Box::new(class.incident)),
-        ..class.failure
-    };
-    classes.into_iter().map(complete).collect()
+    let candidates = classes.into_iter().map(|class| Candidate {
+        is_scripted: class.is_scripted,
+        failure: Failure {
+            incident: Some(Box::new(class.incident)),
+            ..class.failure
+        },
+    });
+    mechanisms::tell_apart(candidates.collect())
 }
 
-fn classify(occurrences: Vec<Occurrence>, judged: &Judged) -> Vec<Class> {
+fn classify(occurrences: Vec<Occurrence>, judged: &Judged, situations: &Range<i64>) -> Vec<Class> {
     let mut classes: Vec<Class> = Vec::new();
     for occurrence in occurrences {
         let example = occurrence.example;
@@ -98,11 +110,13 @@ fn classify(occurrences: Vec<Occurrence>, judged: &Judged) -> Vec<Class> {
         let new = Class {
             rank: occurrence.rank,
             kinds: suspects.iter().map(|fault| fault.kind.clone()).collect(),
+            is_scripted: situations.contains(&occurrence.failure.time),
             failure: occurrence.failure,
             incident: Incident {
                 example,
                 suspects,
                 earlier_kinds,
+                mechanism: None,
             },
         };
 

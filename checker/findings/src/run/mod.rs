@@ -2,11 +2,13 @@
 //! gaps (docs/guides/results.md).
 
 mod attribution;
+mod mechanisms;
 #[cfg(test)]
 mod tests;
 mod violations;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 
 use fencepost_checker::checks;
@@ -14,8 +16,8 @@ use fencepost_checker::fold::{Fold, Seen};
 use fencepost_checker::judge::{JudgeError, Judged, Observer, judge_in_full};
 use fencepost_checker::store::StoreOp;
 use fencepost_checker::verdict::{Expected, Verdict, VerdictFile};
-use fencepost_history::Event;
 use fencepost_history::body::Body;
+use fencepost_history::{Event, Milestone};
 
 use crate::fingerprint;
 use crate::incident::kind_of;
@@ -37,14 +39,16 @@ pub fn examine(
     folder: &Path,
     observer: &mut dyn Observer,
 ) -> Result<(Judged, Results), JudgeError> {
-    let mut crashes = Crashes {
+    let mut notes = Notes {
         observer,
-        fingerprints: BTreeMap::new(),
+        crashes: BTreeMap::new(),
+        situations: None,
     };
-    let mut judged = judge_in_full(folder, &mut crashes)?;
+    let mut judged = judge_in_full(folder, &mut notes)?;
 
-    let occurrences = violations::without_consequences(&mut judged, &crashes.fingerprints);
-    let failures = attribution::by_fault(occurrences, &judged);
+    let occurrences = violations::without_consequences(&mut judged, &notes.crashes);
+    let situations = notes.situations.unwrap_or_default();
+    let failures = attribution::by_fault(occurrences, &judged, &situations);
 
     let mut results = Results::new(judged.run.command.clone(), judged.run.system.clone());
     results.store.clone_from(&judged.run.store.own);
@@ -104,22 +108,35 @@ fn gaps(verdict: &VerdictFile) -> Vec<CaseResult> {
     gaps
 }
 
-/// Collects the fingerprint of each server's exit by its event, and passes everything on.
-struct Crashes<'a> {
+/// Collects what the findings need from the history, and passes everything on.
+struct Notes<'a> {
     observer: &'a mut dyn Observer,
-    fingerprints: BTreeMap<u64, String>,
+    /// The fingerprint of each server's exit, by its event.
+    crashes: BTreeMap<u64, String>,
+    /// The time from the start of the first situation to the end of the last.
+    situations: Option<Range<i64>>,
 }
 
-impl Observer for Crashes<'_> {
+impl Observer for Notes<'_> {
     fn store(&mut self, op: &StoreOp) {
         self.observer.store(op);
     }
 
     fn event(&mut self, event: &Event, seen: &Seen, fold: &Fold) {
         if let Body::NodeExit(exit) = &seen.said {
-            self.fingerprints
-                .insert(event.index, fingerprint::of_exit(exit));
+            self.crashes.insert(event.index, fingerprint::of_exit(exit));
         }
+
+        let end = match Milestone::of(event) {
+            // A run that stops early records no end.
+            Some(Milestone::SituationBegan { .. }) => Some(i64::MAX),
+            Some(Milestone::SituationEnded { .. }) => Some(event.time),
+            _ => None,
+        };
+        if let Some(end) = end {
+            self.situations.get_or_insert(event.time..end).end = end;
+        }
+
         self.observer.event(event, seen, fold);
     }
 }

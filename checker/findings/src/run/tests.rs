@@ -124,6 +124,16 @@ impl History {
         self
     }
 
+    /// Marks the time from `start` to `end` as a situation.
+    fn situation(mut self, start: f64, end: f64) -> History {
+        for (time, state) in [(start, "began"), (end, "reached")] {
+            let value = json!({"name": "scripted", "state": state});
+            let process = "controller".into();
+            self.add(time, process, "info", "situation", Value::Null, value);
+        }
+        self
+    }
+
     fn results(&self) -> Results {
         let mut events = self.events.clone();
         events.sort_by_key(|event| event["time"].as_i64());
@@ -208,6 +218,77 @@ fn the_occurrence_with_one_fault_names_the_cause() {
     assert_eq!(lead.lock.as_deref(), Some("b"));
     assert_eq!(KnownFindings::of_test(&results).entries.len(), 1);
     assert_eq!(lead.fault.as_deref(), Some("pause"));
+}
+
+/// Two holders after `first` at 1 s, and on another lock after `second` at 20 s.
+fn after_each(first: &str, second: &str) -> History {
+    let recovered = after(first).working(3, 6);
+    recovered.two_holders(20.0, "b").fault(20.2, second)
+}
+
+/// The fault of each finding, in alphabetical order.
+fn faults_of_findings(history: &History) -> Vec<String> {
+    let results = history.results();
+    let faults = leads(&results).into_iter().flat_map(|lead| &lead.fault);
+    let mut faults = Vec::from_iter(faults.cloned());
+    faults.sort();
+    faults
+}
+
+#[test]
+fn situations_tell_two_bugs_apart() {
+    let history = after_each("kill", "clock");
+    assert_eq!(faults_of_findings(&history).len(), 1);
+
+    let scripted = history.situation(0.5, 22.0);
+    assert_eq!(faults_of_findings(&scripted), ["clock", "crash"]);
+}
+
+#[test]
+fn mixed_faults_neither_join_nor_add_findings() {
+    let scripted = after_each("kill", "clock").situation(0.5, 22.0);
+    let both = scripted.working(23, 26).two_holders(40.0, "c");
+    let both = both
+        .fault(40.2, "kill")
+        .fault(40.3, "clock")
+        .working(42, 45);
+    let history = both.two_holders(60.0, "d").fault(60.2, "partition");
+
+    assert_eq!(faults_of_findings(&history), ["clock", "crash"]);
+}
+
+#[test]
+fn one_bug_in_several_situations_is_one_finding() {
+    let interrupted = after_each("failover", "partition").situation(0.5, 22.0);
+    assert_eq!(faults_of_findings(&interrupted).len(), 1);
+
+    let scripted = after_each("kill", "clock").situation(0.5, 22.0);
+    let without_fault = scripted.working(23, 26).two_holders(40.0, "c");
+    assert_eq!(faults_of_findings(&without_fault), ["none"]);
+}
+
+#[test]
+fn a_restart_hides_no_stale_release() {
+    let release = [json!({"owner": "0", "fence": 1}), Value::Null];
+    let history = after("kill")
+        .working(3, 6)
+        .grant(11.0, 0, "b", 1)
+        .grant(15.0, 1, "b", 2)
+        .call(15.5, 0, "release", "b", release)
+        .grant(15.8, 2, "b", 3);
+
+    let scripted = history.situation(0.5, 17.0);
+
+    assert_eq!(faults_of_findings(&scripted), ["crash", "none"]);
+}
+
+#[test]
+fn entries_of_one_merged_finding_cover_both_findings() {
+    let merged = after_each("kill", "clock");
+    let apart = merged.clone().situation(0.5, 22.0);
+
+    assert_eq!(apart.exit_code_after(&merged), exit::OK);
+    assert_eq!(apart.exit_code_after(&after("kill")), exit::VIOLATED);
 }
 
 #[test]
