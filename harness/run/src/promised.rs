@@ -83,6 +83,7 @@ impl Promised {
             Feature::Shared => facts.shared,
             Feature::Semaphore => facts.semaphore,
             Feature::Reentrant => facts.reentrant,
+            Feature::OwnStore => self.has_own_store(),
         }
     }
 

@@ -3,11 +3,9 @@
 
 use std::sync::Arc;
 
+pub(crate) use fencepost_systems::scenario::situation::WATCHED_WORKER;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-
-/// The worker whose writes can be stopped between their requests.
-pub(crate) const WATCHED_WORKER: usize = 0;
 
 /// Counts the requests of one write of [`WATCHED_WORKER`], and may hold back one response.
 #[derive(Debug, Default)]

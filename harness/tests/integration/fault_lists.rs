@@ -1,5 +1,7 @@
 //! Tests `--faults`, with which a command generates its scenario.
 
+use fencepost_testkit::needs::require;
+
 use crate::common::{code, command, fencepost, json, receipts, stderr, told, unwrapped};
 
 #[test]
@@ -45,23 +47,17 @@ fn an_impossible_fault_is_refused_or_listed_before_anything_starts() {
             .output()
             .unwrap()
     };
-    let gate = "[[runs]]\nfaults = ['pause', 'failover']\nsystems = ['redlock']";
+    let gate = "[[runs]]\nfaults = ['pause', 'failover']\nsystems = ['own.toml']";
     std::fs::write(dir.path().join("gate.toml"), gate).unwrap();
     let system = "worker = 'true'\nnodes = 3\nport = 7400\nprogram = 'true'\npromises.lease = true";
     std::fs::write(dir.path().join("own.toml"), system).unwrap();
     for (line, why) in [
         (
-            "run --system redis --faults failover",
-            "`--system sentinel`",
-        ),
-        ("run --system postgres --faults failover", "use `kill`"),
-        ("run --param nodes=1 --faults failover", "`--param nodes=3`"),
-        (
             "run --system own.toml --faults failover",
             "add a `leader` hook",
         ),
         ("hunt --faults partition", "this machine lacks namespaces"),
-        ("ci", "use `kill`"),
+        ("ci", "add a `leader` hook"),
     ] {
         let refused = restricted(line);
         assert!(
@@ -77,6 +73,43 @@ fn an_impossible_fault_is_refused_or_listed_before_anything_starts() {
             && plan.contains("break failover of leader"),
         "{plan}"
     );
+}
+
+#[test]
+fn a_failover_without_a_leader_is_planned_as_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let system = "worker = 'true'\nnodes = 3\nport = 7400\nprogram = 'true'\n\
+                  promises = { lease = true, leaderless = true }";
+    std::fs::write(dir.path().join("own.toml"), system).unwrap();
+
+    for (system, target, note) in [
+        ("redis", "all", "`--system sentinel`"),
+        ("postgres", "all", "restarts the only server"),
+        ("raftlock --param nodes=1", "all", "`--param nodes=3`"),
+        ("redlock", "minority", "restarts a minority"),
+        ("own.toml", "minority", "restarts a minority"),
+    ] {
+        let line = format!("run --system {system} --faults failover --plan");
+        let out = fencepost(dir.path(), &line);
+
+        let plan = unwrapped(&out);
+        assert_eq!(code(&out), 0, "{}", told(&out));
+        assert!(plan.contains(&format!("break kill of {target}")), "{plan}");
+        assert!(plan.contains(note), "{plan}");
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn the_result_says_that_a_failover_restarted_the_only_server() {
+    require(&["redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let line = "run --system redis --faults failover --rate 10 --best-effort --duration 1s";
+
+    let out = fencepost(dir.path(), line);
+
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    assert!(unwrapped(&out).contains("`failover` restarts the only server"));
 }
 
 #[test]
@@ -137,7 +170,9 @@ fn a_matrix_passes_its_rate_on_and_a_run_without_late_writes_says_so() {
 #[test]
 fn a_matrix_reports_an_impossible_fault_as_not_applicable() {
     let dir = tempfile::tempdir().unwrap();
-    let line = "matrix --systems raftlock --param nodes=1 --faults failover --out m";
+    let system = "worker = 'true'\nnodes = 3\nport = 7400\nprogram = 'true'\npromises.lease = true";
+    std::fs::write(dir.path().join("own.toml"), system).unwrap();
+    let line = "matrix --systems own.toml --faults failover --out m";
 
     let out = fencepost(dir.path(), line);
 

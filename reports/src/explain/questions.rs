@@ -117,6 +117,14 @@ fn fencing(run: &Run) -> String {
             "The store ACCEPTED a lower token {}, and rejected {rejected}.",
             times(stale.count)
         ),
+        // A user's store has no log, so only a later read proves the order of two writes.
+        Verdict::Holds
+            if run.facts.store.own.is_some() && violation(run, checks::LOST_UPDATE).is_some() =>
+        {
+            format!(
+                "The store LOST an update, although no read proves that it accepted a lower token. It rejected {rejected}."
+            )
+        }
         Verdict::Holds if run.store.refused_writes > 0 => {
             format!("No lower token was accepted. The store rejected {rejected}.")
         }

@@ -347,8 +347,12 @@ fn data(verdict: &VerdictFile) -> String {
         }
         None => "Not checked.".into(),
     };
+
+    let is_update_lost = check(LOST_UPDATE).is_some_and(|c| c.verdict == Verdict::Violated);
     match check(STALE_FENCE_ACCEPTED).map(|c| c.verdict) {
         Some(Verdict::Violated) => updates + " The store accepted an old token.",
+        // The write that lost the update may have had an old token, even if nothing proves that.
+        Some(Verdict::Holds) if is_update_lost => updates,
         Some(Verdict::Holds) => updates + " The store rejected every old token.",
         _ => format!("{updates} {FENCING_UNTESTED}."),
     }
@@ -473,6 +477,18 @@ mod tests {
     }
 
     #[test]
+    fn a_store_that_lost_an_update_is_not_said_to_reject_every_old_token() {
+        for (updates, is_said) in [("holds", true), ("violated", false)] {
+            let checks = [
+                (LOST_UPDATE, updates, "holds"),
+                (STALE_FENCE_ACCEPTED, "holds", "holds"),
+            ];
+            let line = data(&verdict("violated", "", &checks));
+            assert_eq!(line.contains("rejected every old token"), is_said, "{line}");
+        }
+    }
+
+    #[test]
     fn a_failure_names_only_the_checks_that_caused_it() {
         let checks = [
             ("double-holder", "violated", "not-violated"),
@@ -534,7 +550,10 @@ mod tests {
                 ..Lines::default()
             },
             reasons: BTreeMap::new(),
-            remedy: "Fix it.",
+            remedy: Some(Advice {
+                text: "Fix it.",
+                ..fencepost_findings::advice::READ_LOGS
+            }),
             command: Some(command.clone()),
             trace: vec![step.clone(); steps],
             ..Digest::default()

@@ -2,11 +2,11 @@
 //!
 //! A worker can stop only before its write. If that write has several requests, such as a check and
 //! an update, the controller lets it begin, and has the relay hold back one of its responses. The
-//! fault schedule then takes that for the point at which the worker has stopped.
+//! situation or the fault schedule then takes that for the point at which the worker has stopped.
 //!
-//! The first stop of a run is before the write, as in Kleppmann's example, and so are those of a
-//! situation. Later stops are before the write's last request, then before the one that precedes
-//! it, and so on in a circle.
+//! A situation chooses its own request. For the fault schedule, the first stop of a run is before
+//! the write, as in Kleppmann's example. Later stops are before the write's last request, then
+//! before the one that precedes it, and so on in a cycle.
 
 use std::sync::Arc;
 
@@ -18,14 +18,20 @@ use crate::store_watch::Watch;
 /// How many writes are counted. The shortest decides, because the first may also set things up.
 const SAMPLES: usize = 3;
 
+/// Who is told when a write has stopped between its requests.
+pub(crate) enum Waiter {
+    Schedule(Cue),
+    Situation { slot: usize, id: u64 },
+}
+
 enum Watching {
     /// The requests of this client's write are being counted.
     Sample { slot: usize },
-    /// This client's write will stop, or has stopped if `cue` has been taken.
+    /// This client's write will stop, or has stopped if `waiter` has been taken.
     Stop {
         slot: usize,
         id: u64,
-        cue: Option<Cue>,
+        waiter: Option<Waiter>,
     },
 }
 
@@ -84,23 +90,23 @@ impl MidWrite {
         (place > 0).then(|| requests - place)
     }
 
-    /// Prepares to stop the write with the request id `id`. `cue` is then due.
+    /// Prepares to stop the write with the request id `id`.
     pub(crate) fn stop_after(
         &mut self,
         requests: usize,
         (slot, id): (usize, u64),
         lock: &Arc<str>,
-        cue: Cue,
+        waiter: Waiter,
     ) {
         self.watch.begin(lock.clone(), Some(requests));
-        let cue = Some(cue);
-        self.watching = Some(Watching::Stop { slot, id, cue });
+        let waiter = Some(waiter);
+        self.watching = Some(Watching::Stop { slot, id, waiter });
     }
 
-    /// The cue for the fault schedule, once the relay holds a response back.
-    pub(crate) fn held(&mut self) -> Option<Cue> {
+    /// Who must be told that the relay now holds a response back.
+    pub(crate) fn held(&mut self) -> Option<Waiter> {
         match self.watching.as_mut()? {
-            Watching::Stop { cue, .. } => cue.take(),
+            Watching::Stop { waiter, .. } => waiter.take(),
             Watching::Sample { .. } => None,
         }
     }

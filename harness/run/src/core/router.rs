@@ -22,7 +22,7 @@ use super::api::Early;
 use super::audit::Audit;
 use super::figures::Progress;
 use super::load::Load;
-use super::mid_write::MidWrite;
+use super::mid_write::{MidWrite, Waiter};
 use super::phases::{Phase, Phases, Standing};
 use super::recording::Recording;
 use super::schedule::Schedule;
@@ -231,24 +231,37 @@ impl Router {
     /// Decides who lets the write with the request id `id` continue, which has stopped just before
     /// the store. `cue` reports that stop to the fault schedule.
     fn stopped_at_point(&mut self, slot: usize, id: u64, cue: Option<Cue>) {
-        // Its situation lets it continue, so the fault schedule must not see it.
+        // A situation lets its own write continue, so the fault schedule must not see that.
+        if let Some(requests) = self.scripted.interrupts_after(slot) {
+            return self.stop_inside(slot, id, requests, Waiter::Situation { slot, id });
+        }
         if self.scripted.stopped(slot, id) {
             return self.mid_write.stopped_by_script();
         }
 
-        let client = &self.load.clients[slot];
         match (self.mid_write.next_stop(), cue) {
-            (Some(requests), Some(cue)) if client.worker == WATCHED_WORKER => {
-                (self.mid_write).stop_after(requests, (slot, id), &client.key, cue);
-                self.let_go(WATCHED_WORKER, id);
+            (Some(requests), Some(cue)) if self.load.clients[slot].worker == WATCHED_WORKER => {
+                self.stop_inside(slot, id, requests, Waiter::Schedule(cue));
             }
             (_, cue) => self.cue(cue),
         }
     }
 
+    /// Lets a stopped write begin, and has the relay stop it again after this many requests.
+    fn stop_inside(&mut self, slot: usize, id: u64, requests: usize, waiter: Waiter) {
+        let lock = &self.load.clients[slot].key;
+        (self.mid_write).stop_after(requests, (slot, id), lock, waiter);
+        self.let_go(WATCHED_WORKER, id);
+    }
+
     pub(crate) fn store_response_held(&mut self) {
-        let cue = self.mid_write.held();
-        self.cue(cue);
+        match self.mid_write.held() {
+            Some(Waiter::Schedule(cue)) => self.cue(Some(cue)),
+            Some(Waiter::Situation { slot, id }) => {
+                self.scripted.stopped(slot, id);
+            }
+            None => {}
+        }
     }
 
     /// Lets a write continue that has stopped just before the store.

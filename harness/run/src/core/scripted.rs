@@ -35,6 +35,11 @@ pub(crate) enum Call {
     Write(Hold),
     /// A write that stops just before it reaches the store.
     StoppedWrite(Hold),
+    /// A write that stops after this many of its requests to the worker's own store.
+    InterruptedWrite {
+        hold: Hold,
+        requests: usize,
+    },
     Renew(Hold),
     Release(Hold),
 }
@@ -95,6 +100,8 @@ pub(crate) struct Actor {
     pub has_lost: bool,
     /// The request id of its write that has stopped.
     pub stopped_write: Option<u64>,
+    /// After how many requests its open write must stop, if it must stop between them.
+    interrupts_after: Option<usize>,
     ttl_ms: Option<u64>,
     last_read: Option<Item>,
 }
@@ -150,6 +157,7 @@ impl Scripted {
                 must_release: false,
                 has_lost: false,
                 stopped_write: None,
+                interrupts_after: None,
                 ttl_ms: None,
                 last_read: None,
             });
@@ -219,6 +227,10 @@ impl Scripted {
     pub(crate) fn prepare(&mut self, request: Request, fresh: i64) -> (usize, Arc<str>, Op) {
         let actor = &mut self.actors[request.actor];
         (actor.is_idle, actor.response) = (false, None);
+        actor.interrupts_after = match request.call {
+            Call::InterruptedWrite { requests, .. } => Some(requests),
+            _ => None,
+        };
 
         let mut write = |hold: Hold, stop_at: Option<&str>| {
             let write = Write {
@@ -231,7 +243,9 @@ impl Scripted {
         };
         let (lock, op) = match request.call {
             Call::Write(hold) => write(hold, None),
-            Call::StoppedWrite(hold) => write(hold, Some(BEFORE_STORE_WRITE)),
+            Call::StoppedWrite(hold) | Call::InterruptedWrite { hold, .. } => {
+                write(hold, Some(BEFORE_STORE_WRITE))
+            }
             Call::Read(hold) => (hold.key.clone(), Op::Read(hold)),
             Call::Acquire(wanted) => {
                 let permits = self.cfg.semaphores.get(&*wanted.lock).copied();
@@ -301,6 +315,11 @@ impl Scripted {
             _ => {}
         }
         actor.response = Some(answer.clone());
+    }
+
+    /// After how many requests this client's write must stop, if a situation interrupts it.
+    pub(crate) fn interrupts_after(&self, slot: usize) -> Option<usize> {
+        self.actors[*self.by_slot.get(&slot)?].interrupts_after
     }
 
     /// Notes that the write with this request id has stopped. Returns false if its client is not

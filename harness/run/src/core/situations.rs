@@ -15,7 +15,7 @@ use fencepost_nemesis::schedule::{Action, Span};
 use fencepost_nemesis::{Order, ProcId, Report};
 use fencepost_systems::scenario::longest;
 use fencepost_systems::scenario::situation::{Client, Situation, Step};
-use fencepost_workloads::protocol::{Answer, Hold};
+use fencepost_workloads::protocol::{Answer, BEFORE_STORE_WRITE, Hold};
 
 use super::api::Settings;
 use super::scripted::{ActorId, Call, Renewer, Request, Rival, Scripted, Wanted};
@@ -30,6 +30,8 @@ const INJECTIONS: u32 = 3;
 const ELECTION_FACTOR: i64 = 3;
 /// The time limit for injecting or healing a fault, in nanoseconds.
 const FAULT_TIME: i64 = 90_000_000_000;
+/// The most requests of one write after which a situation stops it. Each takes a lease.
+const MAX_INTERRUPTIONS: usize = 16;
 
 /// What the event loop must do for a situation.
 pub(crate) enum Effect {
@@ -240,6 +242,10 @@ struct Running {
     /// The locks that a contender has been granted since the last injection.
     taken: BTreeSet<Arc<str>>,
     faults: Vec<Fault>,
+    /// The number of the request after which `interrupt-write` stops its write.
+    interrupted_request: usize,
+    /// The client whose write has stopped there.
+    interrupted: Option<Client>,
     /// How the situation ends, once that is known. It then only cleans up.
     end: Option<SituationEnd>,
 }
@@ -282,6 +288,8 @@ impl Running {
             is_silent: false,
             taken: BTreeSet::new(),
             faults: Vec::new(),
+            interrupted_request: 1,
+            interrupted: None,
             end,
         }
     }
@@ -460,8 +468,16 @@ impl Running {
                 }
                 self.use_store(scripted, *client, Call::StoppedWrite)
             }
+            Step::InterruptWrite { client } => self.interrupt_write(scripted, *client),
+            Step::TryUpdate { time, .. } if now - self.attempt.began >= shared.nanos(time) => {
+                Poll::Done
+            }
+            Step::TryUpdate { client, .. } => self.update(scripted, *client),
             Step::ResumeWrite { client } => match scripted.resume_write(scripted.find(*client)) {
                 Some(action) => Poll::DoneAfter(Effect::Act(action)),
+                None if self.interrupted == Some(*client) => Poll::End(gap(format!(
+                    "the write of client {client} ended while it was stopped"
+                ))),
                 // This worker cannot stop a write, so the write begins only now.
                 None => self.start(scripted, *client, Call::Write),
             },
@@ -578,7 +594,12 @@ impl Running {
     }
 
     /// Like [`Running::call`], for an operation that the store must accept.
-    fn use_store(&mut self, scripted: &Scripted, client: Client, call: fn(Hold) -> Call) -> Poll {
+    fn use_store(
+        &mut self,
+        scripted: &Scripted,
+        client: Client,
+        call: impl FnOnce(Hold) -> Call,
+    ) -> Poll {
         let response = scripted[scripted.find(client)].response.as_ref();
         match self.call(scripted, client, call) {
             Poll::Done if !matches!(response, Some(Answer::Value(_) | Answer::Done)) => {
@@ -589,6 +610,47 @@ impl Running {
             }
             other => other,
         }
+    }
+
+    /// Begins a write, and waits until it has stopped between its requests. If it ends instead,
+    /// the situation has already stopped it after each of them.
+    fn interrupt_write(&mut self, scripted: &Scripted, client: Client) -> Poll {
+        let (writer, requests) = (&scripted[scripted.find(client)], self.interrupted_request);
+        if !writer.can_stop {
+            return Poll::End(gap(format!(
+                "the worker has no point `{BEFORE_STORE_WRITE}`; add it, or use a worker kit"
+            )));
+        }
+
+        if writer.stopped_write.is_some() {
+            if requests > MAX_INTERRUPTIONS {
+                return Poll::End(gap(format!(
+                    "the write has more than {MAX_INTERRUPTIONS} requests, and only those were interrupted"
+                )));
+            }
+            self.interrupted = Some(client);
+            return Poll::Done;
+        }
+
+        let write = |hold| Call::InterruptedWrite { hold, requests };
+        match self.use_store(scripted, client, write) {
+            Poll::Done if requests == 1 => Poll::End(gap(
+                "no pause could strike inside a write, because Fencepost saw no request with the lock's name at the store's address".into(),
+            )),
+            Poll::Done => Poll::End(SituationEnd::Reached),
+            other => other,
+        }
+    }
+
+    /// Reads the store, and writes to it if the read has succeeded.
+    fn update(&mut self, scripted: &Scripted, client: Client) -> Poll {
+        let holder = &scripted[scripted.find(client)];
+        let has_value = holder.is_idle && matches!(holder.response, Some(Answer::Value(_)));
+        if self.attempt.is_open && has_value {
+            self.attempt.is_open = false;
+            return self.call(scripted, client, Call::Write);
+        }
+        self.call(scripted, client, Call::Read)
     }
 
     /// Injects a fault. If it does not provably take effect, it is healed and injected again.
@@ -672,8 +734,14 @@ impl Running {
         })
     }
 
-    /// Undoes what the situation has left behind, and then records its end.
-    fn clean_up(&mut self, shared: &Shared, scripted: &mut Scripted, now: i64) -> Option<Effect> {
+    /// Undoes what the situation has left behind. It then records its end, or begins it again to
+    /// interrupt its write one request later.
+    fn clean_up(
+        &mut self,
+        shared: &mut Shared,
+        scripted: &mut Scripted,
+        now: i64,
+    ) -> Option<Effect> {
         let mut actors = self.actors.iter();
         if let Some(action) = actors.find_map(|actor| scripted.resume_write(*actor)) {
             return Some(Effect::Act(action));
@@ -694,6 +762,14 @@ impl Running {
         let is_busy = |actor: &ActorId| scripted[*actor].exists && !scripted[*actor].is_idle;
         if self.actors.iter().any(is_busy) && lasted < shared.cfg.patience() {
             return None;
+        }
+
+        if self.interrupted.is_some() && self.end == Some(SituationEnd::Reached) {
+            *self = Running {
+                interrupted_request: self.interrupted_request + 1,
+                ..Running::new(self.situation.clone(), shared, scripted, now)
+            };
+            return self.next(shared, scripted, now);
         }
 
         Some(Effect::Record(Milestone::SituationEnded {
@@ -717,7 +793,7 @@ fn time_limit(step: &Step, shared: &Shared, scripted: &Scripted) -> i64 {
         }
         Step::AwaitLeader {} => (cfg.recovery + cfg.first_grant()).saturating_mul(ELECTION_FACTOR),
         Step::Inject { .. } | Step::Heal { .. } => FAULT_TIME,
-        Step::Wait { .. } => i64::MAX,
+        Step::Wait { .. } | Step::TryUpdate { .. } => i64::MAX,
         Step::RenewAt { client, age } => {
             let wait = scripted[scripted.find(*client)].lease as f64 * age;
             (cfg.recovery + cfg.patience()).saturating_add(wait as i64)

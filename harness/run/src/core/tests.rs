@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::time::Instant;
 
+use fencepost_history::SituationEnd;
 use fencepost_history::body::{self, FaultStatus};
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_systems::scenario::{Scenario, Workload};
@@ -15,8 +16,31 @@ use fencepost_workloads::protocol::{
     StoreConf, SystemConf, ToWorker, VERSION, WorkerEvent,
 };
 
+use super::situations::Effect;
 use super::*;
 use crate::promised::Promised;
+
+fn hello(clients: u32) -> Hello {
+    Hello {
+        store: None,
+        protocol: VERSION,
+        name: "thread".into(),
+        clients,
+        points: vec![BEFORE_STORE_WRITE.into()],
+        deadline: true,
+        promises: Promises::default(),
+    }
+}
+
+fn granted(fence: u64) -> Answer {
+    Answer::Granted(Granted {
+        owner: "me".into(),
+        fence: Some(Fence(fence)),
+        negative_fence: None,
+        ttl_ms: Some(1000),
+        after: None,
+    })
+}
 
 /// Acts as a worker. If `odd` returns a text for a request, that text replaces the response.
 fn play(
@@ -48,24 +72,10 @@ fn play(
             continue;
         }
         let answer = match &op {
-            Op::Init(i) => Answer::Hello(Hello {
-                store: None,
-                protocol: VERSION,
-                name: "thread".into(),
-                clients: i.clients,
-                points: vec![BEFORE_STORE_WRITE.into()],
-                deadline: true,
-                promises: Promises::default(),
-            }),
+            Op::Init(i) => Answer::Hello(hello(i.clients)),
             Op::Acquire(_) => {
                 fence += 1;
-                Answer::Granted(Granted {
-                    owner: "me".into(),
-                    fence: Some(Fence(fence)),
-                    negative_fence: None,
-                    ttl_ms: Some(1000),
-                    after: None,
-                })
+                granted(fence)
             }
             Op::Read(_) => Answer::Value(None),
             Op::Release(_) => Answer::Released { held: Some(true) },
@@ -606,4 +616,64 @@ fn a_scripted_holder_releases_a_lost_lock_without_waiting_for_the_end() {
         found.unwrap()
     };
     assert!(position("release", "doubted") < position("acquire", "last"));
+}
+
+/// Runs a situation that interrupts a write of `requests` requests, with a store that responds at
+/// once. Returns the requests after which the write stopped, and how the situation ended.
+fn interrupt_a_write(requests: usize) -> (Vec<usize>, SituationEnd) {
+    let steps = "[
+        { do = 'acquire', client = '0/0', lock = 'held' },
+        { do = 'interrupt-write', client = '0/0' },
+        { do = 'resume-write', client = '0/0' },
+    ]";
+    let cfg = Arc::new(Settings {
+        situations: vec![toml::from_str(&format!("name = 'inside'\nsteps = {steps}")).unwrap()],
+        scripted: vec![1],
+        ..settings(1)
+    });
+    let mut clients = super::clients::Clients::new(cfg.clone());
+    clients.unpark(0, u32::MAX);
+    let mut scripted = Scripted::new(cfg.clone(), &clients);
+    scripted.greeted(0, &hello(u32::MAX));
+    let mut situations = Situations::new(cfg);
+
+    let (mut stops, mut writer) = (Vec::new(), 0);
+    loop {
+        scripted.refresh(&clients);
+        let request = match situations.next(&mut scripted, 0).unwrap() {
+            Effect::Request(request) => request,
+            Effect::Act(_) => {
+                scripted.answered(writer, &"held".into(), OpName::Write, &Answer::Done, 0);
+                continue;
+            }
+            Effect::Record(Milestone::SituationEnded { end, .. }) => return (stops, end),
+            Effect::Record(_) => continue,
+        };
+
+        let (slot, lock, op) = scripted.prepare(request, 1);
+        match scripted.interrupts_after(slot) {
+            Some(request) if request <= requests => {
+                stops.push(request);
+                writer = slot;
+                scripted.stopped(slot, 1);
+            }
+            _ if op.name() == OpName::Acquire => {
+                scripted.answered(slot, &lock, op.name(), &granted(1), 0);
+            }
+            _ => scripted.answered(slot, &lock, op.name(), &Answer::Done, 0),
+        }
+    }
+}
+
+#[test]
+fn a_write_is_interrupted_after_each_request() {
+    assert_eq!(interrupt_a_write(3), (vec![1, 2, 3], SituationEnd::Reached));
+}
+
+#[test]
+fn a_write_that_cannot_be_interrupted_everywhere_is_a_gap() {
+    for requests in [0, 100] {
+        let (_, end) = interrupt_a_write(requests);
+        assert!(matches!(end, SituationEnd::Gap(_)), "{end:?}");
+    }
 }

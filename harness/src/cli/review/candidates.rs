@@ -120,12 +120,7 @@ impl Candidate {
         let mut params = args.service.params.clone();
         params.extend(self.params.iter().map(param));
         let system = self.open(&mut params)?;
-        let nodes = 0..system.nodes(&Site::planned(HostKind::Local)).len();
-        let role = match nodes.filter(|&n| !system.server_info(n).internal).count() {
-            0 | 1 => "all",
-            _ if system.leads() => "leader",
-            _ => "minority",
-        };
+        let role = system.leader_role(&Site::planned(HostKind::Local));
         let (worker, ttl) = (self.worker.as_deref(), self.ttl.as_deref());
         let planned_test = |name: &str, ttl: Option<&str>, cases: Vec<String>| {
             let mut planned = test::planned(name, &self.system, worker, ttl)?;
@@ -146,7 +141,7 @@ impl Candidate {
             planned_test(test::NAME, holder_ttl, holder_cases())?,
             Planned {
                 seed: args.seed,
-                ..planned_test(Planned::SERVER_TEST, ttl, server_cases(role))?
+                ..planned_test(Planned::SERVER_TEST, ttl, server_cases(&role.to_string()))?
             },
         ];
         for run in &mut runs {

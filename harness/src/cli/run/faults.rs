@@ -2,12 +2,13 @@
 //! the generator of scenarios.
 
 use fencepost_history::FaultKind;
+use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_run::check_in_advance;
 use fencepost_systems::host::Site;
-use fencepost_systems::scenario::generate::{FaultList, FaultName, generate};
+use fencepost_systems::scenario::generate::{FaultList, FaultName, Possible, generate};
 use fencepost_systems::scenario::{HostKind, Scenario};
-use fencepost_systems::system::{self, Params, System, Which};
+use fencepost_systems::system::{self, Params, System};
 use fencepost_testbed::RunError;
 
 use crate::doctor::{self, Finding, NAMESPACES};
@@ -33,15 +34,21 @@ pub(super) fn scenario(
         check_in_advance(form, &s, &*system)?;
         check_machine(form, &s, &missing)
     };
-    let (faults, left_out) = list.select(&check).map_err(|impossible| {
+    let leader = system.leader_role(&Site::planned(s.host));
+    let (faults, left_out) = list.select(&leader, &check).map_err(|impossible| {
         let advice = if impossible.fault.name == FaultName::Failover {
-            instead_of_failover(&s, &*system)
+            enable_failover(&leader, &*system)
         } else {
-            "remove it from the list, or use `all` for the faults that are possible".into()
+            "remove it from the list, or use `all` for the faults that are possible"
         };
         RunError::Unfit(format!("{impossible}; {advice}"))
     })?;
+
     s.untested = left_out.iter().map(ToString::to_string).collect();
+    if faults.iter().any(Possible::is_leaderless_failover) {
+        s.untested.push(leaderless_note(&leader, &*system));
+    }
+
     let mut facts = system.facts();
     // The user's lock may add a lease to the service, which is known only once its worker runs.
     facts.lease |= has_own_worker;
@@ -49,33 +56,37 @@ pub(super) fn scenario(
     Ok(generate(s, &faults, &facts, servers, seed))
 }
 
-/// What to use if a system can neither change its leader nor have it restarted.
-fn instead_of_failover(s: &Scenario, system: &dyn System) -> String {
-    let has_one_server = system.nodes(&Site::planned(s.host)).len() < 2;
-    let is_resizable = system.parameters().iter().any(|name| name == "nodes");
-    let has_leader = system.leader_access().is_reported;
+/// How to make a failover possible on a system that has refused every form of it.
+fn enable_failover(leader: &Target, system: &dyn System) -> &'static str {
+    if *leader != Target::Leader {
+        "add the hooks `kill` and `start` to the system file, so that a server can be restarted"
+    } else if system.leader_access().is_reported {
+        "add a `transfer` hook to the system file, or the hooks `kill` and `start`"
+    } else {
+        "add a `leader` hook to the system file, or the promise `leaderless = true` if the service has no leader"
+    }
+}
 
-    if has_one_server {
-        let restart = "use `kill` to restart the one server";
-        if is_resizable && has_leader {
-            return format!("start more servers with `--param nodes=3`, or {restart}");
-        }
-        return match replicated_versions(system) {
-            names if names.is_empty() => restart.into(),
-            names => format!("use {}, or {restart}", names.join(" or ")),
-        };
+/// The note that says what `failover` does to a system without a leader.
+fn leaderless_note(leader: &Target, system: &dyn System) -> String {
+    if *leader == Target::Minority {
+        return "a change of leader, because the service has no leader. `failover` restarts a minority of its servers instead, which counts as a kill".into();
     }
 
-    let advice = match s.system {
-        _ if has_leader => {
-            "add a `transfer` hook to the system file, or the hooks `kill` and `start`"
-        }
-        Which::Described(_) => {
-            "add a `leader` hook to the system file, or use `kill` if the service has no leader"
-        }
-        Which::Named(_) => "use `kill` instead, which restarts servers",
+    let mut note = "a change of leader, because the service has one server. `failover` restarts the only server instead, which counts as a kill".to_owned();
+    let is_resizable = system.parameters().iter().any(|name| name == "nodes");
+    let alternatives = if is_resizable && system.leader_access().is_reported {
+        vec!["`--param nodes=3`".to_owned()]
+    } else {
+        replicated_versions(system)
     };
-    advice.into()
+    if !alternatives.is_empty() {
+        note += &format!(
+            ". For a change of leader, use {}",
+            alternatives.join(" or ")
+        );
+    }
+    note
 }
 
 /// The built-in systems that run the same program as `single` on several servers with a leader.

@@ -7,7 +7,7 @@ use fencepost_nemesis::schedule::Plan;
 use fencepost_nemesis::{ProcId, Target};
 
 use super::Mode;
-use super::situation::{Client, Feature, Situation, Step};
+use super::situation::{Client, Feature, Situation, Step, WATCHED_WORKER};
 use super::times::in_order;
 use super::types::{Scenario, longest};
 
@@ -88,6 +88,7 @@ pub(super) fn validate(scenario: &Scenario) -> Result<(), String> {
     }
 
     let mut users: BTreeMap<(u32, Client), usize> = BTreeMap::new();
+    let mut rounds_with_interruption = BTreeSet::new();
     for (index, situation) in scenario.situations.iter().enumerate() {
         if situation.name.is_empty() || situation.name.contains(char::is_control) {
             return Err(format!("`situations[{index}]` needs a `name` of one line"));
@@ -111,6 +112,12 @@ pub(super) fn validate(scenario: &Scenario) -> Result<(), String> {
                 ));
             }
 
+            if let Step::InterruptWrite { client } = step {
+                let is_first = rounds_with_interruption.insert(situation.round);
+                validate_interruption(*client, situation, is_first)
+                    .map_err(|what| format!("`{place}` {what}"))?;
+            }
+
             let Some(client) = step.client() else {
                 continue;
             };
@@ -122,6 +129,29 @@ pub(super) fn validate(scenario: &Scenario) -> Result<(), String> {
                 ));
             }
         }
+    }
+    Ok(())
+}
+
+/// A run can follow only one write at a time, and only through the relay of one worker.
+fn validate_interruption(
+    client: Client,
+    situation: &Situation,
+    is_first_of_round: bool,
+) -> Result<(), String> {
+    if situation.needs != Some(Feature::OwnStore) {
+        return Err(
+            "works only with a worker's own store; add `needs = \"own-store\"` to its situation"
+                .into(),
+        );
+    }
+    if client.worker as usize != WATCHED_WORKER {
+        return Err(format!(
+            "uses client {client}; only a write of worker {WATCHED_WORKER} can be interrupted"
+        ));
+    }
+    if !is_first_of_round {
+        return Err("interrupts a second write in its round; use another round".into());
     }
     Ok(())
 }
@@ -220,6 +250,23 @@ fn validate_step(step: &Step, earlier: &[Step], workers: u32) -> Result<(), Stri
 mod tests {
     #![allow(clippy::unwrap_used)]
     use crate::scenario::parse;
+
+    #[test]
+    fn only_one_watched_write_can_be_interrupted() {
+        let error = |needs: &str, client: &str, times: usize| {
+            let acquire = format!("{{ do = 'acquire', client = '{client}', lock = 'x' }}");
+            let interrupt = format!(", {{ do = 'interrupt-write', client = '{client}' }}");
+            let steps = acquire + &interrupt.repeat(times);
+            let text = format!("[[situations]]\nname = 'a'\n{needs}\nsteps = [{steps}]");
+            parse("own.toml", &text).err().map(|e| e.to_string())
+        };
+        let own_store = "needs = 'own-store'";
+
+        assert_eq!(error(own_store, "0/0", 1), None);
+        assert!(error("", "0/0", 1).unwrap().contains("own-store"));
+        assert!(error(own_store, "1/0", 1).unwrap().contains("worker 0"));
+        assert!(error(own_store, "0/0", 2).unwrap().contains("second write"));
+    }
 
     #[test]
     fn an_invalid_step_is_named() {

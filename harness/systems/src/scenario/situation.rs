@@ -9,6 +9,9 @@ use fencepost_nemesis::schedule::{Plan, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+/// The worker whose writes can be stopped between their requests.
+pub const WATCHED_WORKER: usize = 0;
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Situation {
@@ -20,7 +23,7 @@ pub struct Situation {
     /// Whether the situation is left out if the lock has no lease.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_lease: bool,
-    /// The situation is left out unless the lock promises this.
+    /// The situation is left out unless the lock or its worker has this feature.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub needs: Option<Feature>,
     pub steps: Vec<Step>,
@@ -34,6 +37,8 @@ pub enum Feature {
     /// Every lock of the situation is a semaphore.
     Semaphore,
     Reentrant,
+    /// The worker has a store of its own, and the run uses it.
+    OwnStore,
 }
 
 impl Situation {
@@ -111,7 +116,19 @@ pub enum Step {
     StartWrite {
         client: Client,
     },
-    /// Lets that write continue, and does not wait for it.
+    /// Begins a write to the worker's own store, and stops it after its first request. The
+    /// situation then runs again for each further request of the write.
+    InterruptWrite {
+        client: Client,
+    },
+    /// Reads and then writes, and waits at most this long. The store may refuse either, or make it
+    /// wait for a stopped write.
+    TryUpdate {
+        client: Client,
+        #[serde(rename = "for")]
+        time: Span,
+    },
+    /// Lets a stopped write continue, and does not wait for it.
     ResumeWrite {
         client: Client,
     },
@@ -226,6 +243,8 @@ impl Step {
             | Step::Read { client }
             | Step::Write { client }
             | Step::StartWrite { client }
+            | Step::InterruptWrite { client }
+            | Step::TryUpdate { client, .. }
             | Step::ResumeWrite { client }
             | Step::Renew { client }
             | Step::Release { client }
@@ -269,6 +288,7 @@ impl Step {
             Step::Contend { every, hold, .. } => vec![every, hold],
             Step::Wait { time }
             | Step::StartWait { time, .. }
+            | Step::TryUpdate { time, .. }
             | Step::KeepRenewing { every: time, .. } => vec![time],
             _ => Vec::new(),
         }

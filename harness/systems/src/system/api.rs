@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 pub use fencepost_history::run::Facts;
+use fencepost_nemesis::Target;
 use fencepost_nemesis::env::{
     Admin, Elsewhere, LeaderHint, Membership, Promote, ServerClock, ServerVersion, TransferLeader,
 };
@@ -80,6 +81,17 @@ pub trait System: Send + Sync {
     /// effects.
     fn leads(&self) -> bool {
         true
+    }
+
+    /// Whom a fault that is meant for the leader strikes: the leader or, if the service has none,
+    /// its only server or a minority. This must have no side effects.
+    fn leader_role(&self, site: &Site) -> Target {
+        let nodes = 0..self.nodes(site).len();
+        match nodes.filter(|&n| !self.server_info(n).internal).count() {
+            0 | 1 => Target::All,
+            _ if self.leads() => Target::Leader,
+            _ => Target::Minority,
+        }
     }
 
     /// What the [`Service`] from [`System::join`] will offer, so that faults can be chosen before

@@ -99,6 +99,14 @@ pub struct Possible {
     pub(super) forms: Vec<Plan>,
 }
 
+impl Possible {
+    /// Whether this is a failover that restarts servers, because the service has no leader.
+    pub fn is_leaderless_failover(&self) -> bool {
+        let spares_leader = |form: &Plan| form.target.0 != [Target::Leader];
+        self.name == FaultName::Failover && self.forms.iter().all(spares_leader)
+    }
+}
+
 /// A fault that a run cannot inject in any form.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("`{fault}` cannot be injected, because {reason}")]
@@ -109,12 +117,14 @@ pub struct Impossible {
 
 impl FaultList {
     /// Divides the faults into those that are possible and those that `all` leaves out. `check`
-    /// returns the reason if a form is impossible.
+    /// returns the reason if a form is impossible. `leader` is the system's
+    /// [`leader_role`](crate::system::System::leader_role).
     ///
     /// # Errors
     /// If a fault that the user named is impossible.
     pub fn select(
         &self,
+        leader: &Target,
         check: &dyn Fn(&Plan) -> Result<(), String>,
     ) -> Result<(Vec<Possible>, Vec<Impossible>), Impossible> {
         let mut catalogue: BTreeMap<String, Vec<Plan>> = toml::from_str(include_str!("forms.toml"))
@@ -134,6 +144,11 @@ impl FaultList {
             if fault.only_clients {
                 forms.retain(|form| !form.target.0.iter().any(Target::is_node));
             }
+            if name == FaultName::Failover {
+                let is_leader = |target: &Target| *target == Target::Leader || target == leader;
+                forms.retain(|form| form.target.0.iter().all(is_leader));
+            }
+
             let reason = forms.iter().find_map(|form| check(form).err());
             forms.retain(|form| check(form).is_ok());
             if name == FaultName::Failover {

@@ -3,6 +3,8 @@
 //! The workers have the same parts as in `forms.toml`. Worker 0 is paused, worker 1 is killed and
 //! worker 2 is partitioned. Worker 3 is never faulted, so it has the rivals.
 
+use std::time::Duration;
+
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_nemesis::{ProcId, Target, Targets};
 
@@ -22,6 +24,8 @@ pub(super) const LONG_LEASE: f64 = 3.0;
 const BUSY_CLIENTS: usize = 6;
 /// How often a lock is used before it is left alone.
 const USES: usize = 5;
+/// A healed fault stays a suspect until the service has worked normally for a second.
+const SETTLING: Span = Span::Fixed(Duration::from_millis(1500));
 
 pub(super) fn worker(number: u32) -> Target {
     Target::Proc(ProcId::Worker(number))
@@ -255,9 +259,19 @@ impl Script<'_> {
         self.push([Step::Wait { time }]);
     }
 
+    /// Waits until the faults of earlier rounds are no longer suspects of a violation.
+    pub(super) fn settle(&mut self) {
+        self.wait(SETTLING);
+    }
+
+    /// Leaves the situation out unless the lock or its worker has this feature.
+    pub(super) fn require(&mut self, feature: Feature) {
+        self.situation.needs = Some(feature);
+    }
+
     /// Ends a situation that only a lock with this feature can run.
     pub(super) fn finish_for(mut self, feature: Feature) {
-        self.situation.needs = Some(feature);
+        self.require(feature);
         self.finish(false);
     }
 

@@ -11,7 +11,7 @@ use super::script::{
     Hold, KILLED, LONG_LEASE, PARTITIONED, PAUSED, RIVALS, Rounds, Script, worker,
 };
 use super::sharing;
-use crate::scenario::situation::{Situation, Step};
+use crate::scenario::situation::{Feature, Situation, Step};
 
 /// The most servers that get a holder and a rival of their own.
 const MAX_SERVERS: usize = 5;
@@ -62,11 +62,21 @@ pub(super) fn of(faults: &[Possible], servers: usize) -> Vec<Situation> {
     let can_kill = forms(FaultName::Kill).next().is_some();
     sharing::add_quiet_round(&mut rounds, can_kill);
 
+    if pause.is_some() {
+        rounds.begin();
+        paused_write(&mut rounds);
+    }
+
     // Each fault on the servers gets a round, so that a violation has only one possible cause.
     if let Some(failover) = forms(FaultName::Failover).next() {
         rounds.begin();
-        let about = "The leader changes while new, long and renewed locks are held, and one holder is dead.";
-        dead_holder(&mut rounds, "new-leader", about, Some(failover));
+        if failover.target.0 == [Target::Leader] {
+            let about = "The leader changes while new, long and renewed locks are held, and one holder is dead.";
+            dead_holder(&mut rounds, "new-leader", about, Some(failover));
+        } else {
+            let about = "The only server or a minority restarts while new, long and renewed locks are held, and one holder is dead.";
+            dead_holder(&mut rounds, "leaderless-failover", about, Some(failover));
+        }
     }
     if let Some(partition) = form(FaultName::Partition, Target::Leader) {
         rounds.begin();
@@ -230,6 +240,42 @@ fn paused_holder(rounds: &mut Rounds, partition: Option<&Plan>) {
     script.finish(true);
 }
 
+/// Exposes a store that checks the token and changes the data in separate steps.
+fn paused_write(rounds: &mut Rounds) {
+    let about = "If the worker has its own store, a holder is paused after each request of its write in turn, until its successor has written.";
+    let mut script = rounds.script("paused-write", about);
+    script.require(Feature::OwnStore);
+
+    let Hold {
+        client: writer,
+        lock,
+    } = script.hold(PAUSED, "held", None);
+    script.push([
+        Step::Read { client: writer },
+        Step::InterruptWrite { client: writer },
+    ]);
+    script.inject_on_worker("pause", PAUSED);
+
+    // A correct store may make the successor wait for a row that the paused writer has locked.
+    let successor = script.acquire(RIVALS, lock, None).client;
+    script.push([
+        Step::TryUpdate {
+            client: successor,
+            time: Span::Ttl(1.0),
+        },
+        Step::ResumeWrite { client: writer },
+    ]);
+    script.heal();
+
+    // Only a read can prove that the old write came last.
+    script.push([
+        Step::AwaitResponse { client: writer },
+        Step::Read { client: successor },
+    ]);
+
+    script.finish(true);
+}
+
 /// Pauses a worker after the first request of a release and of a renewal, such as the `GET` before
 /// a `DEL`. A one-way partition holds the responses back until the pause has begun, and TCP
 /// delivers them during the pause. Returns the two interrupted holds.
@@ -377,6 +423,7 @@ fn paused_leader(rounds: &mut Rounds, pause: &Plan) {
 /// stays taken after its holder's death.
 fn dead_holder(rounds: &mut Rounds, name: &str, about: &str, on_servers: Option<&Plan>) {
     let mut script = rounds.script(name, about);
+    script.settle();
 
     let mut locks = script.hold_through_every_server(PAUSED, "renewed");
     locks.push(script.hold(PAUSED, "long", Some(LONG_LEASE)).lock);
@@ -430,6 +477,7 @@ fn in_silence(rounds: &mut Rounds, name: &str, event: &str, on_servers: &Plan) {
 fn clock_jump(rounds: &mut Rounds, jump: &Plan) {
     let about = "The servers' clocks move forward and back while locks are held.";
     let mut script = rounds.script("clock-jump", about);
+    script.settle();
 
     let mut locks = script.hold_through_every_server(PAUSED, "before");
     locks.push(script.hold(PAUSED, "long", Some(LONG_LEASE)).lock);
@@ -451,6 +499,7 @@ fn clock_jump(rounds: &mut Rounds, jump: &Plan) {
 fn client_clock_jump(rounds: &mut Rounds, jump: &Plan) {
     let about = "A rival's clock moves forward and back while a lock is held.";
     let mut script = rounds.script("rival-clock-jump", about);
+    script.settle();
 
     let locks = vec![script.hold(PAUSED, "held", None).lock];
     script.inject(jump);

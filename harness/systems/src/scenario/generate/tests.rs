@@ -12,7 +12,7 @@ use crate::scenario::validate;
 
 fn made(list: &str, seed: u64, change: impl FnOnce(&mut Scenario)) -> Scenario {
     let list: FaultList = list.parse().unwrap();
-    let (faults, _) = list.select(&|_| Ok(())).unwrap();
+    let (faults, _) = list.select(&Target::Leader, &|_| Ok(())).unwrap();
     let mut defaults = list.defaults();
     change(&mut defaults);
     generate(defaults, &faults, &Facts::leased("any"), 3, seed)
@@ -101,13 +101,19 @@ fn no_seed_or_duration_changes_the_situations() {
     for (list, wanted) in [
         ("none", "renewal late-renewal"),
         ("packets", "renewal late-renewal"),
-        ("client-pause", "renewal late-renewal paused-holder"),
+        (
+            "client-pause",
+            "renewal late-renewal paused-holder paused-write",
+        ),
         (
             "client-partition",
             "renewal late-renewal partitioned-holder",
         ),
         ("client-clock", "renewal late-renewal rival-clock-jump"),
-        ("pause", "renewal late-renewal paused-holder paused-leader"),
+        (
+            "pause",
+            "renewal late-renewal paused-holder paused-write paused-leader",
+        ),
         (
             "partition",
             "renewal late-renewal partitioned-holder isolated-leader",
@@ -162,14 +168,17 @@ fn an_impossible_fault_is_refused_if_it_is_named_and_listed_otherwise() {
         [Target::Leader] => Err("there is no leader".to_owned()),
         _ => Ok(()),
     };
-    let (possible, left_out) = FaultList::All.select(&leaderless).unwrap();
+    let (possible, left_out) = FaultList::All.select(&Target::Leader, &leaderless).unwrap();
     assert_eq!(
         (possible.len(), left_out[0].fault.name),
         (6, FaultName::Failover)
     );
     let named: FaultList = "pause,failover".parse().unwrap();
     assert_eq!(
-        named.select(&leaderless).unwrap_err().to_string(),
+        named
+            .select(&Target::Leader, &leaderless)
+            .unwrap_err()
+            .to_string(),
         "`failover` cannot be injected, because there is no leader"
     );
 }
@@ -182,12 +191,35 @@ fn a_failover_restarts_the_leader_only_as_a_last_resort() {
             let is_possible = can_transfer || form.params.contains_key("how");
             is_possible.then_some(()).ok_or(String::new())
         };
-        let (possible, _) = list.select(&check).unwrap();
+        let (possible, _) = list.select(&Target::Leader, &check).unwrap();
         let faults = possible[0].forms.iter().flat_map(Plan::faults);
         faults.map(|(fault, _)| fault.kind()).collect()
     };
     assert_eq!(kinds(true), [FaultKind::Failover]);
     assert_eq!(kinds(false), [FaultKind::Kill]);
+}
+
+#[test]
+fn a_failover_without_a_leader_restarts_its_stand_in() {
+    let list: FaultList = "failover".parse().unwrap();
+    let check = |form: &Plan| match form.target.0[..] {
+        [Target::Leader] => Err("there is no leader".to_owned()),
+        _ => Ok(()),
+    };
+
+    for stand_in in [Target::All, Target::Minority] {
+        let (possible, _) = list.select(&stand_in, &check).unwrap();
+        assert!(possible[0].is_leaderless_failover());
+
+        let scenario = generate(list.defaults(), &possible, &Facts::leased("any"), 3, 1);
+        assert_eq!(validate(&scenario), Ok(()));
+        for plan in &scenario.faults {
+            assert_eq!(injected(plan), "kill");
+            assert_eq!(plan.target.0, std::slice::from_ref(&stand_in));
+        }
+        let last = scenario.situations.last().unwrap();
+        assert_eq!(last.name, "leaderless-failover");
+    }
 }
 
 #[test]
