@@ -635,7 +635,7 @@ impl Running {
         let write = |hold| Call::InterruptedWrite { hold, requests };
         match self.use_store(scripted, client, write) {
             Poll::Done if requests == 1 => Poll::End(gap(
-                "no pause could strike inside a write, because Fencepost saw no request with the lock's name at the store's address".into(),
+                "no request with the lock's name reached the store's address, so no pause could strike inside the write".into(),
             )),
             Poll::Done => Poll::End(SituationEnd::Reached),
             other => other,
