@@ -15,15 +15,15 @@ const RUBBISH: &[Case] = &[
         "acquire",
         "says",
         "what?",
-        "expected a JSON object, found \"what?\"",
+        "expected a JSON object): `what?`",
     ),
     (
         "acquire",
         "says",
         "Traceback (most recent call last):",
-        "found \"Traceback",
+        "`Traceback",
     ),
-    ("acquire", "says", "<html>502</html>", "found \"<html>"),
+    ("acquire", "says", "<html>502</html>", "`<html>"),
     ("acquire", "says", "[@]", "expected a JSON object"),
     ("acquire", "says", "@", "expected a JSON object"),
     (
@@ -217,12 +217,7 @@ const BEGINS: &[Case] = &[
         "did not answer `init` within 15000 ms",
     ),
     ("init", "exits", "2", "died: exit status: 2"),
-    (
-        "init",
-        "says",
-        "Usage: worker [OPTIONS]",
-        "no such luck | Usage: worker",
-    ),
+    ("init", "says", "Usage: worker [OPTIONS]", "Usage: worker"),
     (
         "init",
         "says",
@@ -266,6 +261,8 @@ fn drive(&(at, how, text, wanted): &Case) -> Result<(), String> {
     let run = dir.path().join("run");
     let failure = json(&run.join("run.json"))["failure"].clone();
     let failure = failure.as_str().unwrap_or_default();
+    // The last words come from two pipes, so their order is not defined.
+    let last_words = failure.split_once("its standard error ends: ");
     let events = history(&run);
     let asked = |e: &&serde_json::Value| e["f"] == "acquire" && e["type"] == "invoke";
     let judged = command(dir.path(), "check run").output().unwrap();
@@ -278,7 +275,7 @@ fn drive(&(at, how, text, wanted): &Case) -> Result<(), String> {
         (failure.starts_with("worker:0 "), "the worker is named"),
         (failure.contains(wanted), "what it did is named"),
         (
-            failure.contains("its standard error ends: no such luck"),
+            last_words.is_some_and(|(_, words)| words.contains("no such luck")),
             "and its last words",
         ),
         (failure.chars().count() < 500, "in a short line"),
