@@ -202,14 +202,15 @@ fn find<'a>(mut entries: impl Iterator<Item = &'a Entry>, name: Name) -> Option<
     Some(entry.id.into())
 }
 
-/// Hashes a value. Lists and maps are hashed as their JSON text.
+/// Hashes a value. Anything but an integer or a string is hashed as its JSON text, after a byte
+/// that no string contains, so that values of different types do not collide.
 pub(crate) fn hash_value(v: &Value, h: &mut impl Hasher) {
     match v {
-        Value::Null => h.write_u8(0),
+        Value::Null => h.write(b"\xffnull"),
         Value::Int(i) => h.write_i128(*i),
         Value::Str(s) => h.write(s.as_bytes()),
         other => {
-            let mut text = Vec::new();
+            let mut text = vec![0xff];
             fencepost_history::json::write_value(&mut text, other);
             h.write(&text);
         }
@@ -246,5 +247,16 @@ mod tests {
             assert_eq!(known.last_of_process(key, (id + 2) % 80), earlier);
             assert!(!known.contains(1 - key, &owner(id), token));
         }
+    }
+
+    #[test]
+    fn values_of_different_types_have_different_hashes() {
+        let texts = r#"null 0 "" "null" "0" false "false" 0.5 "0.5" [] "[]""#;
+        let hash =
+            |text| fencepost_history::json::parse_value(text).map(|value| value_hash(&value));
+
+        let hashes = std::collections::BTreeSet::from_iter(texts.split(' ').map(hash));
+
+        assert_eq!(hashes.len(), texts.split(' ').count());
     }
 }

@@ -10,14 +10,16 @@
 //! provably applied. Every branch of lost updates ends in a tip, so it is enough to check that each
 //! tip is in the chain that leads to the final value.
 //!
-//! A user's store has no final read. There, each read must show the last acknowledged write.
+//! A user's store has no final read. There, each read must return the last acknowledged value, or
+//! one that derives from it. If an acknowledged update derives from a write of unknown outcome,
+//! that write is part of the chain too, so no other update may have its `prev`.
 
 use std::hash::BuildHasher;
 
 use fencepost_history::body::Body;
 use fencepost_history::run::StoreFacts;
 use fencepost_history::{EventType, RunFile, Value};
-use hashbrown::{HashMap, hash_map};
+use hashbrown::{HashMap, HashSet, hash_map};
 use serde::{Deserialize, Serialize};
 
 use super::readable_values::ReadableValues;
@@ -40,6 +42,8 @@ pub(crate) const ENTRY: Entry = Entry {
 struct Update {
     invoke: Stamp,
     done: Stamp,
+    /// If this is false, `done` acknowledged a later update that derives from this one.
+    is_acknowledged: bool,
     who: Who,
     naming: Naming,
     fence: Option<u64>,
@@ -54,11 +58,21 @@ impl Update {
         Update {
             invoke: op.invoke,
             done,
+            is_acknowledged: true,
             who: op.who,
             naming: fold.naming,
             fence: op.fence,
             grant: op.grant,
             since: grant.map_or(op.invoke, |g| g.asked),
+        }
+    }
+
+    /// Describes the event `done`. `ordinal` is "first" or "second".
+    fn acknowledgement(&self, ordinal: &str) -> String {
+        if self.is_acknowledged {
+            format!("the {ordinal} write is acknowledged")
+        } else {
+            format!("an update that derives from the {ordinal} write is acknowledged")
         }
     }
 }
@@ -137,6 +151,25 @@ struct Register {
 struct OwnRegister {
     readable: ReadableValues,
     last_acknowledged: Option<Update>,
+    /// The hashes of the last acknowledged value, and of those that reads have shown to derive
+    /// from it.
+    current: HashSet<u64>,
+    /// The writes that were not acknowledged and that no acknowledged update derives from, by the
+    /// hash of their value.
+    unacknowledged: HashMap<u64, Op>,
+}
+
+impl OwnRegister {
+    /// Whether `value` provably lacks the last acknowledged update. It does if its chain of `prev`
+    /// links reaches an older value without passing that update.
+    fn bypasses_last_update(&self, value: u64, is_older: impl Fn(u64) -> bool) -> bool {
+        let prev = |value: &u64| Some(value_hash(&self.unacknowledged.get(value)?.prev));
+        std::iter::successors(Some(value), prev)
+            // The links of a malformed history may form a cycle.
+            .take(self.unacknowledged.len() + 1)
+            .take_while(|value| !self.current.contains(value))
+            .any(is_older)
+    }
 }
 
 struct Last {
@@ -154,10 +187,17 @@ struct Consumed {
 }
 
 impl Consumed {
+    fn hash(key: KeyId, prev: u64) -> u64 {
+        foldhash::quality::FixedState::default().hash_one((key, prev))
+    }
+
+    fn contains(&self, key: KeyId, prev: u64) -> bool {
+        self.positions.contains_key(&Self::hash(key, prev))
+    }
+
     /// Returns the earlier update from `prev`. If there is none, `update` is recorded as the first.
     fn first_or_insert(&mut self, key: KeyId, prev: u64, update: &Update) -> Option<Update> {
-        let hash = foldhash::quality::FixedState::default().hash_one((key, prev));
-        match self.positions.entry(hash) {
+        match self.positions.entry(Self::hash(key, prev)) {
             hash_map::Entry::Occupied(first) => self.updates.get(*first.get() as usize),
             hash_map::Entry::Vacant(none) => {
                 none.insert(self.updates.push(update) as u32);
@@ -203,21 +243,28 @@ impl LostUpdate {
         }
     }
 
+    /// Records that the write `op` was made from its `prev`, and reports if another one was too.
+    fn consume_prev(&mut self, fold: &Fold, op: &Op, update: &Update) {
+        let (prev, done) = (value_hash(&op.prev), update.done);
+        let Some(first) = self.consumed.first_or_insert(op.key, prev, update) else {
+            return;
+        };
+
+        let finding = with_grants(shared(op, &first, update), fold, &first, op, done);
+        let since = std::cmp::min_by_key(first.since, update.since, |at| at.index);
+        let excuses = (self.late).excuses(fold, op.key, op.fence.is_some(), since, done);
+        self.findings.add_excusable(finding, excuses);
+    }
+
     fn acknowledged(&mut self, fold: &Fold, op: &Op, done: Stamp) {
         self.updates += 1;
         let update = Update::new(fold, op, done);
-        let (value, prev) = (value_hash(&op.value), value_hash(&op.prev));
-        if !self.has_blind_writes
-            && let Some(first) = self.consumed.first_or_insert(op.key, prev, &update)
-        {
-            let finding = with_grants(shared(op, &first, &update), fold, &first, op, done);
-            let since = std::cmp::min_by_key(first.since, update.since, |at| at.index);
-            let excuses = (self.late).excuses(fold, op.key, op.fence.is_some(), since, done);
-            self.findings.add_excusable(finding, excuses);
-        }
+        self.consume_prev(fold, op, &update);
         if !self.to_the_end {
             return;
         }
+
+        let (value, prev) = (value_hash(&op.value), value_hash(&op.prev));
         let register = self.registers.entry(op.key).or_default();
         register.cover(prev);
         let covered = register.afloat.remove(&value).is_some_and(|a| a.covered);
@@ -231,19 +278,52 @@ impl LostUpdate {
         match (&seen.what, &seen.said) {
             (What::Invoked(process), _) => {
                 if let Some(op) = fold.open(*process).filter(|op| op.f == F::Write) {
+                    let value = value_hash(&op.value);
                     let register = self.own_registers.entry(op.key).or_default();
-                    register.readable.send(value_hash(&op.value));
+                    register.readable.send(value);
+                    register.unacknowledged.insert(value, op.clone());
                 }
             }
             (What::Done(op, EventType::Ok), _) if op.f == F::Write => {
-                let register = self.own_registers.entry(op.key).or_default();
-                (register.readable).acknowledge(value_hash(&op.value), op.invoke, seen.now);
-                register.last_acknowledged = Some(Update::new(fold, op, seen.now));
+                self.acknowledged_by_own_store(fold, op, seen.now);
             }
             (What::Done(op, _), Body::Values { value, .. }) => {
                 self.check_read(fold, op, value_hash(value), seen.now);
             }
             _ => {}
+        }
+    }
+
+    fn acknowledged_by_own_store(&mut self, fold: &Fold, op: &Op, done: Stamp) {
+        self.updates += 1;
+        let value = value_hash(&op.value);
+        let register = self.own_registers.entry(op.key).or_default();
+        if register.unacknowledged.remove(&value).is_none() {
+            // An update that derives from this one was acknowledged first.
+            return;
+        }
+
+        let update = Update::new(fold, op, done);
+        register.readable.acknowledge(value, op.invoke, done);
+        register.last_acknowledged = Some(update.clone());
+        register.current.clear();
+        register.current.insert(value);
+        if self.has_blind_writes {
+            return;
+        }
+
+        // The writes that this update derives from took effect, whatever their responses say.
+        let first = register.unacknowledged.remove(&value_hash(&op.prev));
+        let next = |write: &Op| register.unacknowledged.remove(&value_hash(&write.prev));
+        let applied = Vec::from_iter(std::iter::successors(first, next));
+
+        self.consume_prev(fold, op, &update);
+        for write in &applied {
+            let update = Update {
+                is_acknowledged: false,
+                ..Update::new(fold, write, done)
+            };
+            self.consume_prev(fold, write, &update);
         }
     }
 
@@ -253,16 +333,25 @@ impl LostUpdate {
         };
 
         // An old value does no harm to an old holder, whose write must be rejected anyway.
-        let is_missed = |write: &mut Update| {
-            write.done.index < read.invoke.index
-                && write.fence <= read.fence
-                && !register.readable.contains(value)
-        };
-        let Some(write) = register.last_acknowledged.take_if(is_missed) else {
+        let is_due =
+            |write: &&Update| write.done.index < read.invoke.index && write.fence <= read.fence;
+        let Some(write) = register.last_acknowledged.as_ref().filter(is_due).cloned() else {
             return;
         };
 
-        let finding = unread(read, &write, done);
+        let is_older = |value| self.consumed.contains(read.key, value);
+        if register.readable.contains(value) && !register.bypasses_last_update(value, is_older) {
+            register.current.insert(value);
+            return;
+        }
+        register.last_acknowledged = None;
+
+        let mut finding = unread(read, &write, done);
+        if let Some(rival) = register.unacknowledged.get(&value) {
+            let (writer, token) = (fold.naming.name(rival.who), with_token(rival.fence));
+            let step = format!("{writer} writes another value{token}, which is not acknowledged");
+            finding = finding.tell(rival.invoke, step);
+        }
         let finding = with_grants(finding, fold, &write, read, done);
         (self.gone).add_excusable(finding, fold.excuses_of_store(write.invoke, done));
     }
@@ -297,7 +386,7 @@ impl LostUpdate {
             let (Some(set), Some(added)) = (&end.set, self.elements.get(key)) else {
                 continue;
             };
-            let set: hashbrown::HashSet<u64> = set.iter().copied().collect();
+            let set: HashSet<u64> = set.iter().copied().collect();
             for (_, invoke, done) in added.iter().filter(|(e, ..)| !set.contains(e)) {
                 let f = Finding::new(format!(
                     "an acknowledged element under lock {name:?} is missing from the final set"
@@ -364,9 +453,9 @@ fn shared(op: &Op, a: &Update, b: &Update) -> Finding {
         a.naming.name(a.who), b.naming.name(b.who), op.name
     ))
     .tell(a.invoke, writes(a))
-    .tell(a.done, "the first write is acknowledged")
+    .tell(a.done, a.acknowledgement("first"))
     .tell(b.invoke, writes(b))
-    .tell(b.done, "the second write is acknowledged too")
+    .tell(b.done, b.acknowledgement("second") + " too")
 }
 
 /// Adds the grants of two conflicting updates to a finding. The second update is `op`.
@@ -417,13 +506,14 @@ impl Check for LostUpdate {
             return;
         }
 
-        if cx.run.store.own.is_some() {
-            self.use_own_store(cx.fold, cx.seen);
-        }
+        let has_own_store = cx.run.store.own.is_some();
         if let What::Done(op, kind @ (EventType::Ok | EventType::Info)) = &cx.seen.what
             && op.f.changes()
         {
             self.late.note(cx.fold, op, *kind, cx.seen.now);
+        }
+        if has_own_store {
+            self.use_own_store(cx.fold, cx.seen);
         }
 
         match &cx.seen.what {
@@ -442,7 +532,9 @@ impl Check for LostUpdate {
                 }
             }
             What::Done(op, kind) => match (op.f, kind) {
-                (F::Write, EventType::Ok) => self.acknowledged(cx.fold, op, cx.seen.now),
+                (F::Write, EventType::Ok) if !has_own_store => {
+                    self.acknowledged(cx.fold, op, cx.seen.now);
+                }
                 (F::Write, EventType::Fail) => {
                     if let Some(r) = self.registers.get_mut(&op.key) {
                         r.afloat.remove(&value_hash(&op.value));
