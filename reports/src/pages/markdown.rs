@@ -3,27 +3,24 @@
 
 use fencepost_history::{hostile, printable};
 
+use super::code::{Span, spans};
+
 /// A document that grows block by block.
 #[derive(Clone, Debug, Default)]
 pub struct Markdown(String);
 
-/// Escaped text within one line. Names and commands in backticks become code.
+/// Escaped text within one line. Fencepost's own commands and settings in backticks become code.
 #[derive(Clone, Debug, Default)]
 pub struct Inline(String);
 
 impl<T: AsRef<str>> From<T> for Inline {
     fn from(text: T) -> Inline {
-        let text = text.as_ref();
-        let parts = Vec::from_iter(text.split('`'));
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || " _-./=:,".contains(c);
-        let is_code = |part: &&str| !part.is_empty() && part.chars().all(is_plain);
-        if parts.len().is_multiple_of(2) || !parts.iter().skip(1).step_by(2).all(is_code) {
-            return Inline(escape(text));
-        }
-
-        let parts = parts.iter().enumerate().map(|(nth, part)| match nth % 2 {
-            0 => escape(part),
-            _ => format!("`{part}`"),
+        // Markdown has no escapes within code, where a `|` would still end the cell of a table.
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || " _-./=:,\"".contains(c);
+        let parts = spans(text.as_ref()).into_iter().map(|span| match span {
+            Span::Code(code) if code.chars().all(is_plain) => format!("`{code}`"),
+            Span::Code(code) => escape(&format!("`{code}`")),
+            Span::Text(text) => escape(text),
         });
         Inline(parts.collect())
     }
@@ -197,5 +194,6 @@ mod tests {
         let text = "Run `fencepost accept`, or promise `ends_with_connection`.";
         assert_eq!(Inline::from(text).0, text);
         assert_eq!(Inline::from("one ` alone").0, r"one \` alone");
+        assert_eq!(Inline::from("lock `orders`").0, r"lock \`orders\`");
     }
 }

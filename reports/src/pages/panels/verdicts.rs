@@ -7,7 +7,7 @@ use fencepost_checker::verdict::Verdict;
 use super::Panel;
 use crate::ReportError;
 use crate::explain::outcome;
-use crate::pages::code::with_code;
+use crate::pages::code::manual_with_code;
 use crate::read::Run;
 use crate::read::evidence::MAX_EVIDENCE;
 use crate::read::verdict::{Check, expected_word};
@@ -41,7 +41,7 @@ pub(crate) const PANEL: Panel = Panel {
 <p class="small">"Exercised" counts how often the situation that the check tests occurred. If it never occurred, the result is unknown.</p>
 <details><summary>The definition of each check</summary><dl>
 {%- for c in self::CHECKS %}<dt id="means-{{ c.name }}"><code>{{ c.name }}</code>: {{ c.about }}</dt><dd>
-{%- for p in self::meaning(c.name) %}<p class="small">{{ self::with_code(p.as_str())|safe }}</p>{% endfor %}</dd>
+{%- for p in self::meaning(c.name) %}<p class="small">{{ self::manual_with_code(p.as_str())|safe }}</p>{% endfor %}</dd>
 {%- endfor %}</dl></details>
 "##
 )]

@@ -18,7 +18,7 @@ use crate::explain::suite::aliases::with_lock_alias;
 use crate::explain::suite::findings::Finding;
 use crate::explain::suite::server_story;
 use crate::explain::whose_store;
-use crate::pages::code::with_code;
+use crate::pages::code::{with_code, without_code};
 use crate::pages::comparison::overload_mark;
 use crate::pages::report::shown;
 use crate::pages::terminal::Digest;
@@ -241,7 +241,7 @@ fn settings(candidate: &Candidate) -> [String; 6] {
 }
 
 fn entry<'a>(id: String, folder: &Path, candidate: &Candidate, cell: Cell<'a>) -> Entry<'a> {
-    let short = |text: &String| clip(&text.replace('`', ""), 90);
+    let short = |text: &String| clip(&without_code(text), 90);
     let mut lines: Vec<String> = cell.answers.iter().map(short).collect();
     lines.extend((cell.unavailable.iter()).map(|time| format!("Unavailable {time}")));
     lines.extend(cell.caveat.map(|caveat| format!("({caveat})")));
