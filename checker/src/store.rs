@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::hash::BuildHasher;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +11,9 @@ use fencepost_history::json::{Fields, ValueParser};
 
 use crate::fold::{F, value_hash};
 use crate::read_ahead::read_ahead;
+
+/// The maximum length of a line, in bytes.
+const LONGEST_LINE: usize = 64 << 20;
 
 /// One operation as the store saw it, in its serial order.
 #[derive(Clone, Debug)]
@@ -177,16 +180,29 @@ struct Log<S> {
 }
 
 impl<S: Iterator<Item = bool>> Log<S> {
-    /// Reads the next line that is not blank. Returns false at the end of the file.
+    /// Reads the next line that is not blank. Returns false at the end of the file, and at a line
+    /// that is too long.
     fn read_line(&mut self) -> io::Result<bool> {
-        self.line.clear();
-        while self.line.trim_ascii().is_empty() {
-            if self.reader.read_until(b'\n', &mut self.line)? == 0 {
+        loop {
+            self.line.clear();
+            let mut limited = (&mut self.reader).take(LONGEST_LINE as u64 + 1);
+            if limited.read_until(b'\n', &mut self.line)? == 0 {
                 return Ok(false);
             }
             self.end.lines += 1;
+
+            if self.line.len() > LONGEST_LINE {
+                self.malformed(&format!("it is longer than {LONGEST_LINE} bytes"));
+                return Ok(false);
+            }
+            if !self.line.trim_ascii().is_empty() {
+                return Ok(true);
+            }
         }
-        Ok(true)
+    }
+
+    fn malformed(&mut self, what: &str) {
+        self.end.malformed = Some(format!("store.jsonl, line {}: {what}", self.end.lines));
     }
 
     /// The next wanted operation, or `None` at the end and at a line that is not valid.
@@ -208,7 +224,7 @@ impl<S: Iterator<Item = bool>> Log<S> {
             Err(what) => what,
         };
         if self.line.ends_with(b"\n") {
-            self.end.malformed = Some(format!("store.jsonl, line {}: {what}", self.end.lines));
+            self.malformed(&what);
         } else {
             self.end.torn = true;
         }

@@ -66,7 +66,7 @@ pub fn headline(folder: &Path, pass: Pass) -> Result<Lines, ReportError> {
 /// If `matrix.json` is missing or malformed, or the page cannot be written.
 pub fn render_matrix(folder: &Path) -> Result<(), ReportError> {
     let path = folder.join("matrix.json");
-    let text = std::fs::read_to_string(&path).map_err(|source| ReportError::Read {
+    let text = fencepost_history::saved::read_text(&path).map_err(|source| ReportError::Read {
         path: path.clone(),
         source,
     })?;

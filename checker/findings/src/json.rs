@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use fencepost_history::saved;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -9,7 +10,7 @@ use crate::error::ReportError;
 use crate::file::write_whole;
 
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T, ReportError> {
-    let text = std::fs::read(path).map_err(|source| ReportError::Read {
+    let text = saved::read(path).map_err(|source| ReportError::Read {
         path: path.into(),
         source,
     })?;

@@ -11,8 +11,7 @@ use std::sync::Arc;
 
 use crate::Value;
 use crate::intern::Interner;
-
-const DEEPEST: u32 = 96;
+use crate::json::DEEPEST;
 
 /// Parses exactly one EDN form. Returns `None` if the text has none, or more than one.
 pub(crate) fn parse_form(text: &str, interner: &mut Interner) -> Option<Value> {

@@ -41,6 +41,16 @@ pub struct Warning {
     /// A one-line description in lower case.
     pub what: &'static str,
     pub count: u64,
+    /// Set if the line was left out, and may hold an event that changes the verdict.
+    pub unread: Option<Unread>,
+}
+
+/// Where the event of an unread line belongs in its history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unread {
+    /// It follows the events that were read, so it cannot undo a violation among them.
+    AtTheEnd,
+    Anywhere,
 }
 
 impl std::fmt::Display for Warning {
@@ -54,6 +64,8 @@ impl std::fmt::Display for Warning {
 }
 
 pub(crate) const TORN: &str = "the last line is torn and was left out";
+pub(crate) const STRAY_RETURN: &str = "a carriage return ends a record in this line, although other \
+    lines end with a newline: give all lines the same line end";
 pub(crate) const STEPS_BACK: &str = "time steps back";
 pub(crate) const UNINDEXED: &str =
     "the bytes after the last block are not indexed: the last events may not have been saved";
@@ -73,12 +85,19 @@ pub(crate) struct Warnings(pub Vec<Warning>);
 
 impl Warnings {
     pub(crate) fn add(&mut self, line: u64, what: &'static str) {
-        match self.0.iter_mut().find(|w| w.what == what) {
+        self.add_unread(line, what, None);
+    }
+
+    /// Adds a warning about a line that was left out. `unread` is `None` if it cannot matter.
+    pub(crate) fn add_unread(&mut self, line: u64, what: &'static str, unread: Option<Unread>) {
+        let is_same = |w: &&mut Warning| w.what == what && w.unread == unread;
+        match self.0.iter_mut().find(is_same) {
             Some(w) => w.count += 1,
             None => self.0.push(Warning {
                 line,
                 what,
                 count: 1,
+                unread,
             }),
         }
     }

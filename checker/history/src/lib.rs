@@ -39,6 +39,7 @@ mod printable;
 mod raw;
 pub mod read;
 pub mod run;
+pub mod saved;
 pub mod stamp;
 mod strange;
 pub mod units;
@@ -48,7 +49,7 @@ pub mod write;
 
 pub use self::baseline::Baseline;
 pub use self::body::{Body, F};
-pub use self::error::{ReadError, Warning};
+pub use self::error::{ReadError, Unread, Warning};
 pub use self::event::{Event, EventType, Process, Refusal};
 pub use self::fault::{FaultKind, Serves, UnknownKind};
 pub use self::milestone::{Milestone, SituationEnd};

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use fencepost_history::body::{Body, FaultStatus, Phase, Told};
 use fencepost_history::{
     Event, EventType, F, Process, ReadError, Reader, Record, Refusal, RunFile, Status, Value,
-    Warning, read_path, select,
+    Warning, read_path, saved, select,
 };
 
 use self::asked::Asked;
@@ -169,7 +169,7 @@ where
 /// # Errors
 /// When it is missing, unreadable or malformed.
 fn run_file(folder: &Path) -> Result<RunFile, JudgeError> {
-    let text = std::fs::read_to_string(folder.join("run.json"));
+    let text = saved::read_text(&folder.join("run.json"));
     let text = text.map_err(|source| JudgeError::Read {
         file: "run.json".to_owned(),
         source,
@@ -238,6 +238,8 @@ struct Judging {
     refused: u64,
     acknowledged: u64,
     told_refused: u64,
+    /// The number of writes and adds that are still open, or whose outcome is unknown.
+    unanswered: u64,
 }
 
 impl Judging {
@@ -261,6 +263,7 @@ impl Judging {
             refused: 0,
             acknowledged: 0,
             told_refused: 0,
+            unanswered: 0,
         }
     }
 
@@ -328,6 +331,13 @@ impl Judging {
         if F::of(&event.f).is_some_and(F::changes) {
             self.acknowledged += u64::from(event.kind == EventType::Ok);
             self.told_refused += u64::from(event.says(Refusal::StaleFence));
+            match event.kind {
+                EventType::Invoke => self.unanswered += 1,
+                EventType::Ok | EventType::Fail => {
+                    self.unanswered = self.unanswered.saturating_sub(1);
+                }
+                EventType::Info => {}
+            }
         }
         Ok(())
     }
@@ -412,11 +422,16 @@ impl Judging {
         }
     }
 
-    /// Explains why the store's log is incomplete, if it is. A write that was acknowledged although
-    /// the store refused it is not a gap.
-    fn log_lacks(&self) -> Option<String> {
+    /// The number of acknowledged writes that the store's log lacks. A write that was acknowledged
+    /// although the store refused it is not lacking.
+    fn unlogged_writes(&self) -> u64 {
         let untold = self.refused.saturating_sub(self.told_refused);
-        let lacking = self.acknowledged.saturating_sub(self.accepted + untold);
+        self.acknowledged.saturating_sub(self.accepted + untold)
+    }
+
+    /// Explains why the store's log is incomplete, if it is.
+    fn log_lacks(&self) -> Option<String> {
+        let lacking = self.unlogged_writes();
         if self.log.lines == 0 || (lacking == 0 && !self.log.torn) {
             return None;
         }
@@ -431,6 +446,7 @@ impl Judging {
 
     fn finish(mut self, run: &RunFile) -> Judged {
         let lacks = self.log_lacks();
+        let may_lack_a_write = self.unlogged_writes() > 0 || self.unanswered > 0;
         let faults = &self.lineup.fold().faults;
         let (_, too_few) = applied(faults, run.faults_planned);
         let never_applied = checks::never_applied(faults, &run.rules.required_faults);
@@ -441,6 +457,14 @@ impl Judging {
             useless: self.asked.useless(run),
         };
         let (mut checks, fold) = self.lineup.into_parts();
+        if let Some(why) = lacks.as_ref().filter(|_| may_lack_a_write) {
+            // The write that the log lacks may be the one that violates these checks.
+            for name in [checks::STALE_FENCE_ACCEPTED, checks::UNHELD_WRITE] {
+                if let Some(check) = checks.get_mut(name).filter(|c| c.verdict == Verdict::Holds) {
+                    *check = unknown(why);
+                }
+            }
+        }
         self.warnings.extend(lacks);
         if run.known_until.is_some() {
             for check in checks.values_mut().filter(|c| c.verdict == Verdict::Holds) {

@@ -328,7 +328,24 @@ fn a_log_that_was_cut_is_said_and_proves_nothing() {
             v.warnings
         );
         assert!(v.checks.values().all(|c| c.verdict != Verdict::Violated));
+        assert_eq!(v.checks["unheld-write"].verdict, Verdict::Unknown);
     }
+}
+
+#[test]
+fn endless_files_are_refused() {
+    let with_endless = |name: &str| {
+        let dir = folder(SEEN, "complete", &history(), STORE);
+        let file = fs::File::options().write(true).open(dir.path().join(name));
+        file.unwrap().set_len(129 << 20).unwrap();
+        dir
+    };
+
+    let reason = verdict(with_endless("store.jsonl").path()).reason;
+    assert!(reason.contains("line 3: it is longer than"), "{reason}");
+
+    let error = judge(with_endless("run.json").path()).unwrap_err();
+    assert!(error.to_string().contains("128 MiB"), "{error}");
 }
 
 #[test]

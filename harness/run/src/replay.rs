@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use fencepost_history::saved;
 use fencepost_nemesis::schedule::{Scheduler, read_lines};
-use fencepost_systems::refusal::load_saved;
 use fencepost_testbed::RunError;
 
 pub(crate) fn read_schedule(path: &Path) -> Result<Scheduler, RunError> {
@@ -14,7 +14,7 @@ pub(crate) fn read_schedule(path: &Path) -> Result<Scheduler, RunError> {
             path.display()
         ))
     };
-    let bytes = load_saved(path).map_err(|e| unfit(&e))?;
+    let bytes = saved::read(path).map_err(|e| unfit(&e))?;
     let text = str::from_utf8(&bytes).map_err(|e| unfit(&e))?;
     let lines = read_lines(text).map_err(|e| unfit(&e))?;
     Scheduler::replay(&lines).map_err(|e| unfit(&e))

@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::path::Path;
 
 use fencepost_checker::verdict::Outcome;
+use fencepost_history::saved;
 use fencepost_reports::row::{Came, Planned, Row};
-use fencepost_systems::refusal::load_saved;
 use serde::{Deserialize, Serialize};
 
 use super::noise::Compared;
@@ -47,7 +47,7 @@ impl File {
 /// If the file cannot be read.
 pub fn rows_of(path: &Path) -> Result<Vec<Row>, String> {
     let failed = |e: &dyn Display| format!("{}: {e}", path.display());
-    let bytes = load_saved(path).map_err(|e| failed(&e))?;
+    let bytes = saved::read(path).map_err(|e| failed(&e))?;
     let file: File = serde_json::from_slice(&bytes).map_err(|e| failed(&e))?;
     Ok(file.rows_with_unfinished())
 }

@@ -2,13 +2,13 @@
 //! outcome, its verdicts, and figures such as latency and lost updates.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
 use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::{Outcome, VerdictFile};
 use fencepost_findings::Results;
 use fencepost_history::run::Facts;
+use fencepost_history::saved;
 use fencepost_nemesis::schedule::{Line, Plan, read_lines};
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
 use fencepost_reports::markdown::headline_of;
@@ -35,7 +35,7 @@ pub struct Ran {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
-    let text = fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
+    let text = saved::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
     serde_json::from_slice(&text).map_err(|e| format!("{}: {e}", path.display()))
 }
 
@@ -91,7 +91,7 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     let results = Results::open(dir)?.ok_or_else(|| format!("{} has no results", dir.display()))?;
     let mut row = row_of(planned, &results, Some(&verdict));
     if results.outcome() == Outcome::FaultNotApplied && !ran.scenario.take_turns {
-        let schedule = fs::read_to_string(dir.join("schedule.jsonl")).unwrap_or_default();
+        let schedule = saved::read_text(&dir.join("schedule.jsonl")).unwrap_or_default();
         row.reason.extend(never_started(&schedule));
     }
 
@@ -102,7 +102,7 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
     let untested = ran.scenario.untested.iter();
     row.undemanded
         .extend(untested.map(|note| format!("{UNTESTED}{note}")));
-    let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
+    let summary = saved::read_text(&dir.join("summary.md")).unwrap_or_default();
     row.says = headline_of(&summary).unwrap_or_default();
     row.servers = ran.nodes;
 

@@ -37,7 +37,7 @@ pub(crate) fn summed(
 
 fn suite(dir: &Path, row: &Row) -> TestSuite {
     let run = &row.planned.run;
-    let own = std::fs::read_to_string(dir.join(run).join("junit.xml")).ok();
+    let own = fencepost_history::saved::read_text(&dir.join(run).join("junit.xml")).ok();
     let own = own.and_then(|text| Report::deserialize_from_str(&text).ok());
     let own = own.and_then(|report| {
         report.test_suites.into_iter().reduce(|mut all, next| {

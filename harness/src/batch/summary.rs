@@ -10,6 +10,7 @@ use std::path::Path;
 use fencepost_checker::checks::plural;
 use fencepost_checker::exit;
 use fencepost_findings::gaps::{group, some_of};
+use fencepost_history::saved;
 use fencepost_reports::markdown::{Inline, Markdown};
 use fencepost_reports::row::{Came, Planned, Row, exit_code};
 use fencepost_reports::whose_store;
@@ -121,7 +122,7 @@ fn failures(dir: &Path, rows: &[&Row], command: Command<'_>) -> Markdown {
         }
 
         // The run's own summary ends with its command, but does not mention thresholds.
-        match std::fs::read_to_string(dir.join(run).join("summary.md")) {
+        match saved::read_text(&dir.join(run).join("summary.md")) {
             Ok(own) if !row.fails_by_threshold() => part.nest(&own),
             _ => part.code([format!("fencepost {}", shell(&command(&row.planned)))]),
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
-use fencepost_findings::file::write_whole;
+use fencepost_findings::file::write_named;
 use fencepost_findings::known::KnownFindings;
 use fencepost_findings::{CaseResult, GapCause, RUN, Results};
 use fencepost_suite::known_file;
@@ -97,8 +97,7 @@ fn accept(args: &Args) -> Result<(), String> {
     // Appending can break a file that lists its findings inline.
     known_file::parse(&name, &text)
         .map_err(|_| format!("cannot append to {name}; write its entries as [[finding]] tables"))?;
-    let target = args.known.canonicalize().unwrap_or(args.known.clone());
-    write_whole(&target, text).map_err(|e| format!("cannot write {name}: {e}"))?;
+    write_named(&args.known, text).map_err(|e| format!("cannot write {name}: {e}"))?;
     show::wrapped(
         "",
         &format!(

@@ -40,7 +40,11 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     } else {
         write(&args.folder).map(|()| println!("{}", show::near(&args.folder.join("report.html"))))
     };
-    written.map_or_else(|e| fail(exit::USAGE, e), |()| ExitCode::SUCCESS)
+    match written {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(e @ ReportError::Write { .. }) => fail(exit::HARNESS, e),
+        Err(e) => fail(exit::USAGE, e),
+    }
 }
 
 /// Writes the reports, and prints their headline.

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use fencepost_checker::verdict::{Outcome, Verdict};
 use fencepost_findings::{RESULTS_FILE, Results};
-use fencepost_history::RunFile;
+use fencepost_history::{RunFile, saved};
 use fencepost_reports::markdown::headline_of;
 use fencepost_reports::shelf::{self, Beside, Listed};
 use serde_json::Value;
@@ -179,7 +179,7 @@ fn apply_batch(dir: &Path, path: &str, runs: &mut [Listed]) {
 
 /// Reads the entry of a run or a test for the index page.
 fn listed(dir: &Path, path: &str) -> Listed {
-    let summary = fs::read_to_string(dir.join("summary.md")).unwrap_or_default();
+    let summary = saved::read_text(&dir.join("summary.md")).unwrap_or_default();
     let mut listed = Listed {
         path: path.into(),
         says: headline_of(&summary).unwrap_or_default(),
@@ -211,7 +211,7 @@ fn describe_test(dir: &Path, listed: &mut Listed) {
 
 fn describe_run(dir: &Path, listed: &mut Listed) {
     let json = |name: &str| -> Value {
-        let text = fs::read(dir.join(name)).unwrap_or_default();
+        let text = saved::read(&dir.join(name)).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
 

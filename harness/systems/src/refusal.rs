@@ -10,7 +10,6 @@ use serde::de::DeserializeOwned;
 
 /// The size limit of a TOML file. The parser needs many times a file's size in memory.
 const MAX_SIZE: ByteSize = ByteSize::mib(4);
-const MAX_SAVED_SIZE: ByteSize = ByteSize::mib(128);
 
 /// An error in a TOML file, printed as `path:line:column: what`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,7 +51,14 @@ pub fn is_path(word: &str) -> bool {
 /// If the file cannot be read, is too large, or has another encoding.
 pub fn load(path: impl AsRef<Path>) -> io::Result<String> {
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
-    let bytes = read_up_to(path.as_ref(), MAX_SIZE, "a TOML file")?;
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path)?;
+    file.take(MAX_SIZE.0 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_SIZE.0 {
+        let why = format!("it is larger than {MAX_SIZE}, the limit for a TOML file");
+        return Err(invalid(why));
+    }
+
     match &bytes[..] {
         [first @ 0xff, 0xfe, ..] | [first @ 0xfe, 0xff, ..] => from_utf16(&bytes, *first == 0xfe)
             .map_err(|e| invalid(format!("{e}; save it as UTF-8"))),
@@ -61,26 +67,6 @@ pub fn load(path: impl AsRef<Path>) -> io::Result<String> {
             invalid(format!("line {line} is not UTF-8; save the file as UTF-8"))
         }),
     }
-}
-
-/// Reads a file that an earlier command has saved, such as a schedule or the results of a gate.
-///
-/// # Errors
-/// If the file cannot be read, or is too large.
-pub fn load_saved(path: &Path) -> io::Result<Vec<u8>> {
-    read_up_to(path, MAX_SAVED_SIZE, "saved results")
-}
-
-/// `what` names the kind of file that has this limit.
-fn read_up_to(path: &Path, limit: ByteSize, what: &str) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let file = std::fs::File::open(path)?;
-    file.take(limit.0 + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > limit.0 {
-        let why = format!("it is larger than {limit}, the limit for {what}");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
-    }
-    Ok(bytes)
 }
 
 /// Like [`load`], for a scenario, system or gate file, which may contain secrets.

@@ -109,7 +109,7 @@ fn store_folders_of_other_tools() {
     let mut more = store;
     more.extend([0; 99]);
     let (code, said) = through_pipe(&more, &args);
-    assert!(code == 0 && said.contains("are not indexed"), "{said}");
+    assert!(code == 5 && said.contains("are not indexed"), "{said}");
 }
 
 /// The parts must be checked together, because one client's reads depend on another's writes.

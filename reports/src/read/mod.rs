@@ -31,7 +31,7 @@ use fencepost_checker::fold::Naming;
 use fencepost_checker::judge::{NO_TOKEN, history_of};
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_findings::{Results, incident};
-use fencepost_history::{RunFile, Status};
+use fencepost_history::{RunFile, Status, saved};
 
 use self::batch::thresholds::Thresholds;
 use self::exhibit::Exhibit;
@@ -235,7 +235,7 @@ impl Run {
     }
 
     fn json(&mut self, folder: &Path, name: &str) -> Option<(serde_json::Value, String)> {
-        let text = match std::fs::read_to_string(folder.join(name)) {
+        let text = match saved::read_text(&folder.join(name)) {
             Ok(text) => text,
             // This file is optional, because its figures can be computed from the history.
             Err(_) if name == "latency.json" => return None,

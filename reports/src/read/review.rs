@@ -11,8 +11,8 @@ use fencepost_checker::fold::Grant;
 use fencepost_checker::store::read_store;
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_findings::json;
-use fencepost_history::RunFile;
 use fencepost_history::run::OwnStore;
+use fencepost_history::{RunFile, saved};
 use serde::Deserialize;
 
 use crate::ReportError;
@@ -248,7 +248,7 @@ pub(crate) struct Record {
 impl Record {
     pub(crate) fn read(dir: &Path) -> Result<Record, String> {
         let unreadable = |name: &str, why: String| format!("{}: {why}", dir.join(name).display());
-        let run = std::fs::read_to_string(dir.join("run.json")).map_err(|e| e.to_string());
+        let run = saved::read_text(&dir.join("run.json")).map_err(|e| e.to_string());
         let run = run.and_then(|text| RunFile::parse(&text));
         let mut grants = read_grants(dir, &run.map_err(|why| unreadable("run.json", why))?);
         let evidence = Evidence::read(dir).map_err(|e| e.to_string())?;

@@ -4,5 +4,6 @@ mod event;
 mod read;
 mod write;
 
+pub(crate) use self::read::DEEPEST;
 pub use self::read::{Fields, ValueParser, parse_value};
 pub use self::write::{write_event, write_value};

@@ -14,8 +14,8 @@ use serde_json::value::RawValue;
 use crate::Value;
 use crate::intern::Interner;
 
-/// The maximum nesting, which protects the stack.
-const DEEPEST: u32 = 128;
+/// The most levels of lists and maps in JSON and EDN, which protects the stack.
+pub(crate) const DEEPEST: u32 = 128;
 /// The most fields in the value of a lock's usual events.
 const USUAL_FIELDS: usize = 5;
 
@@ -75,6 +75,7 @@ impl ValueParser {
         self.read(text, |parser, json| {
             if parser.raw_depth.is_some() {
                 *fields = T::default();
+                parser.raw_depth = Some(1);
             }
             json.deserialize_map(Object(parser, fields))
         })
@@ -98,7 +99,7 @@ impl ValueParser {
 
     #[cold]
     fn parse_raw(&mut self, text: &str, depth: u32) -> serde_json::Result<Value> {
-        if depth > DEEPEST {
+        if depth >= DEEPEST && text.starts_with(['[', '{']) {
             return Err(Error::custom("nested too deeply"));
         }
         if text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {

@@ -7,7 +7,7 @@ use super::format::{Events, Next};
 use super::shape::{Found, Shape};
 use super::source::{Source, Stop, damage};
 use crate::edn::{Edn, EdnBad};
-use crate::error::{TORN, Warnings};
+use crate::error::{TORN, Unread, Warnings};
 use crate::intern::Interner;
 use crate::raw::{INDEX, Members, RawEvent, RawProcess, TIME, member, text_of, type_of};
 use crate::{ReadError, Value};
@@ -47,7 +47,7 @@ impl Events for EdnEvents {
                 None => None,
             },
             NextMap::Torn(line) => {
-                warnings.add(line, TORN);
+                warnings.add_unread(line, TORN, Some(Unread::AtTheEnd));
                 None
             }
         })

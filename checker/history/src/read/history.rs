@@ -141,6 +141,7 @@ fn collect(reader: Reader) -> Result<History, ReadError> {
         warnings.push(Warning {
             line: 1,
             what: BY_TIME,
+            unread: None,
             count: 1,
         });
     }

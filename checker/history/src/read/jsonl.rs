@@ -1,9 +1,12 @@
 //! Reads Fencepost's own format, which has one JSON object per line.
 
+use serde::de::IgnoredAny;
+use serde_json::Deserializer;
+
 use super::format::{Events, Format, Next};
 use super::lines::Lines;
 use super::source::{MARK, Stop, Syntax, syntax_of};
-use crate::error::{ReadError, TORN, Warnings};
+use crate::error::{ReadError, TORN, Unread, Warnings};
 use crate::json::ValueParser;
 use crate::raw::RawEvent;
 
@@ -32,6 +35,12 @@ pub(super) fn leading_index(line: &[u8]) -> Option<u64> {
     str::from_utf8(digits).ok()?.parse().ok()
 }
 
+/// Whether a line begins with a complete JSON value, so that a cut cannot explain its error.
+fn has_whole_value(line: &[u8]) -> bool {
+    let mut values = Deserializer::from_slice(line).into_iter::<IgnoredAny>();
+    matches!(values.next(), Some(Ok(_)))
+}
+
 impl Events for Jsonl {
     fn next(&mut self, warnings: &mut Warnings) -> Next {
         loop {
@@ -51,12 +60,13 @@ impl Events for Jsonl {
             }
 
             let mut raw = RawEvent::default();
-            let (parsed, terminated) = (self.parser.parse_fields(bytes, &mut raw), l.terminated);
+            let parsed = self.parser.parse_fields(bytes, &mut raw);
+            let is_torn = parsed.is_err() && !l.terminated && !has_whole_value(bytes);
             let line = self.lines.number;
             match parsed {
                 Ok(()) => return Ok(Some((raw, line))),
-                Err(_) if !terminated => {
-                    warnings.add(line, TORN);
+                Err(_) if is_torn => {
+                    warnings.add_unread(line, TORN, Some(Unread::AtTheEnd));
                     return Ok(None);
                 }
                 Err(what) => return Err(Stop::Read(ReadError::malformed(line, what))),

@@ -15,7 +15,7 @@ use super::edn::{EdnEvents, NextMap};
 use super::format::{Events, Format, Next};
 use super::shape::{Found, Shape};
 use super::source::Stop;
-use crate::error::{OVERLAPPING, TORN, Warnings};
+use crate::error::{OVERLAPPING, TORN, Unread, Warnings};
 use crate::raw::{Members, RawEvent, RawProcess, text_of};
 use crate::strange::Strange;
 use crate::{EventType, Process, ReadError, Value};
@@ -163,7 +163,8 @@ impl Operations {
                 }
                 NextMap::End => break,
                 NextMap::Torn(line) => {
-                    warnings.add(line, TORN);
+                    // The operation may have been called before any of the others.
+                    warnings.add_unread(line, TORN, Some(Unread::Anywhere));
                     break;
                 }
             }

@@ -10,6 +10,10 @@ use crate::fressian::Seekable;
 
 /// This many bytes identify a compression format, even after the skippable frame that pzstd writes.
 const LONGEST_MAGIC: usize = 16;
+/// The size of the header with which a tar archive begins.
+const TAR_HEADER: usize = 512;
+/// At least this many bytes of a text are examined to see how its lines end.
+const USUAL_LINES: usize = 4096;
 /// The byte order mark, in UTF-8.
 pub(super) const MARK: &[u8] = &[0xef, 0xbb, 0xbf];
 /// The magic number of Jepsen's store file.
@@ -81,8 +85,13 @@ pub(crate) fn of_bytes(bytes: Vec<u8>, longest: usize) -> io::Result<Opened> {
 /// Opens a stream. A store file needs random access, so it is loaded into memory if it is
 /// compressed or comes from a pipe.
 fn streamed(source: Source, longest: usize) -> io::Result<Opened> {
-    let (head, source) = peek(decompressed(source)?, STORE.len())?;
-    if head != STORE {
+    let (head, source) = peek(decompressed(source)?, TAR_HEADER)?;
+    // A text can have the letters of the magic number, but not the padding around them.
+    if infer::archive::is_tar(&head) && head.contains(&0) {
+        let what = "it is a tar archive: unpack it, and check the files in it";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+    }
+    if !head.starts_with(STORE) {
         return Ok(Opened::Text(source));
     }
     let mut all = Vec::new();
@@ -159,8 +168,32 @@ impl<R: Read> Read for Unpacked<R> {
     }
 }
 
-/// The text as UTF-8 without a byte order mark, and its first `n` bytes.
+/// The text as UTF-8 without a byte order mark, and at least its first `n` bytes. If its lines end
+/// in a carriage return alone, that becomes a newline.
 pub(crate) fn text(source: Source, n: usize) -> io::Result<(Vec<u8>, Source)> {
+    let n = n.max(USUAL_LINES);
+    let (head, source) = peek(utf8(source)?, n)?;
+
+    let lines = head.trim_ascii_end();
+    if lines.contains(&b'\r') && !lines.contains(&b'\n') {
+        return peek(Box::new(ReturnsAsNewlines(source)), n);
+    }
+    Ok((head, source))
+}
+
+struct ReturnsAsNewlines(Source);
+
+impl Read for ReturnsAsNewlines {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let length = self.0.read(buf)?;
+        for byte in buf[..length].iter_mut().filter(|byte| **byte == b'\r') {
+            *byte = b'\n';
+        }
+        Ok(length)
+    }
+}
+
+fn utf8(source: Source) -> io::Result<Source> {
     let (head, mut source) = peek(source, 5)?;
     if head.starts_with(MARK) {
         source.read_exact(&mut [0; MARK.len()])?;
@@ -170,13 +203,13 @@ pub(crate) fn text(source: Source, n: usize) -> io::Result<(Vec<u8>, Source)> {
             let what = "it is UTF-32; save it as UTF-8";
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
-        [0, 0, ..] => return text(after_zeros(source)?, n),
+        [0, 0, ..] => return utf8(after_zeros(source)?),
         // Without a mark, each ASCII character has a zero byte next to it.
         [0xfe, 0xff, ..] | [0, _, 0, _, _] => true,
         [0xff, 0xfe, ..] | [_, 0, _, 0, _] => false,
-        _ => return peek(source, n),
+        _ => return Ok(source),
     };
-    peek(Box::new(Utf16::new(source, big_endian)), n)
+    Ok(Box::new(Utf16::new(source, big_endian)))
 }
 
 /// Skips the zeros at the start of a log that was truncated while its writer kept its position.

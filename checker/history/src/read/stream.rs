@@ -10,8 +10,8 @@ use super::format::{Begun, Events, Format, Reading};
 use super::order::{Orderer, Record};
 use super::source::{self, Opened, Stop};
 use super::store::StoreEvents;
-use crate::Event;
-use crate::error::{ReadError, UNINDEXED, Warning, Warnings};
+use crate::error::{ReadError, TORN, UNINDEXED, Unread, Warning, Warnings};
+use crate::{Event, EventType, Process};
 
 const HEAD: usize = 4096;
 
@@ -33,6 +33,8 @@ pub struct Reader {
     order: Orderer,
     warnings: Warnings,
     previous: Option<u64>,
+    /// The clients' invocations so far, minus their completions.
+    open_operations: i64,
     sorting: bool,
     ended: bool,
 }
@@ -81,6 +83,7 @@ impl Reader {
             order: Orderer::default(),
             warnings,
             previous: None,
+            open_operations: 0,
             sorting: false,
             ended: false,
         })
@@ -131,7 +134,7 @@ impl Reader {
     }
 
     /// Replaces a process name by a client number, if it invoked an operation anywhere in the file.
-    pub(super) fn number(&mut self, process: &mut crate::Process, kind: crate::EventType) {
+    pub(super) fn number(&mut self, process: &mut Process, kind: EventType) {
         self.order.names.number(process, kind);
     }
 
@@ -141,6 +144,14 @@ impl Reader {
         self.ended = true;
         if let Some(error) = error {
             return Some(Err(self.blamed(error)));
+        }
+
+        // If no operation is open, a torn last event is an invocation, which decides nothing.
+        if self.open_operations == 0 && !self.sorting {
+            let mut warnings = self.warnings.0.iter_mut();
+            if let Some(torn) = warnings.find(|warning| warning.what == TORN) {
+                torn.unread.take_if(|unread| *unread == Unread::AtTheEnd);
+            }
         }
 
         let (line, what) = self.order.strange.misspelt()?;
@@ -162,6 +173,14 @@ impl Reader {
     /// Reads up to 256 MiB more of a compressed file, and describes any corruption that it finds.
     pub fn damage(&mut self) -> Option<String> {
         self.events.damage()
+    }
+
+    fn count_open_operations(&mut self, event: &Event) {
+        match (&event.process, event.kind) {
+            (Process::Client(_), EventType::Invoke) => self.open_operations += 1,
+            (Process::Client(_), _) => self.open_operations -= 1,
+            (Process::Named(_), _) => {}
+        }
     }
 
     fn in_order(&mut self, index: u64, line: u64) -> Result<(), ReadError> {
@@ -197,7 +216,10 @@ impl Iterator for Reader {
         };
         match record {
             Ok(record) => match self.in_order(record.event.index, record.line) {
-                Ok(()) => Some(Ok(record)),
+                Ok(()) => {
+                    self.count_open_operations(&record.event);
+                    Some(Ok(record))
+                }
                 Err(error) => self.end(Some(error)),
             },
             Err(error) => self.end(Some(error)),
@@ -216,7 +238,7 @@ fn events(opened: Opened, reading: &Reading, warnings: &mut Warnings) -> Begun {
         Opened::Store(file) => {
             let store = StoreEvents::open(file, longest, shape.clone())?;
             if store.unindexed {
-                warnings.add(1, UNINDEXED);
+                warnings.add_unread(1, UNINDEXED, Some(Unread::AtTheEnd));
             }
             return Ok(Box::new(store));
         }

@@ -14,7 +14,7 @@ use super::format::{Events, Format, Next};
 use super::lines::Lines;
 use super::source::{Stop, Syntax, syntax_of};
 use crate::edn::{forms, parse_form};
-use crate::error::{NO_EVENTS, NO_VALUE, ReadError, TORN, UNENDED, Warnings};
+use crate::error::{NO_EVENTS, NO_VALUE, ReadError, STRAY_RETURN, TORN, UNENDED, Unread, Warnings};
 use crate::intern::Interner;
 use crate::raw::{RawEvent, RawProcess, bare, text_of, type_of};
 use crate::{EventType, Process, Value};
@@ -47,6 +47,9 @@ impl Events for TextLog {
             let at = self.lines.number + 1;
             let (seen, terminated) = match self.lines.next().map_err(|e| Stop::of(e, at))? {
                 Some(l) if l.bytes.iter().all(u8::is_ascii_whitespace) => continue,
+                Some(l) if self.parser.has_event_after_return(l.bytes) => {
+                    return Err(Stop::Read(ReadError::malformed(at, STRAY_RETURN)));
+                }
                 Some(l) => (self.parser.parse(l.bytes), l.terminated),
                 None if first && skipped => {
                     let what = "no event here; expected JSON lines, EDN, a Jepsen log, logfmt or CSV; \
@@ -70,7 +73,7 @@ impl Events for TextLog {
                 }
                 // The last line may be bad only because it was truncated.
                 Seen::Bad(_) if !terminated && !first => {
-                    warnings.add(line, TORN);
+                    warnings.add_unread(line, TORN, Some(Unread::AtTheEnd));
                     return Ok(None);
                 }
                 Seen::Bad(what) => return Err(Stop::Read(ReadError::malformed(line, what))),
@@ -156,6 +159,11 @@ impl TextParser {
             ),
             false => Seen::Other,
         }
+    }
+
+    fn has_event_after_return(&mut self, line: &[u8]) -> bool {
+        let mut parts = line.trim_ascii().split(|byte| *byte == b'\r').skip(1);
+        parts.any(|part| matches!(self.parse(part), Seen::Event { .. }))
     }
 
     fn process(&mut self, word: &str) -> Option<Process> {

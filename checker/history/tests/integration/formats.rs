@@ -169,3 +169,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn json_and_edn_have_one_limit_on_nesting() {
+    for (levels, is_read) in [(128, true), (129, false)] {
+        // The event is the first level.
+        let value = "[".repeat(levels - 1) + &"]".repeat(levels - 1);
+        let json = format!(r#"{{"process":0,"type":"invoke","f":"write","value":{value}}}"#);
+        let edn = format!("{{:process 0, :type :invoke, :f :write, :value {value}}}");
+
+        for text in [format!("[{json}]"), json, edn] {
+            assert_eq!(read_bytes(text).is_ok(), is_read, "{levels}");
+        }
+    }
+}

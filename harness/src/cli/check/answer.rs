@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use fencepost_checker::explain::Explanation;
 use fencepost_checker::{Outcome, Report, clip, exit};
+use fencepost_findings::file::write_named;
 use fencepost_history::import::Imported;
 use fencepost_history::printable;
 use fencepost_reports::picture::{self, Subject};
@@ -75,7 +76,7 @@ impl Answer {
             exit_code,
         };
         let page = picture::page(&subject).map_err(|e| e.to_string())?;
-        std::fs::write(to, page).map_err(|e| format!("cannot write {}: {e}", to.display()))
+        write_named(to, page).map_err(|e| format!("cannot write {}: {e}", to.display()))
     }
 
     /// Replaces client numbers by client names in the report's texts.

@@ -13,8 +13,8 @@ use fencepost_history::import::{self, ImportError, Imported, Settings, Source};
 use fencepost_history::{EventType, History, Process, ReadError, Record, Value};
 
 use super::answer::{Answer, counted, named, outcome};
-use super::logs;
 use super::origin::Origin;
+use super::{logs, unread};
 
 /// How many rows of a file are inspected to decide whether it can be checked as a stream.
 pub(super) const FIRST_ROWS: usize = 256;
@@ -140,6 +140,7 @@ impl Job<'_> {
                 .map_err(Trouble::Check)?;
             failed.map_or(Ok(()), |e| Err(Trouble::Read(e)))?;
         }
+        unread::of_history(&mut report, reader.warnings(), true);
         let warnings = reader.warnings().iter().map(ToString::to_string).collect();
         Ok(Some(Answer::new(
             with_unread(report, &reader.unread()),
@@ -173,6 +174,7 @@ impl Job<'_> {
             );
             report.withdraw_pass(reason);
         }
+        unread::of_history(&mut report, &history.warnings, false);
         Ok(Some(Answer::new(
             with_unread(report, &history.unread),
             history.warnings.iter().map(ToString::to_string).collect(),
@@ -234,17 +236,24 @@ impl Job<'_> {
     }
 
     fn check(&self, logs: &Imported) -> Result<Report, CheckError> {
-        if !logs.is_lock_log {
-            return self.check_sources(logs, &[Source::Line], self.leases.clone());
-        }
+        let mut report = if logs.is_lock_log {
+            self.check_lock_log(logs)?
+        } else {
+            self.check_sources(logs, &[Source::Line], self.leases.clone())?
+        };
+        unread::of_logs(&mut report, logs);
+        Ok(report)
+    }
 
+    fn check_lock_log(&self, logs: &Imported) -> Result<Report, CheckError> {
+        let is_complete = self.is_complete && logs.unread_lines.is_empty();
         let check_with = |counts_from_grant: bool| {
             let leases = Leases {
                 counts_from_grant,
                 ..self.leases.clone()
             };
             let check = |sources: &[Source]| self.check_sources(logs, sources, leases.clone());
-            logs::check(logs, self.kind, self.is_complete, check)
+            logs::check(logs, self.kind, is_complete, check)
         };
         let mut report = check_with(self.lease_from == Some(LeaseFrom::Grant))?;
         if report.outcome == Outcome::Linearizable

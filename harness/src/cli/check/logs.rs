@@ -62,7 +62,9 @@ fn reviewed(logs: &Imported, kind: ModelKind, is_complete: bool, mut report: Rep
     let holds = overlap(logs, kind, why.key.as_deref(), &why.evidence, by_lease);
     let doubt = match &holds {
         Some((a, b)) if a.is_shared && b.is_shared => Some(READERS.to_owned()),
-        Some((earlier, later)) if !is_complete => ignored_line(logs, earlier, later),
+        Some((earlier, later)) if !is_complete => {
+            ignored_line(logs, earlier, later).or_else(|| unread_line(logs, earlier, later))
+        }
         None if may_be_token => cut_line(logs, why),
         _ => None,
     };
@@ -225,6 +227,28 @@ fn ignored_line(logs: &Imported, earlier: &Evidence<'_>, later: &Evidence<'_>) -
     let place = between.get(..needed)?[0];
     Some(format!(
         "the ignored line {place} may be the release by {}, so an overlap is possible but not shown: give its meaning with --map, or use --complete if it is not a release",
+        clip(earlier.owner)
+    ))
+}
+
+/// Returns a reason to doubt an overlap that only the earlier holder's lease proves, if a line that
+/// could not be read may be that holder's release.
+fn unread_line(logs: &Imported, earlier: &Evidence<'_>, later: &Evidence<'_>) -> Option<String> {
+    if earlier
+        .last_seen
+        .is_some_and(|seen| seen.time > later.at.time)
+    {
+        return None;
+    }
+
+    let (start, end) = (earlier.at.place, later.at.place);
+    let (place, _) = logs.unread_lines.iter().find(|(place, _)| {
+        let is_before = place.input == start.input && place.line <= start.line;
+        let is_after = place.input == end.input && place.line > end.line;
+        !is_before && !is_after
+    })?;
+    Some(format!(
+        "the damaged line {place} may be the release by {}, so an overlap is possible but not shown: repair or remove it",
         clip(earlier.owner)
     ))
 }

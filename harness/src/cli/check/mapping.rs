@@ -5,6 +5,7 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
+use fencepost_findings::file::write_whole;
 use fencepost_history::Shape;
 use fencepost_history::import::{Input, Settings, Zone, lock_lines};
 use fencepost_systems::{outputs, refusal};
@@ -191,7 +192,7 @@ impl Mapping {
                 path.display()
             )
         })?;
-        std::fs::write(path, format!("{HEADING}{text}"))
+        write_whole(path, format!("{HEADING}{text}"))
             .map_err(|e| format!("cannot write {}: {e}", path.display()))
     }
 }

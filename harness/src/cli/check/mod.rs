@@ -7,6 +7,7 @@ mod logs;
 mod mapping;
 mod origin;
 mod propose;
+mod unread;
 
 use std::fs::File;
 use std::io::{BufWriter, ErrorKind};
@@ -22,7 +23,7 @@ use fencepost_checker::{
 use fencepost_findings::FINDINGS_FILE;
 use fencepost_findings::file::write_whole;
 use fencepost_history::import::{Settings, Unit};
-use fencepost_history::{F, ReadError, Value, Writer, units};
+use fencepost_history::{F, ReadError, Value, Writer, saved, units};
 use fencepost_reports::Pass;
 use fencepost_reports::terminal::Digest;
 use fencepost_reports::thresholds::Thresholds;
@@ -170,7 +171,7 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
         Err(e) => return fail(exit::MALFORMED, e),
     };
     let (path, text) = (dir.join("verdict.json"), verdict.to_json());
-    let has_changed = !std::fs::read(&path).is_ok_and(|saved| saved == text.as_bytes());
+    let has_changed = !saved::read_text(&path).is_ok_and(|old| old == text);
     // A read-only folder can still be checked.
     let written = write_whole(&path, &text);
     if let Err(e) = &written {
@@ -265,13 +266,18 @@ fn check_files(paths: &[PathBuf], args: &Args, ours: bool) -> Result<ExitCode, S
     }
     answer.summary.splice(..0, note.clone());
     answer.report.notes.extend(note);
-    if let Some(to) = &args.html {
-        answer.page(&origin.name, to)?;
-    }
     if let Some(to) = &args.save_mapping {
         mapping.save(&answer.fields, to)?;
     }
-    Ok(answer.tell(args.json))
+
+    // A page that cannot be written must not hide the verdict.
+    let page = args.html.as_ref().map(|to| answer.page(&origin.name, to));
+    let code = answer.tell(args.json);
+    Ok(match page {
+        Some(Err(e)) if is_violated => fail(exit::VIOLATED, e),
+        Some(Err(e)) => fail(exit::HARNESS, e),
+        _ => code,
+    })
 }
 
 impl Args {
@@ -406,8 +412,10 @@ fn keep(origin: &Origin, here: &Path) -> Result<PathBuf, Box<dyn std::error::Err
         })
         .ok_or("all candidate file names are taken; remove old disagreement-*.jsonl files")??;
     let mut out = Writer::new(BufWriter::new(file));
-    out.write_all(&history.events)?;
-    out.flush()?;
+    if let Err(e) = out.write_all(&history.events).and_then(|()| out.flush()) {
+        std::fs::remove_file(&kept)?;
+        return Err(e.into());
+    }
     Ok(kept)
 }
 

@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use fencepost_findings::file::write_named;
+
 use super::error::InitError;
 use super::templates::{FOLDER, Files, GATE, WORKFLOW};
 
@@ -41,7 +43,7 @@ pub(super) fn add_missing(files: &Files, plain: &Files) -> Result<(), InitError>
     create_all(&missing)?;
     for (path, text) in &outdated {
         let path = path.clone();
-        fs::write(&path, text).map_err(|cause| InitError::Write { path, cause })?;
+        write_named(&path, text).map_err(|cause| InitError::Write { path, cause })?;
     }
     if let Err(e) = ignore_runs() {
         eprintln!("warning: cannot add runs/ to .gitignore: {e}");

@@ -15,7 +15,7 @@ use std::path::Path;
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, VerdictFile};
 use fencepost_findings::incident::timer_hint;
-use fencepost_history::{EventType, F, Mode, Reader, RunFile};
+use fencepost_history::{EventType, F, Mode, Reader, RunFile, saved};
 use fencepost_reports::suite::{
     CaseResult, Failure, LineKind, MANY_CALLS, TraceLine, Trigger, read_trace,
 };
@@ -284,7 +284,7 @@ fn classify(failure: &mut Failure, run: &RunFile, past: &Past, grants: &[GrantRe
 
 /// Reads the `run.json` in `dir`, which describes the lock and how the attempt ended.
 pub(super) fn run_file(dir: &Path) -> Option<RunFile> {
-    RunFile::parse(&std::fs::read_to_string(dir.join("run.json")).ok()?).ok()
+    RunFile::parse(&saved::read_text(&dir.join("run.json")).ok()?).ok()
 }
 
 /// When a violation occurred. If the checker gives no time, this is that of the last step of its

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use fencepost_findings::file::write_whole;
 use fencepost_findings::known::KnownFindings;
+use fencepost_history::saved;
 use fencepost_reports::suite::{CaseResult, EVIDENCE_FILE, Evidence, Results};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -36,7 +37,7 @@ fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
-    serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+    serde_json::from_slice(&saved::read(path).ok()?).ok()
 }
 
 /// Saves what `salvage` needs to know about the whole test in its folder, `dir`.

@@ -177,7 +177,8 @@ fn the_text_before_nul_bytes_is_not_part_of_the_next_line() {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let torn = &lines[0][..lines[0].find("msg").unwrap()];
     let text = [lines[0], lines[1], torn, "\0\0\0", lines[2], lines[3]].concat();
-    expect(text, OWNED, 0, "before the NUL bytes");
+    let said = expect(text, OWNED, 5, "before the NUL bytes");
+    assert!(said.contains("events: 4"), "{said}");
 }
 
 #[test]
@@ -234,7 +235,124 @@ fn rotated_files_may_repeat_lines_and_begin_with_zeros_or_a_torn_line() {
         + &json(11, "a", "acquired")
         + &json(12, "a", "released")
         + &json(13, "b", "acquired");
-    expect(&text[20..], OWNED, 0, "the first line was left out");
+    expect(&text[20..], OWNED, 5, "the first line was left out");
+}
+
+const UNDECIDED: &str = "it may change the verdict";
+
+#[test]
+fn a_damaged_log_line_withdraws_a_pass_if_it_may_be_an_event() {
+    let clean = steps("a acquired, a released, b acquired, b released");
+    for (first, last, exit) in [
+        ("00:00.1Z lock=o host=c msg=acquired ttl=30s\n", "", 5),
+        ("ken=7 ttl=30s\n", "", 5),
+        (
+            "Picked up JAVA_TOOL_OPTIONS: -Dfile.encoding=UTF-8\n",
+            "",
+            0,
+        ),
+        ("", r#"{"ts":"2026-03-01T12:00:09Z","msg":"lock acq"#, 5),
+        ("", r#"{"ts":"2026-03-01T12:00:09Z","ho"#, 5),
+        ("", r#"{"ts":"2026-03-01T12:00:09Z","msg":"served","pa"#, 0),
+    ] {
+        let says = if exit == 5 { UNDECIDED } else { "left out" };
+        expect([first, &clean, last].concat(), OWNED, exit, says);
+    }
+}
+
+#[test]
+fn a_last_line_of_text_may_be_cut_although_it_parses() {
+    let clean = steps("a acquired, a released, b acquired").replace("lock=o", "lock=orders");
+    for (end, exit) in [
+        ("host=c", 5),
+        ("host=c msg=\"loc", 5),
+        ("host=c msg=acquired lock=ord", 5),
+        ("host=c msg=acquired lock=stock", 0),
+        ("host=c msg=served", 0),
+    ] {
+        let text = format!("{clean}ts=2026-03-01T12:00:09.1Z {end}");
+        expect(text, OWNED, exit, "does not end with a newline");
+    }
+}
+
+#[test]
+fn a_damaged_log_line_withdraws_only_a_violation_that_needs_it() {
+    let grant = "ts=2026-03-01T12:00:01Z lock=o host=a msg=acquired ttl=30s\n";
+    let torn_release = grant.to_owned() + "ts=2026-03-01T12:00:02Z host=a msg=\"lock rel";
+    let rival = "ts=2026-03-01T12:00:03Z lock=o host=b msg=acquired ttl=30s\n";
+    expect_files(&[("a.log", grant), ("b.log", rival)], 1, "");
+    expect_files(&[("a.log", &torn_release), ("b.log", rival)], 5, "a.log:2");
+
+    let overlap = steps("a acquired, b acquired, a released, b released");
+    expect(overlap + "msg=\"lock acq", OWNED, 1, "torn");
+}
+
+#[test]
+fn a_torn_result_leaves_a_history_undecided() {
+    const REGISTER: &str = "--model register";
+    let formats: [fn(&str, &str, u8) -> String; 3] = [
+        |kind, f, v| format!(r#"{{"process":0,"type":"{kind}","f":"{f}","value":[{v}]}}"#),
+        |kind, f, v| format!("{{:process 0, :type :{kind}, :f :{f}, :value [{v}]}}"),
+        |kind, f, v| format!("0\t:{kind}\t:{f}\t[{v}]"),
+    ];
+    for event in formats {
+        let lines = [
+            event("invoke", "write", 1),
+            event("ok", "write", 1),
+            event("invoke", "read", 2),
+            event("ok", "read", 2),
+            event("invoke", "read", 1),
+            event("ok", "read", 1),
+        ];
+        let torn = |count: usize| {
+            let text = lines[..count].join("\n");
+            text[..text.len() - 2].to_owned()
+        };
+
+        expect(torn(3), REGISTER, 0, "torn");
+        expect(torn(4), REGISTER, 5, UNDECIDED);
+        expect(torn(6), REGISTER, 1, "torn");
+    }
+}
+
+#[test]
+fn a_row_that_fits_no_column_withdraws_a_pass() {
+    let clean = "time,host,lock,action\n2,a,o,acquired\n3,a,o,released\n4,b,o,acquired\n";
+    for (first, last, exit) in [
+        ("Locks of the shop\n", "3 rows", 0),
+        ("1,c,o,acquired\n", "", 5),
+        ("", "5;c;o;acquired\n", 5),
+        ("", "5,c", 5),
+    ] {
+        expect([first, clean, last].concat(), OWNED, exit, "");
+    }
+}
+
+#[test]
+fn lines_may_end_in_a_carriage_return() {
+    let overlap = steps("a acquired, b acquired, a released, b released");
+    expect(overlap.replace('\n', "\r"), OWNED, 1, "events: 4");
+    expect(overlap.replacen('\n', "\r", 1), OWNED, 6, "carriage return");
+}
+
+#[test]
+fn a_tar_archive_is_refused_by_name() {
+    let mut archive = vec![0; 512];
+    archive[..5].copy_from_slice(b"a.log");
+    archive[257..262].copy_from_slice(b"ustar");
+    archive.extend(steps("a acquired, a released, b acquired").bytes());
+
+    expect(archive, OWNED, 6, "tar archive");
+}
+
+#[test]
+fn a_page_that_cannot_be_written_keeps_the_verdict() {
+    let options = "--model owner-mutex --html /dev/full";
+    let overlap = steps("a acquired, b acquired, a released");
+    expect(overlap, options, 1, "violated as");
+
+    let clean = steps("a acquired, a released, b acquired");
+    expect(clean, options, 3, "cannot write /dev/full");
 }
 
 #[test]

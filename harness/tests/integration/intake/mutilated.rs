@@ -156,6 +156,7 @@ fn a_mutilated_log_never_gets_the_wrong_verdict() {
     println!(
         "with an overlap: {violations} violated, {broken_unknown} unknown, {broken_refused} refused"
     );
-    // A check that never decides would satisfy the property too.
-    assert!(passes > SEEDS / 10 && violations > SEEDS / 3, "{counts:?}");
+    // A check that never decides would satisfy the property too. Few logs can pass, because most
+    // have a cut line that may be an event.
+    assert!(passes > SEEDS / 30 && violations > SEEDS / 3, "{counts:?}");
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fencepost_history::{printable, without_colours};
+use fencepost_history::{printable, saved, without_colours};
 
 /// The most frames that a finding shows.
 const FRAMES: usize = 4;
@@ -22,7 +22,7 @@ const FOREIGN: [&str; 9] = [
 
 /// The innermost frames of the crash in the folder of a case, apart from those of the runtime.
 pub(super) fn frames(case: &Path) -> Vec<String> {
-    let log = std::fs::read(case.join("logs/worker-0.log")).unwrap_or_default();
+    let log = saved::read(&case.join("logs/worker-0.log")).unwrap_or_default();
     let log = without_colours(String::from_utf8_lossy(&log));
     let frames = last_stack(&log).into_iter();
     frames.map(|frame| printable(frame).into()).collect()

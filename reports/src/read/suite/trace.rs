@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fencepost_checker::verdict::Step;
 use fencepost_findings::Hang;
-use fencepost_history::words;
+use fencepost_history::{saved, words};
 use serde::{Deserialize, Serialize};
 
 use crate::ReportError;
@@ -125,7 +125,7 @@ impl TraceLine {
 /// If it is missing or malformed.
 pub fn read_trace(dir: &Path) -> Result<Vec<TraceLine>, ReportError> {
     let path = dir.join(TRACE_FILE);
-    let text = std::fs::read_to_string(&path).map_err(|source| ReportError::Read {
+    let text = saved::read_text(&path).map_err(|source| ReportError::Read {
         path: path.clone(),
         source,
     })?;

@@ -15,7 +15,7 @@ use super::rotation::unrotated;
 use super::settings::{ImportError, Input, Place, Settings, quoted};
 use super::{calls, phrase, unwrap};
 use crate::EventType;
-use crate::error::{UNENDED, Warnings};
+use crate::error::{UNENDED, Unread, Warning, Warnings};
 use crate::read::source::Stop;
 
 /// The approximate memory that one row takes, in bytes, until the checker has read it.
@@ -35,6 +35,7 @@ pub(super) struct Files {
     pub unread: Vec<(String, u64)>,
     pub unrelated: u64,
     pub unended: Vec<Place>,
+    pub unread_lines: Vec<(Place, Warning)>,
     pub ignored: Vec<Place>,
     /// The messages that were not understood, each with its first line.
     unknown: Vec<(Arc<str>, Place)>,
@@ -65,6 +66,7 @@ impl Files {
             unread: Vec::new(),
             unrelated: 0,
             unended: Vec::new(),
+            unread_lines: Vec::new(),
             ignored: Vec::new(),
             unknown: Vec::new(),
             prose: HashMap::new(),
@@ -75,6 +77,7 @@ impl Files {
             files.add(input, parser, settings, several)?;
         }
         files.review_prose(parser);
+        files.review_last_lines(&parser.entries);
         files.require_understood(&parser.mapping, several)?;
         Ok(files)
     }
@@ -135,12 +138,47 @@ impl Files {
         self.unread.extend(log.rows.unread());
         for warning in warnings.0 {
             self.warnings.push(format!("{name}: {warning}"));
+            let place = Place {
+                input: name.clone(),
+                line: warning.line,
+            };
             if warning.what == UNENDED {
-                let (input, line) = (name.clone(), warning.line);
-                self.unended.push(Place { input, line });
+                self.unended.push(place.clone());
+            }
+
+            let is_event = warning.what == UNENDED
+                && parser
+                    .entries
+                    .last()
+                    .is_some_and(|last| last.place == place);
+            if warning.unread.is_some() && !is_event {
+                self.unread_lines.push((place, warning));
             }
         }
         Ok(())
+    }
+
+    /// Counts a last line as unread if the name of its lock seems to be cut off or cut short.
+    fn review_last_lines(&mut self, entries: &[Entry]) {
+        for place in &self.unended {
+            let Some(last) = entries.iter().rfind(|entry| entry.place == *place) else {
+                continue;
+            };
+
+            let name = last.key.as_deref().unwrap_or_default();
+            let others = entries.iter().filter(|entry| entry.place != *place);
+            let mut names = others.map(|entry| entry.key.as_deref().unwrap_or_default());
+            let is_new = names.clone().all(|other| other != name);
+            if is_new && names.any(|other| other.starts_with(name)) {
+                let warning = Warning {
+                    line: place.line,
+                    what: UNENDED,
+                    count: 1,
+                    unread: Some(Unread::AtTheEnd),
+                };
+                self.unread_lines.push((place.clone(), warning));
+            }
+        }
     }
 
     fn add_prose(&mut self, message: Arc<str>, written: &str, place: Place) {

@@ -32,6 +32,7 @@ mod survey;
 mod time;
 mod timeline;
 mod timestamps;
+mod torn;
 mod unwrap;
 
 use std::rc::Rc;
@@ -60,7 +61,7 @@ use self::timestamps::Calendar;
 pub use self::unwrap::lock_lines;
 use super::Record;
 use crate::names::CONTROLLER;
-use crate::{Event, EventType, F, Process, Value, printable};
+use crate::{Event, EventType, F, Process, Value, Warning, printable};
 
 /// The note that warns about clock skew if the logs' times come from several hosts.
 pub const CLOCKS: &str = "the verdict assumes that the hosts' clocks are synchronised: if they can \
@@ -88,6 +89,8 @@ pub struct Imported {
     pub has_handoff: bool,
     /// The last line of each file that does not end with a newline. It may have been cut short.
     pub unended: Vec<Place>,
+    /// The damaged lines that were left out, and that may hold an event.
+    pub unread_lines: Vec<(Place, Warning)>,
     /// The lines with an unknown message about a lock that `--ignore` left out.
     pub ignored: Vec<Place>,
     /// The first grant to an owner that already held the lock, and that later released it twice.
@@ -259,6 +262,7 @@ pub fn import(inputs: &[Input], settings: &Settings) -> Result<Imported, ImportE
             .map(|entry| entries[*entry].place.clone()),
         has_waits: holds::has_waits(&calls, &entries),
         unended: files.unended,
+        unread_lines: files.unread_lines,
         ignored: files.ignored,
         events: Events::new(entries, calls.all, &clock, skew),
         fields,

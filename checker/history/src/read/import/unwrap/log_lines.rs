@@ -4,10 +4,11 @@
 use super::envelope::WHOLE_LINE;
 use super::layout::Layout;
 use super::row::{Row, Rows, decoded};
-use crate::error::{ReadError, TORN, UNENDED, Warnings};
+use crate::error::{ReadError, STRAY_RETURN, TORN, UNENDED, Unread, Warnings};
 use crate::read::import::names::{Role, meaning};
 use crate::read::import::settings::Settings;
 use crate::read::import::time::instant;
+use crate::read::import::torn::{may_begin_event, shows_event, stops_early};
 use crate::read::lines::Lines;
 use crate::read::source::{Source, Stop};
 use crate::{Value, without_colours};
@@ -32,7 +33,7 @@ pub(super) fn detect(head: &[u8], settings: &Settings) -> bool {
 pub(super) struct LogLines {
     lines: Lines,
     layout: Layout,
-    has_patterns: bool,
+    settings: Settings,
     begins_torn: bool,
     /// The first of the two lines that `java.util.logging` or .NET writes for a record.
     heading: Option<String>,
@@ -45,7 +46,7 @@ impl LogLines {
             lines: Lines::new(source, settings.reading.longest),
             begins_torn: settings.locks && begins_torn(head, &mut layout),
             layout,
-            has_patterns: !settings.patterns.is_empty(),
+            settings: settings.clone(),
             heading: None,
         }
     }
@@ -87,6 +88,15 @@ fn heading(line: &str) -> Option<&str> {
     (is_heading && time.contains(',') && !class.contains(['=', ':', '{'])).then_some(time)
 }
 
+/// Whether another event begins after a carriage return within a line. If a space or a quote
+/// follows it, it is only the end of a value.
+fn has_event_after_return(line: &str, settings: &Settings) -> bool {
+    let mut parts = line.split('\r').skip(1);
+    parts.any(|part| {
+        !part.starts_with([' ', '"']) && (!settings.locks || shows_event(part, settings))
+    })
+}
+
 const BEFORE_NUL: &str = "the text before the NUL bytes is a torn line, and was skipped";
 
 impl Rows for LogLines {
@@ -102,11 +112,17 @@ impl Rows for LogLines {
                 .rsplit(|byte| *byte == 0)
                 .filter(|part| !part.trim_ascii().is_empty());
             let mut text = without_colours(decoded(parts.next().unwrap_or_default()));
-            if parts.next().is_some() {
-                warnings.add(number, BEFORE_NUL);
+            for torn in parts {
+                let may_matter = may_begin_event(&decoded(torn), &self.settings);
+                warnings.add_unread(number, BEFORE_NUL, may_matter.then_some(Unread::Anywhere));
             }
+            if has_event_after_return(&text, &self.settings) {
+                return Err(Stop::Read(ReadError::malformed(number, STRAY_RETURN)));
+            }
+
             if !text.is_empty() && std::mem::take(&mut self.begins_torn) {
-                warnings.add(number, BEGINS_TORN);
+                let may_matter = shows_event(&text, &self.settings);
+                warnings.add_unread(number, BEGINS_TORN, may_matter.then_some(Unread::Anywhere));
                 continue;
             } else if let Some(time) = self.heading.take() {
                 text = format!("{time} {text}").into();
@@ -121,13 +137,17 @@ impl Rows for LogLines {
                 true => self.layout.fields(&text),
                 false => self.layout.object(&text),
             };
-            if self.has_patterns && is_text {
+            if !self.settings.patterns.is_empty() && is_text {
                 let mut all = fields.unwrap_or_default();
                 all.push((WHOLE_LINE.into(), Value::Str((*text).into())));
                 fields = Ok(all);
             }
-            if !line.terminated && (is_text || fields.is_err()) {
-                warnings.add(number, if fields.is_ok() { UNENDED } else { TORN });
+            if !line.terminated && fields.is_err() {
+                let may_matter = may_begin_event(&text, &self.settings);
+                warnings.add_unread(number, TORN, may_matter.then_some(Unread::AtTheEnd));
+            } else if !line.terminated && is_text {
+                let may_matter = fields.as_ref().is_ok_and(|all| stops_early(&text, all));
+                warnings.add_unread(number, UNENDED, may_matter.then_some(Unread::AtTheEnd));
             }
             return match fields {
                 Ok(fields) => Ok(Some(Row::new(fields, number, is_text))),

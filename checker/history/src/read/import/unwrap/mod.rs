@@ -19,7 +19,7 @@ pub(super) use self::row::{Row, Rows, is_empty};
 use self::table::{Dialect, Table};
 use super::phrase;
 use super::settings::{Input, Settings};
-use crate::error::{ReadError, TORN, Warnings};
+use crate::error::{ReadError, TORN, Unread, Warnings};
 use crate::read::edn::{EdnEvents, NextMap};
 use crate::read::lines::Lines;
 use crate::read::source::{self, Opened, Stop, Syntax, syntax_of};
@@ -127,7 +127,7 @@ impl Rows for EdnEvents {
             NextMap::Map(fields, line) => Some(Row::new(fields, line, false)),
             NextMap::End => None,
             NextMap::Torn(line) => {
-                warnings.add(line, TORN);
+                warnings.add_unread(line, TORN, Some(Unread::AtTheEnd));
                 None
             }
         })

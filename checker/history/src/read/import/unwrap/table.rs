@@ -9,32 +9,32 @@ use csv::{ByteRecord, ReaderBuilder, Terminator};
 use super::row::{Row, Rows, decoded};
 use crate::Value;
 use crate::edn::parse_form;
-use crate::error::{ReadError, Warnings};
+use crate::error::{ReadError, TORN, UNENDED, Unread, Warnings};
 use crate::intern::Interner;
 use crate::read::format::Reading;
 use crate::read::import::names::{Role, meaning};
+use crate::read::import::phrase;
 use crate::read::shape::Shape;
 use crate::read::source::{Source, Stop};
+
+const DELIMITERS: &[u8] = b",;\t|";
+const NO_COLUMNS: &str =
+    "this row was left out, because it comes before the header or has another delimiter";
 
 #[derive(Clone, Copy)]
 pub(super) struct Dialect {
     delimiter: u8,
-    terminator: u8,
 }
 
 impl Dialect {
     /// The dialect of a text that has a header row near its start.
     pub(super) fn detect(head: &[u8], shape: &Shape) -> Option<Dialect> {
-        let terminator = if head.contains(&b'\n') { b'\n' } else { b'\r' };
-        let mut lines = head.split(|b| *b == terminator);
+        let mut lines = head.split(|b| *b == b'\n');
         let delimiter = lines.find_map(|line| {
             let splits = |delimiter: &u8| is_header(line.split(|b| b == delimiter), shape);
-            b",;\t|".iter().copied().find(splits)
+            DELIMITERS.iter().copied().find(splits)
         })?;
-        Some(Dialect {
-            delimiter,
-            terminator,
-        })
+        Some(Dialect { delimiter })
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -73,9 +73,8 @@ pub(super) struct Table {
     reading: Reading,
     header: Vec<Arc<str>>,
     interner: Interner,
-    /// The number of records so far. It is used as the line number if lines end in a carriage
-    /// return.
-    records: u64,
+    /// Whether the record has no newline.
+    is_unended: bool,
 }
 
 impl Table {
@@ -84,7 +83,7 @@ impl Table {
             .has_headers(false)
             .flexible(true)
             .delimiter(dialect.delimiter)
-            .terminator(Terminator::Any(dialect.terminator))
+            .terminator(Terminator::Any(b'\n'))
             .from_reader(source.take(0));
         Table {
             reader,
@@ -93,7 +92,7 @@ impl Table {
             reading,
             header: Vec::new(),
             interner: Interner::default(),
-            records: 0,
+            is_unended: false,
         }
     }
 
@@ -112,9 +111,9 @@ impl Table {
             csv::ErrorKind::Io(e) => Stop::of(e, before),
             other => Stop::Read(ReadError::malformed(before, format!("{other:?}"))),
         })?;
-        self.records += 1;
-        let line = (self.reader.position().line() - 1).max(before);
-        Ok(more.then_some(line.max(self.records)))
+        let after = self.reader.position().line();
+        self.is_unended = after == before;
+        Ok(more.then_some((after - 1).max(before)))
     }
 
     /// Whether the record is the first header, or that of a file that was appended.
@@ -127,13 +126,33 @@ impl Table {
 
     /// Whether a cell has swallowed the rows after it, because its quote was not closed.
     fn has_rows(&self, cell: &[u8]) -> bool {
-        let Dialect {
-            delimiter,
-            terminator,
-        } = self.dialect;
-        let cells = |line: &[u8]| line.split(|b| *b == delimiter).count();
-        let mut lines = cell.split(|b| *b == terminator).skip(1);
+        let cells = |line: &[u8]| line.split(|b| *b == self.dialect.delimiter).count();
+        let mut lines = cell.split(|b| *b == b'\n').skip(1);
         lines.any(|line| cells(line) >= self.header.len().max(2))
+    }
+
+    /// Whether the record, split at any delimiter, has several cells and names an operation.
+    fn looks_like_event(&self) -> bool {
+        let cells = self
+            .record
+            .iter()
+            .flat_map(|cell| cell.split(|b| DELIMITERS.contains(b)));
+        let cells = Vec::from_iter(cells.map(decoded).filter(|cell| !cell.is_empty()));
+        cells.len() > 2
+            && cells
+                .iter()
+                .any(|cell| phrase::has_verb(cell) || phrase::event_type(cell).is_some())
+    }
+
+    /// Whether the record is the last, and was cut before it names an operation. Unlike a footer,
+    /// such a row begins with a time or a number.
+    fn is_torn(&self) -> bool {
+        let first = self.record.get(0).unwrap_or_default();
+        self.is_unended
+            && self.record.len() < self.header.len()
+            && first.first().is_some_and(u8::is_ascii_digit)
+            && !first.last().is_some_and(u8::is_ascii_lowercase)
+            && !self.looks_like_event()
     }
 
     fn cell(interner: &mut Interner, bytes: &[u8]) -> Value {
@@ -155,7 +174,7 @@ impl Table {
 }
 
 impl Rows for Table {
-    fn next(&mut self, _: &mut Warnings) -> Result<Option<Row>, Stop> {
+    fn next(&mut self, warnings: &mut Warnings) -> Result<Option<Row>, Stop> {
         loop {
             let Some(line) = self.read()? else {
                 return Ok(None);
@@ -169,10 +188,21 @@ impl Rows for Table {
                 self.header = self.record.iter().map(|c| column_name(c).into()).collect();
                 continue;
             }
+            if self.is_torn() {
+                warnings.add_unread(line, TORN, Some(Unread::AtTheEnd));
+                return Ok(None);
+            }
+
             let columns = self.header.len();
+            if self.is_unended && cells > 1 && self.record.len() < columns {
+                warnings.add(line, UNENDED);
+            }
             let swallowed = self.record.iter().any(|cell| self.has_rows(cell));
             if !swallowed && (columns == 0 || cells == 1) {
-                // A title or a footer.
+                // Usually this is a title or a footer.
+                if self.looks_like_event() {
+                    warnings.add_unread(line, NO_COLUMNS, Some(Unread::Anywhere));
+                }
                 return Ok(Some(Row::new(Vec::new(), line, true)));
             }
             if swallowed || self.record.iter().skip(columns).any(|cell| filled(&cell)) {
