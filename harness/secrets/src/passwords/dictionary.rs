@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::spelling::{self, ESCAPES, LONGEST_ESCAPE};
+use super::spelling::{self, Comparison, ESCAPES, LONGEST_ESCAPE};
 
 pub(super) struct Entry {
     /// The name that a reference to the value shows.
@@ -95,10 +95,21 @@ impl Dictionary {
 
     /// Every occurrence of an entry in `text`. Occurrences may overlap.
     pub(super) fn find(&self, text: &[u8]) -> Vec<Found<'_>> {
+        self.search(text, |comparison| comparison.length)
+    }
+
+    /// Like [`Self::find`], and also finds an entry whose end a program has cut off.
+    pub(super) fn find_with_fragments(&self, text: &[u8]) -> Vec<Found<'_>> {
+        self.search(text, |comparison| {
+            comparison.length.or(comparison.fragment_length)
+        })
+    }
+
+    fn search(&self, text: &[u8], length_of: fn(Comparison) -> Option<usize>) -> Vec<Found<'_>> {
         let mut found = Vec::new();
         for start in self.positions(text, 0) {
             for form in self.candidates(&text[start..]) {
-                if let Some(length) = spelling::compare(&text[start..], &form.bytes).length {
+                if let Some(length) = length_of(spelling::compare(&text[start..], &form.bytes)) {
                     found.push(Found {
                         range: start..start + length,
                         entry: &self.entries[form.entry],

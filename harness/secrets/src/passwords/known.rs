@@ -208,7 +208,7 @@ pub(super) fn find_with_words(text: &[u8]) -> Vec<Range<usize>> {
             .any(u8::is_ascii_alphanumeric)
     };
     let secrets = SECRETS.read();
-    let mut found = secrets.find(text);
+    let mut found = secrets.find_with_fragments(text);
     found.retain(|Found { range, entry }| {
         let value = &entry.value;
         (is_distinctive(value) || value.len() >= SHORTEST_WORD && is_word(range))

@@ -162,6 +162,8 @@ pub(super) fn is_partial_escape(text: &[u8]) -> bool {
 pub(super) struct Comparison {
     /// The length of the longest spelling of the value with which the text starts.
     pub length: Option<usize>,
+    /// Like `length`, for a start of the value that is long enough to give the value away.
+    pub fragment_length: Option<usize>,
     /// Whether the text may end in the middle of a spelling of the value.
     pub is_unfinished: bool,
 }
@@ -174,6 +176,8 @@ pub(super) fn compare(text: &[u8], value: &[u8]) -> Comparison {
     // of which a run of backslashes has exponentially many.
     let mut paths = BTreeSet::new();
     let mut path = Some((0_usize, 0_usize));
+    // Harmless texts often share a shorter start with a value, such as the scheme of a URL.
+    let shortest_fragment = (value.len() / 2).clamp(12, 32);
 
     while let Some((mut read, mut matched)) = path {
         while let Some(byte) = text.get(read)
@@ -181,6 +185,10 @@ pub(super) fn compare(text: &[u8], value: &[u8]) -> Comparison {
             && !ESCAPES.contains(byte)
         {
             (read, matched) = (read + 1, matched + 1);
+        }
+
+        if matched >= shortest_fragment {
+            comparison.fragment_length = comparison.fragment_length.max(Some(read));
         }
 
         let rest = &text[read..];

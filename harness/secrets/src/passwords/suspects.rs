@@ -197,15 +197,13 @@ pub(super) fn inherit() {
     }
 }
 
-fn find<'a>(suspects: &'a Dictionary, text: &[u8]) -> Vec<Found<'a>> {
-    let mut found = suspects.find(text);
-    found.retain(|found| is_masked_anywhere(&found.entry.value));
-    found
+fn is_masked(found: &Found<'_>) -> bool {
+    is_masked_anywhere(&found.entry.value)
 }
 
 fn ranges(suspects: &Dictionary, text: &[u8]) -> Vec<Range<usize>> {
-    let found = find(suspects, text).into_iter();
-    found.map(|found| found.range).collect()
+    let found = suspects.find_with_fragments(text).into_iter();
+    found.filter(is_masked).map(|found| found.range).collect()
 }
 
 pub(super) fn find_of_environment(text: &[u8]) -> Vec<Range<usize>> {
@@ -219,7 +217,7 @@ pub(super) fn find_of_system_files(text: &[u8]) -> Vec<Range<usize>> {
 /// Finds the environment's suspects in an owner, each with the reference that replaces it.
 pub(super) fn labels(owner: &[u8]) -> Vec<(Range<usize>, String)> {
     let suspects = IN_ENVIRONMENT.read();
-    let found = find(&suspects, owner).into_iter();
+    let found = suspects.find(owner).into_iter().filter(is_masked);
     let short = found.filter(|found| found.entry.value.len() <= LONGEST_IN_OWNER);
     short.map(known::label).collect()
 }

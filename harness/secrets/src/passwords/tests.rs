@@ -333,6 +333,16 @@ fn the_start_of_a_secret_is_masked_where_a_text_was_cut() {
 }
 
 #[test]
+fn most_of_a_secret_is_masked_anywhere_in_a_text() {
+    suspects::learn_variable("X", "SG.Mn4vTq8Xr2\"Jc7hWp5Ks9");
+    learn("password", &"Pw5rTy81KmQz40VbNx".into());
+
+    assert_eq!(mask("key SG.Mn4vTq8Xr2\\\"Jc7 refused"), "key *** refused");
+    assert_eq!(mask("as Pw5rTy81KmQz40... failed"), "as ***... failed");
+    assert_eq!(mask("the prefix SG.Mn4 is known"), "the prefix SG.Mn4 is known");
+}
+
+#[test]
 fn owners_with_different_suspects_stay_different() {
     suspects::learn_variable("PODS", "pod-7f9c-a,pod-7f9c-b");
     let saved = json!({"owner": "pod-7f9c-a:1", "owners": ["pod-7f9c-b:1"], "key": "pod-7f9c-a"});
