@@ -268,7 +268,9 @@ fn a_last_line_of_text_may_be_cut_although_it_parses() {
         ("host=c msg=\"loc", 5),
         ("host=c msg=acquired lock=ord", 5),
         ("host=c msg=acquired lock=stock", 0),
-        ("host=c msg=served", 0),
+        ("hos", 5),
+        ("host=c msg=acq", 5),
+        ("host=c msg=\"served\"", 0),
     ] {
         let text = format!("{clean}ts=2026-03-01T12:00:09.1Z {end}");
         expect(text, OWNED, exit, "does not end with a newline");

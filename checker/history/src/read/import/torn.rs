@@ -8,7 +8,6 @@ use regex_lite::Regex;
 use super::names::{Role, meaning};
 use super::phrase;
 use super::settings::Settings;
-use crate::raw::Members;
 
 static FIELD_NAME: LazyLock<Regex> = LazyLock::new(|| regex(r#"([\w.]+)(?:=|":)"#));
 static WHOLE_MESSAGE: LazyLock<Regex> =
@@ -46,14 +45,4 @@ pub(super) fn may_begin_event(text: &str, settings: &Settings) -> bool {
         || !WHOLE_MESSAGE.is_match(text)
         || phrase::has_noun(text)
         || shows_event(text, settings)
-}
-
-/// Whether a last line without a newline seems to stop before it names its operation.
-pub(super) fn stops_early(text: &str, fields: &Members) -> bool {
-    let mut roles = fields.iter().map(|(name, _)| meaning(name).role);
-    let lacks_message =
-        !fields.is_empty() && !roles.any(|role| matches!(role, Role::Message | Role::F));
-    let has_open_quote = !text.matches('"').count().is_multiple_of(2);
-
-    lacks_message || has_open_quote || phrase::has_noun(text) && !phrase::has_verb(text)
 }

@@ -8,7 +8,7 @@ use crate::error::{ReadError, STRAY_RETURN, TORN, UNENDED, Unread, Warnings};
 use crate::read::import::names::{Role, meaning};
 use crate::read::import::settings::Settings;
 use crate::read::import::time::instant;
-use crate::read::import::torn::{may_begin_event, shows_event, stops_early};
+use crate::read::import::torn::{may_begin_event, shows_event};
 use crate::read::lines::Lines;
 use crate::read::source::{Source, Stop};
 use crate::{Value, without_colours};
@@ -142,12 +142,10 @@ impl Rows for LogLines {
                 all.push((WHOLE_LINE.into(), Value::Str((*text).into())));
                 fields = Ok(all);
             }
-            if !line.terminated && fields.is_err() {
+            if !line.terminated && (is_text || fields.is_err()) {
+                let what = if fields.is_ok() { UNENDED } else { TORN };
                 let may_matter = may_begin_event(&text, &self.settings);
-                warnings.add_unread(number, TORN, may_matter.then_some(Unread::AtTheEnd));
-            } else if !line.terminated && is_text {
-                let may_matter = fields.as_ref().is_ok_and(|all| stops_early(&text, all));
-                warnings.add_unread(number, UNENDED, may_matter.then_some(Unread::AtTheEnd));
+                warnings.add_unread(number, what, may_matter.then_some(Unread::AtTheEnd));
             }
             return match fields {
                 Ok(fields) => Ok(Some(Row::new(fields, number, is_text))),
