@@ -158,7 +158,7 @@ pub fn check_new(path: &Path, text: &str) -> Result<(), Occupied> {
 /// If the file has other contents, or cannot be written.
 pub fn write_new(path: &Path, text: &str) -> Result<(), Occupied> {
     check_new(path, text)?;
-    fs::write(path, text).map_err(failed(path))
+    fencepost_findings::file::write_named(path, text).map_err(failed(path))
 }
 
 /// Fails if `path` holds data that is not ours. Empty files, pipes and devices such as
