@@ -29,7 +29,7 @@ pub enum BuildError {
 /// fault's description.
 macro_rules! faults {
     ($($name:literal => $module:ident::$fault:ident,)*) => {
-        /// Every fault, in the order of harness/embedded/topics/faults.md.
+        /// Every fault, in the order of docs/reference/faults.md.
         pub const FAULTS: &[Entry] = &[$(Entry {
             name: $name,
             about: faults::$module::ABOUT,

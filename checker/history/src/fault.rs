@@ -6,7 +6,7 @@ use crate::words;
 
 words! {
     /// The class of a fault, which is the `kind` field of its events
-    /// (harness/embedded/topics/fields.md). Each property that a check needs is a method here, so a
+    /// (docs/reference/fields.md). Each property that a check needs is a method here, so a
     /// new kind does not compile until all of them are defined.
     #[derive(PartialOrd, Ord)]
     FaultKind {

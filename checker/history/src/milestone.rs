@@ -1,5 +1,5 @@
 //! The events with which the controller of a run marks its warm-up, its situations and its audit
-//! (harness/embedded/topics/fields.md).
+//! (docs/reference/fields.md).
 
 use std::sync::Arc;
 

@@ -242,7 +242,7 @@ fn the_parts_of_the_suite_import_in_one_direction() {
 }
 
 fn doc(name: &str) -> String {
-    std::fs::read_to_string(root().join("harness/embedded/topics").join(name)).unwrap()
+    std::fs::read_to_string(root().join("docs/reference").join(name)).unwrap()
 }
 
 #[test]

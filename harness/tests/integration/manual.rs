@@ -8,7 +8,7 @@ use crate::common::*;
 
 /// The pages in the repository's top folder, and in the other folders that have documentation.
 fn pages() -> Vec<PathBuf> {
-    let folders = ". docs docs/guides docs/reference checker examples harness/embedded/topics \
+    let folders = ". docs docs/guides docs/reference checker examples \
                    raftlock raftlock/docs workloads/gallery workloads/track_record";
     let folders = folders.split_whitespace().map(repo);
     let files = folders.flat_map(|folder| fs::read_dir(folder).unwrap());

@@ -36,7 +36,7 @@ fn run_python_lock(faults: &str, lock: &str) -> (i32, String) {
 
 #[test]
 fn the_manuals_example_is_reached() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("embedded/topics/situations.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("embedded/docs/reference/situations.md");
     let page = std::fs::read_to_string(page).unwrap();
     let example = page.lines().filter_map(|line| line.strip_prefix("    "));
     let scenario = Vec::from_iter(example).join("\n");

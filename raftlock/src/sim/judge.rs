@@ -29,7 +29,7 @@ impl Summary {
     }
 }
 
-/// The guarantees that raftlock declares. harness/embedded/topics/fields.md defines the fields.
+/// The guarantees that raftlock declares. docs/reference/fields.md defines the fields.
 fn facts(shape: &Shape) -> RunFile {
     let text = json!({
         "format": 1,

@@ -197,7 +197,7 @@ pub struct LockKind {
     pub name: &'static str,
     /// One line for `fencepost list`.
     pub about: &'static str,
-    /// Its own parameters (harness/embedded/topics/lock-clients.md).
+    /// Its own parameters (docs/reference/lock-clients.md).
     pub params: &'static [&'static str],
     pub new: fn(LockContext) -> Result<BoxedLock, ConfError>,
 }

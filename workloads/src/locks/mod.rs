@@ -33,7 +33,7 @@ pub const LOCKS: &[LockKind] = &[
 ];
 
 /// The worker's own parameters, which apply with any client
-/// (harness/embedded/topics/lock-clients.md).
+/// (docs/reference/lock-clients.md).
 const OF_THE_WORKER: &[&str] = &["watchdog", "deadline_check", "margin_ms", "grace_ms", "bug"];
 
 /// All parameters that this client accepts: the worker's, its own, and those of its seeded bugs.

@@ -20,7 +20,7 @@ pub const RATE_HELD: f64 = 0.9;
 /// A cycle that was due this many seconds before the end of the load should have ended.
 const LONGEST_CYCLE: f64 = 2.0;
 
-/// The contents of `run.json` without `scenario`, as harness/embedded/topics/fields.md describes
+/// The contents of `run.json` without `scenario`, as docs/reference/fields.md describes
 /// them. A missing field gets the value that assumes the least.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

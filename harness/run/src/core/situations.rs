@@ -1,4 +1,4 @@
-//! Runs a scenario's situations, one round after another (harness/embedded/topics/situations.md).
+//! Runs a scenario's situations, one round after another (docs/reference/situations.md).
 //! It does no I/O: it looks at the scripted clients, and returns what must be sent, injected or
 //! recorded.
 //!

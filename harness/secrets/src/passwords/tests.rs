@@ -339,7 +339,10 @@ fn most_of_a_secret_is_masked_anywhere_in_a_text() {
 
     assert_eq!(mask("key SG.Mn4vTq8Xr2\\\"Jc7 refused"), "key *** refused");
     assert_eq!(mask("as Pw5rTy81KmQz40... failed"), "as ***... failed");
-    assert_eq!(mask("the prefix SG.Mn4 is known"), "the prefix SG.Mn4 is known");
+    assert_eq!(
+        mask("the prefix SG.Mn4 is known"),
+        "the prefix SG.Mn4 is known"
+    );
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! A scenario's `[[situations]]`: scripts that bring a lock into a state in which a kind of bug
-//! must show, such as a holder that renews after its lease (harness/embedded/topics/situations.md).
+//! must show, such as a holder that renews after its lease (docs/reference/situations.md).
 
 use std::fmt;
 use std::str::FromStr;

@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn every_parameter_that_the_docs_name_is_taken() {
-        let clients = include_str!("../../../embedded/topics/lock-clients.md");
+        let clients = include_str!("../../../embedded/docs/reference/lock-clients.md");
         let of_clients = clients.split("| store |").next().unwrap();
         let mut rows = 0;
         for kind in locks::LOCKS {

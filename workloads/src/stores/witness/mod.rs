@@ -1,7 +1,7 @@
 //! The reference store, or `witness`. It keeps a register and a set for each key, with or without
 //! checking fencing tokens. It is served over TCP by a process that is never faulted.
 //!
-//! It logs its operations in serial order to `store.jsonl` (harness/embedded/topics/fields.md),
+//! It logs its operations in serial order to `store.jsonl` (docs/reference/fields.md),
 //! which is a run's second source of evidence.
 
 mod client;

@@ -1,5 +1,5 @@
 //! Writes the situations in which clients share a lock or pass it on
-//! (harness/embedded/topics/situations.md).
+//! (docs/reference/situations.md).
 
 use fencepost_nemesis::schedule::Span;
 

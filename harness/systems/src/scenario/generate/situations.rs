@@ -1,5 +1,5 @@
 //! Writes the situations of a generated scenario: a fixed set for each named fault, which no seed
-//! changes (harness/embedded/topics/situations.md).
+//! changes (docs/reference/situations.md).
 
 use std::time::Duration;
 
