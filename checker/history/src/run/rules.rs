@@ -26,8 +26,54 @@ pub struct Rules {
     /// `linearizable` does not know.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub locks_in_other_modes: Vec<String>,
-    /// Present if the history is one case of `fencepost test`.
+    /// The check `usable` requires the usual times that the history's `baseline` event records,
+    /// and does not apply without that event. Otherwise it checks only lost locks, because a
+    /// client that polls is slow but not wrong.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub requires_baseline: bool,
+    /// A lock that is still taken when the history ends, but before its deadline, does not make
+    /// `freed-in-time` unknown, because the controller decides such deadlines in its own audit.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tolerates_open_deadlines: bool,
+    /// A released lock must be free as soon as a fault ends, unless a request or a holder may have
+    /// left something behind. The clients leave released locks alone, so only the service can have
+    /// brought one back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub requires_lasting_releases: bool,
+    /// A release may be refused once a quarter of the lease has passed. The worker's own renewal
+    /// may then be under way, and a lock that compares versions refuses one of the two.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tolerates_renewal_races: bool,
+    /// After a renewal of unknown outcome, a refusal proves an early revocation only if the lock
+    /// is then granted again. That renewal may have taken effect, and outdated the client's
+    /// version of the lock.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tolerates_outdated_versions: bool,
+    /// A violation is reported as the service's even with a user's worker, because the faults are
+    /// aimed at the servers. Otherwise its reason names the library too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub blames_service: bool,
+    /// Messages call the clients A, B and so on, so that they match the trace.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub names_clients_by_letter: bool,
+    /// Present if the history is one case of `fencepost test`. It does not affect the verdict.
     pub case: Option<CaseKind>,
+}
+
+impl Rules {
+    /// Marks the history as a case of `fencepost test`, and adds the rules of that kind of case.
+    pub fn set_case(&mut self, kind: CaseKind) {
+        self.case = Some(kind);
+        self.requires_baseline = true;
+        self.tolerates_open_deadlines = true;
+        self.names_clients_by_letter = true;
+
+        let faults_servers = kind == CaseKind::Server;
+        self.requires_lasting_releases = faults_servers;
+        self.tolerates_renewal_races = faults_servers;
+        self.tolerates_outdated_versions = faults_servers;
+        self.blames_service = faults_servers;
+    }
 }
 
 words! {

@@ -5,12 +5,51 @@ use serde_json::{Value, json};
 
 use super::rules::{CaseKind, Excuse};
 
-/// Derives `rules` from the scenario and the command line, if the file has none.
+/// The rules that older releases applied to every case, without saving them.
+const OF_EVERY_CASE: [&str; 3] = [
+    "requires_baseline",
+    "tolerates_open_deadlines",
+    "names_clients_by_letter",
+];
+/// The further rules that they applied to a server case.
+const OF_A_SERVER_CASE: [&str; 4] = [
+    "requires_lasting_releases",
+    "tolerates_renewal_races",
+    "tolerates_outdated_versions",
+    "blames_service",
+];
+
 pub(super) fn upgrade(run: &mut Value) {
-    if !run.is_object() || run.get("rules").is_some() {
+    if !run.is_object() {
         return;
     }
 
+    if run.get("rules").is_none() {
+        derive_rules(run);
+    }
+    add_rules_of_case(&mut run["rules"]);
+}
+
+/// Adds the rules that `case` stood for, if the file has none of them.
+fn add_rules_of_case(rules: &mut Value) {
+    let Some(kind) = rules["case"].as_str().and_then(CaseKind::of) else {
+        return;
+    };
+    let mut names = OF_EVERY_CASE.iter().chain(&OF_A_SERVER_CASE);
+    if names.any(|name| rules.get(name).is_some()) {
+        return;
+    }
+
+    for name in OF_EVERY_CASE {
+        rules[name] = true.into();
+    }
+    for name in OF_A_SERVER_CASE {
+        rules[name] = (kind == CaseKind::Server).into();
+    }
+}
+
+/// Derives `rules` from the scenario and the command line.
+fn derive_rules(run: &mut Value) {
     let scenario = &run["scenario"];
     let story = &scenario["story"];
     let listed = scenario["allow"]["excuses"]
@@ -63,6 +102,7 @@ fn case_kind(command: &Value) -> Option<CaseKind> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::run::Rules;
     use crate::{Expected, RunFile};
 
     fn read(run: Value) -> RunFile {
@@ -77,8 +117,30 @@ mod tests {
         let client = case("fencepost test -- worker --servers");
         assert_eq!(client.rules.case, Some(CaseKind::Client));
         assert_eq!(client.expect["revoked-early"], Expected::Any);
-        assert!(case("fencepost test --servers").is_server_case());
+        let server = case("fencepost test --servers");
+        assert_eq!(server.rules.case, Some(CaseKind::Server));
+        assert!(server.rules.blames_service && !client.rules.blames_service);
         assert_eq!(case("fencepost run test").rules.case, None);
+    }
+
+    #[test]
+    fn an_old_case_gets_the_rules_of_a_new_one() {
+        for kind in CaseKind::ALL {
+            let mut wanted = Rules::default();
+            wanted.set_case(*kind);
+
+            let old = json!({"rules": {"case": kind}});
+            assert_eq!(RunFile::salvage(&old).0.rules, wanted);
+            assert_eq!(read(old).rules, wanted);
+            assert_eq!(read(json!({"rules": wanted})).rules, wanted);
+        }
+    }
+
+    #[test]
+    fn saved_rules_win_over_the_kind_of_case() {
+        let run = read(json!({"rules": {"case": "server", "requires_baseline": true}}));
+
+        assert!(run.rules.requires_baseline && !run.rules.blames_service);
     }
 
     #[test]

@@ -79,7 +79,7 @@ fn rules(s: &Scenario) -> Rules {
         ignores_deadlines: (s.params.get("deadline_check")).is_some_and(|check| check == false),
         election: s.story.election.then(|| s.story.lock.clone()),
         locks_in_other_modes: Vec::from_iter(s.locks_for(&[Feature::Shared, Feature::Semaphore])),
-        case: None,
+        ..Rules::default()
     }
 }
 
