@@ -5,10 +5,12 @@
 //!
 //! | part | job |
 //! |---|---|
-//! | [`cases`] | What to do: each case is a list of actions. |
-//! | [`driver`] | Does one action, and waits for its evidence. |
-//! | [`findings`] | Derives results from saved folders, through the ledger of attempts. |
-//! | [`schedule`] | Decides which case runs when, in which processes, and what is repeated. |
+//! | [`dispatch`] | Knows every subject, and chooses between them. |
+//! | [`client`], [`store`], [`servers`] | One subject each: its cases, driver, schedule and findings. |
+//! | [`engine`] | Saves and checks attempts, and derives results through their ledger. |
+//! | [`workers`] | Runs servers and worker processes, and records the history. |
+//! | [`options`], [`selection`] | What the user asked for. |
+//! | [`lock`] | Describes the lock under test, and what its clients can do. |
 //!
 //! An attempt is one execution of a case, and the ledger is the list of all attempts. An attempt
 //! leaves an ordinary run folder, and the ordinary checks examine its history. It passes only if
@@ -22,11 +24,15 @@
 #[macro_use]
 extern crate fencepost_secrets;
 
-mod cases;
-mod driver;
-mod findings;
+mod client;
+mod dispatch;
+mod engine;
+mod lock;
 mod options;
-mod schedule;
+mod selection;
+mod servers;
+mod store;
+mod workers;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,14 +45,14 @@ use fencepost_testbed::record::{FolderError, LogLimiter, RunFolder};
 use fencepost_testbed::{RunError, Testbed};
 use indicatif::ProgressBar;
 
-pub use self::cases::NO_SYSTEM;
-pub use self::cases::selection::Selection;
-pub use self::driver::probe_overload;
-pub use self::findings::known_file;
-pub use self::findings::salvage::{begun, salvage};
-use self::findings::{gaps, verdict};
+pub use self::dispatch::known_file;
+pub use self::engine::folder::SURVEY;
+pub use self::engine::salvage::{begun, salvage};
+use self::engine::{gaps, verdict};
+pub use self::lock::NO_SYSTEM;
 pub use self::options::Options;
-pub use self::schedule::SURVEY;
+pub use self::selection::Selection;
+pub use self::workers::overload::probe_overload;
 
 /// Runs the server cases or the client cases in a new folder, and returns it with the results. They
 /// include what the user asked for but the test did not cover. The caller must save them.
@@ -66,7 +72,7 @@ pub async fn run(
         has_search: options.budget.is_some(),
     };
     let results = if options.servers {
-        schedule::test_servers(options, &folder.dir, bar).await
+        servers::schedule::test(options, &folder.dir, bar).await
     } else {
         test_client(options, system, &run_id, &folder, bar).await
     };
@@ -123,7 +129,8 @@ async fn test_client(
     let mut testbed = Testbed::open(options.host, host_options).await?;
     let logs = LogLimiter::start(folder.file("logs"));
 
-    let results = schedule::test(options, system, &mut testbed, run_id, &folder.dir, bar).await;
+    let results =
+        client::schedule::test(options, system, &mut testbed, run_id, &folder.dir, bar).await;
 
     let stopped = testbed.stop().await;
     for warning in logs.stop().await {

@@ -9,7 +9,7 @@ use fencepost_findings::known::KnownFindings;
 use fencepost_systems::host::HostKind;
 use fencepost_systems::system::{Params, Which};
 
-use super::cases::selection::Selection;
+use crate::selection::Selection;
 
 /// The settings of one test. Most fields hold the command-line flag of the same name.
 pub struct Options {

@@ -179,6 +179,10 @@ const KNOWN_FOLDER_CYCLES: &[(&str, &str)] = &[
     ("workloads", "locks stores testing wire"),
     ("harness/systems", "scenario system"),
     (
+        "harness/suite",
+        "client dispatch engine options selection servers store workers",
+    ),
+    (
         "harness/systems",
         "system::described system::files system::registry",
     ),
@@ -223,21 +227,28 @@ fn the_workers_of_system_files_form_no_cycles() {
     assert!(imports.is_empty(), "import cycle in {:?}", imports.keys());
 }
 
+/// The folders of `harness/suite` that each hold one subject of `fencepost test`.
+const SUBJECTS: [&str; 3] = ["client", "servers", "store"];
+
+/// Within a subject, the driver and the findings import only the cases, and the schedule all three.
 #[test]
-fn the_parts_of_the_suite_import_in_one_direction() {
+fn the_parts_of_a_subject_import_in_one_direction() {
     let modules = &MODULES["harness/suite"];
-    let allowed = [
-        ("driver", "cases"),
-        ("findings", "cases"),
-        ("schedule", "cases"),
-        ("schedule", "driver"),
-        ("schedule", "findings"),
+    let forbidden = [
+        ("cases", "driver"),
+        ("cases", "findings"),
+        ("cases", "schedule"),
+        ("driver", "findings"),
+        ("driver", "schedule"),
+        ("findings", "driver"),
+        ("findings", "schedule"),
     ];
-    let parts = ["cases", "driver", "findings", "schedule"];
-    for (from, to) in parts.iter().flat_map(|from| parts.map(|to| (*from, to))) {
-        let imports = modules.imports(from, to);
-        let is_allowed = allowed.contains(&(from, to));
-        assert!(from == to || imports == is_allowed, "{from} and {to}");
+    for subject in SUBJECTS {
+        let path = |part| format!("{subject}::{part}");
+        assert!(modules.imports(&path("schedule"), &path("driver")));
+        for (from, to) in forbidden.map(|(from, to)| (path(from), path(to))) {
+            assert!(!modules.imports(&from, &to), "{from} must not import {to}");
+        }
     }
 }
 

@@ -1,0 +1,325 @@
+//! Decides which cases a test has. Hand-written cases, generated cases and a fault-free run of each
+//! lock operation are known from the start. The fault-free runs show which requests each operation
+//! sends, and each request then gets one case for each fault that applies to it.
+//!
+//! A fault-free run is called a recording, and a fault that hits one request is called a
+//! disturbance. A sequence is a hand-written case. A list is a generated case, which is named after
+//! its client moves, such as `A.acquire+B.wait`.
+//!
+//! This module also builds the combinations that `--thorough` adds, finds the cases that must run
+//! for a `--case` value, and corrects misspelt names.
+
+use fencepost_history::Mode;
+use fencepost_proxy::RequestId;
+
+use super::case::{Case, Injection, KEPT};
+use super::disturbances::{self, Position};
+use super::generate::{self, LENGTH};
+use super::polling::without_polls;
+use super::sequences::{self, Sequence};
+use crate::lock::{List, Lock, Need, Operation};
+use crate::selection::{Selection, is_pattern, matches};
+
+/// The maximum number of occurrences of one command that are disturbed in one operation.
+const MOST_OCCURRENCES: usize = 8;
+
+const ONE_TIME: &str = "the client sends the request only once";
+const TOO_OFTEN: &str = "the request has been disturbed eight times in this operation";
+const NO_ERROR_REPLY: &str = "the request has no error reply";
+
+impl Selection {
+    /// Whether `case` is selected, or must run to discover a selected case. A pattern never selects
+    /// a case that needs `--thorough`.
+    pub(crate) fn needs(&self, case: &Case) -> bool {
+        let id = case.id();
+        self.0.is_empty()
+            || self.0.iter().any(|word| {
+                if is_pattern(word) {
+                    !case.is_thorough() && (matches(word, &id) || may_reveal(case, &id, word))
+                } else {
+                    case.leads_to(word)
+                }
+            })
+    }
+}
+
+/// Whether `case`, whose name is `id`, records requests that are needed for cases that may match
+/// `pattern`. For example, `release` must run for the pattern `release/*/outage`.
+fn may_reveal(case: &Case, id: &str, pattern: &str) -> bool {
+    let Some((_, recorded)) = case.records() else {
+        return false;
+    };
+
+    // Only the part of the pattern before its first wildcard is compared.
+    let mut fixed = pattern.split(['*', '?', '[']).next().unwrap_or_default();
+    // Some cases of `release` also have a version with a kept lock object.
+    if case.records() == Some((Mode::Exclusive, Operation::Release)) {
+        fixed = fixed.strip_prefix(&format!("{KEPT}/")).unwrap_or(fixed);
+    }
+    // This is `shared/` for the recording `shared/release`, and empty for `release`.
+    let mode_prefix = &id[..id.rfind('/').map_or(0, |at| at + 1)];
+
+    Operation::ALL.iter().any(|operation| {
+        let needs_recording = *operation == recorded || operation.baseline() == Some(recorded);
+        let start = format!("{mode_prefix}{operation}/");
+        needs_recording && (start.starts_with(fixed) || fixed.starts_with(&start))
+    })
+}
+
+/// The cases that need no recorded requests. `modes` are those that the lock promises.
+pub(crate) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
+    let recordings = modes.iter().flat_map(|mode| {
+        Operation::ALL
+            .iter()
+            .filter(|op| !op.is_special() || *mode == Mode::Exclusive)
+            .map(|op| Case::of_operation((*mode, *op), Vec::new()))
+    });
+    let mut cases: Vec<Case> = recordings.collect();
+
+    let plain = sequences::all().filter(|sequence| is_thorough || !sequence.is_thorough);
+    cases.extend(plain.map(|sequence| Case::of_sequences(vec![sequence])));
+    for &mode in modes.iter().filter(|mode| **mode != Mode::Exclusive) {
+        let repeated = sequences::all().filter(|sequence| sequence.in_every_mode);
+        cases.extend(repeated.map(|sequence| Case {
+            mode,
+            ..Case::of_sequences(vec![sequence])
+        }));
+    }
+
+    if is_thorough {
+        for first in steps() {
+            cases.extend(steps().map(|second| Case::of_sequences(vec![first, second])));
+        }
+    }
+    cases
+}
+
+/// The sequences that run again with one lock object for all acquires.
+pub(crate) fn with_kept_objects() -> impl Iterator<Item = Case> {
+    let repeated = sequences::all().filter(|sequence| sequence.with_kept_object);
+    repeated.map(|sequence| Case {
+        keeps_object: true,
+        ..Case::of_sequences(vec![sequence])
+    })
+}
+
+/// The version of `case` with one lock object, if it makes an ordinary release fail. The object
+/// must then still be usable for the next acquire.
+pub(crate) fn failed_release_with_kept_object(case: &Case) -> Option<Case> {
+    let loses_message = |injection: &Injection| {
+        ["drop-request", "drop-response"].contains(&injection.disturbance.about().name)
+    };
+    let is_release = case.operation() == Some((Mode::Exclusive, Operation::Release));
+
+    (is_release && case.injections.iter().any(loses_message)).then(|| Case {
+        keeps_object: true,
+        ..case.clone()
+    })
+}
+
+/// The generated cases, except the lists that already exist as named sequences.
+pub(crate) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
+    let named: Vec<List> = sequences::all().filter_map(Sequence::list).collect();
+    let mut lists = generate::lists(lock, LENGTH + usize::from(is_thorough));
+    lists.retain(|list| !named.contains(list));
+    lists.into_iter().map(Case::of_list).collect()
+}
+
+/// Whether `id` names a case in which clients race, so that the order of events varies.
+pub(crate) fn is_race(id: &str) -> bool {
+    race(id).is_some()
+}
+
+/// Whether `id` names a race in which acquires are cancelled.
+pub(crate) fn is_cancel_race(id: &str) -> bool {
+    race(id).is_some_and(|race| race.needs.contains(&Need::Cancellation))
+}
+
+fn race(id: &str) -> Option<&'static Sequence> {
+    sequences::all().find(|sequence| sequence.is_race && sequence.name == id)
+}
+
+/// The steps, which are the sequences that `--thorough` also runs before another step or before a
+/// disturbed operation, as in `long-wait+second-name`.
+fn steps() -> impl Iterator<Item = &'static Sequence> {
+    sequences::all().filter(|sequence| sequence.is_step)
+}
+
+/// The words that can appear in case names, apart from modes and request numbers.
+pub(crate) fn words() -> impl Iterator<Item = &'static str> + Clone {
+    (Operation::ALL.iter().map(|word| word.name()))
+        .chain(
+            disturbances::ALL
+                .iter()
+                .flat_map(|d| d.about().name.split('/')),
+        )
+        .chain(sequences::all().flat_map(|sequence| sequence.name.split('/')))
+        .chain([KEPT])
+}
+
+/// `id` with its misspelt words corrected, if it has any.
+pub(crate) fn corrected(id: &str) -> Option<String> {
+    let correct = |part| fencepost_systems::refusal::nearest(part, words()).unwrap_or(part);
+    let parts: Vec<&str> = id.split('/').map(correct).collect();
+    Some(parts.join("/")).filter(|corrected| corrected != id)
+}
+
+/// `id` with `*` in place of its request number, if it has one.
+pub(crate) fn for_any_request(id: &str) -> Option<String> {
+    let mut parts: Vec<&str> = id.split('/').collect();
+    let number = parts.iter().position(|p| p.parse::<usize>().is_ok())?;
+    parts[number] = "*";
+    Some(parts.join("/"))
+}
+
+/// The cases that disturb the requests of one operation, grouped by whether they run.
+#[derive(Default)]
+pub(crate) struct Disturbed {
+    pub distinct: Vec<Case>,
+    /// Cases that repeat another case, and so run only with `--case` or `--thorough`.
+    pub duplicates: Vec<Case>,
+    /// Cases that cannot run. [`Case::omission`] gives the reason for each.
+    pub omitted: Vec<Case>,
+}
+
+/// One case for each disturbance of each of the `requests` of an operation. `baseline` holds the
+/// requests of [`Operation::baseline`], a simpler operation whose cases already cover the requests
+/// that both begin with.
+pub(crate) fn disturbed(
+    (mode, operation): (Mode, Operation),
+    requests: &[RequestId],
+    baseline: &[RequestId],
+) -> Disturbed {
+    let requests = &without_polls(operation, requests)[..];
+
+    // A request that a client sends only once in its life, such as `SCRIPT LOAD`, keeps its number.
+    // It is ignored when the position of another request is determined.
+    let regular = |request: &&RequestId| !request.is_one_time;
+    let numbered = (1..).zip(requests).filter(|(_, request)| regular(request));
+    let numbers: Vec<usize> = numbered.clone().map(|(number, _)| number).collect();
+
+    // `covered` is the number of the last request up to which this operation equals its baseline,
+    // or 0 if they have no common start.
+    let shared = (numbered.zip(baseline.iter().filter(regular))).take_while(|((_, a), b)| a == b);
+    let covered = shared.last().map_or(0, |((number, _), _)| number);
+
+    let mut cases = Disturbed::default();
+    for injection in injections(requests) {
+        let (number, disturbance) = (injection.number, injection.disturbance);
+        // A kill after a read is a duplicate of the kill before that read. That does not hold if
+        // the read is left to the baseline, which runs with the lock in another state. `previous`
+        // is therefore `None` if the previous request is covered.
+        let previous = requests[covered.min(number - 1)..number - 1].last();
+        let position = Position {
+            operation,
+            is_first: Some(&number) == numbers.first(),
+            is_last: Some(&number) == numbers.last(),
+            needs_own_case: number > covered && !operation.is_special(),
+            earlier_can_get_error: (requests[..number - 1].iter().filter(regular))
+                .any(|earlier| earlier.has_error_reply),
+            is_read: injection.request.is_read(),
+            follows_read: previous.filter(regular).is_some_and(RequestId::is_read),
+        };
+        if !disturbance.applies(&position) {
+            continue;
+        }
+
+        let omission = omission(&injection);
+        let case = Case::of_operation((mode, operation), vec![injection]);
+        if omission.is_some() {
+            cases.omitted.push(Case { omission, ..case });
+        } else if disturbance.is_duplicate(&position) {
+            cases.duplicates.push(case);
+        } else {
+            cases.distinct.push(case);
+        }
+    }
+    cases
+}
+
+/// The cases that disturb requests in later rounds of a polling loop. Earlier releases numbered
+/// those requests, so `--case` still accepts their names.
+pub(crate) fn later_polls(
+    (mode, operation): (Mode, Operation),
+    requests: &[RequestId],
+) -> Vec<Case> {
+    let numbered = without_polls(operation, requests).len();
+    injections(requests)
+        .filter(|injection| injection.number > numbered && omission(injection).is_none())
+        .map(|injection| Case::of_operation((mode, operation), vec![injection]))
+        .collect()
+}
+
+/// Variants of `case` that first run a step sequence or a short list. There are none unless `case`
+/// disturbs a renewal or a release, with a new lock object for each acquire.
+pub(crate) fn after_steps(case: &Case, lock: &Lock) -> Vec<Case> {
+    if case.keeps_object
+        || !matches!(case.operation(), Some((Mode::Exclusive, op)) if !op.acquires())
+    {
+        return Vec::new();
+    }
+    let after_step = |step| Case {
+        sequences: vec![step],
+        ..case.clone()
+    };
+    let after_list = |list| Case {
+        list: Some(list),
+        ..case.clone()
+    };
+    let named: Vec<List> = steps().filter_map(Sequence::list).collect();
+    let mut lists = generate::lists(lock, LENGTH - 1);
+    lists.retain(|list| list.leaves_holder() && !named.contains(list));
+    let after_lists = lists.into_iter().map(after_list);
+    steps().map(after_step).chain(after_lists).collect()
+}
+
+/// The cases that add a second disturbance to `case`, given the `requests` that followed its first.
+/// For example, `release/1/drop-response/1/interleave` delays the retry of a release. There are
+/// none unless `case` consists of one disturbance that has `allows_second_fault`.
+pub(crate) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
+    match (case.operation(), &case.injections[..]) {
+        (Some((mode, operation)), [first])
+            if first.disturbance.about().allows_second_fault
+                && case.sequences.is_empty()
+                && case.list.is_none()
+                && !case.keeps_object =>
+        {
+            injections(&without_polls(operation, requests))
+                .filter(|second| {
+                    second.disturbance.about().can_be_second_fault && omission(second).is_none()
+                })
+                .map(|second| Case::of_operation((mode, operation), vec![first.clone(), second]))
+                .collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The reason why `injection` cannot be applied to its request, or `None` if it can.
+fn omission(injection: &Injection) -> Option<&'static str> {
+    let request = &injection.request;
+    if request.is_one_time {
+        Some(ONE_TIME)
+    } else if request.occurrence > MOST_OCCURRENCES {
+        Some(TOO_OFTEN)
+    } else if injection.disturbance.about().needs_error_reply && !request.has_error_reply {
+        Some(NO_ERROR_REPLY)
+    } else {
+        None
+    }
+}
+
+/// Every combination of one of the `requests` with a disturbance.
+fn injections(requests: &[RequestId]) -> impl Iterator<Item = Injection> {
+    (1..).zip(requests).flat_map(move |(number, request)| {
+        disturbances::ALL.iter().map(move |disturbance| Injection {
+            number,
+            request: request.clone(),
+            disturbance: *disturbance,
+        })
+    })
+}
+
+#[cfg(test)]
+#[path = "plan_tests.rs"]
+mod tests;

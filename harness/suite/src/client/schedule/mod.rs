@@ -1,0 +1,25 @@
+//! Schedules the cases of a lock client: decides when each runs, in which worker processes, and
+//! whether it must run again.
+//!
+//! [`discover`] learns the lock's features. The [`queue`] then runs as many cases at once as the
+//! machine's capacity allows, while [`calibrate`] measures the lock's normal timing. The queue
+//! grows during the test, because each request that an operation is seen to send gets cases of its
+//! own. Each [`attempt`] at a case is saved as a folder. It is then appended to the
+//! [ledger](crate::engine::ledger), which decides whether the case runs again.
+
+mod attempt;
+mod calibrate;
+mod context;
+mod diagnose;
+pub(crate) mod discover;
+mod pool;
+mod queue;
+mod ranking;
+mod recordings;
+pub(crate) mod rivals;
+mod seating;
+pub(crate) mod session;
+mod spare;
+mod waiting;
+
+pub(crate) use self::session::test;

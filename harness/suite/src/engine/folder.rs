@@ -1,0 +1,411 @@
+//! Saves a finished test case in the folder format of `fencepost run`, so that the same checker can
+//! read it. This module also lists the checks whose violations do not fail a case, because they are
+//! inherent to leases or cost only time. `fencepost test` reports those violations as notes.
+//!
+//! One run of a case is an *attempt*, and each has a folder of its own. The *survey* is the initial
+//! trial of the lock. It is saved in the same way, but its folder is kept only if it goes wrong.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fencepost_checker::checks;
+use fencepost_checker::judge::judge_events;
+use fencepost_findings::causes::is_safety;
+use fencepost_findings::file::write_whole;
+use fencepost_history::run::{CaseKind, OwnStore, StoreFacts};
+use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
+use fencepost_nemesis::schedule::Span;
+use fencepost_reports::suite::{CaseResult, CaseStatus, Frame, TRACE_FILE, TraceLine};
+use fencepost_secrets::passwords::{mask_json_lines, masked};
+use fencepost_systems::scenario::Scenario;
+use fencepost_systems::system::Intervention;
+use fencepost_testbed::record;
+
+use super::ledger::{Attempt, is_proof};
+use super::{salvage, verdict};
+use crate::client::cases::{Case, Lease, Waiver};
+use crate::client::driver::ClientCase;
+use crate::lock::{Action, Actor, Lock, NO_SYSTEM, PERMITS, REALISTIC_LEASE};
+use crate::options::Options;
+use crate::servers::cases::FREED_FACTOR;
+use crate::workers::Cluster;
+use crate::workers::recorder::{Record, Recorder};
+
+/// The checks that a lock violates if it stays taken although nobody holds it.
+const OF_STUCK_LOCKS: [&str; 4] = [
+    checks::FREED_IN_TIME,
+    checks::FREED_IN_TIME_ORPHAN,
+    checks::FREED_IN_TIME_LEAK,
+    checks::USABLE,
+];
+
+/// Checks whose violations are notes. They are inherent to leases, or cost only time. A lost update
+/// or an accepted stale token still fails a case unless a pause or an expiry explains it. An early
+/// revocation is reported through `usable`.
+const NOT_FAILURES: [&str; 7] = [
+    checks::REVOKED_EARLY,
+    checks::LOST_UPDATE,
+    checks::STALE_FENCE_ACCEPTED,
+    checks::AVAILABLE,
+    checks::LOST_EARLY,
+    checks::HERD,
+    checks::COVERAGE,
+];
+
+/// The checks of client behaviour, which do not fail a server case.
+const OF_CLIENTS: [&str; 3] = [
+    checks::DOUBLE_HOLDER_CLIENT,
+    checks::RETURNS_IN_TIME,
+    checks::DEADLOCK,
+];
+
+/// The settings of a case, in the form that `run.json` records.
+fn scenario(options: &Options, name: String, about: String, lock: &Lock) -> Scenario {
+    let mut s = Scenario {
+        name,
+        about,
+        system: options.system.clone().unwrap_or_else(|| NO_SYSTEM.into()),
+        host: options.host,
+        workers: Actor::SLOTS.len() as u32,
+        clients: 2,
+        timeout: Span::Fixed(lock.timeout()),
+        params: options.params.clone(),
+        expect: NOT_FAILURES
+            .map(|check| (check.into(), Expected::Any))
+            .into(),
+        ..Scenario::default()
+    };
+    s.lease.ttl = Span::Fixed(lock.lease);
+    (s.load.rate, s.load.locks) = (0.0, 1);
+    (s.load.duration, s.load.calm) = (Span::Fixed(Duration::ZERO), Span::Fixed(Duration::ZERO));
+    s.allow.recovery = Span::Fixed(lock.expiry() * 2);
+    s.allow.min_grants = 1;
+    s
+}
+
+/// The case name for the initial trial of the lock, which is reported only if it goes wrong.
+pub const SURVEY: &str = "survey";
+
+/// The maximum length of a case's name in its folder name, because file systems limit names.
+const LONGEST_NAME: usize = 200;
+
+/// Chooses an unused folder under `test` for an attempt at `planned`, and returns its path.
+pub(crate) fn assign(test: &Path, planned: &mut CaseResult) -> PathBuf {
+    let name = planned.id.clone();
+    assign_named(test, &name, planned)
+}
+
+/// Like [`assign`], but the folder is named after `name`. If `cases/NAME` exists, the next choices
+/// are `cases/NAME-attempt-2`, `cases/NAME-attempt-3` and so on.
+pub(crate) fn assign_named(test: &Path, name: &str, planned: &mut CaseResult) -> PathBuf {
+    let name = name.replace(['/', ':'], "-");
+    let name: String = name.chars().take(LONGEST_NAME).collect();
+    let later = (2..).map(|number| format!("cases/{name}-attempt-{number}"));
+    let mut names = std::iter::once(format!("cases/{name}")).chain(later);
+    let folder = names
+        .find(|name| !test.join(name).exists())
+        .unwrap_or_default();
+    test.join(planned.folder.insert(folder))
+}
+
+/// Writes the folder of one attempt: its settings, history, trace and evidence.
+pub(crate) struct Folder<'a> {
+    options: &'a Options,
+    cluster: &'a Cluster,
+    lock: Lock,
+    scenario: Scenario,
+    /// The further checks that do not fail this particular case.
+    waiver: Option<Waiver>,
+    dir: PathBuf,
+    /// The worker's own store, if the case is about that.
+    store: Option<OwnStore>,
+    /// The case's result before it has run, which has its name and description.
+    planned: CaseResult,
+}
+
+impl<'a> Folder<'a> {
+    /// Prepares to save an attempt in `dir`, the folder that [`assign`] has chosen for `planned`.
+    pub(crate) fn new(
+        options: &'a Options,
+        cluster: &'a Cluster,
+        lock: &Lock,
+        planned: CaseResult,
+        dir: &Path,
+    ) -> Folder<'a> {
+        let mut scenario = scenario(
+            options,
+            planned.id.clone(),
+            planned.description.clone(),
+            lock,
+        );
+        scenario.load.workload = Workload::Lock;
+        Folder {
+            options,
+            cluster,
+            lock: lock.clone(),
+            scenario,
+            waiver: None,
+            store: None,
+            dir: dir.into(),
+            planned,
+        }
+    }
+
+    /// Adapts the settings to a client case: its mode, its waived checks and its time limits.
+    pub(crate) fn for_client(mut self, case: &Case, lock: &Lock) -> Folder<'a> {
+        self.planned.includes = case.smaller_cases();
+        let s = &mut self.scenario;
+        (s.mode, self.waiver) = (case.mode, case.waiver(lock));
+        let waived = self.waiver.iter().flat_map(|w| w.checks);
+        s.expect
+            .extend(waived.map(|check| ((*check).into(), Expected::Any)));
+
+        // An operator that guesses may delete only a part of the lock. If the remaining keys block
+        // the lock, the case does not apply, and the client is not to blame.
+        let deletion = Action::Intervene(Intervention::Delete);
+        if case.actions(lock).contains(&deletion) && lock.operator.guesses_keys() {
+            s.expect
+                .extend(OF_STUCK_LOCKS.map(|check| (check.into(), Expected::Any)));
+        }
+
+        if case.mode == Mode::Semaphore {
+            s.permits = PERMITS;
+        }
+        // A lock that its holder has given up may stay taken for the rest of that holder's lease.
+        if case.lease() == Lease::Realistic {
+            s.allow.recovery = Span::Fixed((lock.expiry() + REALISTIC_LEASE) * 2);
+        }
+        if case.actions(lock).contains(&Action::BeginWrite) {
+            s.load.workload = Scenario::default().load.workload;
+        }
+        self
+    }
+
+    /// Adapts the settings to a server case, which checks the service and not its client.
+    pub(crate) fn for_servers(mut self, lock: &Lock) -> Folder<'a> {
+        let s = &mut self.scenario;
+
+        // The checks of client behaviour are waived, with one exception. If a lock renews
+        // automatically, `DOUBLE_HOLDER_CLIENT` still counts, because a lost renewal shows only in
+        // the client's claims.
+        let is_of_client =
+            |check: &&str| *check != checks::DOUBLE_HOLDER_CLIENT || !lock.facts.self_renewing;
+        let of_clients = OF_CLIENTS.into_iter().filter(is_of_client);
+        s.expect
+            .extend(of_clients.map(|check| (check.into(), Expected::Any)));
+        s.expect
+            .insert(checks::REVOKED_EARLY.into(), Expected::NotViolated);
+        s.load.workload = Scenario::default().load.workload;
+        s.allow.freed_factor = FREED_FACTOR.into();
+        s.allow.recovery = Span::Fixed(lock.expiry() * FREED_FACTOR);
+        self
+    }
+
+    /// Adapts the settings to a case of the worker's own store. Its holders ignore their deadlines,
+    /// so of the lock's checks only those count whose violation would defeat any store.
+    pub(crate) fn for_store(mut self, store: OwnStore) -> Folder<'a> {
+        let counts = |name: &str| {
+            checks::OF_THE_STORE.contains(&name)
+                || name == checks::FENCE_MONOTONIC
+                || (name == checks::DOUBLE_HOLDER_SERVICE && self.lock.facts.lease)
+        };
+        let waived = checks::result_names().filter(|name| !counts(name) && !store.without_lock);
+        self.scenario.expect = waived.map(|name| (name.into(), Expected::Any)).collect();
+        self.scenario.load.workload = Workload::Register;
+        self.store = Some(store);
+        self
+    }
+
+    /// The contents of `run.json` for what has been recorded so far.
+    fn run_file(&self, recorded: &Record) -> RunFile {
+        let Folder {
+            options,
+            cluster,
+            scenario,
+            ..
+        } = self;
+        let command = self.planned.repeat.clone();
+        let facts = self.lock.facts.clone();
+        let mut run = record::describe(scenario, facts, &cluster.run_id, 0, command);
+        run.foreign_worker = cluster.foreign_worker;
+        run.fence_declared = self.lock.fence_declared;
+        run.rules.set_case(if options.servers {
+            CaseKind::Server
+        } else {
+            CaseKind::Client
+        });
+        if let Some(own) = &self.store {
+            run.store = StoreFacts::of_own(own.clone());
+        }
+        run.slots = recorded.slots.clone();
+        run.workers = run.slots.len() as u32;
+        run.faults_planned = recorded.faults as u64;
+        run.nodes = options
+            .servers
+            .then_some(cluster.env.as_ref().map_or(0, |env| env.nodes.len() as u64));
+        if scenario.mode != Mode::Semaphore && self.lock.promised.shared {
+            (run.mode, run.modes) = (Mode::Exclusive, vec![Mode::Exclusive, Mode::Shared]);
+        }
+        run
+    }
+
+    /// Whether the history so far has a safety violation.
+    pub(crate) fn is_violated(&self, recorded: &Record) -> bool {
+        let verdict = judge_events(&self.run_file(recorded), &recorded.events);
+        (verdict.checks.iter()).any(|(name, check)| is_safety(name) && !check.as_expected())
+    }
+
+    /// Saves enough that the folder can be checked if the controller dies from now on.
+    pub(crate) fn begin(&self, recorder: &mut Recorder) {
+        let run = self.run_file(&recorder.snapshot());
+
+        // `finish` writes to the same folder, and reports the error.
+        let _ = std::fs::create_dir_all(&self.dir)
+            .and_then(|()| salvage::begin_attempt(&self.dir, &self.planned))
+            .and_then(|()| record::write(&self.dir, &run, &self.scenario))
+            .and_then(|()| recorder.history.save_continuously(&self.dir));
+    }
+
+    /// Names the code that sent the request which the case has disturbed, if that is known.
+    pub(crate) fn set_source(&mut self, frames: &[Frame]) {
+        if !frames.is_empty() {
+            self.planned.source.get_or_insert_default().frames = frames.to_vec();
+        }
+    }
+
+    /// Saves and checks an attempt. `is_finished` is false if it was cancelled. If the folder
+    /// cannot be saved or checked, the attempt's status is an error.
+    pub(crate) fn finish(
+        &self,
+        mut recorded: Record,
+        trace: &[TraceLine],
+        is_finished: bool,
+    ) -> Attempt {
+        let mut planned = self.planned.clone();
+        planned.notes.append(&mut recorded.notes);
+        let saved = self.save(recorded, trace, is_finished);
+        let saved = saved.map_err(|e| format!("{}: {e}", self.dir.display()));
+        let examined =
+            saved.and_then(|()| verdict::examine(&self.dir, planned.clone(), self.waiver));
+
+        let mut attempt = examined.unwrap_or_else(|why| {
+            (planned.status, planned.reason) = (CaseStatus::Error, why);
+            Attempt::of(planned)
+        });
+        if !is_finished {
+            attempt.cut_short();
+        }
+        attempt
+    }
+
+    /// Writes the history, the trace, the evidence, this case's part of the reference store's log,
+    /// and finally `run.json`.
+    fn save(&self, mut recorded: Record, trace: &[TraceLine], is_finished: bool) -> io::Result<()> {
+        let (mut run, dir) = (self.run_file(&recorded), &self.dir);
+        run.ended = Some(record::now());
+        run.failure = recorded.failure.clone();
+        run.status = match run.failure {
+            _ if !is_finished => Status::Interrupted,
+            Some(_) => Status::Failed,
+            None => Status::Complete,
+        };
+
+        // The history has a placeholder for the baseline, which is the lock's normal timing.
+        // Replace it with the measurement, or remove it if there is none.
+        let baseline = self.lock.measured.baseline.get();
+        let events = &mut recorded.events;
+        if let Some(at) = events.iter().position(|e| Baseline::of(e).is_some()) {
+            match baseline {
+                Some(measured) => events[at].value = measured.to_event().value,
+                None => drop(events.remove(at)),
+            }
+        }
+
+        let mut lines = Vec::new();
+        for event in &recorded.events {
+            fencepost_history::json::write_event(&mut lines, event);
+        }
+        mask_json_lines(&mut lines);
+        write_whole(&dir.join("history.jsonl"), lines)?;
+
+        let mut lines = Vec::new();
+        for line in trace {
+            serde_json::to_writer(&mut lines, line)?;
+            lines.push(b'\n');
+        }
+        mask_json_lines(&mut lines);
+        write_whole(&dir.join(TRACE_FILE), lines)?;
+        masked(recorded.evidence).write(dir)?;
+
+        // All cases share one reference store, so only the lines about this case's locks are kept.
+        if self.scenario.load.workload != Workload::Lock && self.store.is_none() {
+            let log = std::fs::read_to_string(&self.cluster.store_log)?;
+            let lines = log.split_inclusive('\n');
+            let own = lines.filter(|line| line.contains(&*recorded.prefix));
+            write_whole(&dir.join("store.jsonl"), own.collect::<String>())?;
+        }
+        record::write(dir, &run, &self.scenario)
+    }
+}
+
+/// The initial result for the survey, which is the trial of the lock before the cases run.
+pub(crate) fn planned_survey(options: &Options, method: &str) -> CaseResult {
+    let about = "The test tries the lock out, to learn its features and its timing.";
+    let mut planned = CaseResult::new(SURVEY, about.into(), method);
+    planned.repeat = options.command(&options.cases.0);
+    planned
+}
+
+impl<'a> Folder<'a> {
+    /// Creates the survey's folder, and starts to save the history of `probe` in it.
+    pub(crate) fn of_probe(
+        options: &'a Options,
+        cluster: &'a Cluster,
+        probe: &mut ClientCase,
+        test: &Path,
+    ) -> Folder<'a> {
+        let mut planned = planned_survey(options, "acquire");
+
+        // The survey does what the cases `acquire`, `renew` and `release` do. A known bug of one of
+        // them therefore fails the survey too, and not by chance.
+        planned.includes = ["acquire", "renew", "release"].map(String::from).into();
+        let dir = assign(test, &mut planned);
+        let mut folder = Folder::new(options, cluster, &probe.lock, planned, &dir);
+        // A client case does not check this either.
+        folder
+            .scenario
+            .expect
+            .insert(checks::REVOKED_EARLY.into(), Expected::Any);
+        folder.set_source(&probe.seen.sent_from);
+        folder.begin(&mut probe.recorder);
+        folder
+    }
+
+    /// Saves the initial trial of the lock only if it shows a safety violation, a crash, or a hang
+    /// without a fault. The other checks need the timing that this trial measures.
+    pub(crate) fn finish_survey(
+        &self,
+        recorded: Record,
+        trace: &[TraceLine],
+        is_finished: bool,
+    ) -> Option<Attempt> {
+        let had_fault = recorded.faults > 0;
+        let lost_worker = is_finished && !had_fault && recorded.failure.is_some();
+        let mut attempt = self.finish(recorded, trace, is_finished);
+        attempt.violations.retain(|found| {
+            let hangs = found
+                .result
+                .failure
+                .iter()
+                .any(|f| f.check == checks::RETURNS_IN_TIME);
+            is_proof(&found.result) || (hangs && !had_fault && found.excuse.is_none())
+        });
+
+        if attempt.violations.is_empty() && !lost_worker {
+            let _ = std::fs::remove_dir_all(&self.dir);
+            return None;
+        }
+        Some(attempt)
+    }
+}

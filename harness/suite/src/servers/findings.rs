@@ -1,0 +1,89 @@
+//! Describes the failure of a server case from its saved folder: the violation, the lock that it
+//! concerns, and the kinds of fault that came before it.
+
+use fencepost_checker::checks;
+use fencepost_checker::verdict::CheckResult;
+use fencepost_findings::NO_FAULT;
+use fencepost_history::RunFile;
+use fencepost_reports::suite::{Evidence, Failure, SERVICE};
+
+use super::cases::{FAILOVER, ServerFault};
+
+/// Builds the `Failure` for a check that a server case violated on `lock`. `check` is the check's
+/// name, and `result` is what the checker found.
+pub(crate) fn describe(
+    run: &RunFile,
+    (check, result): (&str, &CheckResult),
+    lock: Option<&str>,
+    evidence: &Evidence,
+) -> Failure {
+    // If the checker gives no time for the violation, the last step of its counterexample counts.
+    let time = result.details.at.map(|at| at.time);
+    let time = time.or(result.story.iter().map(|step| step.time).max());
+    let mut failure = Failure::new(
+        check,
+        SERVICE,
+        result.reason.clone(),
+        time.unwrap_or(i64::MAX),
+    );
+
+    // Without a lease, a release that finds the lock held proves that it was held all along. The
+    // failure is therefore reported as two holders.
+    if check == checks::OWNER_ONLY && !run.system.lease {
+        failure.check = checks::DOUBLE_HOLDER_SERVICE.into();
+    }
+    failure.symptom = result.details.symptom;
+    failure.server.response = evidence
+        .response
+        .clone()
+        .filter(|_| check == checks::SERVERS_RUN_ON);
+    failure.lock = lock.map(Into::into);
+
+    // Record the last crash point and the last power cut before the failure. A crash point is a
+    // disk operation at which a server was made to crash.
+    let mut points = evidence.crash_points.iter();
+    failure.server.crash_point = points.rfind(|point| point.time <= failure.time).cloned();
+    let last_cut = evidence
+        .power_cuts
+        .iter()
+        .rfind(|(time, _)| *time <= failure.time);
+    failure.server.lost = last_cut.map(|(_, lost)| lost.clone());
+    failure.server.services.clone_from(&evidence.services);
+
+    // Name the kinds of fault before the failure, as in `kill+partition`. The case's own come
+    // first. They are followed by those that the audit, the final check of all locks, injected to
+    // change the leader.
+    let case_kinds = evidence.faults_at(failure.time);
+    let mut all_kinds = case_kinds.clone();
+    for (time, kind) in &evidence.audit_faults {
+        if *time <= failure.time && !all_kinds.contains(&kind.as_str()) {
+            all_kinds.push(kind);
+            failure.server.audit_faults.push(kind.clone());
+        }
+    }
+    failure.fault = Some(if all_kinds.is_empty() {
+        NO_FAULT.into()
+    } else {
+        all_kinds.join("+")
+    });
+
+    // If a lost write would explain the failure, name the guarantee that would have prevented it.
+    failure.server.unpromised = unpromised(run, &case_kinds)
+        .filter(|_| failure.is_loss())
+        .map(Into::into);
+    failure
+}
+
+/// The guarantee that the service lacks, if faults of these `kinds` may lose a write without it.
+fn unpromised(run: &RunFile, kinds: &[&str]) -> Option<&'static str> {
+    use ServerFault::{Isolate, Kill, Pause, PowerCut, Stall};
+    let has = |faults: &[ServerFault]| faults.iter().any(|fault| kinds.contains(&fault.kind()));
+    let may_fail_over = kinds.contains(&FAILOVER) || has(&[Isolate, Pause, Kill, Stall]);
+    if !run.system.durable && has(&[Kill, PowerCut]) {
+        Some("that acknowledged writes survive a crash (see the promise `durable`)")
+    } else if run.system.asynchronous && may_fail_over {
+        Some("that acknowledged writes survive a failover (see the promise `asynchronous`)")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,13 @@
+//! Performs the actions of a case that tests a worker's own store.
+//!
+//! | file | job |
+//! |---|---|
+//! | `state` | the state of a case, and how a holder works through its calls |
+//! | `actions` | stops a holder, lets the other overtake it, and records the evidence |
+//! | `trace` | what is saved with the history |
+
+mod actions;
+mod state;
+mod trace;
+
+pub(crate) use self::state::{Holders, StoreDriver};

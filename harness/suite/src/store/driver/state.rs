@@ -1,0 +1,375 @@
+//! Holds the state of a store case, and lets each of its two holders work through its calls.
+//!
+//! A *holder* is A or B, each in a process of its own. It makes its calls one after another, until
+//! it has none left, the proxy stops one of its requests, or it has to wait for the other holder.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost_history::{F, Mode, Refusal};
+use fencepost_nemesis::Handle;
+use fencepost_proxy::{Background, Exchange, RequestId, StopAt};
+use fencepost_reports::suite::Frame;
+use fencepost_workloads::protocol::{Answer, Item, Tokens};
+
+use crate::lock::Actor::{A, B};
+use crate::lock::{Actor, Lock, Name};
+use crate::store::cases::{Move, Requests};
+use crate::workers::proof::Stop;
+use crate::workers::recorder::{Call, CallRecord, Outcome, Recorder, Request};
+use crate::workers::trace::OTHER;
+use crate::workers::{Cluster, Process, Worker, WorkerSpec, now};
+
+/// The longest time for one call to the store. Workers get it as their timeout, so that a stopped
+/// request is not given up.
+const CALL_LIMIT: Duration = Duration::from_secs(30);
+/// The longest time for a call that nothing disturbs.
+const UNDISTURBED_LIMIT: Duration = Duration::from_secs(10);
+/// The message with which a client of PostgreSQL closes its connection. The client does not wait
+/// for it, so it may pass the proxy only after its call has returned.
+const GOODBYE: &str = "TERMINATE";
+/// A request counts as blocked if the server has not responded for this long.
+pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(250);
+/// A call that sends this many more requests than any undisturbed one is polling.
+const POLLING_REQUESTS: usize = 4;
+/// How often the proxies are looked at while no worker reports anything.
+const TICK: Duration = Duration::from_millis(2);
+
+/// The processes of the two holders. They serve one case at a time.
+pub(crate) struct Holders {
+    pub tokens: Tokens,
+    workers: [Arc<Worker>; 2],
+}
+
+impl Holders {
+    /// Starts both processes. `logs` are the paths of their logs.
+    pub(crate) async fn start(
+        cluster: &Cluster,
+        lock: &Lock,
+        tokens: Tokens,
+        logs: [std::path::PathBuf; 2],
+    ) -> Result<Holders, String> {
+        let start = async |actor: Actor| {
+            let spec = WorkerSpec {
+                number: actor.worker(),
+                clients: 1,
+                ttl: lock
+                    .ttl
+                    .or((tokens == Tokens::Chosen).then_some(lock.lease)),
+                timeout: CALL_LIMIT,
+                log: logs[actor.worker()].clone(),
+                // A pause can come just after any check of the deadline, so only the store counts.
+                params: [("deadline_check".into(), false.into())]
+                    .into_iter()
+                    .collect(),
+                own_store: Some(tokens),
+                ..WorkerSpec::default()
+            };
+            let (worker, _) = cluster.start_worker(spec).await?;
+            Ok::<_, String>(worker)
+        };
+        let (a, b) = tokio::try_join!(start(A), start(B))?;
+        Ok(Holders {
+            tokens,
+            workers: [a, b],
+        })
+    }
+
+    pub(crate) fn can_serve_again(&self) -> bool {
+        self.workers.iter().all(|worker| worker.can_serve_again())
+    }
+
+    pub(crate) fn of(&self, actor: Actor) -> &Arc<Worker> {
+        &self.workers[actor.worker()]
+    }
+}
+
+/// A call that a holder has yet to make.
+pub(super) struct Planned {
+    pub call: Move,
+    pub name: Name,
+    /// The request at which the proxy stops it.
+    pub trap: Option<RequestId>,
+}
+
+#[derive(Default)]
+pub(super) struct Holder {
+    pub planned: VecDeque<Planned>,
+    pub open: Option<Call>,
+    /// The value of its last write.
+    written: Option<Item>,
+    /// The value that it last read or wrote.
+    value: Option<Item>,
+    /// Its last response from the store.
+    pub response: Option<Answer>,
+    /// The fault that holds its traffic back, and the fault that has paused it.
+    pub delay: Option<usize>,
+    pub pause: Option<usize>,
+}
+
+/// Why a holder makes no further call.
+pub(super) enum Halt {
+    Finished,
+    /// The proxy holds back this exchange.
+    Trapped(usize),
+    /// It waits for the other holder, which is in the middle of a call.
+    Blocked,
+}
+
+pub(crate) struct StoreDriver<'a> {
+    pub recorder: Recorder,
+    /// The requests of each read and write that has returned, in order.
+    pub sent: Vec<Vec<RequestId>>,
+    /// If this is `Some`, it gets the call stack with which A stops at a request.
+    pub stack: Option<Vec<Frame>>,
+    /// Whether an error of the store is only a note, because the case's tokens are huge.
+    pub has_huge_tokens: bool,
+    pub(super) cluster: &'a Cluster,
+    pub(super) lock: &'a Lock,
+    pub(super) processes: &'a Holders,
+    pub(super) requests: &'a Requests,
+    /// The jump of the store's clock, while it lasts.
+    pub(super) skew: Option<Box<dyn Handle>>,
+    call_limit: Duration,
+    holders: [Holder; 2],
+    /// The tokens of the next grants, if Fencepost chooses them.
+    tokens: VecDeque<u64>,
+    last_value: i64,
+}
+
+impl<'a> StoreDriver<'a> {
+    /// Prepares a case whose lock has the name `prefix`. `tokens` are those of its grants, in
+    /// order.
+    pub(crate) fn new(
+        (cluster, lock): (&'a Cluster, &'a Lock),
+        processes: &'a Holders,
+        requests: &'a Requests,
+        prefix: &str,
+        tokens: VecDeque<u64>,
+    ) -> StoreDriver<'a> {
+        let granularity = Duration::from_millis(lock.facts.granularity_ms);
+        let mut recorder = Recorder::new(prefix, Actor::ALL.into(), granularity);
+        recorder.keeps_claims = processes.tokens == Tokens::Granted;
+        for actor in [A, B] {
+            let ttl = lock.ttl.filter(|_| processes.tokens == Tokens::Granted);
+            recorder.seat(&[actor], processes.of(actor).clone(), 0, ttl);
+        }
+
+        StoreDriver {
+            recorder,
+            sent: Vec::new(),
+            stack: None,
+            has_huge_tokens: false,
+            cluster,
+            lock,
+            processes,
+            requests,
+            skew: None,
+            call_limit: CALL_LIMIT,
+            holders: Default::default(),
+            tokens,
+            last_value: 0,
+        }
+    }
+
+    /// Makes the driver give up a call sooner, because nothing will disturb it.
+    pub(crate) fn undisturbed(self) -> Self {
+        StoreDriver {
+            call_limit: UNDISTURBED_LIMIT,
+            ..self
+        }
+    }
+
+    pub(super) fn holder(&mut self, actor: Actor) -> &mut Holder {
+        &mut self.holders[actor.worker()]
+    }
+
+    /// The responses to all reads or to all writes, in the order of their calls.
+    pub(crate) fn responses(&self, f: F) -> Vec<Answer> {
+        let calls = self.recorder.calls.iter().filter(|call| call.f == f);
+        Vec::from_iter(calls.filter_map(|call| Some(call.result.as_ref()?.1.clone())))
+    }
+
+    /// The first acquire, read or write that has ended in an error. A rejection is none.
+    pub(crate) fn first_error(&self) -> Option<(&CallRecord, &str)> {
+        let mut calls = self
+            .recorder
+            .calls
+            .iter()
+            .filter(|call| call.f != F::Release);
+        calls.find_map(|call| match &call.result {
+            Some((_, Answer::Fail(why) | Answer::Info(why))) if !Refusal::StaleFence.is(why) => {
+                Some((call, &**why))
+            }
+            _ => None,
+        })
+    }
+
+    /// Waits for a report of a worker, or for a moment.
+    pub(super) async fn tick(&mut self) -> Result<(), Stop> {
+        let _ = tokio::time::timeout(TICK, poll_fn(|cx| self.recorder.poll_report(cx))).await;
+        (self.recorder.failure.clone()).map_or(Ok(()), |why| Err(Stop::Missing(why)))
+    }
+
+    /// Lets a holder make its planned calls, for as long as it can.
+    pub(super) async fn advance(&mut self, actor: Actor) -> Result<Halt, Stop> {
+        loop {
+            let call = match self.holder(actor).open {
+                Some(call) => call,
+                None => match self.holder(actor).planned.pop_front() {
+                    Some(planned) => self.begin(actor, planned)?,
+                    None => return Ok(Halt::Finished),
+                },
+            };
+            if let Some(halt) = self.follow(actor, call).await? {
+                return Ok(halt);
+            }
+        }
+    }
+
+    fn begin(&mut self, actor: Actor, planned: Planned) -> Result<Call, Stop> {
+        let key = match planned.name {
+            Name::Lock => self.recorder.prefix.to_string(),
+            Name::Other => format!("{}{OTHER}1", self.recorder.prefix),
+        };
+        let trap = planned.trap.map(|request| (request, StopAt::Request));
+        let proxy = self.processes.of(actor).proxy();
+        proxy.capture().scope.background = self.background();
+        proxy.set_trap(trap);
+
+        let request = match planned.call {
+            Move::Acquire => Request::Acquire {
+                mode: Mode::Exclusive,
+                leases: 1,
+                wait: self.acquire_limit(),
+            },
+            Move::Read => Request::Read,
+            Move::Write => {
+                self.last_value += 1;
+                let value = Item::Int(self.last_value);
+                self.holder(actor).written = Some(value.clone());
+                Request::Write {
+                    value,
+                    prev: self.holder(actor).value.clone(),
+                    is_slow: false,
+                }
+            }
+            Move::Release => Request::Release,
+        };
+
+        let call = match (self.processes.tokens, planned.call) {
+            (Tokens::Chosen, Move::Acquire) => {
+                let token = self.tokens.pop_front();
+                let token = token.expect("invariant: a case has a token for each of its grants");
+                self.recorder.grant(actor, &key, request, token)
+            }
+            (Tokens::Chosen, Move::Release) => self.recorder.end_grant(actor, &key),
+            _ => self.recorder.send(actor, &key, request),
+        }?;
+        self.holder(actor).open = Some(call);
+        Ok(call)
+    }
+
+    /// The requests that are no part of a read or a write: a goodbye, and the lock's renewals and
+    /// polls. The store may send the same requests as those, so the survey must record everything.
+    fn background(&self) -> Background {
+        let mut tasks = vec![vec![GOODBYE.to_owned()]];
+        let is_surveyed = !self.requests.is_empty();
+        if is_surveyed && self.processes.tokens == Tokens::Granted {
+            let renewal = self.lock.renewal.iter();
+            tasks.push(Vec::from_iter(renewal.map(|id| id.signature.clone())));
+            tasks.push(self.lock.polls.clone());
+        }
+
+        let own = self.requests.values().flatten();
+        Background {
+            tasks,
+            own: Vec::from_iter(own.map(|id| id.signature.clone())),
+        }
+    }
+
+    /// How long an acquire may wait. That covers the old holder's lease and any wait of the case.
+    fn acquire_limit(&self) -> Duration {
+        self.lock.timeout() * 4 + Duration::from_secs(2)
+    }
+
+    /// Waits for an open call. Returns `None` if it has returned.
+    async fn follow(&mut self, actor: Actor, call: Call) -> Result<Option<Halt>, Stop> {
+        let other = if actor == A { B } else { A };
+        let (began, proxy) = (now(), self.processes.of(actor).proxy());
+        loop {
+            if let Some(answer) = self.recorder.calls.answer(call).cloned() {
+                return self.returned(actor, call, answer).map(|()| None);
+            }
+            if let Some(exchange) = proxy.capture().trapped {
+                return Ok(Some(Halt::Trapped(exchange)));
+            }
+
+            let (record, waited) = (&self.recorder.calls[call], now() - began);
+            // A holder that was waiting for this one may have reached its trap since.
+            let is_other_stopped = self.processes.of(other).proxy().capture().trapped.is_some();
+            if is_other_stopped && self.is_blocked(record, waited) {
+                return Ok(Some(Halt::Blocked));
+            }
+            if waited > record.wait + self.call_limit {
+                let why = format!("{actor}'s {} did not return within {waited:.0?}", record.f);
+                self.recorder.abandon(call, why.clone());
+                return Err(Stop::Missing(why));
+            }
+            self.tick().await?;
+        }
+    }
+
+    /// Whether the proxy shows that a call is waiting at the server or is polling it. An acquire
+    /// does either until the old lease has ended, so it must have outlasted that.
+    fn is_blocked(&self, call: &CallRecord, waited: Duration) -> bool {
+        if call.f == F::Acquire {
+            let granularity = Duration::from_millis(self.lock.facts.granularity_ms);
+            return waited > self.lock.timeout() + granularity + BLOCKED_AFTER;
+        }
+
+        let capture = self.processes.of(call.actor).proxy().capture();
+        let is_unanswered = |exchange: &Exchange| {
+            let is_old = (exchange.forwarded).is_some_and(|at| at.elapsed() > BLOCKED_AFTER);
+            is_old && !capture.is_done(exchange)
+        };
+        let exchanges = &capture.exchanges[call.first_exchange..];
+        let usual = self.requests.values().map(Vec::len).max().unwrap_or(0);
+        let is_polling = exchanges.len() >= usual + POLLING_REQUESTS;
+        waited > BLOCKED_AFTER && (is_polling || exchanges.iter().any(is_unanswered))
+    }
+
+    fn returned(&mut self, actor: Actor, call: Call, answer: Answer) -> Result<(), Stop> {
+        let CallRecord {
+            f, first_exchange, ..
+        } = self.recorder.calls[call];
+        self.holder(actor).open = None;
+        match (f, &answer) {
+            (F::Acquire, Answer::Granted(_)) | (F::Release, _) => return Ok(()),
+            (F::Acquire, _) => {
+                let outcome = Outcome::Returned(answer);
+                return Err(Stop::Missing(format!(
+                    "{actor} {outcome} when it acquired the lock"
+                )));
+            }
+            _ => {}
+        }
+
+        let proxy = self.processes.of(actor).proxy();
+        self.sent
+            .push(proxy.capture().requests(first_exchange, false));
+
+        let holder = self.holder(actor);
+        match &answer {
+            Answer::Value(value) => holder.value = value.clone(),
+            Answer::Done => holder.value = holder.written.take(),
+            // Without a value, the holder has nothing to update.
+            _ if f == F::Read => holder.planned.retain(|next| next.call != Move::Write),
+            _ => {}
+        }
+        holder.response = Some(answer);
+        Ok(())
+    }
+}
