@@ -58,26 +58,11 @@ pages! {
 
 /// The sections that have a name of their own, each with its page and its second-level heading.
 pub(super) const SECTIONS: &[(&str, &str, &str)] = &[
-    ("application-logs", "checking-a-history", "Application logs"),
-    ("choosing", "manual", "Guides"),
-    ("disks", "track-record", "Disk failures"),
-    ("findings", "results", "The findings of a run"),
-    (
-        "hunt-and-shrink",
-        "running-under-faults",
-        "Hunting and shrinking",
-    ),
-    ("jepsen", "checking-a-history", "Histories from other tools"),
     ("known-findings", "results", "Known findings"),
     ("leader-election", "kits", "Leader election"),
     ("many-machines", "docker", "Several machines"),
-    ("patterns", "scenario", "Patterns built on locks"),
     ("promises", "checks", "Promises"),
-    ("reading-a-report", "results", "Reading a report"),
-    ("risk-and-bench", "design-review", "Risk and speed"),
     ("s3", "lock-clients", "Locks on S3"),
-    ("scenarios", "scenario", "Built-in scenarios"),
-    ("secrets", "history-format", "Secrets"),
     ("your-own", "docker", "Your own cluster"),
 ];
 
