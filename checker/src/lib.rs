@@ -67,6 +67,7 @@ mod search;
 pub mod store;
 mod streamed;
 pub mod tried;
+mod upgrade;
 pub mod verdict;
 mod vocabulary;
 

@@ -123,6 +123,19 @@ pub struct VerdictFile {
     /// none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tried: Vec<Tried>,
+    /// Present if a user's lock returned no fencing token, and that limits the checks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_token: Option<MissingToken>,
+}
+
+/// What it meant for a run that its lock returned no fencing token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissingToken {
+    /// Whether `lost-update` was waived during a fault, because no store could reject a late
+    /// write.
+    pub waives_lost_update: bool,
+    /// The sentence for the user, which is also one of [`VerdictFile::warnings`].
+    pub warning: String,
 }
 
 impl VerdictFile {
@@ -140,10 +153,11 @@ impl VerdictFile {
             warnings: Vec::new(),
             events: 0,
             tried: Vec::new(),
+            missing_token: None,
         };
         let (file, more) = salvage(least, &json);
         odd.extend(more);
-        (VerdictFile { checks, ..file }, odd)
+        (VerdictFile { checks, ..file }.upgraded(), odd)
     }
 
     /// Each result with its name.

@@ -31,6 +31,7 @@ pub use self::read::Pass;
 pub use self::read::batch::{limits, row, thresholds};
 pub use self::read::rate::Rate;
 pub use self::read::scan::outage::{Outage, Outages};
+pub use self::read::upgrade::stored_rows;
 
 /// Writes `report.html`, `summary.md` and `junit.xml` into the run folder `folder`, from its
 /// `run.json`, `history.jsonl`, `store.jsonl`, `verdict.json` and `latency.json`.

@@ -30,6 +30,7 @@ mod results;
 pub mod run;
 mod same_bug;
 mod source;
+mod upgrade;
 
 pub use self::crash_points::{CrashPoint, Reached};
 pub use self::error::ReportError;

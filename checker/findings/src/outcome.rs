@@ -5,6 +5,7 @@ use fencepost_checker::checks::plural;
 use fencepost_checker::verdict::Outcome;
 
 use crate::results::{CaseResult, CaseStatus, RUN, Results, RunSummary};
+use crate::upgrade;
 
 impl Results {
     /// The outcome, once the known findings and the accepted gaps are set aside. A new finding
@@ -71,14 +72,12 @@ impl Results {
         }
     }
 
-    /// A test has not passed if it missed a case. The tests of earlier releases, which recorded no
-    /// evidence, were allowed to miss up to half of them.
+    /// A test has not passed if it missed a case.
     fn test_without_findings(&self) -> Outcome {
         let count = |status| self.with_status(status).count();
         // Every failure that is left is a known one.
         let as_expected = count(CaseStatus::Passed) + count(CaseStatus::Failed);
-        let has_evidence = self.cases.iter().any(|case| case.evidence.is_some());
-        let may_miss = if has_evidence { 0 } else { as_expected };
+        let may_miss = upgrade::tolerated_misses(self, as_expected);
 
         if self.interrupted {
             Outcome::Interrupted

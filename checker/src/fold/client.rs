@@ -47,7 +47,7 @@ pub enum Naming {
 
 impl Naming {
     pub fn of(run: &RunFile) -> Naming {
-        if run.is_test_case() {
+        if run.rules.names_clients_by_letter {
             Naming::Actors
         } else {
             Naming::Numbers
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn the_clients_of_a_test_case_have_the_names_of_its_trace() {
         let mut run = RunFile::default();
-        run.rules.case = Some(fencepost_history::run::CaseKind::Client);
+        run.rules.names_clients_by_letter = true;
         let who = Clients::new(&[2, 2]).who(3, Some(1));
         assert_eq!(Naming::of(&run).name(who), "client B2");
         assert_eq!(Naming::of(&run).name(who.whole()), "client B");

@@ -20,7 +20,6 @@ use fencepost_history::{
 use self::asked::Asked;
 pub use self::live::{Certain, Live};
 use self::outcome::Circumstances;
-pub use self::tokenless::NO_TOKEN;
 use self::tokenless::Tokens;
 use crate::checks::{self, Lineup, applied, unknown};
 use crate::fold::{Fold, Seen};
@@ -474,7 +473,7 @@ impl Judging {
         if let Some(why) = &around.useless {
             outcome::not_of_the_service(why, &mut checks);
         }
-        if run.foreign_worker && !run.is_server_case() {
+        if run.foreign_worker && !run.rules.blames_service {
             outcome::of_the_lock(&mut checks);
         }
         if let Some(check) = checks.get_mut(LEADERSHIP_CHECK) {
@@ -488,7 +487,10 @@ impl Judging {
         self.tokens.require(run, &mut checks);
         outcome::expect(run, &mut checks);
         let occurrences = take_occurrences(&mut checks);
-        self.warnings.extend(self.tokens.note(run));
+        let missing_token = self.tokens.missing(run);
+        if let Some(missing) = &missing_token {
+            self.warnings.push(missing.warning.clone());
+        }
         self.warnings.extend(fold.leaders.warnings(&fold.faults));
         let (outcome, reason) = outcome::decide(run, &checks, &around);
         let otherwise = outcome::apart_from_violations(run, &checks, &around);
@@ -501,6 +503,7 @@ impl Judging {
             warnings: self.warnings,
             events: self.events,
             tried: self.tried.finish(),
+            missing_token,
         };
         let log = self.log;
         Judged {

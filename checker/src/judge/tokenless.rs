@@ -10,11 +10,9 @@ use fencepost_history::RunFile;
 
 use crate::checks::{LOST_UPDATE, STALE_FENCE_ACCEPTED, unknown};
 use crate::fold::{Fold, Seen, token_is_optional};
-use crate::verdict::{CheckResult, Expected};
+use crate::verdict::{CheckResult, Expected, MissingToken};
 
-/// The prefix of the note in [`VerdictFile::warnings`](crate::verdict::VerdictFile::warnings) about
-/// a lock without a token.
-pub const NO_TOKEN: &str = "the lock returns no fencing token";
+const NO_TOKEN: &str = "the lock returns no fencing token";
 
 /// Whether the grants so far had tokens.
 #[derive(Default)]
@@ -50,13 +48,24 @@ impl Tokens {
     }
 
     /// What the user must know about this run, if the lock has no token.
-    pub(super) fn note(&self, run: &RunFile) -> Option<String> {
-        if self.absent(run) && token_is_optional(run) && run.faults_planned > 0 {
-            return Some(format!(
-                "{NO_TOKEN}, so the store cannot reject a late write; the token checks do not apply and {LOST_UPDATE} is waived during a fault"
-            ));
+    pub(super) fn missing(&self, run: &RunFile) -> Option<MissingToken> {
+        if !self.absent(run) {
+            return None;
         }
-        (self.absent(run) && run.system.fence)
-            .then(|| format!("{NO_TOKEN}, so the token checks do not apply"))
+
+        let waives_lost_update = token_is_optional(run) && run.faults_planned > 0;
+        let warning = if waives_lost_update {
+            format!(
+                "{NO_TOKEN}, so the store cannot reject a late write; the token checks do not apply and {LOST_UPDATE} is waived during a fault"
+            )
+        } else if run.system.fence {
+            format!("{NO_TOKEN}, so the token checks do not apply")
+        } else {
+            return None;
+        };
+        Some(MissingToken {
+            waives_lost_update,
+            warning,
+        })
     }
 }

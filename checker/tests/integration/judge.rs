@@ -517,3 +517,32 @@ fn freed_in_time_is_expected_as_a_whole_or_by_class() {
         assert_eq!(verdict(dir.path()).outcome, outcome, "{expect}");
     }
 }
+
+/// If a verdict must differ between commands, the difference is a named field of `Rules`.
+#[test]
+fn the_checker_never_asks_which_command_recorded_a_history() {
+    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(
+                fs::read_dir(path)
+                    .unwrap()
+                    .map(|entry| entry.unwrap().path()),
+            );
+            continue;
+        }
+
+        // rustfmt may break a line between the two names.
+        let source: String = fs::read_to_string(&path)
+            .unwrap()
+            .split_whitespace()
+            .collect();
+        for question in ["rules.case", "CaseKind", "is_test_case", "run.command"] {
+            assert!(
+                !source.contains(question),
+                "{} uses `{question}`",
+                path.display()
+            );
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! Tests which checks are waived for a user's lock that returns no fencing token.
 
-use fencepost_checker::judge::{Live, NO_TOKEN, judge};
+use fencepost_checker::judge::{Live, judge};
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_history::{RunFile, read_bytes};
 use serde_json::{Value, json};
@@ -88,7 +88,27 @@ fn an_inherited_token_is_not_required_and_its_absence_is_reported() {
     let v = verdict(&run_file(), &history(NONE));
     assert_eq!(v.outcome, Outcome::AsExpected, "{}", v.to_json());
     assert_eq!(v.checks["lost-update"].verdict, Verdict::Violated);
-    assert!(v.warnings.iter().any(|w| w.starts_with(NO_TOKEN)));
+    let missing = v.missing_token.unwrap();
+    assert!(missing.waives_lost_update && v.warnings.contains(&missing.warning));
+}
+
+#[test]
+fn an_old_verdict_gets_its_missing_token_from_the_warning() {
+    for faults_planned in [0, 1] {
+        let mut run = run_file();
+        run["faults_planned"] = faults_planned.into();
+        let new = verdict(&run, &history(NONE));
+        let mut old = json!(new);
+        old.as_object_mut()
+            .unwrap()
+            .remove("missing_token")
+            .unwrap();
+
+        let missing = VerdictFile::salvage(old).0.missing_token;
+
+        assert_eq!(missing, new.missing_token);
+        assert_eq!(missing.unwrap().waives_lost_update, faults_planned > 0);
+    }
 }
 
 #[test]

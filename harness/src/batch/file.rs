@@ -7,6 +7,7 @@ use std::path::Path;
 use fencepost_checker::verdict::Outcome;
 use fencepost_history::saved;
 use fencepost_reports::row::{Came, Planned, Row};
+use fencepost_reports::stored_rows;
 use serde::{Deserialize, Serialize};
 
 use super::noise::Compared;
@@ -17,6 +18,7 @@ pub(super) struct File {
     pub format: u32,
     #[serde(default)]
     pub planned: Vec<Planned>,
+    #[serde(deserialize_with = "stored_rows")]
     pub rows: Vec<Row>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub compared: Vec<Compared>,

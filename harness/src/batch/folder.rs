@@ -12,7 +12,7 @@ use fencepost_history::saved;
 use fencepost_nemesis::schedule::{Line, Plan, read_lines};
 use fencepost_reports::limits::{Figures, Quantiles, Updates};
 use fencepost_reports::markdown::headline_of;
-use fencepost_reports::row::{Planned, Row, UNTESTED};
+use fencepost_reports::row::{Planned, Row};
 use fencepost_reports::thresholds::Thresholds;
 use fencepost_reports::{Rate, ReportError, render, row_of};
 use fencepost_systems::scenario::{Scenario, Workload};
@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{gaps, plan};
+use super::{gaps, plan, upgrade};
 
 /// The fields of `run.json` that a batch needs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ pub fn ran(dir: &Path) -> Result<Ran, String> {
 /// # Errors
 /// If the run has not been checked.
 pub fn verdict(dir: &Path) -> Result<VerdictFile, String> {
-    read(&dir.join("verdict.json"))
+    read(&dir.join("verdict.json")).map(VerdictFile::upgraded)
 }
 
 /// Describes each fault of a `schedule.jsonl` that never started, as text to append to a reason.
@@ -99,9 +99,9 @@ pub fn row(planned: &Planned, dir: &Path) -> Result<Row, String> {
         version: row.figures.version,
         ..figures(&read(&dir.join("latency.json"))?, dir)
     };
-    let untested = ran.scenario.untested.iter();
-    row.undemanded
-        .extend(untested.map(|note| format!("{UNTESTED}{note}")));
+    for gap in &ran.scenario.untested {
+        row.add_gap(gap.clone());
+    }
     let summary = saved::read_text(&dir.join("summary.md")).unwrap_or_default();
     row.says = headline_of(&summary).unwrap_or_default();
     row.servers = ran.nodes;
@@ -170,7 +170,7 @@ fn figures(latency: &Value, dir: &Path) -> Figures {
         acquire_p50_ms: acquire("p50"),
         acquire_p99_ms: acquire("p99"),
         throughput: (Rate::of(latency).map(|rate| rate.served()))
-            .or_else(|| latency["achieved_rate"].as_f64()),
+            .or_else(|| upgrade::throughput(latency)),
         target_rate: latency["target_rate"].as_f64(),
         granted: cycles("granted")
             .zip(cycles("due").filter(|due| *due > 0.0))

@@ -18,6 +18,7 @@ mod saved;
 pub mod summary;
 pub mod table;
 pub(crate) mod test;
+pub(crate) mod upgrade;
 pub(crate) mod variables;
 
 pub use fencepost_reports::row::{Planned, Row, exit_code};

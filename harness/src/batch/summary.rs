@@ -144,7 +144,7 @@ fn other_failures(rows: &[&Row]) -> Markdown {
 /// Whether a run passed although it left something untested.
 pub(crate) fn has_gaps(rows: &[Row]) -> bool {
     let mut passed = rows.iter().filter(|row| row.code() == Some(exit::OK));
-    passed.any(|row| row.gaps().next().is_some())
+    passed.any(|row| !row.gaps.is_empty())
 }
 
 /// How many runs passed, and how many had each other outcome.

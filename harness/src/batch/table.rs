@@ -8,7 +8,7 @@ use fencepost_checker::checks::LOST_UPDATE;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
 use fencepost_reports::limits::Figures;
-use fencepost_reports::row::{EXCUSED, Row};
+use fencepost_reports::row::Row;
 use fencepost_reports::terminal::wrap;
 
 /// The column headings for [`Group::cells`].
@@ -190,7 +190,7 @@ fn label(row: &Row) -> String {
         format!("{PASSED} (lost data)")
     } else if row.has_known_findings() {
         format!("{PASSED} (known findings)")
-    } else if row.undemanded.iter().any(|why| why.starts_with(EXCUSED)) {
+    } else if row.has_excused_violation {
         format!("{PASSED} (excused)")
     } else {
         PASSED.into()

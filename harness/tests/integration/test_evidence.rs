@@ -105,6 +105,26 @@ fn a_kill_reaches_a_command_in_another_process_group() {
     assert_prints(&out.unwrap(), 1, "stayed taken");
 }
 
+/// Reading `run.json` would add missing rules, but a case is also checked before it is saved.
+#[test]
+fn a_case_saves_its_rules() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = fencepost(
+        dir.path(),
+        "test --system raftlock --out out --case release",
+    );
+    assert_prints(&out, 0, "has recorded evidence");
+
+    let rules = &json(&dir.path().join("out/cases/release/run.json"))["rules"];
+    for name in [
+        "requires_baseline",
+        "tolerates_open_deadlines",
+        "names_clients_by_letter",
+    ] {
+        assert_eq!(rules[name], true, "{name}");
+    }
+}
+
 #[test]
 fn a_pass_is_a_function_of_the_saved_evidence() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,5 @@
 //! Reduces the results of a test or a run to one row of a batch.
 
-use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_findings::Results;
 use fencepost_findings::gaps::some_of;
@@ -8,7 +7,7 @@ use fencepost_findings::gaps::some_of;
 use super::suite::aliases::with_lock_alias;
 use super::suite::findings::notes;
 use super::{passed, run_findings};
-use crate::read::batch::row::{Came, Planned, Row, UNTESTED};
+use crate::read::batch::row::{Came, Planned, Row};
 
 /// The row of `results`, without any figures. `verdict` is that of a run, or of a test's only case.
 pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile>) -> Row {
@@ -23,12 +22,11 @@ pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile
     }
     if let Some(verdict) = verdict {
         row.add_verdict(verdict);
-        let warnings = verdict.warnings.iter();
-        (row.undemanded).extend(warnings.filter(|text| text.starts_with(NO_TOKEN)).cloned());
     }
 
-    let gaps = results.describe_gaps().into_iter();
-    (row.undemanded).extend(gaps.map(|gap| format!("{UNTESTED}{gap}")));
+    for gap in results.describe_gaps() {
+        row.add_gap(gap);
+    }
     for (note, cases) in notes(results) {
         row.undemanded.push(format!("{note} ({})", some_of(&cases)));
     }
@@ -79,6 +77,19 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_token_is_known_whatever_its_warning_says() {
+        let missing = json!({"waives_lost_update": false, "warning": "any words"});
+        let (verdict, _) = VerdictFile::salvage(json!({"missing_token": missing}));
+        let mut results = Results::default();
+        results.lock.fence = true;
+
+        let row = row_of(&Planned::default(), &results, Some(&verdict));
+
+        assert!(row.lacks_tokens());
+        assert_eq!(row.undemanded, ["any words"]);
+    }
+
+    #[test]
     fn a_reason_calls_the_lock_what_the_trace_does() {
         let mut failed = CaseResult::new("release", String::new(), "release");
         failed.status = CaseStatus::Failed;
@@ -116,5 +127,6 @@ mod tests {
             "only the cases that match *w* ran",
         ];
         assert_eq!(row.undemanded, wanted);
+        assert_eq!(row.gaps, ["power-cut (no disk)"]);
     }
 }

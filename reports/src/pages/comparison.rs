@@ -3,7 +3,6 @@
 //! and what it needs in order to be safe.
 
 use fencepost_checker::checks::{self};
-use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::tried::{Hit, Lease, Situation};
 use fencepost_checker::verdict::Verdict;
 use fencepost_history::run::Facts;
@@ -121,7 +120,7 @@ fn choice(rows: &[Row], system: &str) -> Choice {
         .filter_map(|r| r.figures.version.as_deref())
         .next()
         .unwrap_or_default();
-    let tokenless = mine().any(|r| r.undemanded.iter().any(|why| why.starts_with(NO_TOKEN)));
+    let tokenless = mine().any(|r| r.returned_no_token);
     let mut it = Choice {
         system: format!("{system} {version}").trim_end().to_owned(),
         latency: latency.unwrap_or_else(|| "–".into()),

@@ -14,6 +14,7 @@ use crate::ReportError;
 use crate::pages::comparison::{Choice, broken, choices, kept, overload_mark, why_untested};
 use crate::pages::link;
 use crate::read::batch::row::{Came, Row};
+use crate::read::upgrade::stored_rows;
 use crate::words::{Tone, clip, ms, of, outcome_of, rate, span};
 
 /// The headings of [`Detail::figures`].
@@ -28,6 +29,7 @@ const FIGURES: [&str; 5] = [
 /// The contents of `matrix.json`.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Matrix {
+    #[serde(deserialize_with = "stored_rows")]
     pub rows: Vec<Row>,
 }
 

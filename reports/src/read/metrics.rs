@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::read::rate::Rate;
 use crate::read::scan::Scan;
 use crate::read::scan::latency::percentile_ms;
+use crate::read::upgrade;
 use crate::words::rate;
 
 /// The performance figures of a run. Rates are per second of the load phase.
@@ -84,7 +85,7 @@ impl Figures {
             achieved_rate: told("achieved_rate").unwrap_or(per_s(cycles)),
             requests_per_s: told("requests_per_second").unwrap_or(per_s(answered.sum())),
             operations: operations.collect(),
-            rate: file.and_then(|file| Rate::of(file).or_else(|| Rate::of_older(file))),
+            rate: file.and_then(|file| Rate::of(file).or_else(|| upgrade::rate(file))),
         }
     }
 

@@ -21,14 +21,14 @@ pub(crate) mod store;
 pub(crate) mod suite;
 pub(crate) mod timeline;
 pub(crate) mod trace;
+pub(crate) mod upgrade;
 pub(crate) mod verdict;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use fencepost_checker::checks;
 use fencepost_checker::fold::Naming;
-use fencepost_checker::judge::{NO_TOKEN, history_of};
+use fencepost_checker::judge::history_of;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_findings::{Results, incident};
 use fencepost_history::{RunFile, Status, saved};
@@ -91,9 +91,9 @@ impl Run {
         let (file, unreadable) = VerdictFile::salvage(file);
         let odd = |name: &String| format!("In verdict.json, {} is unreadable.", clip(name, 80));
         self.notes.extend(unreadable.iter().map(odd));
-        if let Some(warning) = file.warnings.iter().find(|w| w.starts_with(NO_TOKEN)) {
+        if let Some(missing) = &file.missing_token {
             self.facts.system.fence = false;
-            self.token = if warning.contains(checks::LOST_UPDATE) {
+            self.token = if missing.waives_lost_update {
                 Token::MissingAndWaived
             } else {
                 Token::Missing

@@ -23,25 +23,11 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// Reads the rate from the contents of `latency.json`. An older file has none.
+    /// Reads the rate from the contents of `latency.json`, if it has one.
     pub fn of(latency: &Value) -> Option<Rate> {
         let rate = Rate::deserialize(latency.get("rate")?).ok()?;
         let target = latency["target_rate"].as_f64()?;
         Some(Rate { target, ..rate })
-    }
-
-    /// Like [`Rate::of`], for an older file, which counted only served cycles between the faults.
-    pub(crate) fn of_older(latency: &Value) -> Option<Rate> {
-        let between = &latency["between_faults"];
-        let granted = between["granted"].as_u64()?;
-        Some(Rate {
-            target: latency["target_rate"].as_f64()?,
-            between_faults: true,
-            seconds: between["seconds"].as_f64()?,
-            granted,
-            busy: between["served"].as_u64()?.saturating_sub(granted),
-            ..Rate::default()
-        })
     }
 
     pub(crate) fn cycles(&self) -> f64 {

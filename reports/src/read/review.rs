@@ -19,6 +19,7 @@ use crate::ReportError;
 use crate::read::batch::row::{Planned, Row};
 use crate::read::suite::grants::read_grants;
 use crate::read::suite::{CaseResult, Evidence, Results, STORE, Step};
+use crate::read::upgrade::stored_rows;
 
 pub const REVIEW_FILE: &str = "review.json";
 /// The folder of a run has this file if other programs overloaded the machine around that run.
@@ -130,6 +131,7 @@ pub fn server_cases(role: &str) -> Vec<String> {
 #[derive(Deserialize)]
 struct File {
     planned: Vec<Planned>,
+    #[serde(deserialize_with = "stored_rows")]
     rows: Vec<Row>,
 }
 
@@ -259,7 +261,9 @@ impl Record {
         Ok(Record {
             evidence,
             end,
-            verdict: json::read(&dir.join("verdict.json")).map_err(|e| e.to_string())?,
+            verdict: json::read(&dir.join("verdict.json"))
+                .map(VerdictFile::upgraded)
+                .map_err(|e| e.to_string())?,
             late: late_writes(dir, &grants).map_err(|why| unreadable("store.jsonl", why))?,
             grants,
         })

@@ -95,9 +95,6 @@ impl Answers {
     }
 }
 
-/// The prefix of the lines that [`excused`] returns.
-pub const EXCUSED: &str = "excused: ";
-
 /// One line for each reason by which faults excused violations, with their counts.
 pub(crate) fn excused<'a>(
     checks: impl IntoIterator<Item = (&'a str, &'a CheckResult)>,
@@ -123,7 +120,7 @@ pub(crate) fn excused<'a>(
         };
         let why = excuse.describe();
         Some(format!(
-            "{EXCUSED}{counts}, by the {name} fault at {at}{more}, because {why}"
+            "excused: {counts}, by the {name} fault at {at}{more}, because {why}"
         ))
     };
     Excuse::ALL.iter().filter_map(line).collect()

@@ -500,8 +500,7 @@ fn a_waived_lost_update_is_explained_in_the_headline() {
     let run = example::Example::kleppmann("L0");
     run.write(folder.path());
     let mut verdict = run.verdict();
-    let no_token = fencepost_checker::judge::NO_TOKEN;
-    verdict["warnings"] = json!([format!("{no_token}, so lost-update is waived")]);
+    verdict["missing_token"] = json!({"waives_lost_update": true, "warning": "any words"});
     std::fs::write(folder.path().join("verdict.json"), verdict.to_string()).unwrap();
     assert_has(&render(folder.path()).lines.how, "lost-update is waived");
 }

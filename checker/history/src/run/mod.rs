@@ -349,14 +349,10 @@ impl RunFile {
         salvage(RunFile::default(), &json)
     }
 
-    /// Whether this is one case of `fencepost test`, and not the run of a scenario.
+    /// Whether this is one case of `fencepost test`, and not the run of a scenario. A report may
+    /// depend on that, but a verdict must not.
     pub fn is_test_case(&self) -> bool {
         self.rules.case.is_some()
-    }
-
-    /// Whether this is a case of `fencepost test --servers`.
-    pub fn is_server_case(&self) -> bool {
-        self.rules.case == Some(CaseKind::Server)
     }
 
     /// Whether the load missed the rate that the user asked for by more than a tenth. The cycles

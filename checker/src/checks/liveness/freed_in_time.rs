@@ -239,10 +239,9 @@ impl Check for FreedInTime {
             orphan.reason =
                 "the locks have no lease, and none stayed taken after its holder died".into();
         }
-        // A test decides its deadlines in an audit of its own.
         if let Some(key) = self.undecided.first()
             && orphan.verdict == Verdict::Holds
-            && !run.is_test_case()
+            && !run.rules.tolerates_open_deadlines
         {
             orphan = unknown(format!(
                 "{} still refused without a holder when the run ended, before the deadline, such as {:?}",

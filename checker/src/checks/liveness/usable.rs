@@ -384,7 +384,7 @@ impl Usable {
 
 impl Check for Usable {
     fn event(&mut self, cx: &Cx<'_>) {
-        if !cx.run.is_test_case() {
+        if !cx.run.rules.requires_baseline {
             if let Some(finding) = self.losses.event(cx) {
                 self.report(cx, Symptom::Lost, finding);
             }
@@ -414,7 +414,7 @@ impl Check for Usable {
     }
 
     fn finish(self: Box<Self>, run: &RunFile, _: &Fold) -> Answers {
-        if !run.is_test_case() {
+        if !run.rules.requires_baseline {
             let Losses {
                 exercised,
                 overloaded,

@@ -101,7 +101,7 @@ fn is_being_killed(fold: &Fold, g: &Grant, now: Stamp) -> bool {
 pub(super) struct Vacancies {
     locks: Vec<Lock>,
     fault_free: FaultFree,
-    is_server_case: bool,
+    requires_lasting_releases: bool,
     /// The longest lease of any lock, in nanoseconds. It applies to locks that were never granted.
     pub longest_ttl: i64,
 }
@@ -111,7 +111,7 @@ impl Vacancies {
         Vacancies {
             locks: Vec::new(),
             fault_free: FaultFree::new(),
-            is_server_case: run.is_server_case(),
+            requires_lasting_releases: run.rules.requires_lasting_releases,
             longest_ttl: millis(run.lease.ttl_ms.unwrap_or(0)),
         }
     }
@@ -145,10 +145,11 @@ impl Vacancies {
             healed
         }
         .0;
-        // A server case leaves its released locks alone, to see whether a fault brings them back.
+        // If releases must last, only an abandoned grant or a failed request can leave something.
         // A new leader may start an abandoned grant's lease again.
         let is_abandoned = lock.orphan.is_some() || lock.uncertain.is_some();
-        let may_have_leftovers = is_abandoned || lock.has_failed_in_fault || !self.is_server_case;
+        let may_have_leftovers =
+            is_abandoned || lock.has_failed_in_fault || !self.requires_lasting_releases;
         let disturbed =
             Some(disturbed).filter(|at| may_have_leftovers && at.index > lock.last_exclusive.index);
         let leftovers = [
@@ -204,7 +205,7 @@ impl Vacancies {
         let now = cx.seen.now;
         self.fault_free.event(cx);
         if let What::Done(op, EventType::Fail | EventType::Info) = &cx.seen.what
-            && self.is_server_case
+            && self.requires_lasting_releases
         {
             let mut faults = (cx.fold.faults).affecting(Scope::Any, op.invoke.time, now.time);
             self.lock(op.key).has_failed_in_fault |= faults.any(Fault::is_on_servers);

@@ -5,7 +5,7 @@
 //! A refusal proves nothing if the client may have ended the grant itself: by a release, by a
 //! renewal with a shorter TTL, or by losing the connection with which the lock ends.
 //!
-//! A server case blames the service, so it also allows for a client that compares versions. If a
+//! The rule `tolerates_outdated_versions` also allows for a client that compares versions. If a
 //! renewal times out but takes effect, that client's next request has an old version and is
 //! refused. Such a refusal counts only if the next rival that gets a response is granted the lock.
 
@@ -40,7 +40,7 @@ struct RevokedEarly {
     is_closing: bool,
     /// Renewals and releases that found the lock held.
     confirmed: u64,
-    /// The locks of a server case whose last renewal has an unknown outcome.
+    /// The locks whose last renewal has an unknown outcome, if outdated versions are tolerated.
     unsettled: HashSet<Arc<str>>,
     /// The refusals that followed such a renewal, until a rival's acquire decides them.
     undecided: Vec<Undecided>,
@@ -67,13 +67,13 @@ fn may_be_repeated(cx: &Cx<'_>, op: &Op) -> bool {
 }
 
 /// Whether the worker's own renewal may have been under way during this release. A lock that
-/// compares versions then refuses one of them, for which a server case must not blame the service.
+/// compares versions then refuses one of them, for which the service is not to blame.
 fn may_race_with_renewal(cx: &Cx<'_>, op: &Op, g: &Grant) -> bool {
     let left = g.earliest_expiry().map(|expiry| expiry - op.invoke.time);
     let is_due = left
         .zip(g.ttl)
         .is_some_and(|(left, ttl)| left < ttl / 4 * 3);
-    is_due && cx.run.is_server_case()
+    is_due && cx.run.rules.tolerates_renewal_races
 }
 
 impl RevokedEarly {
@@ -169,7 +169,7 @@ impl RevokedEarly {
             _ => false,
         };
         let Some(lock) = &cx.event.key else { return };
-        if is_unknown && cx.run.is_server_case() {
+        if is_unknown && cx.run.rules.tolerates_outdated_versions {
             self.unsettled.insert(lock.clone());
         } else if cx.seen.renewed.is_some() || cx.seen.granted.is_some() {
             self.unsettled.remove(lock);

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use fencepost_checker::exit;
 use fencepost_history::printable;
+use fencepost_reports::row::gap_note;
 use fencepost_reports::suite;
 use fencepost_reports::words::clip;
 use fencepost_secrets::out::raw;
@@ -105,7 +106,7 @@ fn annotation(results: &Batch, row: &Row) -> String {
 
 /// A warning for a run that passed, but left something untested.
 fn gap_warning(row: &Row) -> Option<String> {
-    let gaps = Vec::from_iter(row.gaps().map(String::as_str)).join("\n");
+    let gaps = Vec::from_iter(row.gaps.iter().map(|gap| gap_note(gap))).join("\n");
     let title = property(&format!("{}: PASS (with gaps)", row.planned.run));
     (row.code() == Some(exit::OK) && !gaps.is_empty()).then(|| {
         format!(

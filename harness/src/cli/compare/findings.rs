@@ -5,23 +5,8 @@ use fencepost_findings::RunSummary;
 use fencepost_findings::known::{Cover, KnownFindings};
 use fencepost_reports::suite::{CaseResult, CaseStatus, Failure, Recorded, Results};
 
+use crate::batch::upgrade::is_pervasive_in;
 use crate::cli::show::wrapped;
-
-/// Whether most cases of `other` failed with the symptom of `case`, and `case` did not pass there.
-/// Test folders of older releases record no triggers, so their findings are matched in this way
-/// instead.
-fn is_pervasive_in(other: &Results, case: &CaseResult) -> bool {
-    let passed: Vec<&CaseResult> = other.with_status(CaseStatus::Passed).collect();
-    let symptom = case.failure.as_ref().map(Failure::kind);
-    let is_alike = |old: &Failure| old.trigger.is_none() && Some(old.kind()) == symptom;
-    let is_pervasive = |cases: &Vec<&CaseResult>| {
-        cases.len() > passed.len() && cases[0].failure.as_ref().is_some_and(is_alike)
-    };
-    other.is_whole()
-        && other.run.is_none()
-        && passed.iter().all(|old| old.stable_id() != case.stable_id())
-        && other.findings().iter().any(is_pervasive)
-}
 
 /// Splits each finding of `results` into the cases that the findings of `other` would cover if they
 /// were accepted, and the rest.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use fencepost_checker::checks::reproduced;
 use fencepost_checker::exit;
-use fencepost_checker::judge::NO_TOKEN;
 use fencepost_checker::tried::Tried;
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
 use fencepost_history::run::{Facts, OwnStore};
@@ -13,11 +12,7 @@ use fencepost_history::words;
 use serde::{Deserialize, Serialize};
 
 use crate::read::batch::limits::{Figures, Limit, Measured};
-pub use crate::read::verdict::EXCUSED;
 use crate::read::verdict::excused;
-
-/// The prefix of the notes in [`Row::undemanded`] that say what a run left untested.
-pub const UNTESTED: &str = "not tested: ";
 
 /// The arguments of one `fencepost run` or `fencepost test`, and the thresholds that it must meet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -245,6 +240,15 @@ pub struct Row {
     /// The notes that limit the meaning of a pass, such as gaps and excused violations.
     #[serde(default)]
     pub undemanded: Vec<String>,
+    /// What the run left untested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<String>,
+    /// Whether a fault excused a violation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_excused_violation: bool,
+    /// Whether the lock returned no fencing token, and that limited the checks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub returned_no_token: bool,
     /// The entries of the file of known findings that this run tests, and that have occurred in no
     /// run of the batch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -265,15 +269,13 @@ pub struct Row {
 impl Row {
     /// Whether the lock promises no fencing tokens, or returned none.
     pub fn lacks_tokens(&self) -> bool {
-        self.promises.as_ref().is_some_and(|facts| !facts.fence)
-            || self.undemanded.iter().any(|why| why.starts_with(NO_TOKEN))
+        self.promises.as_ref().is_some_and(|facts| !facts.fence) || self.returned_no_token
     }
 
-    /// The notes on what the run left untested.
-    pub fn gaps(&self) -> impl Iterator<Item = &String> {
-        self.undemanded
-            .iter()
-            .filter(|note| note.starts_with(UNTESTED))
+    /// Records something that the run left untested, and adds a note on it.
+    pub fn add_gap(&mut self, gap: String) {
+        self.undemanded.push(gap_note(&gap));
+        self.gaps.push(gap);
     }
 
     pub fn new(planned: &Planned, outcome: Came, reason: impl Into<String>) -> Self {
@@ -289,6 +291,9 @@ impl Row {
             reproduced: false,
             tolerated: String::new(),
             undemanded: Vec::new(),
+            gaps: Vec::new(),
+            has_excused_violation: false,
+            returned_no_token: false,
             stale_known: Vec::new(),
             failed_before: Vec::new(),
             figures: Figures::default(),
@@ -303,7 +308,14 @@ impl Row {
         (self.checks).extend(checks.map(|(name, check)| (name.clone(), check.verdict)));
         self.reproduced = !reproduced(verdict.named()).is_empty();
         self.tried.clone_from(&verdict.tried);
-        self.undemanded.extend(excused(verdict.named()));
+
+        let excused = excused(verdict.named());
+        self.has_excused_violation = !excused.is_empty();
+        self.undemanded.extend(excused);
+        if let Some(missing) = &verdict.missing_token {
+            self.returned_no_token = true;
+            self.undemanded.push(missing.warning.clone());
+        }
     }
 
     /// The exit code, including the thresholds, or `None` if the run was not applicable.
@@ -384,6 +396,11 @@ impl Row {
         };
         parts.join("; ")
     }
+}
+
+/// The note that reports one of [`Row::gaps`].
+pub fn gap_note(gap: &str) -> String {
+    format!("not tested: {gap}")
 }
 
 /// The exit codes by priority. Findings come first, so that an error in one run cannot hide a
