@@ -237,19 +237,6 @@ pub(crate) fn disturbed(
     cases
 }
 
-/// The cases that disturb requests in later rounds of a polling loop. Earlier releases numbered
-/// those requests, so `--case` still accepts their names.
-pub(crate) fn later_polls(
-    (mode, operation): (Mode, Operation),
-    requests: &[RequestId],
-) -> Vec<Case> {
-    let numbered = without_polls(operation, requests).len();
-    injections(requests)
-        .filter(|injection| injection.number > numbered && omission(injection).is_none())
-        .map(|injection| Case::of_operation((mode, operation), vec![injection]))
-        .collect()
-}
-
 /// Variants of `case` that first run a step sequence or a short list. There are none unless `case`
 /// disturbs a renewal or a release, with a new lock object for each acquire.
 pub(crate) fn after_steps(case: &Case, lock: &Lock) -> Vec<Case> {

@@ -109,18 +109,6 @@ fn the_clock_steps_run_in_each_promised_mode() {
 }
 
 #[test]
-fn the_later_rounds_of_a_loop_keep_their_released_names() {
-    let wait = (Mode::Exclusive, Operation::Wait);
-    let recorded = requests(&["SET"; 4]);
-    let plain = ids(&applicable(wait, &recorded, &[]));
-    let later = ids(&later_polls(wait, &recorded));
-    for number in 2..=4 {
-        assert!(later.contains(&format!("wait/{number}/interleave")));
-    }
-    assert!(later.iter().all(|id| !plain.contains(id)));
-}
-
-#[test]
 fn only_the_cases_on_the_way_to_a_named_one_lead_to_it() {
     let mut cases = first_cases(Mode::ALL, true);
     cases.retain(|case| case.leads_to("wait/2/drop-request"));

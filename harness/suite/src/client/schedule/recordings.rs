@@ -66,11 +66,6 @@ impl Recordings {
                     duplicate.omission = omission;
                     cases.push(duplicate);
                 }
-
-                // A case that disturbs a later pass of a polling loop exists only if `--case` names
-                // it.
-                let polls = plan::later_polls((mode, *operation), requests).into_iter();
-                cases.extend(polls.filter(|case| selection.0.contains(&case.id())));
             }
         }
         cases
