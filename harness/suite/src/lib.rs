@@ -46,9 +46,10 @@ use fencepost_testbed::{RunError, Testbed};
 use indicatif::ProgressBar;
 
 pub use self::dispatch::known_file;
+pub use self::dispatch::saved::{check_again, salvage};
 pub use self::engine::folder::SURVEY;
-pub use self::engine::salvage::{begun, salvage};
-use self::engine::{gaps, verdict};
+use self::engine::gaps;
+pub use self::engine::salvage::begun;
 pub use self::lock::NO_SYSTEM;
 pub use self::options::Options;
 pub use self::selection::Selection;
@@ -130,7 +131,7 @@ async fn test_client(
     let logs = LogLimiter::start(folder.file("logs"));
 
     let results =
-        client::schedule::test(options, system, &mut testbed, run_id, &folder.dir, bar).await;
+        dispatch::session::test(options, system, &mut testbed, run_id, &folder.dir, bar).await;
 
     let stopped = testbed.stop().await;
     for warning in logs.stop().await {
@@ -141,18 +142,6 @@ async fn test_client(
         results
             .failure
             .get_or_insert(format!("stopping the servers: {e}"));
-    }
-    Ok(results)
-}
-
-/// Checks every case of a saved test again.
-///
-/// # Errors
-/// If the folder or one of its cases cannot be read.
-pub fn check_again(dir: &Path) -> Result<Results, String> {
-    let mut results = Results::read(dir).map_err(|e| e.to_string())?;
-    for case in &mut results.cases {
-        verdict::check_again(dir, case)?;
     }
     Ok(results)
 }

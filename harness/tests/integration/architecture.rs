@@ -179,10 +179,6 @@ const KNOWN_FOLDER_CYCLES: &[(&str, &str)] = &[
     ("workloads", "locks stores testing wire"),
     ("harness/systems", "scenario system"),
     (
-        "harness/suite",
-        "client dispatch engine options selection servers store workers",
-    ),
-    (
         "harness/systems",
         "system::described system::files system::registry",
     ),
@@ -229,6 +225,48 @@ fn the_workers_of_system_files_form_no_cycles() {
 
 /// The folders of `harness/suite` that each hold one subject of `fencepost test`.
 const SUBJECTS: [&str; 3] = ["client", "servers", "store"];
+
+/// The top-level modules of `harness/suite`, from the bottom up. A module may import only those of
+/// lower layers, so the engine imports no subject, and no subject imports another.
+const SUITE_LAYERS: [&[&str]; 7] = [
+    &["lock"],
+    &["selection"],
+    &["options"],
+    &["workers"],
+    &["engine"],
+    &SUBJECTS,
+    &["dispatch"],
+];
+
+/// The files that break [`SUITE_LAYERS`], each with the module that it imports.
+const SUITE_EXCEPTIONS: [(&str, &str); 1] = [
+    // A test of the servers learns the lock's features from the client's survey, which performs
+    // client actions on a `ClientCase`, and saves that survey as a client case.
+    ("servers::schedule::survey", "client"),
+];
+
+#[test]
+fn the_suite_imports_only_from_lower_layers() {
+    let top = |path: &str| path.split("::").next().unwrap().to_owned();
+    let layer = |module: &str| {
+        let found = SUITE_LAYERS
+            .iter()
+            .position(|layer| layer.contains(&module));
+        found.unwrap_or_else(|| panic!("add the module {module:?} to SUITE_LAYERS"))
+    };
+
+    let mut breaches = BTreeSet::new();
+    for (file, used) in MODULES["harness/suite"].edges() {
+        let (from, to) = (top(&file), top(&used));
+        // `lib.rs` has the empty path, and stands above every layer.
+        if !from.is_empty() && from != to && layer(&from) <= layer(&to) {
+            breaches.insert((file, to));
+        }
+    }
+
+    let exceptions = SUITE_EXCEPTIONS.map(|(file, to)| (file.to_owned(), to.to_owned()));
+    assert_eq!(breaches, BTreeSet::from(exceptions));
+}
 
 /// Within a subject, the driver and the findings import only the cases, and the schedule all three.
 #[test]

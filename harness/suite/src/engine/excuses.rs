@@ -160,7 +160,7 @@ pub(super) fn of_outcome(status: CaseStatus, evidence: &Evidence) -> Option<Stri
 /// The trigger that timing alone may have supplied in a client case. A trigger is the condition
 /// that a bug needs in order to show, such as a fault or an expired lease. `is_race` says whether
 /// the case lets its clients race on purpose.
-pub(super) fn chance(
+pub(crate) fn chance(
     failure: &Failure,
     check: &CheckResult,
     evidence: &Evidence,

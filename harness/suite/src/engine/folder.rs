@@ -19,26 +19,15 @@ use fencepost_nemesis::schedule::Span;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Frame, TRACE_FILE, TraceLine};
 use fencepost_secrets::passwords::{mask_json_lines, masked};
 use fencepost_systems::scenario::Scenario;
-use fencepost_systems::system::Intervention;
 use fencepost_testbed::record;
 
 use super::ledger::{Attempt, is_proof};
+use super::verdict::{Findings, Waiver};
 use super::{salvage, verdict};
-use crate::client::cases::{Case, Lease, Waiver};
-use crate::client::driver::ClientCase;
-use crate::lock::{Action, Actor, Lock, NO_SYSTEM, PERMITS, REALISTIC_LEASE};
+use crate::lock::{Actor, Lock, NO_SYSTEM};
 use crate::options::Options;
-use crate::servers::cases::FREED_FACTOR;
 use crate::workers::Cluster;
 use crate::workers::recorder::{Record, Recorder};
-
-/// The checks that a lock violates if it stays taken although nobody holds it.
-const OF_STUCK_LOCKS: [&str; 4] = [
-    checks::FREED_IN_TIME,
-    checks::FREED_IN_TIME_ORPHAN,
-    checks::FREED_IN_TIME_LEAK,
-    checks::USABLE,
-];
 
 /// Checks whose violations are notes. They are inherent to leases, or cost only time. A lost update
 /// or an accepted stale token still fails a case unless a pause or an expiry explains it. An early
@@ -51,13 +40,6 @@ const NOT_FAILURES: [&str; 7] = [
     checks::LOST_EARLY,
     checks::HERD,
     checks::COVERAGE,
-];
-
-/// The checks of client behaviour, which do not fail a server case.
-const OF_CLIENTS: [&str; 3] = [
-    checks::DOUBLE_HOLDER_CLIENT,
-    checks::RETURNS_IN_TIME,
-    checks::DEADLOCK,
 ];
 
 /// The settings of a case, in the form that `run.json` records.
@@ -114,14 +96,16 @@ pub(crate) struct Folder<'a> {
     options: &'a Options,
     cluster: &'a Cluster,
     lock: Lock,
-    scenario: Scenario,
+    /// The settings that `run.json` records, which each subject adapts to its cases.
+    pub scenario: Scenario,
     /// The further checks that do not fail this particular case.
-    waiver: Option<Waiver>,
+    pub waiver: Option<Waiver>,
     dir: PathBuf,
     /// The worker's own store, if the case is about that.
-    store: Option<OwnStore>,
+    pub store: Option<OwnStore>,
     /// The case's result before it has run, which has its name and description.
-    planned: CaseResult,
+    pub planned: CaseResult,
+    findings: Findings,
 }
 
 impl<'a> Folder<'a> {
@@ -132,6 +116,7 @@ impl<'a> Folder<'a> {
         lock: &Lock,
         planned: CaseResult,
         dir: &Path,
+        findings: Findings,
     ) -> Folder<'a> {
         let mut scenario = scenario(
             options,
@@ -149,72 +134,8 @@ impl<'a> Folder<'a> {
             store: None,
             dir: dir.into(),
             planned,
+            findings,
         }
-    }
-
-    /// Adapts the settings to a client case: its mode, its waived checks and its time limits.
-    pub(crate) fn for_client(mut self, case: &Case, lock: &Lock) -> Folder<'a> {
-        self.planned.includes = case.smaller_cases();
-        let s = &mut self.scenario;
-        (s.mode, self.waiver) = (case.mode, case.waiver(lock));
-        let waived = self.waiver.iter().flat_map(|w| w.checks);
-        s.expect
-            .extend(waived.map(|check| ((*check).into(), Expected::Any)));
-
-        // An operator that guesses may delete only a part of the lock. If the remaining keys block
-        // the lock, the case does not apply, and the client is not to blame.
-        let deletion = Action::Intervene(Intervention::Delete);
-        if case.actions(lock).contains(&deletion) && lock.operator.guesses_keys() {
-            s.expect
-                .extend(OF_STUCK_LOCKS.map(|check| (check.into(), Expected::Any)));
-        }
-
-        if case.mode == Mode::Semaphore {
-            s.permits = PERMITS;
-        }
-        // A lock that its holder has given up may stay taken for the rest of that holder's lease.
-        if case.lease() == Lease::Realistic {
-            s.allow.recovery = Span::Fixed((lock.expiry() + REALISTIC_LEASE) * 2);
-        }
-        if case.actions(lock).contains(&Action::BeginWrite) {
-            s.load.workload = Scenario::default().load.workload;
-        }
-        self
-    }
-
-    /// Adapts the settings to a server case, which checks the service and not its client.
-    pub(crate) fn for_servers(mut self, lock: &Lock) -> Folder<'a> {
-        let s = &mut self.scenario;
-
-        // The checks of client behaviour are waived, with one exception. If a lock renews
-        // automatically, `DOUBLE_HOLDER_CLIENT` still counts, because a lost renewal shows only in
-        // the client's claims.
-        let is_of_client =
-            |check: &&str| *check != checks::DOUBLE_HOLDER_CLIENT || !lock.facts.self_renewing;
-        let of_clients = OF_CLIENTS.into_iter().filter(is_of_client);
-        s.expect
-            .extend(of_clients.map(|check| (check.into(), Expected::Any)));
-        s.expect
-            .insert(checks::REVOKED_EARLY.into(), Expected::NotViolated);
-        s.load.workload = Scenario::default().load.workload;
-        s.allow.freed_factor = FREED_FACTOR.into();
-        s.allow.recovery = Span::Fixed(lock.expiry() * FREED_FACTOR);
-        self
-    }
-
-    /// Adapts the settings to a case of the worker's own store. Its holders ignore their deadlines,
-    /// so of the lock's checks only those count whose violation would defeat any store.
-    pub(crate) fn for_store(mut self, store: OwnStore) -> Folder<'a> {
-        let counts = |name: &str| {
-            checks::OF_THE_STORE.contains(&name)
-                || name == checks::FENCE_MONOTONIC
-                || (name == checks::DOUBLE_HOLDER_SERVICE && self.lock.facts.lease)
-        };
-        let waived = checks::result_names().filter(|name| !counts(name) && !store.without_lock);
-        self.scenario.expect = waived.map(|name| (name.into(), Expected::Any)).collect();
-        self.scenario.load.workload = Workload::Register;
-        self.store = Some(store);
-        self
     }
 
     /// The contents of `run.json` for what has been recorded so far.
@@ -286,8 +207,9 @@ impl<'a> Folder<'a> {
         planned.notes.append(&mut recorded.notes);
         let saved = self.save(recorded, trace, is_finished);
         let saved = saved.map_err(|e| format!("{}: {e}", self.dir.display()));
-        let examined =
-            saved.and_then(|()| verdict::examine(&self.dir, planned.clone(), self.waiver));
+        let examined = saved.and_then(|()| {
+            verdict::examine(&self.dir, planned.clone(), self.waiver, self.findings)
+        });
 
         let mut attempt = examined.unwrap_or_else(|why| {
             (planned.status, planned.reason) = (CaseStatus::Error, why);
@@ -297,6 +219,33 @@ impl<'a> Folder<'a> {
             attempt.cut_short();
         }
         attempt
+    }
+
+    /// Saves the initial trial of the lock only if it shows a safety violation, a crash, or a hang
+    /// without a fault. The other checks need the timing that this trial measures.
+    pub(crate) fn finish_survey(
+        &self,
+        recorded: Record,
+        trace: &[TraceLine],
+        is_finished: bool,
+    ) -> Option<Attempt> {
+        let had_fault = recorded.faults > 0;
+        let lost_worker = is_finished && !had_fault && recorded.failure.is_some();
+        let mut attempt = self.finish(recorded, trace, is_finished);
+        attempt.violations.retain(|found| {
+            let hangs = found
+                .result
+                .failure
+                .iter()
+                .any(|f| f.check == checks::RETURNS_IN_TIME);
+            is_proof(&found.result) || (hangs && !had_fault && found.excuse.is_none())
+        });
+
+        if attempt.violations.is_empty() && !lost_worker {
+            let _ = std::fs::remove_dir_all(&self.dir);
+            return None;
+        }
+        Some(attempt)
     }
 
     /// Writes the history, the trace, the evidence, this case's part of the reference store's log,
@@ -355,57 +304,4 @@ pub(crate) fn planned_survey(options: &Options, method: &str) -> CaseResult {
     let mut planned = CaseResult::new(SURVEY, about.into(), method);
     planned.repeat = options.command(&options.cases.0);
     planned
-}
-
-impl<'a> Folder<'a> {
-    /// Creates the survey's folder, and starts to save the history of `probe` in it.
-    pub(crate) fn of_probe(
-        options: &'a Options,
-        cluster: &'a Cluster,
-        probe: &mut ClientCase,
-        test: &Path,
-    ) -> Folder<'a> {
-        let mut planned = planned_survey(options, "acquire");
-
-        // The survey does what the cases `acquire`, `renew` and `release` do. A known bug of one of
-        // them therefore fails the survey too, and not by chance.
-        planned.includes = ["acquire", "renew", "release"].map(String::from).into();
-        let dir = assign(test, &mut planned);
-        let mut folder = Folder::new(options, cluster, &probe.lock, planned, &dir);
-        // A client case does not check this either.
-        folder
-            .scenario
-            .expect
-            .insert(checks::REVOKED_EARLY.into(), Expected::Any);
-        folder.set_source(&probe.seen.sent_from);
-        folder.begin(&mut probe.recorder);
-        folder
-    }
-
-    /// Saves the initial trial of the lock only if it shows a safety violation, a crash, or a hang
-    /// without a fault. The other checks need the timing that this trial measures.
-    pub(crate) fn finish_survey(
-        &self,
-        recorded: Record,
-        trace: &[TraceLine],
-        is_finished: bool,
-    ) -> Option<Attempt> {
-        let had_fault = recorded.faults > 0;
-        let lost_worker = is_finished && !had_fault && recorded.failure.is_some();
-        let mut attempt = self.finish(recorded, trace, is_finished);
-        attempt.violations.retain(|found| {
-            let hangs = found
-                .result
-                .failure
-                .iter()
-                .any(|f| f.check == checks::RETURNS_IN_TIME);
-            is_proof(&found.result) || (hangs && !had_fault && found.excuse.is_none())
-        });
-
-        if attempt.violations.is_empty() && !lost_worker {
-            let _ = std::fs::remove_dir_all(&self.dir);
-            return None;
-        }
-        Some(attempt)
-    }
 }

@@ -11,7 +11,6 @@ use fencepost_reports::suite::{
 
 use super::excuses;
 use super::ledger::{Attempt, Ledger, Next, Setting, Violation, is_proof};
-use crate::dispatch::known_file;
 
 const ID: &str = "stale-release";
 const KNOWN: &str = "[[finding]]\nsymptom = 'two-holders'\ntriggers = ['expired-lease']";
@@ -133,7 +132,7 @@ fn extend<'a>(
 
 #[test]
 fn no_attempt_removes_a_violation_and_a_pass_needs_each_to_be_accepted() {
-    let (known, kinds) = (known_file::parse("k.toml", KNOWN).unwrap(), kinds());
+    let (known, kinds) = (toml::from_str::<KnownFindings>(KNOWN).unwrap(), kinds());
     let all: usize = (1..=4).map(|length| kinds.len().pow(length)).sum();
     assert_eq!(extend(&known, &kinds, &[], &[]), all);
 }
@@ -232,7 +231,8 @@ fn an_overload_explains_a_lock_that_is_freed_late_but_not_one_that_never_is() {
 
 #[test]
 fn a_known_failure_in_another_case_is_new_only_if_it_recurs_alone() {
-    let known = known_file::parse("k.toml", &format!("{KNOWN}\nseen_in = ['takeover']")).unwrap();
+    let known =
+        toml::from_str::<KnownFindings>(&format!("{KNOWN}\nseen_in = ['takeover']")).unwrap();
     let failing = showing(&[violation(TWICE, Trigger::ExpiredLease, None)]);
     for (second, code) in [
         (failing.clone(), exit::VIOLATED),

@@ -10,13 +10,14 @@
 //!   failure.
 
 pub(crate) mod capacity;
-mod excuses;
+pub(crate) mod excuses;
 pub(crate) mod folder;
 pub(crate) mod gaps;
 pub(crate) mod ledger;
 #[cfg(test)]
 mod ledger_tests;
 pub(crate) mod progress;
+pub(crate) mod results;
 pub(crate) mod salvage;
 pub(crate) mod source;
 pub(crate) mod verdict;

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{Attempt, Ledger};
-use super::verdict;
+use super::verdict::{self, Findings};
 
 const TEST_FILE: &str = "started.json";
 const CASE_FILE: &str = "case.json";
@@ -57,7 +57,7 @@ pub(crate) fn begin_attempt(dir: &Path, planned: &CaseResult) -> io::Result<()> 
 }
 
 /// Checks the attempt in `dir`. Returns `None` if its folder cannot be checked.
-fn attempt(dir: &Path) -> Option<Attempt> {
+fn attempt(dir: &Path, findings: Findings) -> Option<Attempt> {
     let planned = read(&dir.join(CASE_FILE))?;
     // Missing or unreadable evidence is replaced by empty evidence. The file does not exist before
     // the first fault, and the controller may have died while writing it.
@@ -65,7 +65,7 @@ fn attempt(dir: &Path) -> Option<Attempt> {
         Evidence::default().write(dir).ok()?;
     }
 
-    let mut attempt = verdict::examine(dir, planned, None).ok()?;
+    let mut attempt = verdict::examine(dir, planned, None, findings).ok()?;
     if verdict::is_unfinished(dir) {
         attempt.cut_short();
     }
@@ -73,14 +73,17 @@ fn attempt(dir: &Path) -> Option<Attempt> {
 }
 
 /// Rebuilds the results of the unfinished test in `dir`. Returns `None` if no case had started.
-pub fn salvage(dir: &Path) -> Option<Results> {
+pub(crate) fn salvage(dir: &Path, findings: Findings) -> Option<Results> {
     let Started { mut results, known } = read(&dir.join(TEST_FILE))?;
     let mut ledger = Ledger::new(&known, &results.lock.name);
 
     let entries = dir.join("cases").read_dir().ok()?.flatten();
     let folders: BTreeSet<_> = entries.map(|entry| entry.path()).collect();
     let mut ids = BTreeSet::new();
-    for attempt in folders.iter().filter_map(|folder| attempt(folder)) {
+    for attempt in folders
+        .iter()
+        .filter_map(|folder| attempt(folder, findings))
+    {
         ids.insert(attempt.outcome.id.clone());
         ledger.append(attempt);
     }

@@ -17,20 +17,45 @@ use std::path::Path;
 use fencepost_checker::checks::{self, told};
 use fencepost_checker::judge::{history_of, judge_events};
 use fencepost_checker::verdict::{CheckResult, Expected, VerdictFile};
+use fencepost_findings::advice::Advice;
 use fencepost_findings::causes::{can_cause, is_safety, is_summary};
 use fencepost_findings::fingerprint;
 use fencepost_history::{Event, Reader, RunFile};
-use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, Failure, SERVICE};
+use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, Failure};
 
 use super::excuses;
 use super::ledger::Violation;
-use crate::client::cases::plan::is_race;
-use crate::client::findings::diagnosis::{diagnose, run_file};
-use crate::client::findings::fixes;
-use crate::servers::findings as server_failure;
+use super::verdict::run_file;
 
 /// The maximum number of times that a history is checked again without the locks that failed.
 const PASSES: usize = 4;
+
+/// One violated check of an attempt, which the case's subject must describe.
+pub(crate) struct ViolatedCheck<'a> {
+    /// The attempt's folder.
+    pub dir: &'a Path,
+    pub run: &'a RunFile,
+    /// The verdict on the history, or on the part of it, that shows the violation.
+    pub verdict: &'a VerdictFile,
+    /// The name of the check.
+    pub name: &'a str,
+    pub check: &'a CheckResult,
+    /// The lock that the violation is about, if any.
+    pub lock: Option<&'a str>,
+    pub evidence: &'a Evidence,
+    /// The attempt's result if violations are ignored.
+    pub outcome: &'a CaseResult,
+}
+
+/// What a subject reports about a violated check.
+pub(crate) struct Description {
+    pub failure: Failure,
+    /// The suggested fix, if the evidence points to one.
+    pub fix: Option<Advice>,
+}
+
+/// A subject's function that describes a violated check.
+type Describe = fn(&ViolatedCheck<'_>) -> Description;
 
 /// The state of the search for the violations of one attempt.
 struct Search<'a> {
@@ -40,6 +65,7 @@ struct Search<'a> {
     evidence: &'a Evidence,
     /// The attempt's result if violations are ignored.
     outcome: &'a CaseResult,
+    describe: Describe,
     /// The verdict on the whole history.
     whole: &'a VerdictFile,
     /// The locks with a violation in `found`. It is emptied before each prefix of the history is
@@ -56,6 +82,7 @@ pub(crate) fn find(
     mut verdict: VerdictFile,
     evidence: &Evidence,
     outcome: &CaseResult,
+    describe: Describe,
 ) -> Vec<Violation> {
     let Some(run) = run_file(dir) else {
         return Vec::new();
@@ -83,6 +110,7 @@ pub(crate) fn find(
         events: &events,
         evidence,
         outcome,
+        describe,
         whole: &verdict,
         failed_locks: Vec::new(),
         found: Vec::new(),
@@ -143,7 +171,7 @@ impl Search<'_> {
             // A summary check, such as `linearizable`, only repeats what a more specific check
             // finds. It is added only if nothing else has been found.
             if self.found.is_empty() || !is_summary(name) {
-                let violation = self.describe(&verdict, name, check, lock.as_deref());
+                let violation = self.violation(&verdict, name, check, lock.as_deref());
                 self.record(violation, lock);
             }
 
@@ -193,8 +221,8 @@ impl Search<'_> {
     }
 
     /// Builds the violation for the check `name`, with its fingerprint and its excuse, if noise can
-    /// explain it. A client case also gets a diagnosis and a suggested fix.
-    fn describe(
+    /// explain it.
+    fn violation(
         &self,
         verdict: &VerdictFile,
         name: &str,
@@ -202,22 +230,16 @@ impl Search<'_> {
         lock: Option<&str>,
     ) -> Violation {
         let evidence = self.evidence;
-        let mut fix = None;
-        let mut failure = if self.outcome.method == SERVICE {
-            server_failure::describe(&self.run, (name, check), lock, evidence)
-        } else {
-            let mut diagnosis = diagnose(self.dir, &self.run, verdict, (name, check), self.outcome);
-            // The cases of earlier releases have no evidence, and so no trigger.
-            if self.outcome.evidence.is_none() {
-                diagnosis.failure.trigger = None;
-            }
-            fix = fixes::choose(&diagnosis);
-            let mut failure = diagnosis.failure;
-            failure.lock = lock.map(Into::into);
-            let chance = excuses::chance(&failure, check, evidence, is_race(&self.outcome.id));
-            failure.chance = chance.filter(|_| self.outcome.evidence.is_some());
-            failure
-        };
+        let Description { mut failure, fix } = (self.describe)(&ViolatedCheck {
+            dir: self.dir,
+            run: &self.run,
+            verdict,
+            name,
+            check,
+            lock,
+            evidence,
+            outcome: self.outcome,
+        });
 
         failure.fingerprint = fingerprint::of(&failure, check, lock, self.events);
         let mut result = failed(self.outcome, failure, evidence);
@@ -261,11 +283,13 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use fencepost_checker::judge::judge;
     use fencepost_history::run::Facts;
+    use fencepost_reports::suite::SERVICE;
     use fencepost_systems::scenario::Scenario;
     use fencepost_testbed::record;
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::servers::findings::describe;
 
     /// A call of `client` that begins at this second, and succeeds at once.
     fn call(second: i64, client: u32, f: &str, key: &str, values: [Value; 2]) -> Vec<Value> {
@@ -324,6 +348,7 @@ mod tests {
             judge(dir.path()).unwrap(),
             &Evidence::default(),
             &outcome,
+            describe,
         );
         found
             .into_iter()

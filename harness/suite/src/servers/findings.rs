@@ -1,17 +1,53 @@
 //! Describes the failure of a server case from its saved folder: the violation, the lock that it
 //! concerns, and the kinds of fault that came before it.
 
+use std::path::Path;
+
 use fencepost_checker::checks;
 use fencepost_checker::verdict::CheckResult;
 use fencepost_findings::NO_FAULT;
 use fencepost_history::RunFile;
-use fencepost_reports::suite::{Evidence, Failure, SERVICE};
+use fencepost_history::names::names_connection_limit;
+use fencepost_reports::suite::{Evidence, Failure, SERVICE, read_trace};
 
 use super::cases::{FAILOVER, ServerFault};
+use crate::engine::ledger::Attempt;
+use crate::engine::verdict::{self, Checked};
+use crate::engine::violations::{self, Description, ViolatedCheck};
+
+/// The clients of a server case all connect from one address.
+const CONNECTION_LIMIT: &str = "A server refused connections, because the test's clients had reached its limit. Raise that limit, such as ZooKeeper's `maxClientCnxns`, so that all clients take part.";
+
+/// Builds the attempt at a server case from the checker's verdict and the attempt's folder.
+pub(crate) fn examine(checked: Checked<'_>) -> Attempt {
+    let mut notes = Vec::from_iter(checked.tolerance_note().map(String::from));
+
+    let (dir, evidence, outcome) = (checked.dir, checked.evidence, checked.outcome);
+    let violations = violations::find(dir, checked.verdict, evidence, &outcome, describe);
+    if has_met_connection_limit(dir) {
+        notes.push(CONNECTION_LIMIT.into());
+    }
+    verdict::conclude(outcome, evidence, violations, notes)
+}
+
+/// Whether a client's error or a server's log names a limit of connections.
+fn has_met_connection_limit(dir: &Path) -> bool {
+    let trace = read_trace(dir).unwrap_or_default();
+    trace.iter().any(|line| names_connection_limit(&line.text))
+}
+
+/// Describes a check that a server case has violated. Such a failure gets no suggested fix.
+pub(crate) fn describe(violated: &ViolatedCheck<'_>) -> Description {
+    let check = (violated.name, violated.check);
+    Description {
+        failure: failure(violated.run, check, violated.lock, violated.evidence),
+        fix: None,
+    }
+}
 
 /// Builds the `Failure` for a check that a server case violated on `lock`. `check` is the check's
 /// name, and `result` is what the checker found.
-pub(crate) fn describe(
+fn failure(
     run: &RunFile,
     (check, result): (&str, &CheckResult),
     lock: Option<&str>,

@@ -14,12 +14,24 @@ use fencepost_history::{Event, EventType, F, Process, Reader, Refusal, Value};
 use fencepost_reports::suite::{CaseResult, Evidence, Failure, STORE};
 
 use super::cases::{Access, Interleaving, Kind, Resumption};
-use crate::engine::ledger::Violation;
+use crate::engine::ledger::{Attempt, Violation};
+use crate::engine::verdict::Checked;
 use crate::engine::violations::failed;
 use crate::lock::{Actor, Operation};
 
+/// Builds the attempt at a case of the store from the checker's verdict and the attempt's folder.
+pub(crate) fn examine(checked: Checked<'_>) -> Attempt {
+    let mut outcome = checked.outcome;
+    let violation = find(checked.dir, &checked.verdict, checked.evidence, &outcome);
+    outcome.source = None;
+    Attempt {
+        violations: Vec::from_iter(violation),
+        ..Attempt::of(outcome)
+    }
+}
+
 /// The violation of an attempt, if it has one. Any further violated checks are its consequences.
-pub(crate) fn find(
+fn find(
     dir: &Path,
     verdict: &VerdictFile,
     evidence: &Evidence,

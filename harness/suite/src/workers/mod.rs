@@ -8,6 +8,7 @@
 //! | [`cluster`] | Starts the servers and the workers. |
 //! | [`proof`] | Defines how an action ends: with its evidence, or with a reason to stop. |
 //! | [`clocks`] | Makes the clocks of processes jump. |
+//! | [`stacks`] | Finds the code that sent a request in a worker's stack traces. |
 //! | [`trace`] | Builds the lines of `trace.jsonl`. |
 //! | [`overload`] | Measures how a busy machine delays a case. |
 
@@ -19,6 +20,7 @@ pub(crate) mod overload;
 mod process;
 pub(crate) mod proof;
 pub(crate) mod recorder;
+pub(crate) mod stacks;
 pub(crate) mod trace;
 mod worker;
 

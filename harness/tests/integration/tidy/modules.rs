@@ -89,7 +89,16 @@ impl Modules {
         self.0.iter().map(|m| (m.0.clone(), of(m))).collect()
     }
 
-    /// Whether any file of the top-level module `from` uses one of `to`.
+    /// Every pair of a file and a file that it uses, as paths such as `engine::ledger`.
+    pub fn edges(&self) -> Vec<(String, String)> {
+        let mut edges = Vec::new();
+        for (from, used) in self.uses() {
+            edges.extend(used.iter().map(|to| (from.join("::"), to.join("::"))));
+        }
+        edges
+    }
+
+    /// Whether any file of the module `from` uses one of `to`.
     pub fn imports(&self, from: &str, to: &str) -> bool {
         let is_in = |name: &Name, path: &str| {
             format!("{}::", name.join("::")).starts_with(&format!("{path}::"))

@@ -23,4 +23,4 @@ mod polling;
 mod sequences;
 
 pub(crate) use self::case::Case;
-pub(crate) use self::sequences::{Lease, Waiver};
+pub(crate) use self::sequences::Lease;

@@ -7,11 +7,11 @@ use fencepost_reports::suite::{Frame, Hang};
 use fencepost_testbed::worker::stack::Stack;
 
 use super::call_site;
-use super::call_site::is_driver;
 use super::case::ClientCase;
 use crate::lock::SLACK;
 use crate::workers::now;
 use crate::workers::recorder::Call;
+use crate::workers::stacks::is_driver;
 
 const SAMPLES: usize = 12;
 const INTERVAL: Duration = Duration::from_millis(7);

@@ -15,7 +15,7 @@ use std::path::Path;
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, VerdictFile};
 use fencepost_findings::incident::timer_hint;
-use fencepost_history::{EventType, F, Mode, Reader, RunFile, saved};
+use fencepost_history::{EventType, F, Mode, Reader, RunFile};
 use fencepost_reports::suite::{
     CaseResult, Failure, LineKind, MANY_CALLS, TraceLine, Trigger, read_trace,
 };
@@ -28,7 +28,7 @@ use crate::lock::{Actor, INTERVENTION, Operation};
 
 /// A failure, and what had happened when it occurred.
 #[derive(Default)]
-pub(crate) struct Diagnosis {
+pub(super) struct Diagnosis {
     pub failure: Failure,
     /// The role of the operation that the checker blames, such as a stale release.
     pub role: Option<Role>,
@@ -70,7 +70,7 @@ pub(crate) struct Diagnosis {
     /// Whether the blamed call passed its owner check with the next holder's token.
     pub shares_token: bool,
     /// What the client already does right, and must therefore not be suggested as a fix.
-    pub(super) precautions: Precautions,
+    pub precautions: Precautions,
 }
 
 impl Diagnosis {
@@ -121,7 +121,7 @@ impl Diagnosis {
 
 /// Diagnoses one violated check of `verdict`. `check` is its name, `result` is what the checker
 /// found, and `dir` is the folder of `case`.
-pub(crate) fn diagnose(
+pub(super) fn diagnose(
     dir: &Path,
     run: &RunFile,
     verdict: &VerdictFile,
@@ -281,11 +281,6 @@ fn classify(failure: &mut Failure, run: &RunFile, past: &Past, grants: &[GrantRe
     if is_unattributed && failure.check == checks::DOUBLE_HOLDER_CLIENT {
         failure.check = checks::DOUBLE_HOLDER_SERVICE.into();
     }
-}
-
-/// Reads the `run.json` in `dir`, which describes the lock and how the attempt ended.
-pub(crate) fn run_file(dir: &Path) -> Option<RunFile> {
-    RunFile::parse(&saved::read_text(&dir.join("run.json")).ok()?).ok()
 }
 
 /// When a violation occurred. If the checker gives no time, this is that of the last step of its

@@ -285,7 +285,7 @@ const FIXES: &[Fix] = &[
 ];
 
 /// The first fix that fits `diagnosis`, if any.
-pub(crate) fn choose(diagnosis: &Diagnosis) -> Option<Advice> {
+pub(super) fn choose(diagnosis: &Diagnosis) -> Option<Advice> {
     let fix = FIXES.iter().find(|fix| (fix.fits)(diagnosis))?;
     Some(fix.advice)
 }

@@ -18,7 +18,7 @@ use fencepost_history::{Baseline, Event, EventType, F, Process, Reader, Refusal,
 use crate::lock::{Actor, Operation};
 
 /// Faults after which a client sees an error.
-pub(crate) const ERRORS: &[&str] = &[
+pub(super) const ERRORS: &[&str] = &[
     "drop-request",
     "drop-response",
     "error-reply",
@@ -30,7 +30,7 @@ pub(crate) const ERRORS: &[&str] = &[
 ];
 
 /// An acquire, renewal or release of the history.
-pub(crate) struct Call {
+pub(super) struct Call {
     pub actor: Actor,
     /// The operation, such as `F::Acquire`.
     pub f: F,
@@ -47,22 +47,22 @@ pub(crate) struct Call {
 
 impl Call {
     /// Whether this is a call of the operation `f` that ended as `kind`.
-    pub(crate) fn is(&self, f: F, kind: EventType) -> bool {
+    pub(super) fn is(&self, f: F, kind: EventType) -> bool {
         self.f == f && self.result.is_some_and(|(_, own)| own == kind)
     }
 
-    pub(crate) fn is_open_at(&self, time: i64) -> bool {
+    pub(super) fn is_open_at(&self, time: i64) -> bool {
         (self.invoked..=self.ended()).contains(&time)
     }
 
     /// When the call returned, or `i64::MAX` if it had not returned by the time of the failure.
-    pub(crate) fn ended(&self) -> i64 {
+    pub(super) fn ended(&self) -> i64 {
         self.result.map_or(i64::MAX, |(time, _)| time)
     }
 }
 
 /// The history of a case up to its failure.
-pub(crate) struct Past {
+pub(super) struct Past {
     pub calls: Vec<Call>,
     /// The name and start of each fault. Consecutive faults with the same name count as one.
     pub faults: Vec<(String, i64)>,
@@ -80,7 +80,7 @@ pub(crate) struct Past {
 
 impl Past {
     /// Reads the history in `dir` up to the time `end`. An unreadable history counts as empty.
-    pub(crate) fn read(dir: &Path, end: i64) -> Past {
+    pub(super) fn read(dir: &Path, end: i64) -> Past {
         let records = Reader::open(&dir.join("history.jsonl"))
             .into_iter()
             .flatten();
@@ -147,7 +147,7 @@ impl Past {
 
     /// Whether another client took the lock from a live holder whose lease had expired. Unless
     /// `grants` is empty, it must include the grant of one of the two.
-    pub(crate) fn has_expiry(&self, grants: &[GrantRecord]) -> bool {
+    pub(super) fn has_expiry(&self, grants: &[GrantRecord]) -> bool {
         let granted = || {
             self.calls
                 .iter()
@@ -190,7 +190,7 @@ impl Past {
     /// Whether the call that ended at `end` was not refused as busy, and that client's last
     /// release, if any, had succeeded. The caller knows that the call failed, so it must have had
     /// an error.
-    pub(crate) fn fails_after_good_release(&self, end: i64) -> bool {
+    pub(super) fn fails_after_good_release(&self, end: i64) -> bool {
         self.call_ending_at(end).is_some_and(|failed| {
             let mut own = self.calls.iter().filter(|call| call.actor == failed.actor);
             let release = own.rfind(|call| call.f == F::Release);
@@ -214,7 +214,7 @@ impl Past {
 
     /// Whether an acquire was refused during the hold of `grant`, and ended in `period`. Such an
     /// attempt can leave an entry behind, or clean up the holder's.
-    pub(crate) fn has_refusal_beside(&self, grant: &GrantRecord, period: Range<i64>) -> bool {
+    pub(super) fn has_refusal_beside(&self, grant: &GrantRecord, period: Range<i64>) -> bool {
         let mut calls = self.beside(grant);
         calls.any(|call| call.is(F::Acquire, EventType::Fail) && period.contains(&call.ended()))
     }
@@ -231,28 +231,28 @@ impl Past {
         calls.any(|call| call.is(F::Acquire, EventType::Info))
     }
 
-    pub(crate) fn calls_of_a(&self) -> impl DoubleEndedIterator<Item = &Call> {
+    pub(super) fn calls_of_a(&self) -> impl DoubleEndedIterator<Item = &Call> {
         self.calls.iter().filter(|call| call.actor == Actor::A)
     }
 
     /// Whether client A was inside an acquire at `time`.
-    pub(crate) fn was_acquiring(&self, time: i64) -> bool {
+    pub(super) fn was_acquiring(&self, time: i64) -> bool {
         self.calls_of_a()
             .any(|call| call.f == F::Acquire && call.is_open_at(time))
     }
 
-    pub(crate) fn call_ending_at(&self, time: i64) -> Option<&Call> {
+    pub(super) fn call_ending_at(&self, time: i64) -> Option<&Call> {
         self.calls.iter().rfind(|call| call.ended() == time)
     }
 
     /// Whether the acquire that was granted at `end` had waited for more than half of its lease.
-    pub(crate) fn was_kept_waiting(&self, end: i64) -> bool {
+    pub(super) fn was_kept_waiting(&self, end: i64) -> bool {
         let lease = |call: &Call| call.ttl_ms.map_or(i64::MAX, millis);
         (self.call_ending_at(end)).is_some_and(|call| end - call.invoked > lease(call) / 2)
     }
 
     /// Whether the call that ended at `end` was waiting when an earlier acquire gave up.
-    pub(crate) fn has_outlived_waiter(&self, end: i64) -> bool {
+    pub(super) fn has_outlived_waiter(&self, end: i64) -> bool {
         let Some(last) = self.call_ending_at(end) else {
             return false;
         };
@@ -262,7 +262,7 @@ impl Past {
 
     /// Whether the call that ended at `end` is an acquire that missed the last holder's release.
     /// This is false if an error or a crash could have left an entry that blocks the acquire.
-    pub(crate) fn has_missed_release(&self, end: i64) -> bool {
+    pub(super) fn has_missed_release(&self, end: i64) -> bool {
         let Some(wait) = self.call_ending_at(end).filter(|call| call.f == F::Acquire) else {
             return false;
         };
@@ -287,7 +287,7 @@ impl Past {
     /// Whether another holder, such as a second reader, released the lock during the hold of
     /// `grant` and just before `end`, which means within half of the shortest lease. This is false
     /// after any fault.
-    pub(crate) fn follows_release(&self, grant: &GrantRecord, end: i64) -> bool {
+    pub(super) fn follows_release(&self, grant: &GrantRecord, end: i64) -> bool {
         let shortest = self.calls.iter().filter_map(|call| call.ttl_ms).min();
         let recently = shortest.map_or(i64::MIN, |ms| end - millis(ms) / 2);
         let since = recently.max(grant.granted.time);
@@ -297,7 +297,7 @@ impl Past {
 
     /// When the failed round began, in a case that repeats the same calls in rounds. That is when
     /// the earliest of `grants` was requested, or the history's last grant if `grants` is empty.
-    pub(crate) fn start_of_round(&self, grants: &[GrantRecord]) -> Option<i64> {
+    pub(super) fn start_of_round(&self, grants: &[GrantRecord]) -> Option<i64> {
         let last = self.calls.iter().rfind(|c| c.is(F::Acquire, EventType::Ok));
         let first = grants.iter().map(|grant| grant.acquire.time).min();
         first.or(last.map(|call| call.invoked))
@@ -315,13 +315,13 @@ impl Past {
     }
 
     /// Whether `grant` was requested after the last fault had ended.
-    pub(crate) fn is_later_hold(&self, grant: &GrantRecord) -> bool {
+    pub(super) fn is_later_hold(&self, grant: &GrantRecord) -> bool {
         self.healed.is_some_and(|end| end < grant.acquire.time)
     }
 
     /// The fault that most likely caused the failure, which is normally the last. If that ended
     /// before `grant` was requested, a clock skew is preferred, because it is never healed.
-    pub(crate) fn likeliest_fault(&self, grant: Option<&GrantRecord>) -> Option<&(String, i64)> {
+    pub(super) fn likeliest_fault(&self, grant: Option<&GrantRecord>) -> Option<&(String, i64)> {
         let is_later = grant.is_some_and(|grant| self.is_later_hold(grant));
         let skew = self
             .faults
@@ -332,7 +332,7 @@ impl Past {
 
     /// Whether a fault may be the cause of the failure. It cannot cause the loss of a lock that was
     /// requested after the fault had ended.
-    pub(crate) fn may_blame_fault(
+    pub(super) fn may_blame_fault(
         &self,
         symptom: Option<Symptom>,
         grant: Option<&GrantRecord>,
@@ -345,7 +345,7 @@ impl Past {
     /// Whether two holds of one lock had unequal leases, of which only one had run out by `end`.
     /// For example, a holder with a lease of 6 s acquires its lock again for 1 s, and the failure
     /// comes after 2 s. This is false after any fault, or if a release came between the two grants.
-    pub(crate) fn was_cut_short(&self, end: i64) -> bool {
+    pub(super) fn was_cut_short(&self, end: i64) -> bool {
         let grants: Vec<&Call> = self.calls.iter().filter(|c| c.ttl_ms.is_some()).collect();
         let has_expired = |call: &Call| call.invoked + millis(call.ttl_ms.unwrap_or(0)) < end;
         let is_cut_short = |pair: &[&Call]| {
@@ -360,7 +360,7 @@ impl Past {
 
     /// Whether, at `time`, the lease of `grant` had expired if counted from the last request that
     /// extended it, but not if counted from the response.
-    pub(crate) fn lasts_only_from_response(&self, grant: &GrantRecord, time: i64) -> bool {
+    pub(super) fn lasts_only_from_response(&self, grant: &GrantRecord, time: i64) -> bool {
         let holder = Actor::of_process(grant.who.process);
         let extends = |c: &&Call| c.is(F::Acquire, EventType::Ok) || c.is(F::Renew, EventType::Ok);
         let mut calls = self.calls.iter().filter(|call| call.actor == holder);
@@ -371,7 +371,7 @@ impl Past {
     /// The operation that made the holder of `grant` lose its lock (`Symptom::Lost`), or that left
     /// the lock taken after its release (`Symptom::Leak`). The first rule of the `match` that
     /// applies decides.
-    pub(crate) fn suspect(&self, symptom: Symptom, grant: &GrantRecord, end: i64) -> Operation {
+    pub(super) fn suspect(&self, symptom: Symptom, grant: &GrantRecord, end: i64) -> Operation {
         let holder = Actor::of_process(grant.who.process);
         let last_of_holder = self.calls.iter().rfind(|call| call.actor == holder);
         let has_moved_on = last_of_holder.is_some_and(|c| c.key.as_deref() != Some(&grant.lock));

@@ -12,7 +12,7 @@ use fencepost_reports::suite::{Effect, Failure, LineKind, STALE_RESPONSE, TraceL
 const SHORTEST_RESPONSE: usize = 16;
 
 /// The failure of the first operation that reported a delayed response as its own error.
-pub(crate) fn find(trace: &[TraceLine], method: &str) -> Option<Failure> {
+pub(super) fn find(trace: &[TraceLine], method: &str) -> Option<Failure> {
     let mut delayed = (0..trace.len()).filter(|&at| trace[at].effect == Some(Effect::Delays));
     delayed.find_map(|at| mistaken_response(trace, at, method))
 }

@@ -18,7 +18,7 @@ use crate::lock::{Actor, Operation};
 const LEAST_REQUESTS: usize = 3;
 
 /// The failure of client A's first grant whose requests went on for a lease after its release.
-pub(crate) fn find(trace: &[TraceLine], past: &Past) -> Option<Failure> {
+pub(super) fn find(trace: &[TraceLine], past: &Past) -> Option<Failure> {
     let is_grant = |call: &&Call| call.actor == Actor::A && call.is(F::Acquire, EventType::Ok);
     let mut grants = past.calls.iter().filter(is_grant);
     grants.find_map(|grant| after_release(trace, past, grant))

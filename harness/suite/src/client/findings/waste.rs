@@ -17,7 +17,7 @@ const SPINNING: i64 = 250;
 /// The note about client A, the client under test, for the case named `case` whose folder is `dir`.
 /// In `long-wait`, A waits for a held lock. In `renew/N/error-reply`, request N of a renewal gets
 /// an error, for any N. Both read the whole history, so its end is given as `i64::MAX`.
-pub(crate) fn note(dir: &Path, case: &str) -> Option<String> {
+pub(super) fn note(dir: &Path, case: &str) -> Option<String> {
     match case.split('/').collect::<Vec<_>>()[..] {
         ["long-wait"] => spinning(dir, &Past::read(dir, i64::MAX)),
         ["renew", _, "error-reply"] => giving_up(&Past::read(dir, i64::MAX)),

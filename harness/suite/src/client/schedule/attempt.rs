@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::context::Context;
 use super::seating::{self, Demand};
+use super::settings;
 use crate::client::cases::{Case, ending};
 use crate::client::driver::{ClientCase, noise, run, trace};
 use crate::engine::folder;
@@ -158,8 +159,7 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
     };
 
     observed.earlier_cases = cast.earlier_cases();
-    let folder = Folder::new(&cx.options, &cx.cluster, &driver.lock, planned, &dir);
-    let mut folder = folder.for_client(case, &driver.lock);
+    let mut folder = settings::folder(&cx.options, &cx.cluster, &driver.lock, planned, &dir, case);
     prepare(&mut driver, case, job.round);
     folder.begin(&mut driver.recorder);
 

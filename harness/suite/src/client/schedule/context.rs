@@ -17,7 +17,7 @@ use crate::options::Options;
 use crate::workers::Cluster;
 
 /// The state that all cases of one test share.
-pub(super) struct Context {
+pub(crate) struct Context {
     pub options: Options,
     pub cluster: Arc<Cluster>,
     pub lock: Lock,
@@ -43,7 +43,7 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn new(
+    pub(crate) fn new(
         options: Options,
         cluster: Arc<Cluster>,
         lock: Lock,

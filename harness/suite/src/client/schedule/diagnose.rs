@@ -5,13 +5,10 @@
 use fencepost_testbed::worker::launch;
 
 use crate::client::driver::ClientCase;
+use crate::engine::results::NO_LEASE;
 use crate::lock::Lock;
 use crate::options::Options;
 use crate::workers::{Cluster, Worker};
-
-/// The advice for a worker that needs a lease on a service that has none.
-pub(crate) const NO_LEASE: &str =
-    "A worker that implements its own lease must promise `lease`, or it is given no TTL";
 
 const NEEDS_TLS: &str =
     "It must use TLS, and trust the run's certificate authority, which is in its parameters";

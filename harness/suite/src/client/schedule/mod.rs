@@ -18,8 +18,11 @@ mod ranking;
 mod recordings;
 pub(crate) mod rivals;
 mod seating;
-pub(crate) mod session;
+mod session;
+pub(crate) mod settings;
 mod spare;
 mod waiting;
 
-pub(crate) use self::session::test;
+pub(crate) use self::context::Context;
+pub(crate) use self::session::test_lock;
+pub(crate) use self::spare::SpareServers;

@@ -46,7 +46,7 @@ impl Victim {
 
 /// The idle processes of client A.
 #[derive(Default)]
-pub(super) struct Pool(Mutex<Vec<Victim>>);
+pub(crate) struct Pool(Mutex<Vec<Victim>>);
 
 impl Pool {
     /// Removes and returns the most recently added process. Processes that have ended, or whose

@@ -14,7 +14,7 @@ use crate::options::Options;
 use crate::workers::Cluster;
 
 /// The second set of servers, which at most one case uses at a time.
-pub(super) struct SpareServers {
+pub(crate) struct SpareServers {
     /// The system to start, or `None` if a second set of servers is impossible or saves no time.
     system: Option<Which>,
     params: Params,
@@ -26,7 +26,7 @@ impl SpareServers {
     /// Decides whether a second set of servers may be started. Only built-in systems qualify,
     /// because a user's system file may name fixed paths. With `--case`, a second start would save
     /// no time.
-    pub(super) fn new(options: &Options, are_affordable: bool) -> SpareServers {
+    pub(crate) fn new(options: &Options, are_affordable: bool) -> SpareServers {
         let pays = are_affordable && options.host == HostKind::Local && options.cases.0.is_empty();
         let is_built_in = |which: &Which| matches!(which, Which::Named(_));
         SpareServers {

@@ -9,9 +9,9 @@ use tokio::sync::{RwLock, Semaphore, SetOnce};
 use tokio_util::sync::CancellationToken;
 
 use super::deployment::{Deployment, Site};
+use super::settings;
 use super::survey::Survey;
 use crate::engine::folder;
-use crate::engine::folder::Folder;
 use crate::engine::ledger::{Attempt, Ledger, Next, Setting};
 use crate::servers::cases::ServerList;
 use crate::servers::driver::ServerCase;
@@ -216,8 +216,7 @@ async fn play(
         case.plan_links(&job.list.links(), &actions);
     }
 
-    let folder =
-        Folder::new(options, &deployment.cluster, lock, planned.clone(), dir).for_servers(lock);
+    let folder = settings::folder(options, &deployment.cluster, lock, planned.clone(), dir);
     folder.begin(&mut case.recorder());
 
     // If findings are known, the whole case must run, so that it shows the same symptom each time.

@@ -10,6 +10,7 @@ mod deployment;
 mod idle;
 mod pool;
 mod session;
+mod settings;
 mod settle;
 mod shrink;
 mod survey;

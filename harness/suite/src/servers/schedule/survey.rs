@@ -16,12 +16,13 @@ use fencepost_testbed::RunError;
 use fencepost_testbed::env::FaultEnv;
 
 use super::deployment::{Deployment, Site};
+use super::settings;
 use crate::client::driver::trace;
 use crate::client::schedule::discover;
 use crate::client::schedule::rivals::Rivals;
+use crate::client::schedule::settings::folder_of_probe;
 use crate::engine::capacity::Usage;
 use crate::engine::folder;
-use crate::engine::folder::Folder;
 use crate::engine::ledger::{Attempt, is_proof};
 use crate::lock::{Lock, SLACK};
 use crate::options::Options;
@@ -79,7 +80,7 @@ async fn examine(
     };
     let mut lock = probe.driver.lock.clone();
 
-    let folder = Folder::of_probe(options, cluster, &mut probe.driver, dir);
+    let folder = folder_of_probe(options, cluster, &mut probe.driver, dir);
     let trace = trace::lines(&probe.driver);
     let recorded = probe.driver.recorder.finish();
     let mut attempts = Vec::from_iter(folder.finish_survey(recorded, &trace, false));
@@ -194,7 +195,7 @@ async fn measure(
 
     let mut planned = folder::planned_survey(&site.options, SERVICE);
     let dir = folder::assign(test, &mut planned);
-    let folder = Folder::new(&site.options, cluster, lock, planned, &dir).for_servers(lock);
+    let folder = settings::folder(&site.options, cluster, lock, planned, &dir);
     folder.begin(&mut case.recorder());
     let (recorded, trace) = case.finish();
 

@@ -11,12 +11,12 @@ use fencepost_testbed::record::events;
 use fencepost_workloads::protocol::{Answer, Tokens};
 
 use super::state::{Halt, Planned, StoreDriver};
-use crate::client::driver::call_site::sender;
 use crate::lock::Actor::{A, B};
 use crate::lock::{Actor, Name};
 use crate::store::cases::{Access, Move, Point, StoreAction};
 use crate::workers::clocks::{Clocks, Jump};
 use crate::workers::proof::{Proved, Stop, already};
+use crate::workers::stacks::sender;
 use crate::workers::{Process, describe_processes, now};
 
 const MONTH: Duration = Duration::from_secs(32 * 24 * 3600);

@@ -12,9 +12,8 @@ use fencepost_proxy::RequestId;
 use fencepost_reports::suite::{CaseResult, Frame, STORE};
 use fencepost_workloads::protocol::{Answer, Tokens};
 
-use crate::client::driver::call_site::align_helper;
+use super::settings;
 use crate::engine::folder;
-use crate::engine::folder::Folder;
 use crate::engine::ledger::{Attempt, Setting};
 use crate::lock::Lock;
 use crate::options::Options;
@@ -23,6 +22,7 @@ use crate::store::cases::{
 };
 use crate::store::driver::{Holders, StoreDriver};
 use crate::workers::Cluster;
+use crate::workers::stacks::align_helper;
 
 /// The numbers in the names of the store's locks begin here, beyond those of the lock's cases.
 const FIRST_LOCK: u64 = 90_000;
@@ -200,7 +200,7 @@ impl<'a> Bench<'a> {
 
         let mut planned = self.planned(case);
         let dir = folder::assign(self.dir, &mut planned);
-        let folder = Folder::new(self.options, self.cluster, &lock, planned, &dir).for_store(store);
+        let folder = settings::folder(self.options, self.cluster, &lock, planned, &dir, store);
         folder.begin(&mut driver.recorder);
 
         // The case had its processes and its lock to itself, so repeating it alone would add

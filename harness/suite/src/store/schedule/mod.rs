@@ -2,6 +2,7 @@
 
 mod bench;
 mod queue;
+mod settings;
 mod survey;
 
 use fencepost_history::run::OwnStore;

@@ -7,6 +7,7 @@
 
 pub(super) use fencepost_history::Mode;
 
+pub(crate) use crate::engine::verdict::Waiver;
 pub(super) use crate::lock::Action::*;
 pub(super) use crate::lock::Actor::{A, A2, B, B2, C, C2};
 use crate::lock::List;
@@ -98,11 +99,4 @@ pub(crate) enum Lease {
     LongForB,
     /// Client B gets a long lease only if the lock cannot renew.
     LastingForB,
-}
-
-/// Checks that no client can satisfy in a case, and the note that replaces their violation.
-#[derive(Clone, Copy)]
-pub(crate) struct Waiver {
-    pub checks: &'static [&'static str],
-    pub note: &'static str,
 }
