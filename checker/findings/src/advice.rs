@@ -1,8 +1,8 @@
 //! Every piece of advice that Fencepost gives about a violation, whichever command has found it.
 //!
-//! The evidence decides which one applies. A test chooses in `harness/suite/src/findings/`, where
-//! it has the requests of the client. A run chooses in `reports/src/explain/headline/remedy.rs`. In
-//! the texts, to "promise" something is to declare it as a property of the lock.
+//! The evidence decides which one applies. A test chooses in each subject's `findings` in
+//! `harness/suite`, and a run in `reports/src/explain/headline/remedy.rs`. In the texts, to
+//! "promise" something is to declare it as a property of the lock.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Advice {
