@@ -352,7 +352,8 @@ fn connections_that_were_open_before_are_cut_too() {
             .unwrap();
         assert_eq!(server.read(&mut byte).unwrap(), 1, "TCP sends it again");
 
-        let (mut idle_client, mut idle_server) = (client, server);
+        // The first connection is not idle yet, because its last byte may still be unacknowledged.
+        let (mut idle_client, mut idle_server) = connected(&rig, 3, 0);
         let (mut client, mut server) = connected(&rig, 3, 0);
         let mut done = install(&env, "worker:0", json!({"how": "reset"})).await;
         client.write_all(b"x").unwrap();
