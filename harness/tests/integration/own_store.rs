@@ -123,7 +123,9 @@ fn held_statement_of_a_pipeline_has_not_run() {
 #[test]
 #[ignore = "needs PostgreSQL and python3 with psycopg"]
 fn process_that_a_failed_release_has_broken_is_replaced() {
-    test_lease_table("store/write/*/overtaken --jobs 1", "Ok fragile", 0);
+    for store in ["Ok fragile", "Ok unlucky"] {
+        test_lease_table("store/write/*/overtaken --jobs 1", store, 0);
+    }
 }
 
 /// A process that cannot write any more would pass every case in which its write must fail.

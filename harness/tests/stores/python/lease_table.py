@@ -5,7 +5,8 @@ The lock and the store share a connection pool, and both use transactions. The o
 - pipeline: send statements in psycopg's pipeline mode, some time before their Flush or Sync;
 - watchdog: the lock renews by itself, and `is_held` asks the server;
 - unchecked-release: a bug, in which a release ends the lease of any holder;
-- fragile: a late release fails, and the process cannot write afterwards.
+- fragile: a late release fails, and the process cannot write afterwards;
+- unlucky: the same happens once in the whole test, to the first release that follows a write.
 """
 
 import sys
@@ -29,6 +30,7 @@ DO UPDATE SET token = lease.token + 1, expires = excluded.expires WHERE lease.ex
 IS_LIVE = "name = %s AND token = %s AND expires > clock_timestamp()"
 RENEW = f"UPDATE lease SET expires = clock_timestamp() + %s * interval '1 s' WHERE {IS_LIVE} RETURNING 1"
 UPSERT = "ON CONFLICT (name) DO UPDATE SET value = excluded.value RETURNING 1"
+IS_FIRST_RELEASE = "INSERT INTO ledger SELECT 'released', 1 FROM ledger WHERE name = %s ON CONFLICT DO NOTHING RETURNING 1"
 
 idle: list[psycopg.Connection] = []
 broken = threading.Event()
@@ -93,6 +95,9 @@ class Lease(Lock):
         was_held = bool(query(self.setup, sql, held.key, held.fence, "unchecked-release" in sys.argv))
         if "fragile" in sys.argv and not was_held:
             broken.set()
+        if "unlucky" in sys.argv and query(self.setup, IS_FIRST_RELEASE, held.key):
+            broken.set()
+        if broken.is_set():
             raise RuntimeError("the release has left a transaction open")
         return was_held
 

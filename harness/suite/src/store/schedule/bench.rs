@@ -27,6 +27,9 @@ use crate::workers::stacks::align_helper;
 /// The numbers in the names of the store's locks begin here, beyond those of the lock's cases.
 const FIRST_LOCK: u64 = 90_000;
 
+/// How many pairs of processes are started for one attempt, if the release of a rehearsal fails.
+const MOST_STARTS: usize = 3;
+
 /// The first words of commands that only frame a transaction, and of those that usually only read.
 const FRAMING: [&str; 6] = ["BEGIN", "START", "COMMIT", "ROLLBACK", "EXEC", "UNWATCH"];
 const READING: [&str; 5] = ["SELECT", "GET", "HEAD", "HMGET", "FIND"];
@@ -94,15 +97,28 @@ impl<'a> Bench<'a> {
         if let Some(position) = position {
             return Ok(self.idle.borrow_mut().remove(position));
         }
-        let holders = self.start_holders(tokens).await?;
-        self.rehearse(&holders).await;
-        Ok(holders)
+
+        let mut starts = 1;
+        loop {
+            let holders = self.start_holders(tokens).await?;
+            let is_broken = has_failed_release(&self.rehearse(&holders).await);
+            if !is_broken || starts == MOST_STARTS {
+                return Ok(holders);
+            }
+            starts += 1;
+        }
     }
 
-    /// Lets both holders use the store undisturbed, and returns whether every call succeeded.
-    async fn rehearse(&self, holders: &Holders) -> bool {
+    /// Lets both holders use the store undisturbed.
+    async fn rehearse<'d>(&'d self, holders: &'d Holders) -> StoreDriver<'d> {
         let mut driver = self.driver(holders, None);
         driver.try_out(&rehearsal()).await;
+        driver
+    }
+
+    /// Whether every call of a rehearsal succeeds.
+    async fn still_work(&self, holders: &Holders) -> bool {
+        let driver = self.rehearse(holders).await;
         let mut calls = driver.recorder.calls.iter();
         !calls.any(|call| matches!(&call.result, Some((_, response)) if is_failure(response)))
     }
@@ -160,8 +176,7 @@ impl<'a> Bench<'a> {
         let mut attempt = tokio::task::block_in_place(|| self.save(&case, &mut driver));
         let has_rejected_read =
             (driver.responses(F::Read).iter()).any(|read| matches!(read, Answer::Fail(_)));
-        let had_error =
-            driver.first_error().is_some() || driver.responses(F::Release).iter().any(is_failure);
+        let had_error = driver.first_error().is_some() || has_failed_release(&driver);
         drop(driver);
 
         // After an error or a reset, a process may have broken connections or an open transaction.
@@ -170,7 +185,7 @@ impl<'a> Bench<'a> {
             own.resumption == Resumption::ConnectionError
                 || (case.tokens == Tokens::Granted && !self.lock.facts.lease)
         });
-        if is_complete && (!(had_error || was_reset) || self.rehearse(&holders).await) {
+        if is_complete && (!(had_error || was_reset) || self.still_work(&holders).await) {
             self.put_back(holders);
         }
 
@@ -307,6 +322,12 @@ impl<'a> Bench<'a> {
         driver.try_out(&actions).await;
         driver.stack.unwrap_or_default()
     }
+}
+
+/// Whether a release has failed. That can leave the lock's connection in an open transaction, for
+/// example if the release met a renewal. The store would then not see that process's later grants.
+pub(super) fn has_failed_release(driver: &StoreDriver<'_>) -> bool {
+    driver.responses(F::Release).iter().any(is_failure)
 }
 
 /// Whether a response is an error or a rejection.

@@ -8,7 +8,7 @@ use fencepost_history::{F, Refusal};
 use fencepost_testbed::RunError;
 use fencepost_workloads::protocol::{Answer, Tokens};
 
-use super::bench::Bench;
+use super::bench::{Bench, has_failed_release};
 use crate::store::cases::{Access, Requests, rehearsal, trial};
 use crate::store::driver::{Holders, StoreDriver};
 
@@ -34,7 +34,7 @@ pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
             .map_err(RunError::Setup)?;
     }
 
-    bench.requests = regular_requests(bench, &holders).await?;
+    bench.requests = regular_requests(bench, &mut holders).await?;
 
     let tokens = holders.tokens;
     bench.put_back(holders);
@@ -68,7 +68,7 @@ async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunErr
 ///
 /// That also leaves out the lock's renewals and polls, which come during an access only by chance.
 /// Their text would not do that, because the store may send the same, such as `COMMIT`.
-async fn regular_requests(bench: &Bench<'_>, holders: &Holders) -> Result<Requests, RunError> {
+async fn regular_requests(bench: &Bench<'_>, holders: &mut Holders) -> Result<Requests, RunError> {
     let mut regular = rehearse(bench, holders).await?;
     for _ in 1..MOST_REHEARSALS {
         let mut latest = rehearse(bench, holders).await?;
@@ -88,11 +88,21 @@ async fn regular_requests(bench: &Bench<'_>, holders: &Holders) -> Result<Reques
     Ok(regular)
 }
 
-async fn rehearse(bench: &Bench<'_>, holders: &Holders) -> Result<Requests, RunError> {
+/// Records the requests of each access. It replaces processes that a failed release may have
+/// broken.
+async fn rehearse(bench: &Bench<'_>, holders: &mut Holders) -> Result<Requests, RunError> {
     let mut driver = bench.driver(holders, None).undisturbed();
     driver.try_out(&rehearsal()).await;
     require_no_error(bench, &driver, holders)?;
-    Ok(Access::REHEARSED.into_iter().zip(driver.sent).collect())
+    let is_broken = has_failed_release(&driver);
+    let sent = std::mem::take(&mut driver.sent);
+    drop(driver);
+
+    if is_broken {
+        let fresh = bench.start_holders(holders.tokens).await;
+        *holders = fresh.map_err(RunError::Setup)?;
+    }
+    Ok(Access::REHEARSED.into_iter().zip(sent).collect())
 }
 
 /// A rejection may be a bug that the cases report, but after an error they could show nothing.
