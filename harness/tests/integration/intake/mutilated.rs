@@ -102,9 +102,9 @@ fn text(line: &Line, has_tokens: bool, layout: u64) -> String {
     }
 }
 
-/// The files of one host. Its first and last line may be cut, and its log may be rotated.
-fn files(lines: &[Line], mut texts: Vec<String>, rng: &mut Rng) -> Vec<(String, String)> {
-    let (host, last) = (lines[0].host, lines.len() - 1);
+/// May cut the first and the last line of one host.
+fn cut_ends(lines: &[Line], texts: &mut [String], rng: &mut Rng) {
+    let last = lines.len() - 1;
     if last > 1 && !lines[0].is_proof && rng.percent(30) {
         let cut = rng.below(texts[0].len() as u64) as usize;
         texts[0].drain(..cut);
@@ -113,6 +113,11 @@ fn files(lines: &[Line], mut texts: Vec<String>, rng: &mut Rng) -> Vec<(String, 
         let cut = rng.below(texts[last].len() as u64) as usize;
         texts[last].truncate(cut);
     }
+}
+
+/// The files of one host, whose log may be rotated.
+fn files(host: u64, texts: &[String], rng: &mut Rng) -> Vec<(String, String)> {
+    let last = texts.len() - 1;
     if last < 4 || rng.percent(50) {
         return vec![(format!("h{host}.log"), texts.concat())];
     }
@@ -133,15 +138,22 @@ fn a_mutilated_log_never_gets_the_wrong_verdict() {
         let (mut rng, broken) = (Rng(seed), seed % 2 == 1);
         let (model, layout) = (MODELS[rng.below(5) as usize], rng.below(3));
         let has_tokens = model.contains("fenced");
+        // A cut line leaves most correct logs undecided, so only every third log has any.
+        let has_cuts = seed % 3 == 0;
         let (history, mut all) = (history(broken, &mut rng), Vec::new());
         for host in 0..3 {
             let mut lines = history.clone();
             lines.retain(|line| line.host == host);
             delete_and_repeat(&mut lines, has_tokens, &mut rng);
-            let texts = lines.iter().map(|l| text(l, has_tokens, layout)).collect();
-            if !lines.is_empty() {
-                all.extend(files(&lines, texts, &mut rng));
+            if lines.is_empty() {
+                continue;
             }
+
+            let mut texts = Vec::from_iter(lines.iter().map(|l| text(l, has_tokens, layout)));
+            if has_cuts {
+                cut_ends(&lines, &mut texts, &mut rng);
+            }
+            all.extend(files(host, &texts, &mut rng));
         }
         let (code, said) = check_files(&all, &format!("--model {model}"));
         let is_right = code == i32::from(broken) || matches!(code, 5 | 6);
@@ -156,7 +168,6 @@ fn a_mutilated_log_never_gets_the_wrong_verdict() {
     println!(
         "with an overlap: {violations} violated, {broken_unknown} unknown, {broken_refused} refused"
     );
-    // A check that never decides would satisfy the property too. Few logs can pass, because most
-    // have a cut line that may be an event.
-    assert!(passes > SEEDS / 30 && violations > SEEDS / 3, "{counts:?}");
+    // A check that never decides would satisfy the property too.
+    assert!(passes > SEEDS / 10 && violations > SEEDS / 3, "{counts:?}");
 }
