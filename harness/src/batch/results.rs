@@ -226,11 +226,7 @@ impl Batch {
             }
             match execute::left_behind(&planned, &run) {
                 Some(row) => self.file.rows.push(row),
-                None => {
-                    let marks = ["run.json", "logs/witness.log", "logs/node-0.log"];
-                    outputs::check_disposable(&run, &marks).map_err(|e| e.to_string())?;
-                    fs::remove_dir_all(&run).map_err(|e| format!("{}: {e}", run.display()))?;
-                }
+                None => clear_unfinished(&run)?,
             }
         }
         self.write()
@@ -361,6 +357,16 @@ impl Batch {
         let path = self.dir.join(name);
         write_whole(&path, text).map_err(|e| format!("{}: {e}", path.display()))
     }
+}
+
+/// Frees the name of a run that did not finish. A run that was killed before it wrote `run.json`
+/// cannot be told from a folder of the user's, so such a folder is kept under another name.
+fn clear_unfinished(run: &Path) -> Result<(), String> {
+    let marks = ["run.json", "logs/witness.log", "logs/node-0.log"];
+    if outputs::check_disposable(run, &marks).is_err() {
+        return put_aside(run);
+    }
+    fs::remove_dir_all(run).map_err(|e| format!("{}: {e}", run.display()))
 }
 
 /// Renames the folder of a harness failure, so that the retry can use its name and the user can

@@ -310,6 +310,13 @@ fn a_gate_that_is_stopped_says_so_and_goes_on_later() {
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
     let out = gate.wait_with_output().unwrap();
     assert_eq!(code(&out), 130, "{}", told(&out));
+
+    // A run that is killed while it writes its first file leaves only a temporary one.
+    let killed = dir.path().join("runs/ci/raftlock-short-3");
+    if !killed.exists() {
+        std::fs::create_dir(&killed).unwrap();
+        write(&killed, ".tmpAbC123", "{");
+    }
     let out = fencepost(dir.path(), "ci --resume");
     assert_eq!(code(&out), 0, "{}", told(&out));
 }
