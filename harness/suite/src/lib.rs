@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`dispatch`] | Knows every subject, and chooses between them. |
 //! | [`client`], [`store`], [`servers`] | One subject each: its cases, driver, schedule and findings. |
-//! | [`engine`] | Saves and checks attempts, and derives results through their ledger. |
+//! | [`engine`] | Runs the cases of any subject, and derives their results through a ledger. |
 //! | [`workers`] | Runs servers and worker processes, and records the history. |
 //! | [`options`], [`selection`] | What the user asked for. |
 //! | [`lock`] | Describes the lock under test, and what its clients can do. |
@@ -46,10 +46,11 @@ use fencepost_testbed::{RunError, Testbed};
 use indicatif::ProgressBar;
 
 pub use self::dispatch::known_file;
-pub use self::dispatch::saved::{check_again, salvage};
+pub use self::dispatch::saved::{check_again, failure_of_attempt, salvage};
 pub use self::engine::folder::SURVEY;
 use self::engine::gaps;
 pub use self::engine::salvage::begun;
+pub use self::engine::verdict::ExamineError;
 pub use self::lock::NO_SYSTEM;
 pub use self::options::Options;
 pub use self::selection::Selection;
@@ -73,7 +74,7 @@ pub async fn run(
         has_search: options.budget.is_some(),
     };
     let results = if options.servers {
-        servers::schedule::test(options, &folder.dir, bar).await
+        servers::schedule::test(options, client::schedule::survey_lock, &folder.dir, bar).await
     } else {
         test_client(options, system, &run_id, &folder, bar).await
     };

@@ -238,13 +238,6 @@ const SUITE_LAYERS: [&[&str]; 7] = [
     &["dispatch"],
 ];
 
-/// The files that break [`SUITE_LAYERS`], each with the module that it imports.
-const SUITE_EXCEPTIONS: [(&str, &str); 1] = [
-    // A test of the servers learns the lock's features from the client's survey, which performs
-    // client actions on a `ClientCase`, and saves that survey as a client case.
-    ("servers::schedule::survey", "client"),
-];
-
 #[test]
 fn the_suite_imports_only_from_lower_layers() {
     let top = |path: &str| path.split("::").next().unwrap().to_owned();
@@ -264,8 +257,19 @@ fn the_suite_imports_only_from_lower_layers() {
         }
     }
 
-    let exceptions = SUITE_EXCEPTIONS.map(|(file, to)| (file.to_owned(), to.to_owned()));
-    assert_eq!(breaches, BTreeSet::from(exceptions));
+    assert_eq!(breaches, BTreeSet::new());
+}
+
+/// Each subject's cases run in the engine's queue, and not in a loop of its own.
+#[test]
+fn every_subject_runs_on_the_engine() {
+    let modules = &MODULES["harness/suite"];
+    for subject in SUBJECTS {
+        for part in ["engine::queue", "engine::subject"] {
+            let schedule = format!("{subject}::schedule");
+            assert!(modules.imports(&schedule, part), "{subject} lacks {part}");
+        }
+    }
 }
 
 /// Within a subject, the driver and the findings import only the cases, and the schedule all three.

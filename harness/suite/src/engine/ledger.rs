@@ -17,6 +17,7 @@
 //! | a gap in its evidence | | It runs again, and after the last attempt it is not reached. |
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use fencepost_checker::exit;
 use fencepost_findings::causes::is_safety;
@@ -98,6 +99,10 @@ impl Attempt {
         self.outcome.reason = "unfinished, with no violation so far".into();
     }
 
+    pub(crate) fn has_passed(&self) -> bool {
+        self.outcome.status == CaseStatus::Passed && self.violations.is_empty()
+    }
+
     /// Whether this attempt has a failure like that of `result`, with the same symptom and cause.
     fn shows(&self, result: &CaseResult) -> bool {
         let Some(wanted) = &result.failure else {
@@ -147,6 +152,7 @@ struct Weighed<'a> {
 }
 
 /// The attempts at all cases of a test, in the order in which they were appended.
+#[derive(Clone)]
 pub(crate) struct Ledger {
     attempts: Vec<Attempt>,
     known: KnownFindings,
@@ -169,6 +175,21 @@ impl Ledger {
 
     pub(crate) fn merge(&mut self, other: Ledger) {
         self.attempts.extend(other.attempts);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.attempts.len()
+    }
+
+    pub(crate) fn last(&self) -> Option<&Attempt> {
+        self.attempts.last()
+    }
+
+    /// Removes the folders of attempts that do not count. `test` is the folder of the test.
+    pub(crate) fn remove_folders(&self, test: &Path) {
+        for dir in self.attempts.iter().filter_map(|a| a.outcome.dir(test)) {
+            let _ = std::fs::remove_dir_all(dir);
+        }
     }
 
     /// The attempts at the case `id`, in order.

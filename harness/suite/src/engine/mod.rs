@@ -1,6 +1,6 @@
-//! Saves and checks the attempts at a case, and derives the case's result from all of them.
+//! Runs the cases of any subject, and derives each case's result from all attempts at it.
 //!
-//! Each attempt is processed in this order:
+//! The [`queue`] runs the cases of a [`subject`]. Each attempt is then processed in this order:
 //!
 //! - [`folder`] saves it as a run folder.
 //! - [`verdict`] runs the checker on that folder.
@@ -13,12 +13,17 @@ pub(crate) mod capacity;
 pub(crate) mod excuses;
 pub(crate) mod folder;
 pub(crate) mod gaps;
+pub(crate) mod interrupt;
 pub(crate) mod ledger;
 #[cfg(test)]
 mod ledger_tests;
 pub(crate) mod progress;
+pub(crate) mod queue;
+#[cfg(test)]
+mod queue_tests;
 pub(crate) mod results;
 pub(crate) mod salvage;
 pub(crate) mod source;
+pub(crate) mod subject;
 pub(crate) mod verdict;
 pub(crate) mod violations;

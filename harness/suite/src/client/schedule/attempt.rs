@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use fencepost_history::body::Phase;
 use fencepost_history::{Baseline, Mode};
 use fencepost_proxy::RequestId;
-use fencepost_reports::suite::{CaseResult, CaseStatus};
+use fencepost_reports::suite::CaseResult;
 use fencepost_testbed::record::events;
 use tokio_util::sync::CancellationToken;
 
@@ -65,7 +65,7 @@ impl Round {
 }
 
 /// What the schedule learns from an attempt, besides its entry in the ledger.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Observed {
     /// The requests that the client under test made after the last disturbance.
     pub requests: Vec<RequestId>,
@@ -84,8 +84,7 @@ pub(super) struct Observed {
 }
 
 /// An order to make one attempt at a case.
-#[derive(Clone)]
-pub(super) struct Job {
+pub(super) struct Order {
     pub case: Case,
     pub round: Round,
     /// Whether the attempt runs alone, among other cases, or in a replay of the cases that one
@@ -112,9 +111,9 @@ impl Drop for Starting {
 }
 
 /// Runs one attempt, in fresh or reused processes as its round and its setting require.
-pub(super) async fn run(starting: Starting, job: &Job) -> (Attempt, Observed) {
-    let (cx, Job { case, round, .. }) = (starting.0.clone(), job);
-    let demand = match job.setting {
+pub(super) async fn run(starting: Starting, order: &Order) -> (Attempt, Observed) {
+    let (cx, Order { case, round, .. }) = (starting.0.clone(), order);
+    let demand = match order.setting {
         Setting::Alone => {
             cx.retire_rivals().await;
             round.demand(case).max(Demand::Fresh)
@@ -125,8 +124,8 @@ pub(super) async fn run(starting: Starting, job: &Job) -> (Attempt, Observed) {
     };
 
     let mut observed = Observed::default();
-    let mut attempt = run_on(starting, job, demand, &mut observed).await;
-    attempt.setting = job.setting;
+    let mut attempt = run_on(starting, order, demand, &mut observed).await;
+    attempt.setting = order.setting;
     attempt.can_retry = observed.next_round.is_some() && !observed.was_silent;
 
     if demand == Demand::SpareServers {
@@ -140,11 +139,16 @@ pub(super) async fn run(starting: Starting, job: &Job) -> (Attempt, Observed) {
 }
 
 /// Gets the processes that `demand` asks for, runs the case in them, and saves its folder.
-async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Observed) -> Attempt {
-    let (cx, case) = (&*starting.0.clone(), &job.case);
+async fn run_on(
+    starting: Starting,
+    order: &Order,
+    demand: Demand,
+    observed: &mut Observed,
+) -> Attempt {
+    let (cx, case) = (&*starting.0.clone(), &order.case);
     let mut planned = planned(cx, case);
     let dir = folder::assign(&cx.dir, &mut planned);
-    let (mut driver, mut cast) = match job
+    let (mut driver, mut cast) = match order
         .stop
         .run_until_cancelled(seating::open(cx, case, demand, &dir))
         .await
@@ -160,7 +164,7 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
 
     observed.earlier_cases = cast.earlier_cases();
     let mut folder = settings::folder(&cx.options, &cx.cluster, &driver.lock, planned, &dir, case);
-    prepare(&mut driver, case, job.round);
+    prepare(&mut driver, case, order.round);
     folder.begin(&mut driver.recorder);
 
     // Perform the warm-up, the actions and the ending, unless the attempt is cancelled first.
@@ -180,7 +184,7 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
         }
     };
 
-    let is_finished = job
+    let is_finished = order
         .stop
         .run_until_cancelled(Box::pin(performing))
         .await
@@ -194,7 +198,7 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
 
     // A retry skips a round that could not settle what this attempt saw. For example, if only a
     // longer lease can settle it, the retry on a quiet machine is left out.
-    observed.next_round = job
+    observed.next_round = order
         .round
         .next()
         .map(|next| next.max(driver.attempt.settling_round));
@@ -216,7 +220,7 @@ async fn run_on(starting: Starting, job: &Job, demand: Demand, observed: &mut Ob
         drop(driver);
 
         let attempt = folder.finish(recorded, &trace, is_finished);
-        if attempt.outcome.status == CaseStatus::Passed && attempt.violations.is_empty() {
+        if attempt.has_passed() {
             cast.hand_on(cx, case);
         }
         attempt

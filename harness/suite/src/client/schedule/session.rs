@@ -4,6 +4,7 @@
 //! probe goes on to measure the lock's timing while the first cases run. The survey appears among
 //! the results only if it went wrong in a way that no case shows.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus, Results};
@@ -13,17 +14,20 @@ use indicatif::ProgressBar;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::context::Context;
-use super::discover::Probe;
-use super::queue::Schedule;
+use super::discover::{Probe, discover};
 use super::recordings::Recording;
-use super::{calibrate, settings};
+use super::rivals::Rivals;
+use super::subject::{Client, ClientQueue};
+use super::{calibrate, reproduce, settings};
 use crate::client::driver::{ClientCase, noise, run, trace};
 use crate::engine::capacity::Capacity;
 use crate::engine::folder;
-use crate::engine::ledger::is_proof;
+use crate::engine::ledger::{Attempt, Ledger, is_proof};
 use crate::engine::progress::Progress;
+use crate::engine::queue::Queue;
 use crate::lock::Lock;
 use crate::options::Options;
+use crate::workers::Cluster;
 
 /// The default limit on concurrent cases. Each has several connections, which servers limit.
 const JOBS: usize = 48;
@@ -53,41 +57,70 @@ pub(crate) async fn test_lock(
     }
     let own_lists = cx.options.cases.lists(&cx.lock).map_err(RunError::Wrong)?;
     bar.set_message("cases");
-    let mut schedule = Schedule::new(
-        Arc::clone(cx),
-        capacity,
-        recordings,
-        Progress::new(bar),
-        own_lists,
-    );
+    let blank = Ledger::new(&cx.options.known, &cx.lock.facts.name);
+    let mut queue = Queue::new(blank, Progress::new(bar), cx.stop.clone());
+    (queue.fail_fast, queue.repeat) = (cx.options.fail_fast, cx.options.repeat);
+    let mut client = Client::new(Arc::clone(cx), capacity, recordings);
+    client.add_first_cases(&mut queue, own_lists);
 
     // A lock-delay keeps a lock taken after its lease. If the service has one and the worker has
     // not declared its own, the calibration must allow for a longer one.
     let may_be_delayed =
         cx.lock.facts.lock_delay_ms > 0 && probe.hello.promises.lock_delay.is_none();
 
-    let ended = supervise(cx, &mut schedule, probe.driver, may_be_delayed, interrupts).await;
+    let (ended, survey) = supervise(
+        &mut client,
+        &mut queue,
+        probe.driver,
+        may_be_delayed,
+        interrupts,
+    )
+    .await;
     cx.spare.stop().await;
-    results.failure = schedule.failure.take();
-    add_cases(results, &mut schedule, cx, ended)
+
+    let mut ledger = queue.ledger();
+    if let Some(survey) = survey {
+        ledger.append(survey);
+    }
+    results.failure = client.failure.take();
+    results.skipped_larger = queue.has_skipped;
+    results.operations = client.recorded.operations();
+    (results.cases).splice(..0, reproduce::results(&client, &queue));
+    conclude(results, &ledger, cx, ended)
 }
 
-/// Adds the cases to `results`. `ended` is the return value of [`supervise`].
-fn add_cases(
+/// Learns the lock's features for a test that runs no client case. The attempt is the survey, if
+/// that has shown a violation.
+///
+/// # Errors
+/// A sentence that says why the worker cannot be tested.
+pub(crate) async fn survey_lock(
+    cluster: &Arc<Cluster>,
+    options: &Options,
+    dir: &Path,
+) -> Result<(Lock, Option<Attempt>), String> {
+    let rivals = Rivals::new(dir.join("logs"));
+    let mut probe = discover(cluster, options, &rivals, dir).await?;
+
+    let folder = settings::folder_of_probe(options, cluster, &mut probe.driver, dir);
+    let trace = trace::lines(&probe.driver);
+    let attempt = folder.finish_survey(probe.driver.recorder.finish(), &trace, false);
+    Ok((probe.driver.lock.clone(), attempt))
+}
+
+/// Adds the survey to `results`, and says how the test has ended. `ended` is from [`supervise`].
+fn conclude(
     results: &mut Results,
-    schedule: &mut Schedule,
+    ledger: &Ledger,
     cx: &Context,
     ended: Result<bool, String>,
 ) -> Result<(), RunError> {
-    results.skipped_larger = schedule.has_skipped;
-    results.operations = schedule.recorded.operations();
-    results.cases.splice(..0, schedule.results());
     // The survey repeats what the basic cases do, so it is listed only if it shows something new.
     let is_new = |survey: &CaseResult| match survey.status {
         CaseStatus::Error => !results.cases.iter().any(has_lost_worker),
         _ => !results.cases.iter().any(|case| case.explains(survey)),
     };
-    let survey = schedule.ledger.result(folder::SURVEY, None).filter(is_new);
+    let survey = ledger.result(folder::SURVEY, None).filter(is_new);
     results.cases.extend(survey);
 
     match ended {
@@ -103,7 +136,7 @@ fn add_cases(
         Err(why) => return Err(RunError::Wrong(why)),
     }
 
-    schedule.ledger.guard(results);
+    ledger.guard(results);
     Ok(())
 }
 
@@ -112,17 +145,16 @@ fn has_lost_worker(case: &CaseResult) -> bool {
     case.status == CaseStatus::Error || case.failure.iter().any(|f| f.check == CLIENT_CRASH)
 }
 
-/// Runs the cases and the calibration of `probe` concurrently. Returns whether they stopped early.
-///
-/// # Errors
-/// If the calibration shows that the lock cannot be tested.
+/// Runs the cases and the calibration of `probe` concurrently. Returns whether they stopped early,
+/// or else why the lock cannot be tested. It also returns the survey, if that went wrong.
 async fn supervise(
-    cx: &Context,
-    schedule: &mut Schedule,
+    client: &mut Client,
+    queue: &mut ClientQueue,
     mut probe: ClientCase,
     may_be_delayed: bool,
     mut interrupts: UnboundedReceiver<()>,
-) -> Result<bool, String> {
+) -> (Result<bool, String>, Option<Attempt>) {
+    let cx = client.cx.clone();
     let folder = settings::folder_of_probe(&cx.options, &cx.cluster, &mut probe, &cx.dir);
     let cut_short = cx.stop.child_token();
 
@@ -145,8 +177,8 @@ async fn supervise(
         )
     };
     let running = async {
-        let stopped_early = schedule.run().await;
-        if schedule.must_stop() {
+        let stopped_early = reproduce::run(client, queue).await;
+        if queue.must_stop(client) {
             cut_short.cancel();
         }
         stopped_early
@@ -164,10 +196,7 @@ async fn supervise(
         never = listening => never,
     };
 
-    if let Some(survey) = survey {
-        schedule.ledger.append(survey);
-    }
-    calibrated.map(|()| stopped_early)
+    (calibrated.map(|()| stopped_early), survey)
 }
 
 /// The most cases that may run at once: `--jobs`, or a default that suits the servers and the lock.

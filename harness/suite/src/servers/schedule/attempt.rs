@@ -1,18 +1,19 @@
-//! Runs a server case on a new cluster, as often as the ledger asks for, and saves each attempt.
+//! Runs a server case once, on a new cluster, and saves that attempt.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, GapCause, SERVICE};
 use fencepost_testbed::RunError;
-use futures_util::future::Either;
-use tokio::sync::{RwLock, Semaphore, SetOnce};
+use tokio::sync::{Semaphore, SetOnce};
 use tokio_util::sync::CancellationToken;
 
 use super::deployment::{Deployment, Site};
 use super::settings;
 use super::survey::Survey;
 use crate::engine::folder;
-use crate::engine::ledger::{Attempt, Ledger, Next, Setting};
+use crate::engine::ledger::{Attempt, Setting};
+use crate::engine::subject::{Case, Job};
 use crate::servers::cases::ServerList;
 use crate::servers::driver::ServerCase;
 
@@ -29,46 +30,64 @@ pub(super) struct Context {
     pub jobs: usize,
     /// How many run at once while the processors are partly idle.
     pub most_jobs: usize,
-    /// Every attempt holds this lock, so the attempt that holds it for writing runs alone.
-    pub machine: RwLock<()>,
     /// What is wrong with a `--case`, if only running it has shown that.
     pub wrong_case: SetOnce<String>,
 }
 
-impl Context {
-    fn usual_setting(&self) -> Setting {
-        if self.jobs > 1 {
-            Setting::Concurrent
-        } else {
-            Setting::Alone
+/// A server case in the engine's queue.
+#[derive(Clone)]
+pub(super) struct Order {
+    pub list: ServerList,
+    /// Chooses the case's crash points and client actions.
+    pub seed: u64,
+    pub purpose: Purpose,
+    /// Whether the list chains the other links of a chain that has failed.
+    pub is_remainder: bool,
+    /// An attempt that was made before the case was queued.
+    pub earlier: Option<Attempt>,
+    /// Whether the next attempt repeats one that lacked evidence. There is only one such retry.
+    is_retry: bool,
+    /// How many of its tries the next attempt leaves out.
+    skipped_tries: usize,
+    /// How many tries had been made when the last attempt ended early.
+    made_tries: usize,
+}
+
+impl Order {
+    pub(super) fn new(list: ServerList, seed: u64, purpose: Purpose) -> Order {
+        Order {
+            list,
+            seed,
+            purpose,
+            is_remainder: false,
+            earlier: None,
+            is_retry: false,
+            skipped_tries: 0,
+            made_tries: 0,
         }
+    }
+
+    /// Lets the next attempt begin after the try that ended the last one. Returns false if no try
+    /// has ended it.
+    pub(super) fn skip_made_tries(&mut self) -> bool {
+        let has_ended_early = self.made_tries > self.skipped_tries;
+        self.skipped_tries = self.made_tries;
+        has_ended_early
     }
 }
 
-/// The steps of a server case, and the seed that chooses its crash points and client actions.
-#[derive(Clone)]
-pub(super) struct Job {
-    pub list: ServerList,
-    pub seed: u64,
-    /// Whether the list chains the other links of a chain that has failed.
-    pub is_remainder: bool,
-    /// An attempt that has already been made.
-    pub earlier: Option<Attempt>,
-}
+impl Case for Order {
+    fn id(&self) -> String {
+        self.list.to_string()
+    }
 
-impl Job {
-    pub(super) fn new(list: ServerList, seed: u64) -> Job {
-        Job {
-            list,
-            seed,
-            is_remainder: false,
-            earlier: None,
-        }
+    fn prepare_retry(&mut self) {
+        self.is_retry = true;
     }
 }
 
 /// The result of a case that has not run.
-pub(super) fn planned(cx: &Context, Job { list, seed, .. }: &Job) -> CaseResult {
+pub(super) fn planned(cx: &Context, list: &ServerList, seed: u64) -> CaseResult {
     let id = list.to_string();
     let mut result = CaseResult::new(&id, list.describe(), SERVICE);
     result.is_searched = !cx.fixed.contains(list);
@@ -79,75 +98,26 @@ pub(super) fn planned(cx: &Context, Job { list, seed, .. }: &Job) -> CaseResult 
     result
 }
 
-/// Makes one attempt at a chain. If that does not pass, its links are repeated instead.
-pub(super) async fn run_chain(cx: &Context, job: &Job, stop: &CancellationToken) -> Ledger {
-    let mut ledger = Ledger::new(&cx.site.options.known, &cx.survey.lock.facts.name);
-    if let Some(attempt) = attempt(cx, job, cx.usual_setting(), &mut 0, stop).await {
-        ledger.append(attempt);
-    }
-    ledger
-}
+/// Runs the case once. Returns `None` if the test was stopped before it began.
+pub(super) async fn run(cx: Arc<Context>, job: Job<Order>) -> Option<(Order, Attempt)> {
+    let mut order = job.case;
+    let mut tries = order.skipped_tries;
+    let mut attempt = deploy_and_play(&cx, &order, &mut tries, &job.stop).await?;
 
-/// Makes attempts at a case until the ledger asks for no other, or until `stop` is cancelled.
-pub(super) async fn run(cx: &Context, job: &Job, stop: &CancellationToken) -> Ledger {
-    let id = job.list.to_string();
-    let mut ledger = Ledger::new(&cx.site.options.known, &cx.survey.lock.facts.name);
-    let mut setting = cx.usual_setting();
-    let mut earlier = job.earlier.clone();
-    let mut can_retry = true;
-    let mut skipped_tries = 0;
-
-    loop {
-        let mut tries = skipped_tries;
-        let next = match earlier.take() {
-            None => attempt(cx, job, setting, &mut tries, stop).await,
-            earlier => earlier,
-        };
-        let Some(attempt) = next else {
-            return ledger;
-        };
-
-        ledger.append(Attempt {
-            can_retry,
-            ..attempt
-        });
-        match ledger.next(&id, cx.site.options.repeat) {
-            Some(Next::Retry) => can_retry = false,
-            Some(Next::Alone) => (setting, can_retry) = (Setting::Alone, true),
-            // An accepted crash must not hide what the remaining tries would show.
-            None if tries > skipped_tries
-                && ledger
-                    .result(&id, None)
-                    .is_some_and(|result| result.known.is_some()) =>
-            {
-                (skipped_tries, can_retry) = (tries, true)
-            }
-            // The case had its own cluster, so its name is enough to repeat it.
-            Some(Next::Reproduce(_)) | None => return ledger,
-        }
-    }
-}
-
-/// Runs the case once on a new cluster. Returns `None` if the test was stopped before it began.
-/// `tries` is the number of tries to skip. If the case ends early, it is set to the number made.
-async fn attempt(
-    cx: &Context,
-    job: &Job,
-    setting: Setting,
-    tries: &mut usize,
-    stop: &CancellationToken,
-) -> Option<Attempt> {
-    let _shared_or_exclusive = match setting {
-        Setting::Concurrent => Either::Left(cx.machine.read().await),
-        _ => Either::Right(cx.machine.write().await),
+    order.made_tries = tries;
+    attempt.can_retry = !std::mem::take(&mut order.is_retry);
+    attempt.setting = if cx.jobs > 1 {
+        job.setting
+    } else {
+        Setting::Alone
     };
-    let attempt = deploy_and_play(cx, job, tries, stop).await?;
-    Some(Attempt { setting, ..attempt })
+    Some((order, attempt))
 }
 
+/// `tries` is the number of tries to skip. If the case ends early, it is set to the number made.
 async fn deploy_and_play(
     cx: &Context,
-    job: &Job,
+    order: &Order,
     tries: &mut usize,
     stop: &CancellationToken,
 ) -> Option<Attempt> {
@@ -156,15 +126,15 @@ async fn deploy_and_play(
         return None;
     }
 
-    let mut planned = planned(cx, job);
-    let dir = match &job.list.links()[..] {
+    let mut planned = planned(cx, &order.list, order.seed);
+    let dir = match &order.list.links()[..] {
         [first, _, ..] => folder::assign_named(&cx.dir, &format!("chain-{first}"), &mut planned),
         _ => folder::assign(&cx.dir, &mut planned),
     };
 
-    let played = match Deployment::start(&cx.site, &job.list, &dir).await {
+    let played = match Deployment::start(&cx.site, &order.list, &dir).await {
         Ok(deployment) => {
-            let played = play(cx, (job, &planned), &deployment, &dir, turn, tries, stop).await;
+            let played = play(cx, (order, &planned), &deployment, &dir, turn, tries, stop).await;
             deployment.stop().await;
             played.transpose()?
         }
@@ -173,7 +143,7 @@ async fn deploy_and_play(
             return None;
         }
         // The same servers have started on a plain disk.
-        Err(RunError::Host(e)) if job.list.needs_fuse() => {
+        Err(RunError::Host(e)) if order.list.needs_fuse() => {
             (planned.status, planned.folder) = (CaseStatus::NotApplicable, None);
             planned.gap_cause = Some(GapCause::Machine);
             planned.reason = format!("a disk fault needs a FUSE mount, but {e}");
@@ -188,7 +158,7 @@ async fn deploy_and_play(
 /// Returns `None` if the test is stopped before that.
 async fn play(
     cx: &Context,
-    (job, planned): (&Job, &CaseResult),
+    (order, planned): (&Order, &CaseResult),
     deployment: &Deployment,
     dir: &Path,
     turn: impl Send,
@@ -196,14 +166,14 @@ async fn play(
     stop: &CancellationToken,
 ) -> Result<Option<Attempt>, String> {
     let (options, Survey { lock, servers, .. }) = (&cx.site.options, &cx.survey);
-    let actions = job
+    let actions = order
         .list
-        .expanded(servers, job.seed)
+        .expanded(servers, order.seed)
         .actions(lock.can_expire());
     let starting = ServerCase::start(
         &deployment.cluster,
         (lock, servers),
-        (&actions, job.seed),
+        (&actions, order.seed),
         dir,
     );
     let Some(case) = stop.run_until_cancelled(starting).await.transpose()? else {
@@ -212,8 +182,8 @@ async fn play(
     drop(turn);
 
     case.skip_tries(*tries);
-    if job.list.is_chain() {
-        case.plan_links(&job.list.links(), &actions);
+    if order.list.is_chain() {
+        case.plan_links(&order.list.links(), &actions);
     }
 
     let folder = settings::folder(options, &deployment.cluster, lock, planned.clone(), dir);
@@ -221,7 +191,7 @@ async fn play(
 
     // If findings are known, the whole case must run, so that it shows the same symptom each time.
     // The links after a violation in a generated chain are repeated in any case.
-    let is_generated_chain = job.list.is_chain() && !cx.fixed.contains(&job.list);
+    let is_generated_chain = order.list.is_chain() && !cx.fixed.contains(&order.list);
     let may_end_early =
         is_generated_chain || (options.fail_fast && options.known.entries.is_empty());
     let is_decided = || {
@@ -239,7 +209,7 @@ async fn play(
 
     *tries = case.ended_after_tries().unwrap_or(*tries);
     if let Some(why) = case.unknown_point() {
-        let _ = cx.wrong_case.set(format!("--case {}: {why}", job.list));
+        let _ = cx.wrong_case.set(format!("--case {}: {why}", order.list));
     }
 
     Ok(tokio::task::block_in_place(|| {

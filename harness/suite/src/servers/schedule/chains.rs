@@ -6,24 +6,23 @@
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence};
 
-use super::attempt::{self, Context, Job, Purpose};
+use super::attempt::{self, Context, Order, Purpose};
 use crate::engine::ledger::Attempt;
 use crate::servers::cases::ServerList;
 
 /// A chain whose attempt has shown a violation, or has ended undecided.
 pub(super) struct FailedChain {
-    pub job: Job,
+    pub order: Order,
     pub attempt: Attempt,
     /// The link that is repeated alone.
     pub suspect: ServerList,
 }
 
 /// One attempt for each link of a chain that has passed. They all refer to the chain's folder.
-pub(super) fn passed_links(cx: &Context, job: &Job, chain: &Attempt) -> Vec<(Job, Attempt)> {
+pub(super) fn passed_links(cx: &Context, order: &Order, chain: &Attempt) -> Vec<(Order, Attempt)> {
     let evidence = evidence_of(cx, chain);
     let link = |list: ServerList| {
-        let job = Job::new(list, job.seed);
-        let mut outcome = attempt::planned(cx, &job);
+        let mut outcome = attempt::planned(cx, &list, order.seed);
         outcome.status = CaseStatus::Passed;
         outcome.folder.clone_from(&chain.outcome.folder);
         outcome.evidence = Some(evidence.tally_of(&outcome.id));
@@ -31,19 +30,22 @@ pub(super) fn passed_links(cx: &Context, job: &Job, chain: &Attempt) -> Vec<(Job
         let notes = chain.outcome.notes.iter();
         let own = notes.filter(|note| !evidence.is_note_of_other_link(&outcome.id, note));
         outcome.notes = own.cloned().collect();
-        (job, Attempt::of(outcome))
+        (
+            Order::new(list, order.seed, Purpose::Fixed),
+            Attempt::of(outcome),
+        )
     };
-    job.list.links().into_iter().map(link).collect()
+    order.list.links().into_iter().map(link).collect()
 }
 
 /// The link in which a chain first went wrong.
-pub(super) fn suspect(cx: &Context, job: &Job, chain: &Attempt) -> ServerList {
+pub(super) fn suspect(cx: &Context, order: &Order, chain: &Attempt) -> ServerList {
     let failures = chain.violations.iter().flat_map(|v| &v.result.failure);
     // Without a violation, the chain has stopped in the last link that began.
     let time = failures.map(|failure| failure.time).min();
     let position = evidence_of(cx, chain).link_at(time.unwrap_or(i64::MAX));
 
-    let link = job.list.links().into_iter().nth(position);
+    let link = order.list.links().into_iter().nth(position);
     link.unwrap_or_default()
 }
 
@@ -53,18 +55,18 @@ pub(super) fn evidence_of(cx: &Context, chain: &Attempt) -> Evidence {
         .unwrap_or_default()
 }
 
-/// The jobs for the links of a failed chain other than `suspect`. They are chained only once more,
-/// because a service that fails in most lists would otherwise run each of them twice.
-pub(super) fn other_links(job: &Job, suspect: &ServerList) -> Vec<(Job, Purpose)> {
-    let mut links = job.list.links();
+/// The orders for the links of a failed chain other than `suspect`. They are chained only once
+/// more, because a service that fails in most lists would otherwise run each of them twice.
+pub(super) fn other_links(order: &Order, suspect: &ServerList) -> Vec<Order> {
+    let mut links = order.list.links();
     links.retain(|link| link != suspect);
 
-    if links.len() > 1 && !job.is_remainder {
-        let mut remainder = Job::new(ServerList::chain(&links), job.seed);
+    if links.len() > 1 && !order.is_remainder {
+        let mut remainder = Order::new(ServerList::chain(&links), order.seed, Purpose::Chain);
         remainder.is_remainder = true;
-        return vec![(remainder, Purpose::Chain)];
+        return vec![remainder];
     }
-    let alone = |link| (Job::new(link, job.seed), Purpose::Fixed);
+    let alone = |link| Order::new(link, order.seed, Purpose::Fixed);
     links.into_iter().map(alone).collect()
 }
 

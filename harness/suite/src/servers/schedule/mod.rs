@@ -1,8 +1,9 @@
 //! Schedules the cases of `fencepost test --servers`.
 //!
 //! The [`survey`] tries the service out once. Each [`attempt`] at a case then gets a new
-//! [`deployment`] of the servers, so it starts on a healthy cluster, and the [`pool`] runs several
-//! at once. Plain cases share their deployments in [`chains`]. A finding is then [shrunk](shrink).
+//! [`deployment`] of the servers, so it starts on a healthy cluster, and the [`pool`] lets several
+//! run at once. Plain cases share their deployments in [`chains`]. A finding is then
+//! [shrunk](shrink).
 
 mod attempt;
 mod chains;

@@ -1,27 +1,26 @@
 //! Runs one whole `fencepost test --servers`: surveys the service, runs the cases, and assembles
 //! the results.
 
-use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
 use fencepost_reports::suite::{CaseResult, CaseStatus, Reached, Results, ServerSummary};
-use fencepost_testbed::{RunError, signals};
+use fencepost_testbed::RunError;
 use indicatif::ProgressBar;
-use tokio::sync::{RwLock, Semaphore};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::sync::Semaphore;
 
-use super::attempt::{self, Context, Job, Purpose};
+use super::attempt::{self, Context, Order, Purpose};
 use super::deployment::Site;
-use super::pool::Pool;
+use super::pool::{Kept, Pool};
 use super::settle;
 use super::shrink::shrink;
-use super::survey::{Survey, is_outage, survey};
+use super::survey::{LockSurvey, Survey, is_outage, survey};
 use crate::engine::folder::SURVEY;
+use crate::engine::interrupt::Interrupt;
 use crate::engine::ledger::Ledger;
 use crate::engine::progress::Progress;
+use crate::engine::queue::Queue;
 use crate::engine::results::empty_results;
 use crate::engine::salvage;
 use crate::options::Options;
@@ -31,24 +30,19 @@ use crate::servers::cases::{Lack, ServerList, chain, plan};
 
 pub(crate) async fn test(
     options: Options,
+    survey_lock: impl LockSurvey,
     dir: &Path,
     bar: &ProgressBar,
 ) -> Result<Results, RunError> {
     let started = Instant::now();
-    let mut interrupts = signals::listen();
-    let stop = CancellationToken::new();
+    let interrupt = Interrupt::listen();
     let site = Site {
         options,
         bar: bar.clone(),
-        stop: stop.clone(),
+        stop: interrupt.token.clone(),
     };
-    let _listening = AbortOnDropHandle::new(tokio::spawn(async move {
-        while interrupts.recv().await.is_some() {
-            stop.cancel();
-        }
-    }));
 
-    let mut survey = survey(&site, dir).await?;
+    let mut survey = survey(&site, survey_lock, dir).await?;
     let options = &site.options;
     let lists = selected(options, &survey)?;
     let mut results = first_results(&site, &survey);
@@ -56,6 +50,8 @@ pub(crate) async fn test(
         .map_err(RunError::io(dir.display().to_string()))?;
 
     let mut ledger = Ledger::new(&options.known, &survey.lock.facts.name);
+    let mut queue = Queue::new(ledger.clone(), Progress::new(bar), site.stop.clone());
+    queue.repeat = options.repeat;
     for attempt in survey.attempts.drain(..) {
         ledger.append(attempt);
     }
@@ -77,21 +73,22 @@ pub(crate) async fn test(
         fixed: lists.clone(),
         starting: Semaphore::new(1),
         jobs,
-        machine: RwLock::default(),
         wrong_case: Default::default(),
     };
     let mut pool = Pool {
         cx: Arc::new(cx),
-        ledger,
-        listed: Vec::new(),
-        reached: Reached::default(),
-        progress: Progress::new(bar),
-        done: 0,
-        queue: VecDeque::new(),
-        failed_chains: Vec::new(),
+        queue,
+        kept: Kept {
+            ledger,
+            listed: Vec::new(),
+            reached: Reached::default(),
+            done: 0,
+            failed_chains: Vec::new(),
+        },
     };
 
     results.stopped_early = pool
+        .kept
         .ledger
         .result(SURVEY, None)
         .is_some_and(|survey| is_hopeless(&survey));
@@ -100,15 +97,15 @@ pub(crate) async fn test(
     }
 
     sort(&mut results.cases, &lists);
-    results.cases.extend(pool.ledger.result(SURVEY, None));
-    pool.ledger.guard(&mut results);
+    results.cases.extend(pool.kept.ledger.result(SURVEY, None));
+    pool.kept.ledger.guard(&mut results);
     if let Some(why) = pool.cx.wrong_case.get()
         && results.new_failures().next().is_none()
     {
         return Err(RunError::Wrong(why.clone()));
     }
 
-    results.reached = Some(pool.reached);
+    results.reached = Some(pool.kept.reached);
     results.seconds = started.elapsed().as_secs_f64();
     Ok(results)
 }
@@ -201,19 +198,16 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
         } else {
             Purpose::Fixed
         };
-        pool.queue
-            .push_back((Job::new(list, options.seed), purpose));
+        pool.queue.add(Order::new(list, options.seed, purpose));
     }
 
     run_queue_and_search(pool, started).await;
 
     // If a finding has ended the test, only the suspects of failed chains still run.
-    let suspects = Vec::from_iter(pool.failed_chains.iter().map(|chain| chain.suspect.clone()));
-    pool.queue.clear();
-    for suspect in suspects {
-        if pool.listed.iter().all(|(job, _)| job.list != suspect) {
-            pool.queue
-                .push_back((Job::new(suspect, options.seed), Purpose::Fixed));
+    for chain in &pool.kept.failed_chains {
+        if (pool.kept.listed.iter()).all(|(order, _)| order.list != chain.suspect) {
+            let order = Order::new(chain.suspect.clone(), options.seed, Purpose::Fixed);
+            pool.queue.add(order);
         }
     }
     pool.run(std::iter::empty(), |_| false, cx.site.stop.clone())
@@ -227,13 +221,18 @@ async fn run_all(pool: &mut Pool, lists: &[ServerList], started: Instant, result
     };
 
     results.interrupted = cx.site.stop.is_cancelled();
-    let has_run = |list: &ServerList| pool.listed.iter().any(|(job, _)| job.list == *list);
+    let has_run = |list: &ServerList| {
+        pool.kept
+            .listed
+            .iter()
+            .any(|(order, _)| order.list == *list)
+    };
     results.stopped_early = !results.interrupted && !runnable.iter().all(has_run);
-    pool.reached.seed = options.seed;
+    pool.kept.reached.seed = options.seed;
 
-    for id in pool.listed.iter().map(|(_, result)| &result.id) {
+    for id in pool.kept.listed.iter().map(|(_, result)| &result.id) {
         if results.cases.iter().all(|case| case.id != *id)
-            && let Some(mut result) = pool.ledger.result(id, options.repeat)
+            && let Some(mut result) = pool.kept.ledger.result(id, options.repeat)
         {
             let counted = shrunk.iter().find(|case| case.repeat == result.repeat);
             result.repeats = result.repeats.or(counted.and_then(|case| case.repeats));
@@ -252,7 +251,7 @@ async fn run_queue_and_search(pool: &mut Pool, started: Instant) {
     let mut search = Search::new(&cx.survey.servers, options.seed);
     let has_time = || (options.budget).is_some_and(|budget| started.elapsed() < budget);
     let drawn = std::iter::from_fn(|| has_time().then(|| search.draw()))
-        .map(|(list, seed)| (Job::new(list, seed), Purpose::Search));
+        .map(|(list, seed)| Order::new(list, seed, Purpose::Search));
 
     let ends_test = |result: &CaseResult| options.fail_fast && result.is_new_failure();
     pool.run(drawn, ends_test, stop).await;
@@ -264,7 +263,7 @@ fn runnable(cx: &Context, lists: &[ServerList], results: &mut Results) -> Vec<Se
     let mut runnable = Vec::new();
 
     for list in lists {
-        let mut result = attempt::planned(cx, &Job::new(list.clone(), options.seed));
+        let mut result = attempt::planned(cx, list, options.seed);
         match cx.survey.servers.lacks(list) {
             Some(Lack { cause, reason }) => {
                 result.status = CaseStatus::NotApplicable;

@@ -3,7 +3,7 @@
 
 use fencepost_reports::suite::{CaseResult, Evidence};
 
-use super::attempt::{self, Context, Job, Purpose};
+use super::attempt::{self, Context, Order, Purpose};
 use super::chains::{FailedChain, evidence_of};
 use super::pool::Pool;
 use crate::engine::ledger::Attempt;
@@ -12,30 +12,31 @@ use crate::servers::cases::ServerList;
 /// Decides whether each failed chain must run again, once its suspect link has been repeated.
 pub(super) async fn settle(pool: &mut Pool) {
     for FailedChain {
-        job,
+        order,
         attempt,
         suspect,
-    } in std::mem::take(&mut pool.failed_chains)
+    } in std::mem::take(&mut pool.kept.failed_chains)
     {
-        let repeated = pool.ledger.result(&suspect.to_string(), None);
+        let repeated = pool.kept.ledger.result(&suspect.to_string(), None);
         if repeated.is_some_and(|repeated| accounts_for(pool, &repeated, &attempt)) {
-            pool.ledger.append(attempt);
+            pool.kept.ledger.append(attempt);
             continue;
         }
 
         // The ledger decides whether the chain must run again, as it does for any other case.
-        let job = played_part(&pool.cx, &job, attempt);
-        pool.run_to_end(job, Purpose::Fixed).await;
+        let order = played_part(&pool.cx, &order, attempt);
+        let stop = pool.cx.site.stop.clone();
+        pool.run(std::iter::once(order), |_| false, stop).await;
     }
 }
 
-/// The job for those links of a chain that began, with the chain's attempt as its first. A chain
+/// The order for those links of a chain that began, with the chain's attempt as its first. A chain
 /// stops at a violation, and its finding must not name links that never ran.
-fn played_part(cx: &Context, chain: &Job, mut attempt: Attempt) -> Job {
+fn played_part(cx: &Context, chain: &Order, mut attempt: Attempt) -> Order {
     let list = begun_links(&chain.list, &evidence_of(cx, &attempt));
-    let mut job = Job::new(list, chain.seed);
+    let mut order = Order::new(list, chain.seed, Purpose::Fixed);
 
-    let planned = attempt::planned(cx, &job);
+    let planned = attempt::planned(cx, &order.list, order.seed);
     let failures = attempt.violations.iter_mut().map(|found| &mut found.result);
     for result in failures.chain([&mut attempt.outcome]) {
         result.id.clone_from(&planned.id);
@@ -44,8 +45,9 @@ fn played_part(cx: &Context, chain: &Job, mut attempt: Attempt) -> Job {
         result.is_searched = planned.is_searched;
     }
 
-    job.earlier = Some(attempt);
-    job
+    attempt.can_retry = true;
+    order.earlier = Some(attempt);
+    order
 }
 
 fn begun_links(chain: &ServerList, evidence: &Evidence) -> ServerList {
@@ -59,7 +61,7 @@ fn begun_links(chain: &ServerList, evidence: &Evidence) -> ServerList {
 /// only if the chain's violations are all accepted too, so that it hides nothing new.
 fn accounts_for(pool: &Pool, repeated: &CaseResult, chain: &Attempt) -> bool {
     let is_accepted = !chain.violations.is_empty()
-        && (chain.violations.iter()).all(|found| pool.ledger.is_accepted(&found.result));
+        && (chain.violations.iter()).all(|found| pool.kept.ledger.is_accepted(&found.result));
     repeated.is_new_failure() || (is_accepted && repeated.failure.is_some())
 }
 

@@ -3,7 +3,8 @@
 //! `pause.leader+outlast+heal` if that fails in the same way. The shortest list then runs again, to
 //! count how often it fails.
 //!
-//! The pool adds each run that fails to `pool.listed`, and this module reads its results there.
+//! The pool adds each run that fails to `pool.kept.listed`, and this module reads its results
+//! there.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use fencepost_reports::suite::{CaseResult, Repeats};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::attempt::{Job, Purpose};
+use super::attempt::{Order, Purpose};
 use super::pool::Pool;
 use crate::servers::cases::ServerList;
 
@@ -23,8 +24,8 @@ const REPEATS: usize = 2;
 /// busy, but with many findings, none would get past its first step within `LIMIT`.
 const BATCH: usize = 3;
 
-/// A job that has failed, with its result.
-type Failed = (Job, CaseResult);
+/// An order that has failed, with its result.
+type Failed = (Order, CaseResult);
 
 /// Returns the shortest failed case of each finding, with how often it ran and failed.
 pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
@@ -35,10 +36,10 @@ pub(super) async fn shrink(pool: &mut Pool) -> Vec<CaseResult> {
         overdue.cancel();
     }));
 
-    let mut failed = pool.listed.clone();
+    let mut failed = pool.kept.listed.clone();
     failed.retain(|(_, result)| result.is_new_failure());
-    failed.sort_by_key(|(job, _)| job.list.complexity());
-    let mut tried = Vec::from_iter(pool.listed.iter().map(|(job, _)| job.list.clone()));
+    failed.sort_by_key(|(order, _)| order.list.complexity());
+    let mut tried = Vec::from_iter(pool.kept.listed.iter().map(|(order, _)| order.list.clone()));
 
     let mut shrunk = Vec::<CaseResult>::new();
     loop {
@@ -65,16 +66,17 @@ fn next_batch(failed: &mut Vec<Failed>, shrunk: &[CaseResult]) -> Vec<Failed> {
     failed.retain(|(_, result)| !shrunk.iter().any(|shorter| shorter.explains(result)));
 
     let mut batch = Vec::<Failed>::new();
-    for (job, result) in std::mem::take(failed) {
+    for (order, result) in std::mem::take(failed) {
         let is_explained = batch.iter().any(|(_, earlier)| earlier.explains(&result));
         // A list with crash points can run for a minute, and would hold up the quicker ones.
-        let is_other_kind = (batch.first())
-            .is_some_and(|(first, _)| first.list.has_crash_points() != job.list.has_crash_points());
+        let is_other_kind = (batch.first()).is_some_and(|(first, _)| {
+            first.list.has_crash_points() != order.list.has_crash_points()
+        });
 
         if is_explained || is_other_kind || batch.len() == BATCH {
-            failed.push((job, result));
+            failed.push((order, result));
         } else {
-            batch.push((job, result));
+            batch.push((order, result));
         }
     }
     batch
@@ -84,10 +86,10 @@ fn next_batch(failed: &mut Vec<Failed>, shrunk: &[CaseResult]) -> Vec<Failed> {
 /// turn out to be one finding once they are shorter.
 fn without_duplicates(batch: Vec<Failed>, shrunk: &[CaseResult]) -> Vec<Failed> {
     let mut distinct = Vec::<Failed>::new();
-    for (job, result) in batch {
+    for (order, result) in batch {
         let mut earlier = (shrunk.iter()).chain(distinct.iter().map(|(_, result)| result));
         if !earlier.any(|earlier| earlier.explains(&result)) {
-            distinct.push((job, result));
+            distinct.push((order, result));
         }
     }
     distinct
@@ -102,12 +104,12 @@ async fn shorten(
     tried: &mut Vec<ServerList>,
     stop: &CancellationToken,
 ) -> bool {
-    let mut jobs = Vec::new();
-    for (job, result) in batch.iter() {
-        for list in candidates(job, result) {
+    let mut orders = Vec::new();
+    for (order, result) in batch.iter() {
+        for list in candidates(order, result) {
             if !tried.contains(&list) {
                 tried.push(list.clone());
-                jobs.push((Job::new(list, job.seed), Purpose::Shrink));
+                orders.push(Order::new(list, order.seed, Purpose::Shrink));
             }
         }
     }
@@ -117,16 +119,16 @@ async fn shorten(
     let needs_no_fault = |other: &CaseResult| {
         other.id == no_fault && batch.iter().all(|(_, result)| fails_alike(result, other))
     };
-    pool.run(jobs.into_iter(), needs_no_fault, stop.child_token())
+    pool.run(orders.into_iter(), needs_no_fault, stop.child_token())
         .await;
 
     let mut has_changed = false;
     for failed in batch {
-        let (job, result) = &*failed;
-        let candidates = candidates(job, result);
-        let shortest = (pool.listed.iter())
-            .filter(|(job, other)| candidates.contains(&job.list) && fails_alike(result, other))
-            .min_by_key(|(job, _)| job.list.0.len());
+        let (order, result) = &*failed;
+        let candidates = candidates(order, result);
+        let shortest = (pool.kept.listed.iter())
+            .filter(|(order, other)| candidates.contains(&order.list) && fails_alike(result, other))
+            .min_by_key(|(order, _)| order.list.0.len());
 
         if let Some(shortest) = shortest {
             *failed = shortest.clone();
@@ -139,29 +141,30 @@ async fn shorten(
 /// The lists that may show a failure more simply: those with one step or one link less. If the
 /// failure followed one of many tries, that try is a candidate too. It names no further try, so
 /// the search always ends.
-fn candidates(job: &Job, result: &CaseResult) -> Vec<ServerList> {
+fn candidates(order: &Order, result: &CaseResult) -> Vec<ServerList> {
     let point = (result.failure.as_ref()).and_then(|failure| failure.server.crash_point.as_ref());
     let single_try = point.and_then(|point| point.case.as_ref()?.parse().ok());
 
-    let mut lists = job.list.shorter();
+    let mut lists = order.list.shorter();
     lists.extend(single_try);
     lists
 }
 
-/// Runs the jobs of the batch again, and records in each result how often its list ran and failed,
-/// including the first time.
+/// Runs the orders of the batch again, and records in each result how often its list ran and
+/// failed, including the first time.
 async fn count_repeats(pool: &mut Pool, batch: &mut [Failed], stop: &CancellationToken) {
-    let listed_before = pool.listed.len();
-    let mut jobs = Vec::new();
-    for (job, _) in batch.iter() {
-        jobs.extend(std::iter::repeat_n((job.clone(), Purpose::Shrink), REPEATS));
+    let listed_before = pool.kept.listed.len();
+    let mut orders = Vec::new();
+    for (order, _) in batch.iter() {
+        let again = Order::new(order.list.clone(), order.seed, Purpose::Shrink);
+        orders.extend(std::iter::repeat_n(again, REPEATS));
     }
-    let finished = pool.run(jobs.into_iter(), |_| false, stop.clone()).await;
+    let finished = pool.run(orders.into_iter(), |_| false, stop.clone()).await;
 
-    for (job, result) in batch {
-        let runs = finished.iter().filter(|list| **list == job.list).count();
-        let failures = (pool.listed[listed_before..].iter())
-            .filter(|(repeat, other)| repeat.list == job.list && fails_alike(result, other))
+    for (order, result) in batch {
+        let runs = finished.iter().filter(|list| **list == order.list).count();
+        let failures = (pool.kept.listed[listed_before..].iter())
+            .filter(|(repeat, other)| repeat.list == order.list && fails_alike(result, other))
             .count();
 
         // A run that was cut short has not finished, but it may still have shown the violation.
@@ -193,7 +196,7 @@ mod tests {
         let failure = Failure::new(checks::DOUBLE_HOLDER_SERVICE, SERVICE, String::new(), 0);
         result.failure.insert(failure).fault = Some(fault.into());
         result.status = CaseStatus::Failed;
-        (Job::new(list.parse().unwrap(), 0), result)
+        (Order::new(list.parse().unwrap(), 0, Purpose::Fixed), result)
     }
 
     fn ids(failed: &[Failed]) -> Vec<&str> {

@@ -17,10 +17,6 @@ use fencepost_testbed::env::FaultEnv;
 
 use super::deployment::{Deployment, Site};
 use super::settings;
-use crate::client::driver::trace;
-use crate::client::schedule::discover;
-use crate::client::schedule::rivals::Rivals;
-use crate::client::schedule::settings::folder_of_probe;
 use crate::engine::capacity::Usage;
 use crate::engine::folder;
 use crate::engine::ledger::{Attempt, is_proof};
@@ -50,17 +46,34 @@ pub(super) struct Survey {
     pub attempts: Vec<Attempt>,
 }
 
-pub(super) async fn survey(site: &Site, dir: &Path) -> Result<Survey, RunError> {
+/// Learns the features of the worker's lock on a cluster. It returns the lock, and its own attempt
+/// if that shows a violation. An error says why the worker cannot be tested.
+pub(crate) trait LockSurvey:
+    AsyncFn(&Arc<Cluster>, &Options, &Path) -> Result<(Lock, Option<Attempt>), String>
+{
+}
+
+impl<F> LockSurvey for F where
+    F: AsyncFn(&Arc<Cluster>, &Options, &Path) -> Result<(Lock, Option<Attempt>), String>
+{
+}
+
+pub(super) async fn survey(
+    site: &Site,
+    survey_lock: impl LockSurvey,
+    dir: &Path,
+) -> Result<Survey, RunError> {
     let started = Instant::now();
     site.bar.set_message("starting the servers");
     let deployment = Deployment::start(site, &Default::default(), dir).await?;
-    let surveyed = examine(site, &deployment, started.elapsed(), dir).await;
+    let surveyed = examine(site, survey_lock, &deployment, started.elapsed(), dir).await;
     deployment.stop().await;
     surveyed
 }
 
 async fn examine(
     site: &Site,
+    survey_lock: impl LockSurvey,
     deployment: &Deployment,
     start_time: Duration,
     dir: &Path,
@@ -73,18 +86,10 @@ async fn examine(
     let usage = Usage::of(env.nodes.iter().flat_map(|node| node.pids()));
 
     site.bar.set_message("starting the worker");
-    let rivals = Rivals::new(dir.join("logs"));
-    let mut probe = tokio::select! {
-        probe = discover::discover(cluster, options, &rivals, dir) => probe.map_err(RunError::Setup)?,
-        _ = site.stop.cancelled() => return Err(RunError::Interrupted),
-    };
-    let mut lock = probe.driver.lock.clone();
-
-    let folder = folder_of_probe(options, cluster, &mut probe.driver, dir);
-    let trace = trace::lines(&probe.driver);
-    let recorded = probe.driver.recorder.finish();
-    let mut attempts = Vec::from_iter(folder.finish_survey(recorded, &trace, false));
-    drop((probe.worker, rivals));
+    let surveyed = (site.stop).run_until_cancelled(survey_lock(cluster, options, dir));
+    let surveyed = surveyed.await.ok_or(RunError::Interrupted)?;
+    let (mut lock, attempt) = surveyed.map_err(RunError::Setup)?;
+    let mut attempts = Vec::from_iter(attempt);
 
     let specs = deployment.system.nodes(env.host.site());
     let mut servers = describe(options, &lock, env, &specs)?;

@@ -41,8 +41,9 @@ pub(crate) struct Bench<'a> {
     pub store: OwnStore,
     /// The requests of each access. The survey records them.
     pub requests: Requests,
+    /// The folder of the test.
+    pub dir: &'a Path,
     cluster: &'a Cluster,
-    dir: &'a Path,
     idle: RefCell<Vec<Holders>>,
     /// How many pairs of processes have been started, and how many locks have been used.
     pairs: Cell<usize>,
@@ -198,13 +199,6 @@ impl<'a> Bench<'a> {
             }
         }
         attempt
-    }
-
-    /// Removes the folder of an attempt that does not count.
-    pub(super) fn discard(&self, attempt: &Attempt) {
-        if let Some(folder) = &attempt.outcome.folder {
-            let _ = std::fs::remove_dir_all(self.dir.join(folder));
-        }
     }
 
     fn save(&self, case: &StoreCase, driver: &mut StoreDriver<'_>) -> Attempt {

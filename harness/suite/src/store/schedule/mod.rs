@@ -1,24 +1,28 @@
-//! Runs the cases of a worker's own store, in the order that [`queue`] decides.
+//! Gives the engine the cases of a worker's own store.
+//!
+//! A case's result counts only if all simpler cases that it contains have passed. One bug therefore
+//! fails only the simplest cases that can show it. A case need not wait for the simpler ones before
+//! it starts, which would cost a lease for each of them.
 
 mod bench;
-mod queue;
 mod settings;
 mod survey;
 
+use std::rc::Rc;
+
 use fencepost_history::run::OwnStore;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Recorded, Results, STORE};
-use fencepost_testbed::{RunError, signals};
+use fencepost_testbed::RunError;
 use fencepost_workloads::protocol::Tokens;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use indicatif::ProgressBar;
-use tokio::sync::mpsc::UnboundedReceiver;
 
 pub(crate) use self::bench::Bench;
-use self::queue::Queue;
-use super::cases::{StoreCase, generate};
-use crate::engine::ledger::{Attempt, Ledger};
+use super::cases::{Kind, StoreCase, generate};
+use crate::engine::interrupt::Interrupt;
+use crate::engine::ledger::Ledger;
 use crate::engine::progress::Progress;
+use crate::engine::queue::{Queue, Turn};
+use crate::engine::subject::{Case, Job, Running, Subject};
 
 /// How many cases run at once. Each has two processes. With a real lock, they mostly wait for
 /// leases.
@@ -30,16 +34,67 @@ const ATTEMPTS: usize = 3;
 const NEEDS_LOCK: &str = "without its lock, the store did not reject an old token";
 const UNSEEN: &str = "the store sent no request through the proxy, so no holder was stopped in the middle of a call; if it has a server, connect to the store's address";
 
+impl Case for StoreCase {
+    fn id(&self) -> String {
+        StoreCase::id(self)
+    }
+
+    fn contains(&self, smaller: &StoreCase) -> bool {
+        StoreCase::contains(self, smaller)
+    }
+}
+
+struct Store<'a> {
+    bench: Rc<Bench<'a>>,
+    jobs: usize,
+    /// Whether the lock's cases have ended, so that the cases which would disturb them may start.
+    is_last_part: bool,
+}
+
+impl<'a> Subject<'a> for Store<'a> {
+    type Case = StoreCase;
+
+    fn choose(&mut self, queue: &mut Queue<StoreCase>) -> Option<Turn> {
+        if queue.running().len() >= self.jobs {
+            return None;
+        }
+
+        // The basic cases are quick, and show whether cases can run side by side at all.
+        let unfinished = queue.unfinished().map(|turn| queue.case(turn));
+        let basic = unfinished.filter(|case| matches!(case.kind, Kind::InTurns | Kind::TwoLocks));
+        queue.waiting().find(|turn| {
+            let case = queue.case(*turn);
+            (self.is_last_part || !case.must_run_last())
+                && !basic.clone().any(|basic| case.contains(basic))
+        })
+    }
+
+    fn start(&mut self, job: Job<StoreCase>, _: &Queue<StoreCase>) -> Running<'a, StoreCase> {
+        let bench = self.bench.clone();
+        Box::pin(async move {
+            let attempt = job.stop.run_until_cancelled(bench.attempt(job.case));
+            let mut attempt = attempt.await?;
+            attempt.can_retry = job.earlier_attempts + 1 < ATTEMPTS;
+            Some((job.case, attempt))
+        })
+    }
+
+    fn learn(&mut self, queue: &mut Queue<StoreCase>, entry: usize) {
+        let result = queue.entries[entry].result.as_ref();
+        if queue.is_finished(entry) && result.is_some_and(|r| r.status == CaseStatus::Failed) {
+            queue.skip_larger_than(entry);
+        }
+        queue.announce();
+    }
+}
+
 pub(crate) struct StoreTest<'a> {
-    bench: Bench<'a>,
+    store: Store<'a>,
     /// Where the tokens of most cases come from.
     tokens: Tokens,
     cases: Vec<StoreCase>,
-    queue: Queue<Attempt>,
-    ledger: Ledger,
-    progress: Progress,
-    interrupts: UnboundedReceiver<()>,
-    is_interrupted: bool,
+    queue: Queue<StoreCase>,
+    interrupt: Interrupt,
 }
 
 impl<'a> StoreTest<'a> {
@@ -48,12 +103,10 @@ impl<'a> StoreTest<'a> {
         mut bench: Bench<'a>,
         bar: &ProgressBar,
     ) -> Result<StoreTest<'a>, RunError> {
-        let mut interrupts = signals::listen();
+        let interrupt = Interrupt::listen();
         bar.set_message("trying the store");
-        let tokens = tokio::select! {
-            surveyed = survey::survey(&mut bench) => surveyed?,
-            Some(()) = interrupts.recv() => return Err(RunError::Interrupted),
-        };
+        let surveyed = (interrupt.token).run_until_cancelled(survey::survey(&mut bench));
+        let tokens = surveyed.await.ok_or(RunError::Interrupted)??;
 
         let options = bench.options;
         let cases = generate(&bench.requests, tokens, !bench.store.without_lock);
@@ -67,137 +120,95 @@ impl<'a> StoreTest<'a> {
             selected.sort_by_key(|case| !case.is_slow());
         }
 
+        let blank = Ledger::new(&options.known, &bench.lock.facts.name);
+        let mut queue = Queue::new(blank, Progress::new(bar), interrupt.token.clone());
+        (queue.fail_fast, queue.repeat) = (options.fail_fast, options.repeat);
+        selected.into_iter().for_each(|case| queue.add(case));
+
+        let jobs = match tokens {
+            _ if options.repeat.is_some() => 1,
+            Tokens::Granted => options.jobs.unwrap_or(JOBS_WITH_LOCK),
+            Tokens::Chosen => options.jobs.unwrap_or(JOBS),
+        };
+        let store = Store {
+            bench: Rc::new(bench),
+            jobs,
+            is_last_part: false,
+        };
         Ok(StoreTest {
-            queue: Queue::new(selected),
-            ledger: Ledger::new(&options.known, &bench.lock.facts.name),
-            bench,
+            store,
             tokens,
             cases,
-            progress: Progress::new(bar),
-            interrupts,
-            is_interrupted: false,
+            queue,
+            interrupt,
         })
     }
 
     pub(crate) fn store(&self) -> &OwnStore {
-        &self.bench.store
+        &self.store.bench.store
     }
 
     /// Whether the whole test must end, because of an interrupt or of `--fail-fast`.
     pub(crate) fn must_stop(&self) -> bool {
-        self.is_interrupted || (self.bench.options.fail_fast && self.progress.has_finding())
+        self.queue.must_stop(&self.store)
     }
 
     /// Runs the cases that disturb no others, and ends their processes.
     pub(crate) async fn run_first_cases(&mut self) {
-        self.run(|case| !case.must_run_last()).await;
+        self.queue.run(&mut self.store).await;
+        self.store.bench.end_processes();
     }
 
     /// Runs the remaining cases. No other case may be running.
     pub(crate) async fn run_last_cases(&mut self) {
-        self.run(|_| true).await;
-    }
-
-    async fn run(&mut self, is_due: impl Fn(&StoreCase) -> bool) {
-        if self.must_stop() {
-            return;
-        }
-        let (bench, options) = (&self.bench, self.bench.options);
-        let usual_jobs = if self.tokens == Tokens::Granted {
-            JOBS_WITH_LOCK
-        } else {
-            JOBS
-        };
-        let jobs = if options.repeat.is_some() {
-            1
-        } else {
-            options.jobs.unwrap_or(usual_jobs)
-        };
-
-        let mut attempts = FuturesUnordered::new();
-        while !(options.fail_fast && self.progress.has_finding()) {
-            while attempts.len() < jobs
-                && let Some(case) = self.queue.start(&is_due)
-            {
-                attempts.push(async move { (case, bench.attempt(case).await) });
-            }
-            let done = self.cases.len() - self.queue.unfinished().count();
-            let running = self.queue.running.iter().map(StoreCase::id);
-            (self.progress).update(done, done, running, self.queue.waiting.len());
-
-            tokio::select! {
-                ended = attempts.next() => match ended {
-                    Some((case, attempt)) => self.queue.ended(case, attempt),
-                    None => break,
-                },
-                Some(()) = self.interrupts.recv() => {
-                    self.is_interrupted = true;
-                    break;
-                }
-            }
-
-            // Record each attempt that counts, and make another if the ledger asks for one.
-            while let Some((case, mut attempt)) = self.queue.settle() {
-                if self.queue.is_superseded(&case) {
-                    bench.discard(&attempt);
-                    continue;
-                }
-
-                let id = case.id();
-                attempt.can_retry = self.ledger.of(&id).len() + 1 < ATTEMPTS;
-                self.ledger.append(attempt);
-                if self.ledger.next(&id, options.repeat).is_some() {
-                    self.queue.repeat(case);
-                } else if let Some(result) = self.ledger.result(&id, options.repeat)
-                    && result.status == CaseStatus::Failed
-                {
-                    self.progress.confirmed(&result);
-                    self.queue.fail(case);
-                }
-            }
-        }
-        drop(attempts);
-        bench.end_processes();
-
-        // After an interrupt, one of these may be the only attempt that has seen a bug.
-        for (_, attempt) in self.queue.abandon() {
-            if self.is_interrupted {
-                self.ledger.append(attempt);
-            } else {
-                bench.discard(&attempt);
-            }
-        }
+        self.store.is_last_part = true;
+        self.run_first_cases().await;
     }
 
     /// Adds the store's requests and cases to the results of the test.
     pub(crate) fn add_to(&self, results: &mut Results) {
-        let options = self.bench.options;
-        for (access, requests) in &self.bench.requests {
+        let bench = &self.store.bench;
+        for (access, requests) in &bench.requests {
             let commands = Vec::from_iter(requests.iter().map(|request| request.command.clone()));
             (results.operations).push(Recorded::new(&format!("{STORE}/{access}"), commands));
         }
 
         for case in &self.cases {
-            let mut planned = self.bench.planned(case);
+            let mut planned = bench.planned(case);
             if !needs_other_tokens(case, self.tokens) {
-                let listed = options.only_lists.then_some(planned);
-                (results.cases).extend(self.ledger.result(&case.id(), options.repeat).or(listed));
+                let listed = bench.options.only_lists.then_some(planned);
+                results.cases.extend(self.take_result(case).or(listed));
             } else if !self.queue.is_superseded(case) {
                 (planned.status, planned.reason) = (CaseStatus::NotApplicable, NEEDS_LOCK.into());
                 results.cases.push(planned);
             }
         }
 
-        if self.bench.requests.values().all(Vec::is_empty) {
+        if bench.requests.values().all(Vec::is_empty) {
             let about = "The holders stop at each request of the store.";
             let mut gap = CaseResult::new(&format!("{STORE}/requests"), about.into(), STORE);
             gap.reason = UNSEEN.into();
             results.cases.push(gap);
         }
 
+        let is_interrupted = self.interrupt.token.is_cancelled();
         results.skipped_larger |= self.queue.has_skipped;
-        results.interrupted |= self.is_interrupted;
-        results.stopped_early |= self.must_stop() && !self.is_interrupted;
+        results.interrupted |= is_interrupted;
+        results.stopped_early |= self.must_stop() && !is_interrupted;
+    }
+
+    /// The result of a case, if it has one that counts. Otherwise its folders are removed.
+    fn take_result(&self, case: &StoreCase) -> Option<CaseResult> {
+        let position = (self.queue.entries.iter()).position(|entry| entry.case == *case)?;
+        let entry = &self.queue.entries[position];
+
+        // After an interrupt, an unsettled case may be the only one that has seen a bug.
+        let is_final = self.queue.is_settled(position) || self.interrupt.token.is_cancelled();
+        if is_final && !self.queue.is_superseded(case) {
+            return entry.result.clone();
+        }
+        entry.attempts.remove_folders(self.store.bench.dir);
+        None
     }
 }
 
