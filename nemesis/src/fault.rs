@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 
 use crate::env::{Abilities, Env};
 use crate::order::Order;
@@ -114,6 +114,19 @@ pub trait Fault: Send + Sync {
     /// are the targets.
     fn affects(&self, _env: &dyn Env, _order: &Order, targets: &[Proc]) -> Vec<ProcId> {
         targets.iter().map(|p| p.id).collect()
+    }
+}
+
+/// A fault that a function of [`presets`](crate::presets) has configured.
+pub struct Preset {
+    pub name: FaultName,
+    pub fault: Box<dyn Fault>,
+}
+
+impl Preset {
+    pub(crate) fn new(name: FaultName, fault: impl Fault + 'static) -> Preset {
+        let fault = Box::new(fault);
+        Preset { name, fault }
     }
 }
 

@@ -19,6 +19,7 @@ pub mod fuse_disk;
 pub mod mend;
 mod net;
 mod order;
+pub mod presets;
 mod process;
 mod receipt;
 pub mod registry;

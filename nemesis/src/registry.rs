@@ -28,10 +28,10 @@ pub enum BuildError {
 /// Builds the table from one `name => module::Type` line per fault. The module's `ABOUT` is the
 /// fault's description.
 macro_rules! faults {
-    ($($name:literal => $module:ident::$fault:ident,)*) => {
+    ($($name:ident => $module:ident::$fault:ident,)*) => {
         /// Every fault, in the order of docs/reference/faults.md.
         pub const FAULTS: &[Entry] = &[$(Entry {
-            name: $name,
+            name: fencepost_history::FaultName::$name.name(),
             about: faults::$module::ABOUT,
             build: build::<faults::$module::$fault>,
         },)*];
@@ -39,25 +39,25 @@ macro_rules! faults {
 }
 
 faults! {
-    "pause" => pause::Pause,
-    "kill" => kill::Kill,
-    "snapshot" => snapshot::Snapshot,
-    "partition" => partition::Partition,
-    "packets" => packets::Packets,
-    "connection-close" => connection_close::ConnectionClose,
-    "clock" => clock::Clock,
-    "failover" => failover::Failover,
-    "member-replace" => member_replace::MemberReplace,
-    "member-add" => member_add::MemberAdd,
-    "bucket-move" => bucket_move::BucketMove,
-    "format-upgrade" => format_upgrade::FormatUpgrade,
-    "node-upgrade" => node_upgrade::NodeUpgrade,
-    "node-downgrade" => node_downgrade::NodeDowngrade,
-    "disk" => disk::Disk,
-    "disk-slow" => disk_slow::DiskSlow,
-    "disk-error" => disk_error::DiskError,
-    "disk-lost-fsync" => disk_lost_fsync::DiskLostFsync,
-    "disk-corrupt" => disk_corrupt::DiskCorrupt,
+    Pause => pause::Pause,
+    Kill => kill::Kill,
+    Snapshot => snapshot::Snapshot,
+    Partition => partition::Partition,
+    Packets => packets::Packets,
+    ConnectionClose => connection_close::ConnectionClose,
+    Clock => clock::Clock,
+    Failover => failover::Failover,
+    MemberReplace => member_replace::MemberReplace,
+    MemberAdd => member_add::MemberAdd,
+    BucketMove => bucket_move::BucketMove,
+    FormatUpgrade => format_upgrade::FormatUpgrade,
+    NodeUpgrade => node_upgrade::NodeUpgrade,
+    NodeDowngrade => node_downgrade::NodeDowngrade,
+    Disk => disk::Disk,
+    DiskSlow => disk_slow::DiskSlow,
+    DiskError => disk_error::DiskError,
+    DiskLostFsync => disk_lost_fsync::DiskLostFsync,
+    DiskCorrupt => disk_corrupt::DiskCorrupt,
 }
 
 /// Builds the fault that an order or a plan names, from its `params`.

@@ -12,11 +12,12 @@ use serde_json::{Map, Value};
 
 use crate::env::Env;
 use crate::far::shares;
-use crate::fault::{Fault, Handle};
+use crate::fault::{Fault, Handle, Preset};
 use crate::faults::elsewhere;
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt, STALLED_MS};
+use crate::target::Targets;
 use crate::{registry, resolve};
 
 /// Longest time that one install or heal may take before it is called indeterminate.
@@ -48,6 +49,27 @@ pub struct Report {
 }
 
 impl Report {
+    fn started(order: &Order) -> Self {
+        Report {
+            id: order.id.clone(),
+            fault: order.fault.clone(),
+            kind: None,
+            action: Action::Install,
+            targets: Vec::new(),
+            affects: Vec::new(),
+            may_end: false,
+            serves: order.serves,
+            status: FaultStatus::Started,
+            reason: None,
+            receipt: Map::new(),
+            since: None,
+        }
+    }
+
+    fn skipped(self, reason: Reason) -> Box<Self> {
+        Box::new(self.result(Receipt::skipped(reason)))
+    }
+
     fn result(mut self, receipt: Receipt) -> Self {
         self.status = receipt.status;
         self.reason = receipt.reason;
@@ -144,30 +166,49 @@ impl Nemesis {
     /// Returns a `skipped` report to record if the fault is unknown or unavailable, or has no
     /// target.
     pub async fn prepare(&mut self, order: Order) -> Result<Prepared, Box<Report>> {
-        let mut started = Report {
-            id: order.id.clone(),
-            fault: order.fault.clone(),
-            kind: None,
-            action: Action::Install,
-            targets: Vec::new(),
-            affects: Vec::new(),
-            may_end: false,
-            serves: order.serves,
-            status: FaultStatus::Started,
-            reason: None,
-            receipt: Map::new(),
-            since: None,
+        match registry::build_fault(&order.fault, &order.params) {
+            Ok(fault) => self.prepare_built(order, fault).await,
+            Err(e) => Err(Report::started(&order).skipped(e.into())),
+        }
+    }
+
+    /// Like [`Nemesis::prepare`], for a fault that is already configured.
+    ///
+    /// # Errors
+    /// Also if a target is on another machine, because its agent can only build a fault from the
+    /// parameters of an order.
+    pub async fn prepare_preset(
+        &mut self,
+        id: String,
+        preset: Preset,
+        targets: Targets,
+    ) -> Result<Prepared, Box<Report>> {
+        let order = Order {
+            id,
+            fault: preset.name.to_string(),
+            targets,
+            ..Order::default()
         };
-        let skip = |s: Report, r: Reason| Box::new(s.result(Receipt::skipped(r)));
-        let fault = match registry::build_fault(&order.fault, &order.params) {
-            Ok(f) => f,
-            Err(e) => return Err(skip(started, e.into())),
-        };
+        let prepared = self.prepare_built(order, preset.fault).await?;
+
+        if let Some(target) = prepared.targets.iter().find(|p| p.agent().is_some()) {
+            let reason = Reason(format!("{} is on another machine", target.id));
+            return Err(prepared.started.skipped(reason));
+        }
+        Ok(prepared)
+    }
+
+    async fn prepare_built(
+        &mut self,
+        order: Order,
+        fault: Box<dyn Fault>,
+    ) -> Result<Prepared, Box<Report>> {
+        let mut started = Report::started(&order);
         started.kind = Some(fault.kind());
         started.may_end = fault.may_end();
         let targets = match resolve::resolve_within(&*self.env, &order, NOBODY).await {
             Ok(t) => t,
-            Err(r) => return Err(skip(started, r)),
+            Err(r) => return Err(started.skipped(r)),
         };
         let fault = elsewhere::or_here(fault, &*self.env, &targets);
         started.targets = targets.iter().map(|p| p.id).collect();
@@ -180,7 +221,7 @@ impl Nemesis {
                 targets,
                 started,
             }),
-            Err(r) => Err(skip(started, r)),
+            Err(r) => Err(started.skipped(r)),
         }
     }
 
@@ -279,6 +320,23 @@ mod tests {
             assert_eq!(n.heal("f1").await.unwrap().status, FaultStatus::Healed);
             assert!(!Stat::of(pid).unwrap().is_stopped());
             assert!(n.heal("f1").await.is_none());
+        });
+    }
+
+    #[test]
+    fn a_preset_is_installed_and_healed() {
+        let (_s, pid, mut n) = nemesis();
+        let targets = Targets(vec![crate::Target::Proc(ProcId::Worker(0))]);
+
+        block_on(async {
+            let ready = n.prepare_preset("s1".into(), crate::presets::pause(), targets);
+            let ready = ready.await.ok().unwrap();
+            let report = n.install(ready).await;
+
+            assert!(report.took_hold());
+            assert_eq!(written(&report)["fault"], "pause");
+            assert!(Stat::of(pid).unwrap().is_stopped());
+            assert_eq!(n.heal("s1").await.unwrap().status, FaultStatus::Healed);
         });
     }
 

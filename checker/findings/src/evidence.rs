@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use fencepost_history::words;
+use fencepost_history::{FaultName, words};
 use serde::{Deserialize, Serialize};
 
 use super::crash_points::CrashPoint;
@@ -74,7 +74,8 @@ pub struct Step {
     pub trigger: Option<Trigger>,
     /// The kind of fault that the action of a server case injects, such as `partition`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fault: Option<String>,
+    #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    pub fault: Option<FaultName>,
     /// The time from that fault, or from the end of an outage, to the next grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unavailable_ms: Option<u64>,
@@ -173,7 +174,8 @@ pub struct Evidence {
     /// The time and the kind of each fault that is no step of the case, such as one with which the
     /// audit changed the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub audit_faults: Vec<(i64, String)>,
+    #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    pub audit_faults: Vec<(i64, FaultName)>,
     /// The server cases that ran one after another in this attempt, if there were several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<Link>,
@@ -274,9 +276,9 @@ impl Evidence {
     }
 
     /// The distinct kinds of fault that had been injected into the servers by this time.
-    pub fn faults_at(&self, time: i64) -> Vec<&str> {
+    pub fn faults_at(&self, time: i64) -> Vec<FaultName> {
         let mut kinds = Vec::new();
-        for kind in self.begun_by(time).filter_map(|step| step.fault.as_deref()) {
+        for kind in self.begun_by(time).filter_map(|step| step.fault) {
             if !kinds.contains(&kind) {
                 kinds.push(kind);
             }

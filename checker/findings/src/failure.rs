@@ -2,10 +2,12 @@
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
+use fencepost_history::FaultName;
 use serde::{Deserialize, Serialize};
 
 use super::crash_points::CrashPoint;
 use super::evidence::Trigger;
+use super::faults::FaultNames;
 use super::incident::Incident;
 use super::source::Hang;
 
@@ -22,8 +24,6 @@ pub const SERVICE: &str = "service";
 
 /// The `method` of the cases that test a worker's own store, and the name of the simplest one.
 pub const STORE: &str = "store";
-/// The [`Failure::fault`] of a violation that needs no fault.
-pub const NO_FAULT: &str = "none";
 
 /// The name of the case that stands for a server test's run under all faults.
 pub const ALL_FAULTS: &str = "server/all-faults";
@@ -93,7 +93,8 @@ pub struct Failure {
     /// `none`. In a run, the kind that explains it best, or all kinds that explain it equally
     /// well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fault: Option<String>,
+    #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    pub fault: Option<FaultNames>,
     #[serde(flatten)]
     pub server: ServerCause,
     /// The lock whose trace shows the violation.
@@ -138,7 +139,8 @@ pub struct ServerCause {
     pub response: Option<String>,
     /// The kinds in `fault` that only the audit injected, to make another server the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub audit_faults: Vec<String>,
+    #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    pub audit_faults: Vec<FaultName>,
 }
 
 impl Failure {

@@ -52,23 +52,6 @@ pub fn of(
     Some(if has_ended { ENDS } else { LASTS }.into())
 }
 
-/// Whether the fingerprint of a known finding covers the one that was `seen`.
-///
-/// A stored fingerprint may have the compiler's name for a closure or a generic function, whereas
-/// the kits report the name in the source. Most of Go's names do not identify any function.
-pub(crate) fn covers(accepted: &str, seen: &str) -> bool {
-    let functions = accepted
-        .strip_prefix(STUCK_IN)
-        .zip(seen.strip_prefix(STUCK_IN));
-    let is_renamed = functions.is_some_and(|(stored, function)| {
-        // Go appends `-range` for the body of a loop over an iterator.
-        let stored = stored.trim_end_matches("-range");
-        ["", "]", "func", "gowrap", "deferwrap", function].contains(&stored)
-            || stored == format!("lambda${function}$")
-    });
-    accepted == seen || is_renamed
-}
-
 /// Whether `worker` was told to release `lock` within a third of a lease after `time`, or after a
 /// later heal, before which it may not have reached a server. A client that notices a loss at its
 /// next renewal then looks like one that never does.
@@ -185,16 +168,6 @@ mod tests {
 
             assert_eq!(is_released_early(&events, 1, Some("a"), Some(0)), is_early);
         }
-    }
-
-    #[test]
-    fn a_hang_that_was_stored_under_a_compilers_name_stays_known() {
-        for stored in ["func", "]", "", "unlock-range", "lambda$unlock$", "unlock"] {
-            assert!(covers(&format!("stuck in {stored}"), "stuck in unlock"));
-        }
-        assert!(!covers("stuck in lambda$renew$", "stuck in unlock"));
-        assert!(!covers("stuck in renew", "stuck in unlock"));
-        assert!(!covers("stuck in func", LASTS));
     }
 
     #[test]

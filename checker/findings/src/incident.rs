@@ -9,21 +9,8 @@ use fencepost_checker::checks;
 use fencepost_checker::fold::{Fault, Fold, Scope};
 use fencepost_checker::verdict::{CheckResult, Details};
 use fencepost_history::stamp::millis;
-use fencepost_history::{FaultKind, RunFile, Stamp};
+use fencepost_history::{FaultKind, FaultName, RunFile, Stamp};
 use serde::{Deserialize, Serialize};
-
-/// The prefix of the kind of a fault on a worker, as in `client-pause`.
-pub const ON_CLIENT: &str = "client-";
-
-/// The kinds of fault that only a run injects. It shares the others with the server test.
-pub const RUN_KINDS: [&str; 6] = [
-    "client-partition",
-    "client-lag",
-    "client-pause",
-    "client-crash",
-    "client-clock",
-    "disk",
-];
 
 /// The violations of a run that have one symptom, one fingerprint and the same kinds of suspect.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,7 +22,8 @@ pub struct Incident {
     pub suspects: Vec<Suspect>,
     /// The kinds of all faults on the servers that began before the example, however long before.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub earlier_kinds: BTreeSet<String>,
+    #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    pub earlier_kinds: BTreeSet<FaultName>,
     /// If the run's situations showed several bugs, the one to which it belongs: `stale-release`,
     /// `stale-renewal`, `clock`, `client-clock`, `restart` or `interruption`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,7 +49,8 @@ pub enum Mechanism {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Suspect {
     /// Its kind, as a file of known findings names it.
-    pub kind: String,
+    #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    pub kind: FaultName,
     /// The start of its injection, which identifies it in the history.
     pub start: Stamp,
     /// Whether it was active while the violation's grants were at risk, or the service had not
@@ -70,7 +59,7 @@ pub struct Suspect {
 }
 
 impl Incident {
-    pub(crate) fn suspects_kind(&self, kind: &str) -> bool {
+    pub(crate) fn suspects_kind(&self, kind: FaultName) -> bool {
         self.suspects.iter().any(|suspect| suspect.kind == kind)
     }
 }
@@ -85,33 +74,34 @@ pub fn timer_hint(details: &Details) -> Option<String> {
     ))
 }
 
-pub fn is_on_client(kind: &str) -> bool {
-    kind.starts_with(ON_CLIENT)
-}
-
-/// The kind of a fault, as a file of known findings names it.
-pub(crate) fn kind_of(fault: &Fault) -> String {
-    let kind = match fault.kind {
+/// The name under which a run's findings report a fault. It follows from the fault's effect, so
+/// that a rolling upgrade counts as a `kill`.
+pub(crate) fn name_of(fault: &Fault) -> FaultName {
+    let name = match (FaultName::of(&fault.fault), fault.kind) {
         // A failover that restarts the leader is recorded as a kill.
-        _ if &*fault.fault == "failover" => "failover",
-        _ if &*fault.fault == "disk-lost-fsync" => "power-cut",
-        Some(FaultKind::Cut) => "partition",
-        Some(FaultKind::Packets) => "lag",
-        Some(FaultKind::Pause) => "pause",
-        Some(FaultKind::Kill) => "crash",
-        Some(FaultKind::Clock) => "clock",
-        Some(FaultKind::Failover) => "failover",
-        Some(FaultKind::Disk) | None => "disk",
+        (Some(FaultName::Failover), _) => FaultName::Failover,
+        (Some(FaultName::DiskLostFsync), _) => FaultName::PowerCut,
+        (_, Some(FaultKind::Cut)) => FaultName::Partition,
+        (_, Some(FaultKind::Packets)) => FaultName::Packets,
+        (_, Some(FaultKind::Pause)) => FaultName::Pause,
+        (_, Some(FaultKind::Kill)) => FaultName::Kill,
+        (_, Some(FaultKind::Clock)) => FaultName::Clock,
+        (_, Some(FaultKind::Failover)) => FaultName::Failover,
+        (_, Some(FaultKind::Disk) | None) => FaultName::Disk,
     };
-    let prefix = if fault.is_on_servers() { "" } else { ON_CLIENT };
-    format!("{prefix}{kind}")
+
+    if fault.is_on_servers() {
+        name
+    } else {
+        name.on_client().unwrap_or(name)
+    }
 }
 
 /// The kinds of the faults on the servers that began before `time`.
-pub(crate) fn kinds_before(time: i64, fold: &Fold) -> BTreeSet<String> {
+pub(crate) fn kinds_before(time: i64, fold: &Fold) -> BTreeSet<FaultName> {
     (fold.faults.all.iter())
         .filter(|fault| fault.is_on_servers() && fault.start.time <= time)
-        .map(kind_of)
+        .map(name_of)
         .collect()
 }
 
@@ -211,7 +201,7 @@ pub fn suspects(check: &str, violation: &CheckResult, fold: &Fold, run: &RunFile
     });
 
     let suspect = |fault: &Fault| Suspect {
-        kind: kind_of(fault),
+        kind: name_of(fault),
         start: fault.start,
         is_near: is_near(fault),
     };

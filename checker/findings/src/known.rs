@@ -3,21 +3,23 @@
 //! to that file.
 //!
 //! `accept` records a baseline: a failure's fingerprint, and the cases in which it was seen. An
-//! entry without those, as earlier releases wrote it, accepts a whole class of failures.
+//! entry without those accepts a whole class of failures.
 
 use std::collections::BTreeSet;
 
 use fencepost_checker::checks;
+use fencepost_history::FaultName;
 use glob::Pattern;
 use serde::{Deserialize, Serialize};
 
 use crate::evidence::{GapCause, Trigger};
-use crate::failure::{ALL_FAULTS, Failure, NO_FAULT, SERVICE};
-use crate::fingerprint;
-use crate::incident::{Incident, is_on_client};
+use crate::failure::{ALL_FAULTS, Failure, SERVICE};
+use crate::faults::FaultNames;
+use crate::incident::Incident;
 use crate::kind::Kind;
 use crate::results::{CaseResult, CaseStatus, Known, RUN, Results};
 use crate::same_bug::Key;
+use crate::upgrade;
 
 /// The symptom with which an entry accepts cases that the lock never reaches.
 pub const NOT_REACHED: &str = CaseStatus::NotReached.name();
@@ -35,15 +37,14 @@ pub const RACES: [&str; 6] = [
     "timeout-at-handoff",
 ];
 
-const CLIENT_PARTITION: &str = "client-partition";
 /// The kinds of fault that leave a holder without responses.
-const SILENCES: [&str; 6] = [
-    CLIENT_PARTITION,
-    "client-lag",
-    "partition",
-    "pause",
-    "crash",
-    "lag",
+const SILENCES: [FaultName; 6] = [
+    FaultName::ClientPartition,
+    FaultName::ClientPackets,
+    FaultName::Partition,
+    FaultName::Pause,
+    FaultName::Kill,
+    FaultName::Packets,
 ];
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -81,7 +82,8 @@ pub struct Entry {
     /// For a run or a server case, the kinds of fault that provoke the finding, joined by `+`.
     /// Such an entry has `fault` instead of `triggers`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fault: Option<String>,
+    #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    pub fault: Option<FaultNames>,
     /// The system to which the entry applies. Without this key, the entry applies to all systems.
     pub system: Option<String>,
     /// The names or patterns of the cases in which the symptom is accepted, instead of `triggers`.
@@ -158,9 +160,10 @@ impl Entry {
             link: String::new(),
         };
         // After a fault on the servers, any request can look stale, so that tells no bugs apart.
-        let is_after_servers = |kind: &str| kind != NO_FAULT && !is_on_client(kind);
+        let faults = entry.fault.as_deref().unwrap_or_default();
+        let is_after_servers = faults.iter().any(|fault| !fault.is_on_client());
         if failure.is_some_and(|failure| failure.incident_of_run().is_some() && !failure.is_crash())
-            && entry.fault.as_deref().is_some_and(is_after_servers)
+            && is_after_servers
         {
             entry.fingerprint = None;
         }
@@ -170,7 +173,7 @@ impl Entry {
             Some(_) if case.id == case.method => entry.triggers.extend(Trigger::ALL),
             Some(trigger) => {
                 entry.triggers.insert(trigger);
-                entry.operation = failure.and_then(|f| f.key().method).map(Into::into);
+                entry.operation = failure.and_then(|f| f.key().method()).map(Into::into);
             }
             None if entry.fault.is_some() => {}
             None => entry.cases.push(case.stable_id()),
@@ -241,20 +244,23 @@ impl Entry {
         if let Some(incident) = failure.incident_of_run() {
             return self.has_key_in_run(failure, incident);
         }
-        // A failure has no fingerprint if it is from an earlier release, or a worker gave no stack.
+        // A failure can lack its fingerprint, for example if a worker gave no stack.
         let fingerprints = self.fingerprint.as_ref().zip(failure.fingerprint.as_ref());
-        if fingerprints.is_some_and(|(accepted, seen)| !fingerprint::covers(accepted, seen)) {
+        if fingerprints
+            .is_some_and(|(accepted, seen)| !upgrade::is_same_fingerprint(accepted, seen))
+        {
             return false;
         }
         match (&self.fault, &failure.fault) {
             // The bug also fails a case that goes on to further faults.
             (Some(needed), Some(had)) => {
                 let struck = failure.case_faults();
-                let has_faults = match needed.as_str() {
-                    NO_FAULT => struck.is_empty() || !self.seen_in.is_empty(),
-                    kinds => kinds.split('+').all(|kind| struck.contains(&kind)),
+                let has_faults = if needed.is_empty() {
+                    struck.is_empty() || !self.seen_in.is_empty()
+                } else {
+                    needed.iter().all(|kind| struck.contains(kind))
                 };
-                return has_faults && Key::of(self.kind(), had) == failure.key();
+                return has_faults && Key::after(self.kind(), had) == failure.key();
             }
             // That run has every kind of fault, so it can show any bug of a server case.
             (Some(_), None) if case.id == ALL_FAULTS => {
@@ -286,14 +292,12 @@ impl Entry {
             Key::of(self.kind(), RUN).kind == failure.key().kind || self.symptom == failure.check;
         match self.fault.as_deref() {
             None => has_symptom || self.kind() == failure.kind(),
-            Some(NO_FAULT) => {
-                has_symptom && (incident.suspects.is_empty() || !self.seen_in.is_empty())
-            }
+            Some([]) => has_symptom && (incident.suspects.is_empty() || !self.seen_in.is_empty()),
             // A holder cannot tell a partition of its own from servers that do not respond.
-            Some(CLIENT_PARTITION) if failure.check == checks::DOUBLE_HOLDER_CLIENT => {
-                has_symptom && SILENCES.iter().any(|kind| incident.suspects_kind(kind))
+            Some([FaultName::ClientPartition]) if failure.check == checks::DOUBLE_HOLDER_CLIENT => {
+                has_symptom && SILENCES.iter().any(|kind| incident.suspects_kind(*kind))
             }
-            Some(kinds) => has_symptom && kinds.split('+').all(|kind| incident.suspects_kind(kind)),
+            Some(kinds) => has_symptom && kinds.iter().all(|kind| incident.suspects_kind(*kind)),
         }
     }
 
@@ -303,9 +307,9 @@ impl Entry {
         let is_of_this_kind = match (&results.run, self.fault.as_deref()) {
             _ if self.symptom == NOT_REACHED => true,
             (Some(_), None) => self.triggers.is_empty() && self.operation.is_none(),
-            (Some(_), Some(NO_FAULT)) => is_of_run,
+            (Some(_), Some([])) => is_of_run,
             (Some(run), Some(kinds)) => {
-                is_of_run && kinds.split('+').all(|kind| run.faults.contains(kind))
+                is_of_run && kinds.iter().all(|kind| run.faults.contains(kind))
             }
             (None, fault) => !is_of_run && fault.is_some() == results.servers.is_some(),
         };
@@ -326,15 +330,12 @@ impl Entry {
     }
 
     /// Whether the entry covers a failure that it does not list. Timing can supply an accepted
-    /// trigger by chance, and a file that lists cases may predate the generated cases.
+    /// trigger by chance, and an entry that lists cases also covers the generated ones.
     fn covers_unlisted(&self, case: &CaseResult) -> bool {
         let Some(failure) = &case.failure else {
             return false;
         };
-        // The results of earlier releases have no `chance` field.
-        let chance = failure
-            .chance
-            .or(RACES.contains(&&*case.id).then_some(Trigger::Fault));
+        let chance = upgrade::chance(failure, RACES.contains(&&*case.id));
         match self.triggers.first() {
             Some(most_serious) => Some(*most_serious) <= chance,
             None => chance.is_some() || case.list_length.is_some(),
@@ -353,16 +354,16 @@ impl Entry {
         if let Some(operation) = &self.operation {
             text += &format!(", caused by {operation}()");
         }
-        match self.fault.as_deref() {
+        match &self.fault {
             None => {}
-            Some(NO_FAULT) => text += ", with or without a fault",
+            Some(kinds) if kinds.is_empty() => text += ", with or without a fault",
             Some(kinds) if !self.seen_in.contains(RUN) => {
-                text += &format!(", after {}", kinds.replace('+', " and "));
+                text += &format!(", after {}", kinds.joined(" and "));
             }
-            Some(kinds) if kinds.contains('+') => {
+            Some(kinds) if kinds.len() > 1 => {
                 text += &format!(
                     ", only if {} are all among its suspects, because the history does not show which of them caused it",
-                    kinds.replace('+', " and ")
+                    kinds.joined(" and ")
                 );
             }
             Some(kind) => text += &format!(", if a {kind} fault is among its suspects"),
@@ -385,9 +386,9 @@ impl Entry {
         if let Some(method) = &self.operation {
             text += &format!(" of {method}()");
         }
-        match self.fault.as_deref() {
-            Some(NO_FAULT) => text += " without a fault",
-            Some(kinds) => text += &format!(" after {}", kinds.replace('+', " and ")),
+        match &self.fault {
+            Some(kinds) if kinds.is_empty() => text += " without a fault",
+            Some(kinds) => text += &format!(" after {}", kinds.joined(" and ")),
             None => {}
         }
 
@@ -401,18 +402,15 @@ impl Entry {
 }
 
 /// The `fault` of an entry for a server case's failure.
-fn needed_faults(failure: &Failure) -> Option<String> {
+fn needed_faults(failure: &Failure) -> Option<FaultNames> {
     failure.fault.as_ref()?;
-    Some(match failure.case_faults()[..] {
-        [] => NO_FAULT.into(),
-        ref kinds => kinds.join("+"),
-    })
+    Some(failure.case_faults().into())
 }
 
 /// The name under which `seen_in` lists a case. Any server case can show what needs no fault.
 fn baseline_name(case: &CaseResult) -> String {
     match case.failure.as_ref().and_then(needed_faults).as_deref() {
-        Some(NO_FAULT) if case.id != RUN => NO_FAULT_CASE.into(),
+        Some([]) if case.id != RUN => NO_FAULT_CASE.into(),
         _ => case.stable_id(),
     }
 }

@@ -15,6 +15,7 @@ mod crash_points;
 mod error;
 mod evidence;
 mod failure;
+mod faults;
 pub mod file;
 pub mod fingerprint;
 pub mod gaps;
@@ -38,9 +39,10 @@ pub use self::evidence::{
     EVIDENCE_FILE, Evidence, Gap, GapCause, GapKind, Link, Proof, ProofKind, Step, Tally, Trigger,
 };
 pub use self::failure::{
-    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, NO_FAULT, SERVICE, STALE_RESPONSE, STORE,
-    STRAY_REQUESTS, ServerCause, name_servers,
+    ALL_FAULTS, CLIENT_CRASH, Failure, MANY_CALLS, SERVICE, STALE_RESPONSE, STORE, STRAY_REQUESTS,
+    ServerCause, name_servers,
 };
+pub use self::faults::{FaultNames, UnknownFault};
 pub use self::kind::Kind;
 pub use self::noise::{ClockStep, Delay, Noise};
 pub use self::outcome::no_longer_occurs;

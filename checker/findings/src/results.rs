@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use fencepost_checker::verdict::Outcome;
 use fencepost_history::run::{Facts, OwnStore};
-use fencepost_history::words;
+use fencepost_history::{FaultName, words};
 use serde::{Deserialize, Serialize};
 
 use super::advice::Advice;
@@ -207,7 +207,8 @@ pub struct RunSummary {
     /// An explanation of that outcome.
     pub reason: String,
     /// The kinds of fault that took effect.
-    pub faults: BTreeSet<String>,
+    #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    pub faults: BTreeSet<FaultName>,
 }
 
 /// What `fencepost test --servers` has learnt about a service before its cases.

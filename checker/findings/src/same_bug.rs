@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
+use fencepost_history::FaultName;
 
 use crate::incident::Mechanism;
 use crate::results::RUN;
 use crate::{
-    ALL_FAULTS, CaseResult, Failure, Frame, Hang, Kind, MANY_CALLS, NO_FAULT, SERVICE, STORE,
-    Source,
+    ALL_FAULTS, CaseResult, Failure, Frame, Hang, Kind, MANY_CALLS, SERVICE, STORE, Source,
 };
 
 /// The undisturbed cases that every other case contains. Each acquires, renews and releases a lock,
@@ -21,51 +21,79 @@ const TAKEOVER: &str = "takeover";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Key<'a> {
     pub kind: Kind<'a>,
-    /// The method that did the damage, unless the symptom has only one cause. In a server case, it
-    /// is the kind of fault.
-    pub method: Option<&'a str>,
+    /// It is `None` if the symptom has only one cause.
+    cause: Option<Cause<'a>>,
+}
+
+/// What did the damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause<'a> {
+    /// A method of the client.
+    Method(&'a str),
+    /// The faults of a run or a server case.
+    Faults(&'a [FaultName]),
 }
 
 impl<'a> Key<'a> {
+    /// The key of a symptom that a method of the client has caused.
+    pub fn of(kind: Kind<'a>, method: &'a str) -> Key<'a> {
+        Key::new(kind, Cause::Method(method))
+    }
+
+    /// The key of a symptom in a run or a server case.
+    pub(crate) fn after(kind: Kind<'a>, faults: &'a [FaultName]) -> Key<'a> {
+        Key::new(kind, Cause::Faults(faults))
+    }
+
     /// Symptoms count as one if only the order of events decides which of them shows. For example,
     /// after a faulty release either a third client gets in, or the holder notices its loss first.
-    pub fn of(kind: Kind<'a>, method: &'a str) -> Key<'a> {
+    fn new(kind: Kind<'a>, cause: Cause<'a>) -> Key<'a> {
         let kind = match kind {
-            Kind::StaleClaim if method == "release" => Kind::TwoHolders,
+            Kind::StaleClaim if cause == Cause::Method("release") => Kind::TwoHolders,
             Kind::Lost | Kind::NotOwner => Kind::TwoHolders,
             Kind::Refused | Kind::MissedWakeup => Kind::StaysTaken,
             other => other,
         };
-        let method = (kind != Kind::StaleClaim).then_some(method);
-        Key { kind, method }
+        let cause = (kind != Kind::StaleClaim).then_some(cause);
+        Key { kind, cause }
+    }
+
+    /// The method that did the damage, if one did.
+    pub(crate) fn method(self) -> Option<&'a str> {
+        match self.cause? {
+            Cause::Method(method) => Some(method),
+            Cause::Faults(_) => None,
+        }
     }
 }
 
 impl Failure {
     /// The terminal, the reports, confirmation, known findings and `compare` all group by this.
     pub fn key(&self) -> Key<'_> {
-        Key::of(self.key_kind(), self.fault.as_ref().unwrap_or(&self.method))
+        match &self.fault {
+            Some(faults) => Key::after(self.key_kind(), faults),
+            None => Key::of(self.key_kind(), &self.method),
+        }
     }
 
     /// The kinds of server fault that came before it.
-    pub fn faults(&self) -> Vec<&str> {
-        let kinds = self.fault.iter().flat_map(|fault| fault.split('+'));
-        kinds.filter(|kind| *kind != NO_FAULT).collect()
+    pub fn faults(&self) -> &[FaultName] {
+        self.fault.as_deref().unwrap_or_default()
     }
 
     /// The kinds of fault that the case itself injected. Which faults the audit adds depends on
     /// who happens to lead, so they do not tell one bug from another.
-    pub fn case_faults(&self) -> Vec<&str> {
-        let mut kinds = self.faults();
-        kinds.retain(|kind| !self.server.audit_faults.iter().any(|other| other == kind));
+    pub fn case_faults(&self) -> Vec<FaultName> {
+        let mut kinds = self.faults().to_vec();
+        kinds.retain(|kind| !self.server.audit_faults.contains(kind));
         kinds
     }
 
-    /// The case's kinds of fault by their effect: a power cut that lost nothing was only a crash.
-    fn effective_faults(&self) -> BTreeSet<&str> {
+    /// The case's kinds of fault by their effect: a power cut that lost nothing was only a kill.
+    fn effective_faults(&self) -> BTreeSet<FaultName> {
         let has_lost_nothing = self.server.lost.as_ref().is_some_and(Vec::is_empty);
         let by_effect = |kind| match kind {
-            "power-cut" if has_lost_nothing => "crash",
+            FaultName::PowerCut if has_lost_nothing => FaultName::Kill,
             other => other,
         };
         self.case_faults().into_iter().map(by_effect).collect()
@@ -75,18 +103,19 @@ impl Failure {
     /// pause and a partition count as one kind, because each only makes a server fall silent
     /// for a while.
     fn has_faults_of(&self, simpler: &Failure) -> bool {
-        let is_silence = |kind: &str| ["pause", "partition"].contains(&kind);
+        let is_silence = |kind: &FaultName| matches!(kind, FaultName::Pause | FaultName::Partition);
         let own = self.faults();
-        simpler.case_faults().into_iter().all(|kind| {
-            own.contains(&kind) || (is_silence(kind) && own.iter().copied().any(is_silence))
-        })
+        simpler
+            .case_faults()
+            .iter()
+            .all(|kind| own.contains(kind) || (is_silence(kind) && own.iter().any(is_silence)))
     }
 
     /// Whether both have the same symptom, after the same operation or faults.
     pub fn is_like(&self, other: &Failure) -> bool {
         let has_same_cause = match self.fault {
             Some(_) => self.case_faults() == other.case_faults(),
-            None => self.key().method == other.key().method,
+            None => self.key().cause == other.key().cause,
         };
         has_same_cause && self.key().kind == other.key().kind
     }
@@ -144,10 +173,12 @@ impl CaseResult {
             .failure
             .as_ref()
             .filter(|own| own.incident_of_run().is_some());
-        match of_run.and_then(|failure| failure.fault.as_deref()) {
-            Some(NO_FAULT) => format!("{}, without a fault: {}", self.id, self.headline()),
+        match of_run.and_then(|failure| failure.fault.as_ref()) {
+            Some(kinds) if kinds.is_empty() => {
+                format!("{}, without a fault: {}", self.id, self.headline())
+            }
             Some(kinds) => {
-                let kinds = kinds.replace('+', " or ");
+                let kinds = kinds.joined(" or ");
                 format!("{}, after {kinds}: {}", self.id, self.headline())
             }
             None => format!("{}: {}", self.id, self.headline()),
@@ -170,7 +201,7 @@ impl CaseResult {
             return own.explains_in_run(later) && self.known == other.known;
         }
         // One bug of a store has several symptoms, so its cases are told apart by their fix.
-        if own_key.method == Some(STORE) || other_key.method == Some(STORE) {
+        if own_key.method() == Some(STORE) || other_key.method() == Some(STORE) {
             let is_alike = self.fix.is_some() || own_key == other_key;
             return is_alike && self.fix == other.fix && self.known == other.known;
         }
@@ -229,7 +260,7 @@ impl CaseResult {
     pub(super) fn shares_process_state_with(&self, other: &CaseResult) -> bool {
         let follows_use = |case: &CaseResult| {
             let is_loss = case.failure.as_ref().is_some_and(Failure::is_loss);
-            let is_stale_claim = case.key().is_some_and(|key| key.method.is_none());
+            let is_stale_claim = case.key().is_some_and(|key| key.cause.is_none());
             (case.needs_used_process || case.id == MANY_CALLS) && !is_loss && !is_stale_claim
         };
         let is_either_used = self.needs_used_process || other.needs_used_process;
@@ -421,12 +452,14 @@ mod tests {
             let failure = case
                 .failure
                 .insert(Failure::new(check, SERVICE, String::new(), 0));
-            (failure.fault, failure.server.crash_point) =
-                (Some(fault.into()), Some(Default::default()));
+            (failure.fault, failure.server.crash_point) = (
+                Some(fault.parse().expect("valid names")),
+                Some(Default::default()),
+            );
             case
         };
-        let lost = case(checks::DOUBLE_HOLDER_SERVICE, "crash");
-        assert!(lost.shares_damage_with(&case(checks::FREED_IN_TIME, "crash")));
+        let lost = case(checks::DOUBLE_HOLDER_SERVICE, "kill");
+        assert!(lost.shares_damage_with(&case(checks::FREED_IN_TIME, "kill")));
         assert!(!lost.shares_damage_with(&case(checks::FREED_IN_TIME, "pause")));
         for (unsynced, is_one) in [(vec![], true), (vec!["9 bytes of log".to_owned()], false)] {
             let mut cut = case(checks::FENCE_MONOTONIC, "power-cut");
@@ -439,12 +472,13 @@ mod tests {
     fn a_pause_and_a_partition_are_one_kind_of_fault() {
         let after = |fault: &str| {
             let mut case = failed("case", checks::DOUBLE_HOLDER_SERVICE);
-            case.failure.as_mut().expect("it has failed").fault = Some(fault.into());
+            case.failure.as_mut().expect("it has failed").fault =
+                Some(fault.parse().expect("valid names"));
             case
         };
         assert!(after("pause").explains(&after("partition")));
-        assert!(after("partition").explains(&after("crash+pause")));
-        assert!(!after("pause").explains(&after("crash")));
+        assert!(after("partition").explains(&after("kill+pause")));
+        assert!(!after("pause").explains(&after("kill")));
         assert!(!after("clock").explains(&after("partition")));
     }
 

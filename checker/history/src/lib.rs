@@ -29,6 +29,7 @@ mod edn;
 pub mod error;
 pub mod event;
 mod fault;
+mod fault_name;
 mod fressian;
 mod intern;
 pub mod json;
@@ -52,6 +53,7 @@ pub use self::body::{Body, F};
 pub use self::error::{ReadError, Unread, Warning};
 pub use self::event::{Event, EventType, Process, Refusal};
 pub use self::fault::{FaultKind, Serves, UnknownKind};
+pub use self::fault_name::FaultName;
 pub use self::milestone::{Milestone, SituationEnd};
 pub use self::printable::{hostile, printable, without_colours};
 pub use self::read::{

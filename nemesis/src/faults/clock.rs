@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Preset};
 use crate::order::Order;
 use crate::process::{Proc, ProcId, Stat};
 use crate::receipt::{Reason, Receipt, STALLED_MS};
@@ -101,6 +101,25 @@ impl Clock {
         }
         bends
     }
+}
+
+/// Moves the targets' wall clock by `seconds`, which may be negative.
+pub fn jump_wall_clock(seconds: f64) -> Preset {
+    jump(Which::Wall, seconds)
+}
+
+/// Moves the targets' wall clock and monotonic clock by `seconds`.
+pub fn jump_both_clocks(seconds: f64) -> Preset {
+    jump(Which::Both, seconds)
+}
+
+fn jump(clock: Which, jump_s: f64) -> Preset {
+    let fault = Clock {
+        clock,
+        jump_s,
+        ..Clock::default()
+    };
+    Preset::new(FaultName::Clock, fault)
 }
 
 #[async_trait]

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
 use fencepost_history::body::FaultStatus;
+use fencepost_history::{FaultKind, FaultName};
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ use walkdir::{Metadata, WalkDir};
 use super::kill::Kill;
 use super::layered::{blocking, reached};
 use crate::env::Env;
-use crate::fault::{Fault, Installed};
+use crate::fault::{Fault, Installed, Preset};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
@@ -56,6 +56,16 @@ impl Default for DiskCorrupt {
             live: false,
         }
     }
+}
+
+/// Kills the targets, and flips `bits` bits in their files that match the pattern `files`.
+pub fn flip_bits(files: &str, bits: u32) -> Preset {
+    let corrupt = DiskCorrupt {
+        files: Some(files.into()),
+        bits,
+        ..DiskCorrupt::default()
+    };
+    Preset::new(FaultName::DiskCorrupt, corrupt)
 }
 
 #[async_trait]

@@ -8,14 +8,14 @@
 use std::time::Instant;
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use serde::Deserialize;
 use serde_json::{Map, json};
 
 use super::layered::{Layered, Put, blocking};
 use super::misplaced_data::check_place_of_data;
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Preset};
 use crate::fuse_disk::rule::{Effect, Lost, Op, Rule};
 use crate::order::Order;
 use crate::process::Proc;
@@ -28,6 +28,11 @@ pub(crate) const ABOUT: &str = "ignore a server's fsyncs, so that the next kill 
 pub(crate) struct DiskLostFsync {
     /// Whether synced data is kept, as on a correct disk in a power cut.
     honest: bool,
+}
+
+/// Makes the targets' disks lose the writes that were not synced, when their server is killed.
+pub fn lose_unsynced_writes() -> Preset {
+    Preset::new(FaultName::DiskLostFsync, DiskLostFsync { honest: true })
 }
 
 #[async_trait]

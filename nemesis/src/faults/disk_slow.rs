@@ -5,13 +5,13 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use serde::Deserialize;
 use serde_json::{Map, json};
 
 use super::layered::{Layered, Put, blocking};
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Preset};
 use crate::fuse_disk::rule::{Effect, Latency, Op, Rule};
 use crate::order::Order;
 use crate::process::Proc;
@@ -68,6 +68,16 @@ impl DiskSlow {
             Latency::MOST_MS
         )))
     }
+}
+
+/// Delays each `fsync` of the targets by `ms`.
+pub fn delay_syncs(ms: f64) -> Preset {
+    let slow = DiskSlow {
+        ops: vec![Op::Fsync],
+        ms,
+        ..DiskSlow::default()
+    };
+    Preset::new(FaultName::DiskSlow, slow)
 }
 
 #[async_trait]

@@ -8,8 +8,8 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
 use fencepost_history::body::FaultStatus;
+use fencepost_history::{FaultKind, FaultName};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use super::elsewhere;
 use super::kill::Kill;
 use crate::env::{Abilities, Env, LeaderClaims, LeaderHint, TransferLeader};
 use crate::far::shares;
-use crate::fault::{Fault, Handle, Installed, Place};
+use crate::fault::{Fault, Handle, Installed, Place, Preset};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::{Reason, Receipt};
@@ -88,6 +88,16 @@ impl Failover {
         killed.receipt = receipt.proof("how", "restart");
         killed
     }
+}
+
+/// Makes `to` the leader, or any follower if it is `None`, and waits up to `wait` for that.
+pub fn fail_over(to: Option<ProcId>, wait: Duration) -> Preset {
+    let failover = Failover {
+        to,
+        wait_ms: Some(wait.as_millis() as u64),
+        ..Failover::default()
+    };
+    Preset::new(FaultName::Failover, failover)
 }
 
 #[async_trait]

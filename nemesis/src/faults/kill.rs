@@ -6,14 +6,14 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Map;
 
 use super::family::{Family, send};
 use crate::env::{Data, Env};
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Preset};
 use crate::net::listener;
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
@@ -49,6 +49,20 @@ pub(super) enum How {
     #[default]
     Kill,
     Term,
+}
+
+/// Kills the targets at once. Healing restarts them with their data.
+pub fn kill() -> Preset {
+    Preset::new(FaultName::Kill, Kill::default())
+}
+
+/// Like [`kill`], but the targets first get `grace_ms` to stop by themselves.
+pub fn kill_after_grace(grace_ms: u16) -> Preset {
+    let kill = Kill {
+        grace_ms,
+        ..Kill::default()
+    };
+    Preset::new(FaultName::Kill, kill)
 }
 
 #[async_trait]

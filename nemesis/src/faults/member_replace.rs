@@ -7,14 +7,14 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::kill::{How, Kill};
 use super::rolling::{self, Change, until};
 use crate::env::{Abilities, Data, Env, Member, Membership};
-use crate::fault::{Fault, Installed, Place};
+use crate::fault::{Fault, Installed, Place, Preset};
 use crate::order::Order;
 use crate::process::{Proc, ProcId};
 use crate::receipt::Reason;
@@ -27,6 +27,11 @@ const CANNOT: &str =
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MemberReplace {}
+
+/// Wipes each target, and adds it to its cluster as a new member.
+pub fn replace_member() -> Preset {
+    Preset::new(FaultName::MemberReplace, MemberReplace {})
+}
 
 #[async_trait]
 impl Fault for MemberReplace {

@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
 use fencepost_history::body::FaultStatus;
+use fencepost_history::{FaultKind, FaultName};
 use serde::Deserialize;
 use serde_json::{Map, json};
 
@@ -19,7 +19,7 @@ use super::dual_stack;
 use super::shape::{Shape, Shaper};
 use super::shown::{Shown, baseline, load};
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed, Place};
+use crate::fault::{Fault, Handle, Installed, Place, Preset};
 use crate::net::divert::{self, Divert, Hook};
 use crate::net::probe::{Link, Probe};
 use crate::net::queue::Running;
@@ -91,6 +91,19 @@ impl Packets {
             self.direction
         }
     }
+}
+
+/// Delays the packets that the targets send to servers.
+pub fn delay_packets_to_servers(delay_ms: f64) -> Preset {
+    let packets = Packets {
+        from: From::Nodes,
+        shape: Shape {
+            delay_ms,
+            ..Shape::default()
+        },
+        ..Packets::default()
+    };
+    Preset::new(FaultName::Packets, packets)
 }
 
 #[async_trait]

@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use rand::Rng;
 use serde::Deserialize;
 use serde_json::json;
@@ -22,7 +22,7 @@ use serde_json::json;
 use super::cuts::{Direction, From, Shape, cuts};
 use super::dual_stack;
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed, Place};
+use crate::fault::{Fault, Handle, Installed, Place, Preset};
 use crate::net::firewall::{Apply, Firewall};
 use crate::net::probe::{Link, Probe};
 use crate::net::{half_open, nft};
@@ -77,6 +77,20 @@ impl Partition {
     ) -> Result<BTreeSet<Link>, Reason> {
         cuts(self.shape, self.direction, self.from, all, hit, rng)
     }
+}
+
+/// Partitions the targets from the other servers.
+pub fn isolate() -> Preset {
+    Preset::new(FaultName::Partition, Partition::default())
+}
+
+/// Partitions one half of the targets from the other. With two targets, that cuts one link.
+pub fn split_in_halves() -> Preset {
+    let partition = Partition {
+        shape: Shape::Halves,
+        ..Partition::default()
+    };
+    Preset::new(FaultName::Partition, partition)
 }
 
 #[async_trait]

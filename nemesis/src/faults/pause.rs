@@ -6,13 +6,13 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::family::{Family, TIME_TO_STOP};
 use crate::env::Env;
-use crate::fault::{Fault, Handle, Installed};
+use crate::fault::{Fault, Handle, Installed, Preset};
 use crate::net::listener;
 use crate::order::Order;
 use crate::process::{Proc, thread_states};
@@ -24,6 +24,11 @@ pub(crate) const ABOUT: &str = "pause processes (SIGSTOP), then resume them (SIG
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Pause {}
+
+/// Pauses the targets until the fault is healed.
+pub fn pause() -> Preset {
+    Preset::new(FaultName::Pause, Pause {})
+}
 
 #[async_trait]
 impl Fault for Pause {

@@ -1,8 +1,8 @@
 //! Names a fault by what it did, such as "the leader (server 1) was paused for 3.5 s".
 
 use fencepost_checker::fold::Fault;
-use fencepost_findings::incident::{ON_CLIENT, Suspect};
-use fencepost_history::{FaultKind, names};
+use fencepost_findings::incident::Suspect;
+use fencepost_history::{FaultKind, FaultName, names};
 
 use crate::read::Run;
 use crate::read::exhibit::Exhibit;
@@ -62,19 +62,21 @@ pub(crate) fn of_suspect(run: &Run, exhibit: &Exhibit, suspect: &Suspect) -> Opt
     })
 }
 
-/// A kind of fault from a file of known findings, with the name that the run gives it, such as "a
-/// kill of a worker" for `client-crash`.
-pub(crate) fn of_kind(kind: &str) -> String {
-    let (kind, victim) = match kind.strip_prefix(ON_CLIENT) {
-        Some(kind) => (kind, "a worker"),
-        None => (kind, "servers"),
+/// A kind of fault in words, such as "a kill of a worker" for `client-kill`.
+pub(crate) fn of_kind(kind: FaultName) -> String {
+    let victim = if kind.is_on_client() {
+        "a worker"
+    } else {
+        "servers"
     };
-    match kind {
-        "failover" | "power-cut" => format!("a {kind}"),
-        "crash" => format!("a kill of {victim}"),
-        "lag" => format!("a packets fault of {victim}"),
-        "clock" | "disk" => format!("a {kind} fault of {victim}"),
-        _ => format!("a {kind} of {victim}"),
+
+    let name = kind.unprefixed();
+    match name {
+        FaultName::Failover | FaultName::PowerCut => format!("a {name}"),
+        FaultName::Clock | FaultName::Disk | FaultName::Packets => {
+            format!("a {name} fault of {victim}")
+        }
+        _ => format!("a {name} of {victim}"),
     }
 }
 

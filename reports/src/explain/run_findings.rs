@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{Outcome, Step};
 use fencepost_findings::incident::{Suspect, timer_hint};
-use fencepost_findings::{CaseResult, Failure, NO_FAULT, Results};
+use fencepost_findings::{CaseResult, Failure, Results};
+use fencepost_history::FaultName;
 
 use super::fault_effects;
 use super::headline::{self, Headline, remedy, sentence};
@@ -104,7 +105,7 @@ fn fault(run: &Run, exhibit: &Exhibit) -> String {
 
 /// Lists the kinds of the suspects, if none of them stands out.
 fn among_several(suspects: &[Suspect]) -> String {
-    let kinds = BTreeSet::from_iter(suspects.iter().map(|suspect| &*suspect.kind));
+    let kinds = BTreeSet::from_iter(suspects.iter().map(|suspect| suspect.kind));
     let phrases = Vec::from_iter(kinds.into_iter().map(fault_effects::of_kind));
 
     let reason = if suspects.iter().any(|suspect| suspect.is_near) {
@@ -181,22 +182,21 @@ fn effects(failures: &[&Failure]) -> Option<String> {
 /// The other symptoms and faults in a finding. Each may be a bug of its own.
 fn variants(failures: &[&Failure]) -> Option<String> {
     let shown = failures.first()?;
-    let mut by_headline: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
+    let mut by_headline: BTreeMap<&str, BTreeMap<&[FaultName], u64>> = BTreeMap::new();
     for other in failures {
         if (other.headline(), &other.fault) != (shown.headline(), &shown.fault) {
             let faults = by_headline.entry(other.headline()).or_default();
-            let fault = other.fault.as_deref().unwrap_or(NO_FAULT);
-            *faults.entry(fault).or_default() += occurrences(other);
+            *faults.entry(other.faults()).or_default() += occurrences(other);
         }
     }
 
     let sentences = by_headline.into_iter().map(|(headline, faults)| {
-        let phrases = faults.into_iter().map(|(kind, count)| match kind {
-            NO_FAULT => format!("{} without a fault", times(count)),
-            _ => {
-                let kinds = Vec::from_iter(kind.split('+').map(fault_effects::of_kind));
-                format!("{} after {}", times(count), kinds.join(" or "))
+        let phrases = faults.into_iter().map(|(kinds, count)| {
+            if kinds.is_empty() {
+                return format!("{} without a fault", times(count));
             }
+            let kinds = Vec::from_iter(kinds.iter().copied().map(fault_effects::of_kind));
+            format!("{} after {}", times(count), kinds.join(" or "))
         });
         let phrases = Vec::from_iter(phrases).join(", ");
         format!("{} ({phrases}).", headline.trim_end_matches('.'))

@@ -6,7 +6,7 @@ use fencepost_checker::checks;
 use fencepost_checker::verdict::Details;
 use fencepost_findings::incident::Suspect;
 use fencepost_findings::{CaseResult, Failure, Results};
-use fencepost_history::Event;
+use fencepost_history::{Event, FaultName};
 
 use super::logs::Log;
 use super::scan::excerpt::Close;
@@ -136,7 +136,7 @@ impl Exhibit {
 
     /// The kinds of fault that explain its finding. If there are several, the history does not
     /// show which of them is the cause.
-    pub(crate) fn named_faults(&self) -> Option<Vec<&str>> {
+    pub(crate) fn named_faults(&self) -> Option<&[FaultName]> {
         let mut failures = self.finding.iter().flat_map(|case| &case.failure);
         failures.next().map(Failure::faults)
     }

@@ -12,7 +12,7 @@ use fencepost_checker::store::read_store;
 use fencepost_checker::verdict::VerdictFile;
 use fencepost_findings::json;
 use fencepost_history::run::OwnStore;
-use fencepost_history::{RunFile, saved};
+use fencepost_history::{FaultName, RunFile, saved};
 use serde::Deserialize;
 
 use crate::ReportError;
@@ -254,7 +254,7 @@ impl Record {
         let run = run.and_then(|text| RunFile::parse(&text));
         let mut grants = read_grants(dir, &run.map_err(|why| unreadable("run.json", why))?);
         let evidence = Evidence::read(dir).map_err(|e| e.to_string())?;
-        let is_failover = |step: &&Step| step.fault.as_deref() == Some("failover");
+        let is_failover = |step: &&Step| step.fault == Some(FaultName::Failover);
         let failover = evidence.steps.iter().find(is_failover);
         let end = failover.and_then(|step| step.began).unwrap_or(i64::MAX);
         grants.retain(|grant| grant.ok.time < end);

@@ -9,16 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use fencepost_checker::judge::Judged;
+use fencepost_history::FaultName;
 
 use super::mechanisms::{self, Candidate};
 use super::violations::{Occurrence, add_consequence};
-use crate::failure::{Failure, NO_FAULT};
-use crate::incident::{Incident, is_on_client, kinds_before, suspects};
+use crate::failure::Failure;
+use crate::incident::{Incident, kinds_before, suspects};
 
 /// Violations with one check, one blame, one fingerprint and the same kinds of suspect.
 struct Class {
     rank: usize,
-    kinds: BTreeSet<String>,
+    kinds: BTreeSet<FaultName>,
     failure: Failure,
     incident: Incident,
     /// Whether one of the violations occurred during a situation.
@@ -76,7 +77,7 @@ pub(super) fn by_fault(
         *counts.entry(class.blame()).or_default() += class.incident.example.count;
     }
     classes.sort_by_cached_key(|class| {
-        let on_servers = class.kinds.iter().filter(|kind| !is_on_client(kind));
+        let on_servers = class.kinds.iter().filter(|kind| !kind.is_on_client());
         (
             class.rank,
             Reverse(counts[&class.blame()]),
@@ -109,7 +110,7 @@ fn classify(occurrences: Vec<Occurrence>, judged: &Judged, situations: &Range<i6
         let earlier_kinds = kinds_before(occurrence.failure.time, &judged.observed.fold);
         let new = Class {
             rank: occurrence.rank,
-            kinds: suspects.iter().map(|fault| fault.kind.clone()).collect(),
+            kinds: suspects.iter().map(|fault| fault.kind).collect(),
             is_scripted: situations.contains(&occurrence.failure.time),
             failure: occurrence.failure,
             incident: Incident {
@@ -149,8 +150,8 @@ fn name_faults(classes: &mut [Class]) {
         let suspects = &classes[position].incident.suspects;
         let has_near = suspects.iter().any(|suspect| suspect.is_near);
         let candidates = suspects.iter().filter(|s| s.is_near == has_near);
-        let candidates = BTreeSet::from_iter(candidates.map(|suspect| suspect.kind.clone()));
-        let explained = |kind: &String| {
+        let candidates = BTreeSet::from_iter(candidates.map(|suspect| suspect.kind));
+        let explained = |kind: &FaultName| {
             let open = classes.iter().filter(|class| is_open(class));
             open.filter(|class| class.kinds.contains(kind)).count()
         };
@@ -159,17 +160,12 @@ fn name_faults(classes: &mut [Class]) {
             (candidates
                 .iter()
                 .filter(|kind| Some(explained(kind)) == most))
-            .cloned(),
+            .copied(),
         );
 
-        let name = if kinds.is_empty() {
-            NO_FAULT.to_owned()
-        } else {
-            kinds.join("+")
-        };
         for class in classes.iter_mut().filter(|class| is_open(class)) {
             if kinds.iter().all(|kind| class.kinds.contains(kind)) {
-                class.failure.fault = Some(name.clone());
+                class.failure.fault = Some(kinds.clone().into());
                 let suspects = &mut class.incident.suspects;
                 suspects.sort_by_key(|suspect| !kinds.contains(&suspect.kind));
             }

@@ -7,9 +7,10 @@
 use std::collections::BTreeSet;
 
 use fencepost_checker::verdict::Role;
+use fencepost_history::FaultName;
 
 use crate::failure::Failure;
-use crate::incident::{Mechanism, is_on_client};
+use crate::incident::Mechanism;
 
 /// Alike violations, whose fault has been named.
 pub(super) struct Candidate {
@@ -38,7 +39,7 @@ pub(super) fn tell_apart(candidates: Vec<Candidate>) -> Vec<Failure> {
 
         let mut evident = of_request(&failure)
             .into_iter()
-            .chain(of_faults(&failure.faults()));
+            .chain(of_faults(failure.faults()));
         let own = evident.find(|mechanism| bugs.contains(mechanism));
         let mechanism = own.or_else(|| likeliest(&failure, &bugs));
         if let Some(incident) = &mut failure.incident {
@@ -76,10 +77,10 @@ fn shown_alone(candidate: &Candidate, all: &[Candidate]) -> Option<Mechanism> {
     // After a fault on the servers, any request can look stale.
     let suspects = suspected_kinds(failure);
     let is_request_to_blame =
-        failure.faults().is_empty() || suspects.iter().all(|kind| is_on_client(kind));
+        failure.faults().is_empty() || suspects.iter().all(|kind| kind.is_on_client());
     match of_request(failure) {
         Some(mechanism) => is_request_to_blame.then_some(mechanism),
-        None => of_faults(&suspects).filter(|own| of_faults(&failure.faults()) == Some(*own)),
+        None => of_faults(&suspects).filter(|own| of_faults(failure.faults()) == Some(*own)),
     }
 }
 
@@ -90,9 +91,9 @@ fn likeliest(failure: &Failure, bugs: &[Mechanism]) -> Option<Mechanism> {
     likeliest.or(bugs.first().copied())
 }
 
-fn suspected_kinds(failure: &Failure) -> Vec<&str> {
+fn suspected_kinds(failure: &Failure) -> Vec<FaultName> {
     let suspects = failure.incident.iter().flat_map(|own| &own.suspects);
-    suspects.map(|suspect| &*suspect.kind).collect()
+    suspects.map(|suspect| suspect.kind).collect()
 }
 
 /// The mechanism of the stale request that the checker blames, if it blames one.
@@ -106,21 +107,21 @@ fn of_request(failure: &Failure) -> Option<Mechanism> {
 
 /// The mechanism that these kinds of fault share. Faults on clients count only if there is none on
 /// the servers, because the situations of the servers also kill a holder.
-fn of_faults(kinds: &[&str]) -> Option<Mechanism> {
-    let are_all_on_clients = kinds.iter().all(|kind| is_on_client(kind));
+fn of_faults(kinds: &[FaultName]) -> Option<Mechanism> {
+    let are_all_on_clients = kinds.iter().all(|kind| kind.is_on_client());
     let mut mechanisms = (kinds.iter())
-        .filter(|kind| is_on_client(kind) == are_all_on_clients)
-        .map(|kind| of_fault(kind));
+        .filter(|kind| kind.is_on_client() == are_all_on_clients)
+        .map(|kind| of_fault(*kind));
 
     let first = mechanisms.next()?;
     mechanisms.all(|other| other == first).then_some(first)
 }
 
-fn of_fault(kind: &str) -> Mechanism {
+fn of_fault(kind: FaultName) -> Mechanism {
     match kind {
-        "clock" => Mechanism::Clock,
-        "client-clock" => Mechanism::ClientClock,
-        "crash" | "power-cut" | "disk" => Mechanism::Restart,
+        FaultName::Clock => Mechanism::Clock,
+        FaultName::ClientClock => Mechanism::ClientClock,
+        FaultName::Kill | FaultName::PowerCut | FaultName::Disk => Mechanism::Restart,
         _ => Mechanism::Interruption,
     }
 }

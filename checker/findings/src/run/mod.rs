@@ -20,7 +20,7 @@ use fencepost_history::body::Body;
 use fencepost_history::{Event, Milestone};
 
 use crate::fingerprint;
-use crate::incident::kind_of;
+use crate::incident::name_of;
 use crate::results::{CaseResult, CaseStatus, RUN, Results, RunSummary};
 
 /// Checks a run folder, and returns its findings. Nothing is written, and no finding is known.
@@ -71,7 +71,7 @@ pub fn examine(
     results.run = Some(RunSummary {
         otherwise: judged.otherwise.0,
         reason: judged.otherwise.1.clone(),
-        faults: faults.filter(|f| f.sure.is_some()).map(kind_of).collect(),
+        faults: faults.filter(|f| f.sure.is_some()).map(name_of).collect(),
     });
     Ok((judged, results))
 }

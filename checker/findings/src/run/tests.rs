@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 use fencepost_checker::exit;
+use fencepost_history::FaultName;
 use serde_json::{Value, json};
 
 use super::of_folder;
@@ -182,7 +183,7 @@ fn an_incident_names_the_faults_long_before_it() {
 
     let failure = results.cases[0].failure.as_ref().unwrap();
     let incident = failure.incident.as_ref().unwrap();
-    assert_eq!(Vec::from_iter(&incident.earlier_kinds), ["pause"]);
+    assert_eq!(incident.earlier_kinds, [FaultName::Pause].into());
 }
 
 #[test]
@@ -217,7 +218,7 @@ fn the_occurrence_with_one_fault_names_the_cause() {
     };
     assert_eq!(lead.lock.as_deref(), Some("b"));
     assert_eq!(KnownFindings::of_test(&results).entries.len(), 1);
-    assert_eq!(lead.fault.as_deref(), Some("pause"));
+    assert_eq!(lead.faults(), [FaultName::Pause]);
 }
 
 /// Two holders after `first` at 1 s, and on another lock after `second` at 20 s.
@@ -230,7 +231,7 @@ fn after_each(first: &str, second: &str) -> History {
 fn faults_of_findings(history: &History) -> Vec<String> {
     let results = history.results();
     let faults = leads(&results).into_iter().flat_map(|lead| &lead.fault);
-    let mut faults = Vec::from_iter(faults.cloned());
+    let mut faults = Vec::from_iter(faults.map(ToString::to_string));
     faults.sort();
     faults
 }
@@ -241,7 +242,7 @@ fn situations_tell_two_bugs_apart() {
     assert_eq!(faults_of_findings(&history).len(), 1);
 
     let scripted = history.situation(0.5, 22.0);
-    assert_eq!(faults_of_findings(&scripted), ["clock", "crash"]);
+    assert_eq!(faults_of_findings(&scripted), ["clock", "kill"]);
 }
 
 #[test]
@@ -254,7 +255,7 @@ fn mixed_faults_neither_join_nor_add_findings() {
         .working(42, 45);
     let history = both.two_holders(60.0, "d").fault(60.2, "partition");
 
-    assert_eq!(faults_of_findings(&history), ["clock", "crash"]);
+    assert_eq!(faults_of_findings(&history), ["clock", "kill"]);
 }
 
 #[test]
@@ -279,7 +280,7 @@ fn a_restart_hides_no_stale_release() {
 
     let scripted = history.situation(0.5, 17.0);
 
-    assert_eq!(faults_of_findings(&scripted), ["crash", "none"]);
+    assert_eq!(faults_of_findings(&scripted), ["kill", "none"]);
 }
 
 #[test]
@@ -304,7 +305,10 @@ fn a_paused_leader_is_blamed_while_it_may_still_catch_up() {
 
     let results = held.fault(6.0, "clock").grant(6.2, 1, "a", 2).results();
 
-    assert_eq!(leads(&results)[0].fault.as_deref(), Some("clock+pause"));
+    assert_eq!(
+        leads(&results)[0].faults(),
+        [FaultName::Clock, FaultName::Pause]
+    );
 }
 
 #[test]
@@ -334,7 +338,7 @@ fn a_renewal_clears_no_suspect_of_a_stuck_lock() {
 
     let results = history.results();
 
-    assert_eq!(leads(&results)[0].fault.as_deref(), Some("clock"));
+    assert_eq!(leads(&results)[0].faults(), [FaultName::Clock]);
 }
 
 #[test]
@@ -343,7 +347,7 @@ fn an_unclear_cause_is_accepted_only_with_all_its_faults() {
 
     let entries = KnownFindings::of_test(&both.results()).entries;
 
-    assert_eq!(entries[0].fault.as_deref(), Some("clock+pause"));
+    assert_eq!(entries[0].fault, Some("clock+pause".parse().unwrap()));
     assert!(entries[0].coverage().contains("only if clock and pause"));
     assert_eq!(both.exit_code_after(&both), exit::OK);
     assert_eq!(after("pause").exit_code_after(&both), exit::VIOLATED);
@@ -374,7 +378,11 @@ fn later_outages_delay_a_paused_leaders_catching_up() {
     // A report names a fault as the cause only if it is near.
     let results = delayed_by("node:1", "partition").results();
     let suspects = &leads(&results)[0].incident.as_ref().unwrap().suspects;
-    assert!(suspects.iter().any(|s| s.kind == "pause" && s.is_near));
+    assert!(
+        suspects
+            .iter()
+            .any(|s| s.kind == FaultName::Pause && s.is_near)
+    );
 
     assert_eq!(code_after("node:1", "partition"), exit::OK);
     assert_eq!(code_after("node:1", "kill"), exit::OK);

@@ -30,9 +30,8 @@ fn split<'a>(
 
 /// Whether `other` is a whole run that has injected the fault which this violation needs.
 fn is_tested_by_run(case: &CaseResult, other: &Results) -> bool {
-    let needed = case.failure.iter().flat_map(Failure::faults);
-    let needed: Vec<&str> = needed.collect();
-    let has_faults = |run: &RunSummary| needed.iter().all(|kind| run.faults.contains(*kind));
+    let mut needed = case.failure.iter().flat_map(Failure::faults);
+    let has_faults = |run: &RunSummary| needed.all(|kind| run.faults.contains(kind));
     other.is_whole() && other.run.as_ref().is_some_and(has_faults)
 }
 

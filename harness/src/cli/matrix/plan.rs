@@ -6,7 +6,7 @@ use std::path::Path;
 use fencepost_checker::verdict::Expected;
 use fencepost_systems::host::{HostKind, Site};
 use fencepost_systems::refusal::is_path;
-use fencepost_systems::scenario::generate::{FaultList, FaultName};
+use fencepost_systems::scenario::generate::FaultList;
 use fencepost_systems::scenario::{self, Scenario};
 use fencepost_systems::system::{self, Params, Which};
 
@@ -78,11 +78,7 @@ fn columns(args: &Args) -> Result<Vec<Cell>, String> {
     let mut lists = args.faults.clone();
     if lists.is_empty() {
         lists.push(FaultList::Named(Vec::new()));
-        lists.extend(
-            FaultName::ALL
-                .iter()
-                .map(|&name| FaultList::Named(vec![name.into()])),
-        );
+        lists.extend(FaultList::MAIN_NAMES.map(|name| FaultList::Named(vec![name])));
     }
 
     let mut cells = Vec::new();

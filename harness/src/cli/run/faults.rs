@@ -1,12 +1,12 @@
 //! Implements `run --faults`: finds out what the system and this machine can do, and passes that to
 //! the generator of scenarios.
 
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
 use fencepost_run::check_in_advance;
 use fencepost_systems::host::Site;
-use fencepost_systems::scenario::generate::{FaultList, FaultName, Possible, generate};
+use fencepost_systems::scenario::generate::{FaultList, Possible, generate};
 use fencepost_systems::scenario::{HostKind, Scenario};
 use fencepost_systems::system::{self, Params, System};
 use fencepost_testbed::RunError;
@@ -36,7 +36,7 @@ pub(super) fn scenario(
     };
     let leader = system.leader_role(&Site::planned(s.host));
     let (faults, left_out) = list.select(&leader, &check).map_err(|impossible| {
-        let advice = if impossible.fault.name == FaultName::Failover {
+        let advice = if impossible.fault == FaultName::Failover {
             enable_failover(&leader, &*system)
         } else {
             "remove it from the list, or use `all` for the faults that are possible"

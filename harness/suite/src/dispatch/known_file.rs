@@ -5,20 +5,18 @@
 //! entry selects failures by their symptom, and by case names, triggers (conditions such as
 //! `expired-lease`) or server faults.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use fencepost_checker::checks::result_names;
-use fencepost_findings::incident::RUN_KINDS;
 use fencepost_findings::known::{Entry, KnownFindings, NOT_REACHED};
-use fencepost_findings::{Kind, NO_FAULT, RUN, STORE};
+use fencepost_findings::{Kind, RUN, STORE};
 use fencepost_systems::{refusal, system};
 
 use crate::client::cases::plan;
 use crate::engine::gaps::{REMAINING, SEARCH};
 use crate::lock::{List, NO_SYSTEM, Operation};
 use crate::selection::is_pattern;
-use crate::servers::cases::{FAILOVER, ServerFault, ServerStep};
+use crate::servers::cases::ServerStep;
 
 /// Reads and validates the file at `path`.
 ///
@@ -88,15 +86,6 @@ fn mistake(entry: &Entry) -> Option<String> {
         ));
     }
 
-    // `fault` joins kinds of fault with `+`, as in `kill+partition`.
-    let kinds = ServerFault::ALL.iter().map(|fault| fault.kind());
-    let kinds: BTreeSet<&str> = kinds.chain(RUN_KINDS).chain([FAILOVER, NO_FAULT]).collect();
-    let mut named = entry.fault.iter().flat_map(|fault| fault.split('+'));
-    if let Some(name) = named.find(|name| !kinds.contains(name)) {
-        let kinds = Vec::from_iter(kinds).join(", ");
-        return Some(format!("has the unknown fault {name:?}; use {kinds}"));
-    }
-
     if let Some(id) = entry.cases.iter().find(|id| !can_name_case(id)) {
         return Some(format!(
             "lists {id:?}, which matches no case; `fencepost test --list-cases` prints their names"
@@ -154,6 +143,14 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn an_unknown_fault_is_refused_with_its_place() {
+        let error = parse("k.toml", &format!("{FILE}\nfault = 'pause+kil'")).unwrap_err();
+
+        assert!(error.starts_with("k.toml:5:"), "{error}");
+        assert!(error.contains("unknown fault \"kil\"; use "), "{error}");
     }
 
     #[test]

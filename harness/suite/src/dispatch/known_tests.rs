@@ -175,7 +175,7 @@ fn accepting_a_power_cut_accepts_neither_a_partition_nor_a_bug_of_the_client() {
     let failed = |check: &str, fault: Option<&str>| {
         let mut case = CaseResult::new("power-cut.all", String::new(), "service");
         let mut failure = Failure::new(check, "service", String::new(), 0);
-        failure.fault = fault.map(Into::into);
+        failure.fault = fault.map(|fault| fault.parse().unwrap());
         (case.status, case.failure) = (CaseStatus::Failed, Some(failure));
         case
     };
@@ -261,7 +261,7 @@ fn random_fact(rng: &mut StdRng) -> (CaseResult, String) {
     let mut failure = Failure::new(check, pick(&["acquire", "release"]), String::new(), 0);
     failure.fingerprint = Some(pick(&["one", "another"]).into());
     if id == "restart.all" {
-        failure.fault = Some(pick(&["crash", "partition"]).into());
+        failure.fault = Some(pick(&["kill", "partition"]).parse().unwrap());
     } else {
         failure.trigger = Trigger::of(pick(&["fault", "expired-lease"]));
         failure.chance = Trigger::of(pick(&["fault", ""]));
@@ -296,9 +296,22 @@ fn accepting_one_fact_changes_the_standing_of_no_fact_with_another_fingerprint()
 fn server_failure(id: &str, check: &str, fault: Option<&str>) -> CaseResult {
     let mut case = CaseResult::new(id, String::new(), "service");
     let mut failure = Failure::new(check, "service", String::new(), 0);
-    failure.fault = fault.map(Into::into);
+    failure.fault = fault.map(|fault| fault.parse().unwrap());
     (case.status, case.failure) = (CaseStatus::Failed, Some(failure));
     case
+}
+
+#[test]
+fn an_old_fault_name_covers_the_same_failures() {
+    let file = "[[finding]]\nsymptom = 'two-holders'\nfault = 'lag+crash'";
+    let known = known_file::parse("k.toml", file).unwrap();
+    let is_known = |fault| {
+        let case = server_failure("lag.leader+kill.same", "double-holder.service", Some(fault));
+        known.of("etcd", &case).is_some()
+    };
+
+    assert!(is_known("packets+kill"));
+    assert!(!is_known("kill") && !is_known("packets+pause"));
 }
 
 #[test]
@@ -322,7 +335,7 @@ fn a_known_server_bug_covers_the_run_under_all_faults_but_hides_nothing_in_it() 
 #[test]
 fn the_symptoms_of_a_damaged_replica_are_one_finding_if_one_case_shows_them_together() {
     let mut results = Results::new(Vec::new(), Facts::leased("etcd"));
-    let failed = |id, check| server_failure(id, check, Some("crash"));
+    let failed = |id, check| server_failure(id, check, Some("kill"));
     results.cases = vec![
         failed("restart.all", "fence-monotonic"),
         failed("kill.leader", "freed-in-time"),

@@ -5,12 +5,10 @@ use std::path::Path;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::CheckResult;
-use fencepost_findings::NO_FAULT;
-use fencepost_history::RunFile;
 use fencepost_history::names::names_connection_limit;
+use fencepost_history::{FaultName, RunFile};
 use fencepost_reports::suite::{Evidence, Failure, SERVICE, read_trace};
 
-use super::cases::{FAILOVER, ServerFault};
 use crate::engine::ledger::Attempt;
 use crate::engine::verdict::{self, Checked};
 use crate::engine::violations::{self, Description, ViolatedCheck};
@@ -20,14 +18,13 @@ const CONNECTION_LIMIT: &str = "A server refused connections, because the test's
 
 /// Builds the attempt at a server case from the checker's verdict and the attempt's folder.
 pub(crate) fn examine(checked: Checked<'_>) -> Attempt {
-    let mut notes = Vec::from_iter(checked.tolerance_note().map(String::from));
+    let mut notes = Vec::from_iter(checked.late_write_note().map(String::from));
 
-    let (dir, evidence, outcome) = (checked.dir, checked.evidence, checked.outcome);
-    let violations = violations::find(dir, checked.verdict, evidence, &outcome, describe);
-    if has_met_connection_limit(dir) {
+    let violations = violations::find(&checked, describe);
+    if has_met_connection_limit(checked.dir) {
         notes.push(CONNECTION_LIMIT.into());
     }
-    verdict::conclude(outcome, evidence, violations, notes)
+    verdict::conclude(checked.outcome, checked.evidence, violations, notes)
 }
 
 /// Whether a client's error or a server's log names a limit of connections.
@@ -91,17 +88,13 @@ fn failure(
     // change the leader.
     let case_kinds = evidence.faults_at(failure.time);
     let mut all_kinds = case_kinds.clone();
-    for (time, kind) in &evidence.audit_faults {
-        if *time <= failure.time && !all_kinds.contains(&kind.as_str()) {
+    for &(time, kind) in &evidence.audit_faults {
+        if time <= failure.time && !all_kinds.contains(&kind) {
             all_kinds.push(kind);
-            failure.server.audit_faults.push(kind.clone());
+            failure.server.audit_faults.push(kind);
         }
     }
-    failure.fault = Some(if all_kinds.is_empty() {
-        NO_FAULT.into()
-    } else {
-        all_kinds.join("+")
-    });
+    failure.fault = Some(all_kinds.into());
 
     // If a lost write would explain the failure, name the guarantee that would have prevented it.
     failure.server.unpromised = unpromised(run, &case_kinds)
@@ -111,10 +104,10 @@ fn failure(
 }
 
 /// The guarantee that the service lacks, if faults of these `kinds` may lose a write without it.
-fn unpromised(run: &RunFile, kinds: &[&str]) -> Option<&'static str> {
-    use ServerFault::{Isolate, Kill, Pause, PowerCut, Stall};
-    let has = |faults: &[ServerFault]| faults.iter().any(|fault| kinds.contains(&fault.kind()));
-    let may_fail_over = kinds.contains(&FAILOVER) || has(&[Isolate, Pause, Kill, Stall]);
+fn unpromised(run: &RunFile, kinds: &[FaultName]) -> Option<&'static str> {
+    use FaultName::{DiskSlow, Failover, Kill, Partition, Pause, PowerCut};
+    let has = |faults: &[FaultName]| faults.iter().any(|fault| kinds.contains(fault));
+    let may_fail_over = has(&[Failover, Partition, Pause, Kill, DiskSlow]);
     if !run.system.durable && has(&[Kill, PowerCut]) {
         Some("that acknowledged writes survive a crash (see the promise `durable`)")
     } else if run.system.asynchronous && may_fail_over {

@@ -2,7 +2,7 @@
 
 use fencepost_history::FaultKind;
 use fencepost_history::body::FaultStatus;
-use fencepost_nemesis::registry::build_fault;
+use fencepost_nemesis::presets::{self, Preset};
 use fencepost_nemesis::{Env, Fault, Handle, Order, Proc, ProcId};
 
 use super::proof::Stop;
@@ -35,15 +35,10 @@ impl<'a> Jump<'a> {
         clocks: Clocks,
         seconds: f64,
     ) -> Result<Jump<'a>, Stop> {
-        let clock = match clocks {
-            Clocks::Wall => "wall",
-            Clocks::Both => "both",
+        let Preset { fault, .. } = match clocks {
+            Clocks::Wall => presets::jump_wall_clock(seconds),
+            Clocks::Both => presets::jump_both_clocks(seconds),
         };
-        let params = FromIterator::from_iter([
-            ("clock".to_owned(), clock.into()),
-            ("jump_s".to_owned(), seconds.into()),
-        ]);
-        let fault = build_fault("clock", &params).map_err(|why| impossible(whose, why))?;
         let available = fault.available(env, &Order::default(), &targets);
         available.map_err(|why| impossible(whose, why))?;
 

@@ -12,7 +12,6 @@ pub mod remedy;
 use fencepost_checker::checks::{self};
 use fencepost_checker::verdict::{Expected, Outcome, Role, Verdict};
 use fencepost_findings::advice::{self, Advice};
-use fencepost_findings::incident::is_on_client;
 use fencepost_history::{FaultKind, Mode};
 
 pub use self::late_write::Late;
@@ -152,7 +151,7 @@ fn with_cause(run: &Run, exhibit: &Exhibit) -> String {
         [checks::DOUBLE_HOLDER_SERVICE, checks::REVOKED_EARLY].contains(&&*exhibit.check.name);
     let is_on_servers = exhibit
         .prime_suspect()
-        .is_some_and(|suspect| !is_on_client(&suspect.kind));
+        .is_some_and(|suspect| !suspect.kind.is_on_client());
 
     let is_near = exhibit
         .prime_suspect()

@@ -4,9 +4,9 @@
 use fencepost_checker::checks::{self};
 use fencepost_checker::fold::F;
 use fencepost_checker::verdict::{Details, FaultRecord, Role, Symptom};
-use fencepost_findings::Kind;
 use fencepost_findings::advice::{self, Advice};
-use fencepost_findings::incident::{has_overdue_holder, has_paused_acquire, is_on_client};
+use fencepost_findings::incident::{has_overdue_holder, has_paused_acquire};
+use fencepost_findings::{Failure, Kind};
 use fencepost_history::{FaultKind, HostKind};
 
 use super::late_write::Late;
@@ -70,10 +70,10 @@ fn next_step(run: &Run, exhibit: &Exhibit) -> Advice {
     let mut failures = exhibit.finding.iter().flat_map(|case| &case.failure);
     let failure = failures.next();
     let kind = failure.map(|failure| failure.key().kind);
-    let fault = failure.and_then(|failure| failure.faults().pop());
-    let is_after_servers = fault.is_some_and(|kind| !is_on_client(kind));
+    let faults = failure.map(Failure::faults).unwrap_or_default();
+    let is_after_servers = faults.iter().any(|kind| !kind.is_on_client());
     let has_server_suspect =
-        (exhibit.suspects.iter()).any(|suspect| suspect.is_near && !is_on_client(&suspect.kind));
+        (exhibit.suspects.iter()).any(|suspect| suspect.is_near && !suspect.kind.is_on_client());
 
     let has_bad_tokens = failure.is_some_and(|failure| {
         let mut consequences = failure.consequences.iter();
@@ -93,8 +93,8 @@ fn next_step(run: &Run, exhibit: &Exhibit) -> Advice {
         Some(Kind::TwoHolders) if is_after_servers => lost_grant,
         Some(Kind::TwoHolders) if has_overdue_holder(exhibit.details()) => advice::PAUSED_ACQUIRE,
         Some(Kind::TwoHolders) if has_paused_acquire(exhibit.details()) => advice::PAUSED_ACQUIRE,
-        Some(Kind::TwoHolders) if fault.is_some() && has_server_suspect => lost_grant,
-        Some(Kind::TwoHolders) if fault.is_some() => advice::CLIENT_MISREAD,
+        Some(Kind::TwoHolders) if !faults.is_empty() && has_server_suspect => lost_grant,
+        Some(Kind::TwoHolders) if !faults.is_empty() => advice::CLIENT_MISREAD,
         Some(Kind::TwoHolders) if exhibit.details().symptom == Some(Symptom::Lost) => {
             advice::RENEW_IN_FULL
         }
@@ -198,10 +198,7 @@ fn for_lost_grant(run: &Run, exhibit: &Exhibit) -> Option<Advice> {
     let named = exhibit.named_faults();
     let is_blamed = |record: &FaultRecord| {
         exhibit.suspects.iter().any(|suspect| {
-            suspect.start == record.start
-                && named
-                    .as_ref()
-                    .is_none_or(|kinds| kinds.contains(&&*suspect.kind))
+            suspect.start == record.start && named.is_none_or(|kinds| kinds.contains(&suspect.kind))
         })
     };
     let blamed = || {

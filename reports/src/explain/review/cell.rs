@@ -376,6 +376,7 @@ fn is_race(event: Event, case: &str, lock: &Facts, grade: Grade) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use fencepost_history::FaultName;
     use serde_json::json;
 
     use super::*;
@@ -383,7 +384,7 @@ mod tests {
 
     fn restart(has_proof: bool, violated: &[&str], late: LateWrites) -> Cell<'static> {
         let mut step = Step::new("Every server is restarted".into());
-        (step.fault, step.began) = (Some("crash".into()), Some(1));
+        (step.fault, step.began) = (Some(FaultName::Kill), Some(1));
         step.proof = has_proof.then(|| Proof::new(ProofKind::Fault, 2, "it hit".into()));
         step.unavailable_ms = Some(1500);
         let result =

@@ -501,7 +501,7 @@ mod tests {
                 serde_json::json!({"index": 1, "time": 2_000_000_000, "text": "worker 0 acquires"});
             let example = serde_json::json!({"verdict": "violated", "expected": "holds", "reason": "", "evidence": [], "story": [step]});
             let incident = serde_json::json!({
-                "example": example, "suspects": suspects, "earlier_kinds": ["crash", "pause"],
+                "example": example, "suspects": suspects, "earlier_kinds": ["kill", "pause"],
             });
 
             let mut case = CaseResult::new("server/all-faults", String::new(), "server");

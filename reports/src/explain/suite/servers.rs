@@ -1,6 +1,7 @@
 //! Writes the sentences in which the reports of `fencepost test` speak of the servers.
 
-use fencepost_findings::incident::{Incident, ON_CLIENT};
+use fencepost_findings::incident::Incident;
+use fencepost_history::FaultName;
 
 use crate::read::metadata::shell_line;
 use crate::read::suite::{CaseStatus, CrashPoint, Failure, Results, name_servers};
@@ -22,18 +23,17 @@ pub(super) fn service(results: &Results) -> String {
 }
 
 /// A kind of fault, as in "a power cut".
-fn phrase(kind: &str) -> String {
-    if let Some(kind) = kind.strip_prefix(ON_CLIENT) {
-        return format!("{} on a client", phrase(kind));
-    }
+fn phrase(kind: FaultName) -> String {
     match kind {
-        "none" => "no fault".into(),
-        "clock" => "a clock jump".into(),
-        "lag" => "a slow network".into(),
-        "stall" => "a stalled disk".into(),
-        "disk" => "a disk fault".into(),
-        "membership" => "a membership change".into(),
-        _ => format!("a {}", kind.replace('-', " ")),
+        _ if kind.is_on_client() => format!("{} on a client", phrase(kind.unprefixed())),
+        FaultName::Clock => "a clock jump".into(),
+        FaultName::Disk => "a disk fault".into(),
+        FaultName::DiskCorrupt => "a damaged file".into(),
+        FaultName::DiskSlow => "a stalled disk".into(),
+        FaultName::Kill => "a crash".into(),
+        FaultName::MemberReplace => "a membership change".into(),
+        FaultName::Packets => "a slow network".into(),
+        _ => format!("a {}", kind.name().replace('-', " ")),
     }
 }
 
@@ -41,27 +41,31 @@ fn phrase(kind: &str) -> String {
 /// likeliest one. If none was near, any earlier fault may have damaged a server.
 pub(super) fn trigger_in_run(incident: &Incident) -> String {
     if let Some(prime) = incident.suspects.first().filter(|prime| prime.is_near) {
-        return format!("probably {}.", phrase(&prime.kind));
+        return format!("probably {}.", phrase(prime.kind));
     }
     if incident.earlier_kinds.is_empty() {
         return "no fault on the servers.".into();
     }
 
-    let earlier = Vec::from_iter(incident.earlier_kinds.iter().map(|kind| phrase(kind)));
+    let earlier = Vec::from_iter(incident.earlier_kinds.iter().copied().map(phrase));
     format!(
         "not known. Earlier faults: {}. None was active or recent, but one may have damaged a server.",
         list(&Vec::from_iter(earlier.iter().map(String::as_str)))
     )
 }
 
-/// What came before the failure of a server case. `fault` has its kinds of fault.
-pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
-    let faults: Vec<String> = fault.split('+').map(phrase).collect();
+/// What came before the failure of a server case. `kinds` are its kinds of fault.
+pub(super) fn trigger(kinds: &[FaultName], failure: &Failure) -> String {
+    let faults = if kinds.is_empty() {
+        "no fault".into()
+    } else {
+        Vec::from_iter(kinds.iter().copied().map(phrase)).join(", then ")
+    };
     let unpromised = failure.server.unpromised.as_ref().map(|promise| {
         format!(" The service does not promise {promise}. If you can live with that, record it with `fencepost accept`.")
     });
     let has_lost_nothing = failure.server.lost.as_ref().is_some_and(Vec::is_empty);
-    let unseen_syncs = if fault.contains("power-cut") && !has_lost_nothing {
+    let unseen_syncs = if kinds.contains(&FaultName::PowerCut) && !has_lost_nothing {
         " The simulated disk sees each `fsync`, but not the system calls `sync` and `syncfs`, so this does not apply to a server that relies on those two."
     } else {
         ""
@@ -75,8 +79,7 @@ pub(super) fn trigger(fault: &str, failure: &Failure) -> String {
         ),
     };
     format!(
-        "{}.{}{lost}{}",
-        faults.join(", then "),
+        "{faults}.{}{lost}{}",
         failure
             .server
             .crash_point

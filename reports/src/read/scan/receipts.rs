@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use fencepost_checker::fold::{Fault, Stamp};
 use fencepost_history::body::{self, Action, FaultStatus};
-use fencepost_history::{FaultKind, Value};
+use fencepost_history::{FaultKind, FaultName, Value};
 
 use crate::words::{about, clip, list, plainly, targets};
 
@@ -51,7 +51,7 @@ impl Told {
     /// The name that a report uses for the fault.
     pub(crate) fn label(&self) -> &str {
         if self.is_power_cut() {
-            "power-cut"
+            FaultName::PowerCut.name()
         } else {
             self.name()
         }
@@ -59,12 +59,12 @@ impl Told {
 
     /// Whether this is a disk fault that makes a kill lose only the unsynced writes.
     pub(crate) fn is_power_cut(&self) -> bool {
-        self.name() == "disk-lost-fsync" && !self.may_end
+        self.name() == FaultName::DiskLostFsync.name() && !self.may_end
     }
 
     /// Whether this is a failover that killed the leader, instead of asking it to hand over.
     pub(crate) fn is_failover_by_restart(&self) -> bool {
-        self.name() == "failover" && self.fault.kind == Some(FaultKind::Kill)
+        self.name() == FaultName::Failover.name() && self.fault.kind == Some(FaultKind::Kill)
     }
 
     /// The fault's targets in words.

@@ -1,10 +1,11 @@
 //! Defines the faults that a server case can inject, such as `isolate` in `isolate.leader`. Each
 //! fault has one [`About`] constant with all of its properties.
 
-use fencepost_history::words;
+use fencepost_history::{FaultName, words};
+use fencepost_nemesis::presets::{self, Preset};
 
 words! {
-    /// What a step does to some servers.
+    /// What a step does to some servers. Its word is part of the names of cases.
     ServerFault {
         Isolate = "isolate",
         CutLink = "cut-link",
@@ -48,134 +49,129 @@ pub(crate) enum Capability {
 
 /// The properties of one fault.
 pub(crate) struct About {
-    /// The category, such as `crash`, under which a finding reports this fault.
-    kind: &'static str,
+    /// The name under which a finding reports this fault, such as `kill` for `restart`.
+    reported_as: FaultName,
     /// Completes the sentence "The leader is …".
     pub participle: &'static str,
     leaves: State,
     /// Whether the fault can be timed to a disk operation, as in `kill.follower@catch-up`.
     pub is_aimable: bool,
     pub needs: Capability,
-    /// What the driver asks the `nemesis` crate to inject: the fault's name there, and its
-    /// parameters in JSON.
-    pub order: (&'static str, &'static str),
+    /// What the nemesis injects. It is `None` for a fault of the storage, which depends on the
+    /// disk operations and the files that the driver finds.
+    pub preset: Option<fn() -> Preset>,
 }
 
 const ISOLATE: About = About {
-    kind: "partition",
+    reported_as: FaultName::Partition,
     participle: "isolated from the other servers",
     leaves: State::Down,
     is_aimable: true,
     needs: Capability::Firewall,
-    order: ("partition", "{}"),
+    preset: Some(presets::isolate),
 };
 const CUT_LINK: About = About {
-    kind: "partition",
+    reported_as: FaultName::Partition,
     participle: "left with one broken link",
     leaves: State::Impaired,
     is_aimable: false,
     needs: Capability::Firewall,
-    order: ("partition", r#"{"shape": "halves"}"#),
+    preset: Some(presets::split_in_halves),
 };
 /// The delay keeps each write uncommitted for a while, but is too short to cause an election.
 const LAG: About = About {
-    kind: "lag",
+    reported_as: FaultName::Packets,
     participle: "heard by the other servers with a delay",
     leaves: State::Impaired,
     is_aimable: false,
     needs: Capability::Network,
-    order: (
-        "packets",
-        r#"{"shape": {"delay_ms": 150}, "from": "nodes"}"#,
-    ),
+    preset: Some(|| presets::delay_packets_to_servers(150.0)),
 };
 const PAUSE: About = About {
-    kind: "pause",
+    reported_as: FaultName::Pause,
     participle: "paused",
     leaves: State::Down,
     is_aimable: true,
     needs: Capability::Pause,
-    order: ("pause", "{}"),
+    preset: Some(presets::pause),
 };
 const KILL: About = About {
-    kind: "crash",
+    reported_as: FaultName::Kill,
     participle: "killed",
     leaves: State::Down,
     is_aimable: true,
     needs: Capability::Restart,
-    order: ("kill", "{}"),
+    preset: Some(presets::kill),
 };
 const STOP: About = About {
     participle: "shut down",
-    order: ("kill", r#"{"grace_ms": 3000}"#),
+    preset: Some(|| presets::kill_after_grace(3000)),
     ..KILL
 };
 const STALL: About = About {
-    kind: "stall",
+    reported_as: FaultName::DiskSlow,
     participle: "stalled at every disk sync",
     leaves: State::Down,
     is_aimable: false,
     needs: Capability::Disk,
-    order: ("disk-slow", r#"{"ops": ["fsync"], "ms": 5000}"#),
+    preset: Some(|| presets::delay_syncs(5000.0)),
 };
 /// The clock jumps by 5 minutes, which is longer than every lease of a case.
 const CLOCK_AHEAD: About = About {
-    kind: "clock",
+    reported_as: FaultName::Clock,
     participle: "given a wall clock that is 5 minutes ahead",
     leaves: State::Impaired,
     is_aimable: false,
     needs: Capability::Clock,
-    order: ("clock", r#"{"jump_s": 300}"#),
+    preset: Some(|| presets::jump_wall_clock(300.0)),
 };
 const CLOCK_BEHIND: About = About {
-    kind: "clock",
+    reported_as: FaultName::Clock,
     participle: "given a wall clock that is 5 minutes behind",
     leaves: State::Impaired,
     is_aimable: false,
     needs: Capability::Clock,
-    order: ("clock", r#"{"jump_s": -300}"#),
+    preset: Some(|| presets::jump_wall_clock(-300.0)),
 };
 const RESTART: About = About {
-    kind: "crash",
+    reported_as: FaultName::Kill,
     participle: "killed and restarted",
     leaves: State::Recovering,
     is_aimable: false,
     needs: Capability::Restart,
-    order: ("kill", "{}"),
+    preset: Some(presets::kill),
 };
 const POWER_CUT: About = About {
-    kind: "power-cut",
+    reported_as: FaultName::PowerCut,
     participle: "hit by a power cut and restarted",
     leaves: State::Recovering,
     is_aimable: true,
     needs: Capability::Disk,
-    order: ("kill", "{}"),
+    preset: Some(presets::kill),
 };
 const REPLACE: About = About {
-    kind: "membership",
+    reported_as: FaultName::MemberReplace,
     participle: "wiped and added as a new member",
     leaves: State::Recovering,
     is_aimable: false,
     needs: Capability::Membership,
-    order: ("member-replace", "{}"),
+    preset: Some(presets::replace_member),
 };
-/// The driver injects this fault by itself, so the order only names it.
 const FAIL_WRITE: About = About {
-    kind: "disk-error",
+    reported_as: FaultName::DiskError,
     participle: "hit by a failed disk operation",
     leaves: State::Recovering,
     is_aimable: true,
     needs: Capability::Disk,
-    order: ("disk-error", "{}"),
+    preset: None,
 };
-/// The driver adds the files to the order.
 const DAMAGE: About = About {
-    kind: "damaged-file",
+    reported_as: FaultName::DiskCorrupt,
     participle: "killed and left with a damaged file",
     leaves: State::Down,
     is_aimable: true,
     needs: Capability::Disk,
-    order: ("disk-corrupt", "{}"),
+    preset: None,
 };
 
 impl ServerFault {
@@ -198,8 +194,8 @@ impl ServerFault {
         }
     }
 
-    pub(crate) fn kind(self) -> &'static str {
-        self.about().kind
+    pub(crate) fn reported_as(self) -> FaultName {
+        self.about().reported_as
     }
 
     /// Whether the fault stays active until the `heal` step.
@@ -212,10 +208,13 @@ impl ServerFault {
         self.about().leaves == State::Down
     }
 
-    /// Whether the fault is injected as an immediate kill, which holds for `kill`, `restart` and
-    /// `power-cut`. It does not hold for `stop` and `damage`, although they also end the process.
+    /// Whether the fault is injected as an immediate kill. `stop` and `damage` are not, although
+    /// they also end the process.
     pub(crate) fn kills(self) -> bool {
-        self.about().order == KILL.order
+        matches!(
+            self,
+            ServerFault::Kill | ServerFault::Restart | ServerFault::PowerCut
+        )
     }
 
     /// Whether the fault harms a server's data, so that even a correct server may stop for good.

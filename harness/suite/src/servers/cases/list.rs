@@ -443,7 +443,7 @@ impl ServerList {
 
     /// Whether any step injects a fault or changes the leader, even if that has ended since.
     fn has_any_fault(&self) -> bool {
-        self.0.iter().any(|step| step.kind().is_some())
+        self.0.iter().any(|step| step.reported_as().is_some())
     }
 
     /// Whether one active fault takes down so many servers that no majority is left.

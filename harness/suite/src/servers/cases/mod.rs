@@ -23,4 +23,4 @@ pub(crate) use self::fault::{Capability, ServerFault};
 pub(crate) use self::list::{ServerAction, ServerList, Timing};
 pub(crate) use self::moment::{Moment, Phase, Points, crash_points, is_structural, rescaled};
 pub(crate) use self::service::{FREED_FACTOR, Lack, Routing, Servers};
-pub(crate) use self::step::{FAILOVER, Role, ServerStep};
+pub(crate) use self::step::{Role, ServerStep};

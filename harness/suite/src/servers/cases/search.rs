@@ -136,8 +136,8 @@ impl Search {
         let mut list = ServerList::default();
         for _ in 0..MOST_STEPS {
             let step = pick(&mut self.rng, &steps);
-            let faults = list.0.iter().filter_map(|step| step.kind()).count();
-            if step.phase().is_none() && (faults < MOST_FAULTS || step.kind().is_none()) {
+            let faults = list.0.iter().filter_map(|step| step.reported_as()).count();
+            if step.phase().is_none() && (faults < MOST_FAULTS || step.reported_as().is_none()) {
                 list.push_if_valid(step);
             }
         }

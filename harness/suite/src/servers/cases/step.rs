@@ -19,12 +19,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use fencepost_history::FaultName;
+
 use super::choices::Victims;
 use super::fault::ServerFault;
 use super::moment::{Moment, Phase};
-
-/// The name of the step that changes the leader, which is also its kind of fault.
-pub(crate) const FAILOVER: &str = "failover";
 
 /// The servers that a fault hits. They are chosen when its step begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +155,7 @@ pub(crate) enum ServerStep {
 const PLAIN_STEPS: [(ServerStep, &str, &str); 6] = [
     (
         ServerStep::Failover,
-        FAILOVER,
+        "failover",
         "A follower becomes the leader",
     ),
     (ServerStep::Outlast, "outlast", "More than a lease passes"),
@@ -197,11 +196,11 @@ impl ServerStep {
         }
     }
 
-    /// The kind of fault that this step injects, such as `crash` or `partition`, if any.
-    pub(crate) fn kind(self) -> Option<&'static str> {
+    /// The name under which a finding reports this step's fault, if it injects one.
+    pub(crate) fn reported_as(self) -> Option<FaultName> {
         match self {
-            ServerStep::Fault(fault, _) | ServerStep::At(fault, ..) => Some(fault.kind()),
-            ServerStep::Failover => Some(FAILOVER),
+            ServerStep::Fault(fault, _) | ServerStep::At(fault, ..) => Some(fault.reported_as()),
+            ServerStep::Failover => Some(FaultName::Failover),
             _ => None,
         }
     }

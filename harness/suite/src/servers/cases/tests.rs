@@ -216,10 +216,19 @@ fn the_error_for_an_unknown_phase_lists_only_the_phases_that_can_run() {
 }
 
 #[test]
-fn every_fault_has_valid_parameters() {
+fn only_faults_of_the_storage_lack_a_preset() {
     for fault in ServerFault::ALL {
-        let params: serde_json::Value = fault.about().order.1.parse().unwrap();
-        assert!(params.is_object(), "{fault}");
+        let preset = fault.about().preset;
+        assert_eq!(preset.is_none(), fault.harms_storage(), "{fault}");
+    }
+}
+
+#[test]
+fn a_known_finding_can_name_every_fault() {
+    for fault in ServerFault::ALL {
+        let name = fault.reported_as();
+        let parsed: fencepost_findings::FaultNames = name.name().parse().unwrap();
+        assert_eq!(*parsed, [name]);
     }
 }
 

@@ -7,10 +7,11 @@
 use std::mem::take;
 use std::sync::Arc;
 
+use fencepost_history::FaultName;
+use fencepost_nemesis::presets;
 use fencepost_reports::suite::ProofKind;
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, stream};
-use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::clients::{Attempt, Held};
@@ -18,7 +19,7 @@ use super::roles::{Lease, renews_on_request};
 use super::shared::SharedCase;
 use super::{faults, injection, locks, monitor, probes, recovery};
 use crate::lock::SLACK;
-use crate::servers::cases::{FAILOVER, Role, ServerFault};
+use crate::servers::cases::{Role, ServerFault};
 use crate::workers::now;
 use crate::workers::proof::{Proved, Stop, already};
 
@@ -247,7 +248,7 @@ pub(super) async fn make_leader(case: &Arc<SharedCase>, node: usize) -> Result<b
             // if they can.
             Some(_) if servers.can_transfer && (attempt == 0 || !can_partition) => {
                 case.announce(&[node], "asked to lead");
-                record_audit_fault(case, FAILOVER);
+                record_audit_fault(case, FaultName::Failover);
                 let wait = servers.failover.unwrap_or_default() + SLACK;
                 // The next round finds out who leads.
                 let _ = faults::transfer_to(case, Some(node), wait).await;
@@ -261,10 +262,10 @@ pub(super) async fn make_leader(case: &Arc<SharedCase>, node: usize) -> Result<b
     Ok(monitor::find_leader(case).await == Some(node))
 }
 
-fn record_audit_fault(case: &SharedCase, kind: &'static str) {
+fn record_audit_fault(case: &SharedCase, kind: FaultName) {
     let mut recorder = case.clients.recorder();
     let time = recorder.time();
-    recorder.evidence.audit_faults.push((time, kind.into()));
+    recorder.evidence.audit_faults.push((time, kind));
 }
 
 /// Lets the other followers miss a write, and then isolates the leader. Only a server that has
@@ -281,12 +282,11 @@ async fn force_election(case: &Arc<SharedCase>, leader: usize, node: usize) -> R
     );
     let cut = async |followers: &[usize]| {
         for follower in followers {
-            let partition = ("partition", json!({"shape": "halves"}));
-            injection::inject(case, partition, &[leader, *follower]).await?;
+            injection::inject(case, presets::split_in_halves(), &[leader, *follower]).await?;
         }
         Ok::<(), Stop>(())
     };
-    record_audit_fault(case, ServerFault::Isolate.kind());
+    record_audit_fault(case, FaultName::Partition);
     cut(lagging).await?;
 
     let mut workers = case.served_workers();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_nemesis::fuse_disk::breakpoint::{Recording, Request};
 use fencepost_nemesis::fuse_disk::control::Control;
-use serde_json::json;
+use fencepost_nemesis::presets;
 
 use super::injection;
 use super::shared::SharedCase;
@@ -44,8 +44,7 @@ pub(super) async fn track_writes(case: &Arc<SharedCase>, nodes: &[usize]) -> Res
         disk_of(case, *node)?.ask(&Request::KeepPower)?;
     }
 
-    let tracking =
-        injection::inject(case, ("disk-lost-fsync", json!({"honest": true})), nodes).await?;
+    let tracking = injection::inject(case, presets::lose_unsynced_writes(), nodes).await?;
     case.faults.lock().write_tracking = Some(tracking.id);
     Ok(())
 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fencepost_nemesis::ProcId;
+use fencepost_nemesis::presets::{self, Preset};
 use fencepost_reports::suite::ProofKind;
 use rand::RngExt;
-use serde_json::{Value, json};
 use tokio::time::sleep_until;
 
 use super::injection::Injected;
 use super::shared::{Active, SharedCase};
 use super::{bursts, disks, injection, locks, monitor, recovery};
 use crate::lock::SLACK;
-use crate::servers::cases::{FAILOVER, Role, ServerFault, Timing};
+use crate::servers::cases::{Role, ServerFault, Timing};
 use crate::workers::now;
 use crate::workers::proof::{Proved, Stop};
 
@@ -115,17 +115,18 @@ pub(super) async fn begin(
     (fault, role): (ServerFault, Role),
     nodes: &[usize],
 ) -> Result<Injected, Stop> {
-    let (_, params) = fault.about().order;
-    let params = params.parse().expect("invariant: a test parses every row");
-    begin_with(case, (fault, role), nodes, params).await
+    let Some(preset) = fault.about().preset else {
+        return Err(Stop::Unsupported(format!("`{fault}` needs a crash point")));
+    };
+    begin_with(case, (fault, role), nodes, preset()).await
 }
 
-/// Like `begin`, but with other parameters for the `nemesis` crate.
+/// Like `begin`, for a fault that the caller has configured.
 pub(super) async fn begin_with(
     case: &Arc<SharedCase>,
     (fault, role): (ServerFault, Role),
     nodes: &[usize],
-    params: Value,
+    preset: Preset,
 ) -> Result<Injected, Stop> {
     case.transition.notify_waiters();
     if fault.lasts() {
@@ -136,8 +137,7 @@ pub(super) async fn begin_with(
         _ => case.announce(nodes, fault.about().participle),
     }
 
-    let (name, _) = fault.about().order;
-    let injected = injection::inject(case, (name, params), nodes).await?;
+    let injected = injection::inject(case, preset, nodes).await?;
     remember(case, nodes, injected.since);
 
     // A lock that is granted in between may still get the old time.
@@ -247,9 +247,8 @@ pub(super) async fn transfer_to(
     wait: Duration,
 ) -> Result<(), Stop> {
     let to = to.map(|node| ProcId::Node(node as u32));
-    let params = json!({"to": to, "wait_ms": wait.as_millis()});
     let replicas = case.healthy_replicas();
-    let injected = injection::inject(case, (FAILOVER, params), &replicas).await;
+    let injected = injection::inject(case, presets::fail_over(to, wait), &replicas).await;
 
     let id = format!("s{}", case.faults.lock().orders);
     let healed = injection::undo(case, move |own| own == id).await;

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use fencepost_history::FaultKind;
 use fencepost_history::body::FaultStatus;
-use fencepost_nemesis::{Nemesis, Order, ProcId, Report, Target, Targets};
+use fencepost_history::{FaultKind, FaultName};
+use fencepost_nemesis::presets::Preset;
+use fencepost_nemesis::{Nemesis, ProcId, Report, Target, Targets};
 use fencepost_testbed::record::events;
-use serde_json::Value;
 
 use super::shared::SharedCase;
-use crate::servers::cases::{FAILOVER, ServerFault};
 use crate::workers::now;
 use crate::workers::proof::Stop;
 
@@ -31,7 +30,7 @@ pub(super) fn confirmed(report: &Report, wanted: FaultStatus) -> Result<(), Stop
     match report.status {
         status if status == wanted => Ok(()),
         // A failover is skipped while the service has no leader.
-        FaultStatus::Skipped if report.fault != FAILOVER => {
+        FaultStatus::Skipped if report.fault != FaultName::Failover.name() => {
             Err(Stop::Unsupported(format!("`{}`: {reason}", report.fault)))
         }
         _ => Err(Stop::Missing(format!(
@@ -55,33 +54,30 @@ fn record_report(case: &SharedCase, report: &Report) {
         case.announce(&[node as usize], &text);
 
         let mut recorder = case.clients.recorder();
-        recorder.record_past_fault("pause", FaultKind::Pause, id);
+        recorder.record_past_fault(FaultName::Pause.name(), FaultKind::Pause, id);
         let began = recorder.time() - length.as_nanos() as i64;
-        let kind = ServerFault::Pause.kind().into();
-        recorder.evidence.audit_faults.push((began, kind));
+        recorder
+            .evidence
+            .audit_faults
+            .push((began, FaultName::Pause));
     }
 }
 
 /// Injects a fault in a task of its own, so that an interrupt cannot leave it half done.
 pub(super) async fn inject(
     case: &Arc<SharedCase>,
-    (fault, params): (&str, Value),
+    preset: Preset,
     nodes: &[usize],
 ) -> Result<Injected, Stop> {
     let targets = nodes.iter().map(|n| Target::Proc(ProcId::Node(*n as u32)));
+    let targets = Targets(targets.collect());
     case.faults.lock().orders += 1;
-    let order = Order {
-        id: format!("s{}", case.faults.lock().orders),
-        fault: fault.into(),
-        targets: Targets(targets.collect()),
-        params: params.as_object().cloned().unwrap_or_default(),
-        ..Order::default()
-    };
+    let id = format!("s{}", case.faults.lock().orders);
 
     let shared = case.clone();
     let installing = tokio::spawn(async move {
         let mut nemesis = shared.nemesis.lock().await;
-        let report = match nemesis.prepare(order).await {
+        let report = match nemesis.prepare_preset(id, preset, targets).await {
             Ok(prepared) => {
                 shared.clients.record(events::fault(prepared.started()));
                 nemesis.install(prepared).await

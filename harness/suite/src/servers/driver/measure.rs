@@ -91,7 +91,7 @@ async fn measure_failover(case: &Arc<SharedCase>) -> Result<Option<Duration>, St
         {
             let mut recorder = case.clients.recorder();
             let step = recorder.plan([ServerStep::Fault(fault, role).describe()]);
-            recorder.evidence.steps[step].fault = Some(fault.kind().into());
+            recorder.evidence.steps[step].fault = Some(fault.reported_as());
             recorder.begin_step(step);
         }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_history::FaultName;
 use fencepost_history::body::Phase;
 use fencepost_nemesis::Nemesis;
 use fencepost_reports::suite::{GapKind, Link, TraceLine};
@@ -32,7 +33,7 @@ use super::{
 };
 use crate::lock::{Actor, Lock, SLACK};
 use crate::servers::cases::{
-    FAILOVER, Routing, ServerAction, ServerFault, ServerList, ServerStep, Servers, Timing,
+    Routing, ServerAction, ServerFault, ServerList, ServerStep, Servers, Timing,
 };
 use crate::workers::proof::{Proved, Stop};
 use crate::workers::recorder::{Record, Recorder};
@@ -166,16 +167,16 @@ impl ServerCase {
 
     fn begin_step(&self, step: usize, action: ServerAction) {
         let fault = match action {
-            ServerAction::Step(step) => step.kind(),
+            ServerAction::Step(step) => step.reported_as(),
             // A change of the leader can itself lose a write of such a service.
             ServerAction::AuditOtherLeaders if self.shared.lock.facts.asynchronous => {
-                Some(FAILOVER)
+                Some(FaultName::Failover)
             }
             _ => None,
         };
 
         let mut recorder = self.recorder();
-        recorder.evidence.steps[step].fault = fault.map(Into::into);
+        recorder.evidence.steps[step].fault = fault;
         recorder.begin_step(step);
     }
 

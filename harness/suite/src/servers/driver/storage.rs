@@ -14,13 +14,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use fencepost_history::FaultKind;
-use fencepost_nemesis::ProcId;
+use fencepost_history::{FaultKind, FaultName};
 use fencepost_nemesis::env::{Data, Restart};
 use fencepost_nemesis::fuse_disk::breakpoint::{
     Breakpoint, Mutation, Operation, Recording, Request,
 };
-use serde_json::json;
+use fencepost_nemesis::{ProcId, presets};
 use tokio::time::sleep;
 use walkdir::os::unix::MetadataExt as _;
 use walkdir::{Metadata, WalkDir};
@@ -128,8 +127,11 @@ async fn fail_operation(
 ) -> Result<Recording, Stop> {
     let node = disk.node;
     let targets = vec![ProcId::Node(node as u32)];
-    let fault =
-        (case.clients.recorder()).begin_fault("disk-error".into(), FaultKind::Disk, targets);
+    let fault = (case.clients.recorder()).begin_fault(
+        FaultName::DiskError.to_string(),
+        FaultKind::Disk,
+        targets,
+    );
     faults::remember(case, &[node], now());
 
     disk.ask(&Request::Fail {
@@ -171,11 +173,11 @@ async fn damage_file(
     aim::run_until_frozen(case, aim.moment.phase, disk, batch).await?;
     batch.stop.cancel();
 
-    let params = json!({"files": files, "bits": FLIPPED_BITS});
+    let preset = presets::flip_bits(&files, FLIPPED_BITS);
     let target = (ServerFault::Damage, Role::Node(node));
     let nodes = [node];
     let (_, recording) = tokio::try_join!(
-        faults::begin_with(case, target, &nodes, params),
+        faults::begin_with(case, target, &nodes, preset),
         strike::thaw(case, ServerFault::Kill, disk)
     )?;
     case.announce(&nodes, &format!("given flipped bits in `{files}`"));

@@ -73,7 +73,7 @@ pub(super) fn other_links(order: &Order, suspect: &ServerList) -> Vec<Order> {
 /// The failure of a chain as its suspect link would show it, for the progress output.
 pub(super) fn as_failure_of(link: &ServerList, chain: &CaseResult) -> CaseResult {
     let mut kinds = Vec::new();
-    for kind in link.0.iter().filter_map(|step| step.kind()) {
+    for kind in link.0.iter().filter_map(|step| step.reported_as()) {
         if !kinds.contains(&kind) {
             kinds.push(kind);
         }
@@ -84,7 +84,7 @@ pub(super) fn as_failure_of(link: &ServerList, chain: &CaseResult) -> CaseResult
     if let Some(failure) = &mut result.failure {
         kinds.retain(|kind| failure.case_faults().contains(kind));
         if !kinds.is_empty() {
-            failure.fault = Some(kinds.join("+"));
+            failure.fault = Some(kinds.into());
         }
     }
     result

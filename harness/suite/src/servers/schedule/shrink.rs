@@ -194,7 +194,7 @@ mod tests {
     fn two_holders(list: &str, fault: &str) -> Failed {
         let mut result = CaseResult::new(list, String::new(), SERVICE);
         let failure = Failure::new(checks::DOUBLE_HOLDER_SERVICE, SERVICE, String::new(), 0);
-        result.failure.insert(failure).fault = Some(fault.into());
+        result.failure.insert(failure).fault = Some(fault.parse().unwrap());
         result.status = CaseStatus::Failed;
         (Order::new(list.parse().unwrap(), 0, Purpose::Fixed), result)
     }
@@ -206,11 +206,11 @@ mod tests {
     #[test]
     fn a_batch_has_one_failure_of_each_finding() {
         let mut failed = vec![
-            two_holders("restart.all", "crash"),
-            two_holders("restart.leader", "crash"),
+            two_holders("restart.all", "kill"),
+            two_holders("restart.leader", "kill"),
             two_holders("failover", "failover"),
             two_holders("power-cut.all", "power-cut"),
-            two_holders("replace.leader", "membership"),
+            two_holders("replace.leader", "member-replace"),
         ];
 
         let first = next_batch(&mut failed, &[]);
@@ -224,9 +224,9 @@ mod tests {
     #[test]
     fn a_failure_that_has_lost_its_crash_points_stays_in_its_batch() {
         let batch = vec![
-            two_holders("tries@snapshot", "crash"),
+            two_holders("tries@snapshot", "kill"),
             two_holders("failover", "failover"),
-            two_holders("restart.leader", "crash"),
+            two_holders("restart.leader", "kill"),
         ];
 
         let distinct = without_duplicates(batch, &[]);
@@ -238,7 +238,7 @@ mod tests {
     fn crash_points_get_a_batch_of_their_own() {
         let mut failed = vec![
             two_holders("failover", "failover"),
-            two_holders("tries@snapshot", "crash"),
+            two_holders("tries@snapshot", "kill"),
         ];
 
         assert_eq!(ids(&next_batch(&mut failed, &[])), ["failover"]);

@@ -4,30 +4,27 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use fencepost_history::words;
+use fencepost_history::FaultName;
 use fencepost_nemesis::Target;
 use fencepost_nemesis::schedule::Plan;
 
 use crate::refusal::nearest;
 
-words! {
-    /// A name in a list of faults. It stands for all the forms that `forms.toml` gives it.
-    FaultName {
-        Partition = "partition",
-        Pause = "pause",
-        Clock = "clock",
-        Failover = "failover",
-        Kill = "kill",
-        Packets = "packets",
-        PowerCut = "power-cut",
-    }
-}
+/// The names that stand for the forms on workers only. A worker has no leader and no disk, so two
+/// faults have no such name.
+const ON_CLIENTS: [FaultName; 5] = [
+    FaultName::ClientPartition,
+    FaultName::ClientPause,
+    FaultName::ClientClock,
+    FaultName::ClientKill,
+    FaultName::ClientPackets,
+];
 
 const ALL: &str = "all";
 const NONE: &str = "none";
 
-/// The names that `matrix` had up to release 9512d076, and those of known findings, each with its
-/// replacement.
+/// The names that `matrix` had up to release 9512d076, and that findings had up to 801cb023, each
+/// with its replacement.
 const OTHER_NAMES: [(&str, &str); 7] = [
     ("cut", "`client-partition`"),
     ("down", "`kill`, or the scenario `service-down`"),
@@ -41,46 +38,9 @@ const OTHER_NAMES: [(&str, &str); 7] = [
     ("client-lag", "`client-packets`"),
 ];
 
-/// An item of a list of faults, such as `pause` or `client-pause`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ListedFault {
-    pub name: FaultName,
-    /// Whether it stands only for the forms that strike a worker.
-    only_clients: bool,
-}
-
-impl ListedFault {
-    /// Every valid item. A worker has no leader and no disk, so two faults have no `client-` name.
-    fn all() -> impl Iterator<Item = ListedFault> {
-        let of_clients = FaultName::ALL
-            .iter()
-            .filter(|name| !matches!(name, FaultName::Failover | FaultName::PowerCut))
-            .map(|&name| ListedFault {
-                name,
-                only_clients: true,
-            });
-        FaultName::ALL
-            .iter()
-            .copied()
-            .map(ListedFault::from)
-            .chain(of_clients)
-    }
-}
-
-impl From<FaultName> for ListedFault {
-    fn from(name: FaultName) -> ListedFault {
-        ListedFault {
-            name,
-            only_clients: false,
-        }
-    }
-}
-
-impl fmt::Display for ListedFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let prefix = if self.only_clients { "client-" } else { "" };
-        write!(f, "{prefix}{}", self.name)
-    }
+/// Every name that a list can have.
+fn valid_names() -> impl Iterator<Item = FaultName> {
+    FaultList::MAIN_NAMES.into_iter().chain(ON_CLIENTS)
 }
 
 /// The faults that a user asks for.
@@ -89,7 +49,7 @@ pub enum FaultList {
     /// Every fault that is possible.
     All,
     /// Exactly these faults, in an order that does not depend on how they were written.
-    Named(Vec<ListedFault>),
+    Named(Vec<FaultName>),
 }
 
 /// A fault that a run can inject, with at least one form.
@@ -111,11 +71,22 @@ impl Possible {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("`{fault}` cannot be injected, because {reason}")]
 pub struct Impossible {
-    pub fault: ListedFault,
+    pub fault: FaultName,
     pub reason: String,
 }
 
 impl FaultList {
+    /// The faults of `all`. Each stands for all the forms that `forms.toml` gives it.
+    pub const MAIN_NAMES: [FaultName; 7] = [
+        FaultName::Partition,
+        FaultName::Pause,
+        FaultName::Clock,
+        FaultName::Failover,
+        FaultName::Kill,
+        FaultName::Packets,
+        FaultName::PowerCut,
+    ];
+
     /// Divides the faults into those that are possible and those that `all` leaves out. `check`
     /// returns the reason if a form is impossible. `leader` is the system's
     /// [`leader_role`](crate::system::System::leader_role).
@@ -130,18 +101,14 @@ impl FaultList {
         let mut catalogue: BTreeMap<String, Vec<Plan>> = toml::from_str(include_str!("forms.toml"))
             .expect("invariant: a test parses the embedded forms");
         let listed = match self {
-            FaultList::All => FaultName::ALL
-                .iter()
-                .copied()
-                .map(ListedFault::from)
-                .collect(),
+            FaultList::All => FaultList::MAIN_NAMES.to_vec(),
             FaultList::Named(listed) => listed.clone(),
         };
         let (mut possible, mut left_out) = (Vec::new(), Vec::new());
         for fault in listed {
-            let name = fault.name;
+            let name = fault.unprefixed();
             let mut forms = catalogue.remove(name.name()).unwrap_or_default();
-            if fault.only_clients {
+            if fault.is_on_client() {
                 forms.retain(|form| !form.target.0.iter().any(Target::is_node));
             }
             if name == FaultName::Failover {
@@ -181,15 +148,14 @@ impl FromStr for FaultList {
 
         let mut listed = Vec::new();
         for word in words {
-            let fault = ListedFault::all().find(|fault| fault.to_string() == word);
+            let fault = valid_names().find(|fault| fault.name() == word);
             listed.push(fault.ok_or_else(|| why_invalid(word))?);
         }
 
         // `pause` includes `client-pause`.
         let is_included =
-            |fault: &ListedFault| fault.only_clients && listed.contains(&fault.name.into());
-        let sorted =
-            ListedFault::all().filter(|fault| listed.contains(fault) && !is_included(fault));
+            |fault: &FaultName| fault.is_on_client() && listed.contains(&fault.unprefixed());
+        let sorted = valid_names().filter(|fault| listed.contains(fault) && !is_included(fault));
         Ok(FaultList::Named(sorted.collect()))
     }
 }
@@ -202,9 +168,9 @@ fn why_invalid(word: &str) -> String {
         return format!("unknown fault {word:?}; use {advice}");
     }
 
-    let names: Vec<String> = ListedFault::all().map(|fault| fault.to_string()).collect();
+    let names: Vec<&str> = valid_names().map(FaultName::name).collect();
     let choices = format!("use {}, {NONE} or {ALL}", names.join(", "));
-    match nearest(word, names.iter().map(String::as_str)) {
+    match nearest(word, names.iter().copied()) {
         _ if word.is_empty() => format!("a fault's name is missing; {choices}"),
         Some(near) => format!("unknown fault {word:?}; did you mean `{near}`?"),
         None => format!("unknown fault {word:?}; {choices}"),

@@ -17,11 +17,12 @@ use std::time::Duration;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Expected;
+use fencepost_history::FaultName;
 use fencepost_nemesis::schedule::Span;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-pub use self::list::{FaultList, FaultName, Impossible, ListedFault, Possible};
+pub use self::list::{FaultList, Impossible, Possible};
 use super::types::{Scenario, longest};
 use crate::system::Facts;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fencepost_history::FaultKind;
+use fencepost_history::{FaultKind, FaultName};
 use fencepost_nemesis::schedule::{CueKind, On, Piece, Plan, Span, Until};
 use fencepost_nemesis::{Target, Targets};
 use fencepost_workloads::protocol::BEFORE_STORE_WRITE;
@@ -11,7 +11,7 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
-use super::list::{FaultName, Possible};
+use super::list::Possible;
 use crate::scenario::types::{Scenario, longest, shortest};
 
 /// The probability that a run has a form, apart from the main forms of each fault.

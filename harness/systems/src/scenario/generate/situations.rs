@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use fencepost_history::FaultName;
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_nemesis::{Target, Targets};
 
-use super::list::{FaultName, Possible};
+use super::list::Possible;
 use super::script::{
     Hold, KILLED, LONG_LEASE, PARTITIONED, PAUSED, RIVALS, Rounds, Script, worker,
 };

@@ -29,9 +29,9 @@ fn injected(plan: &Plan) -> &str {
 fn any_list_rate_and_duration_give_a_valid_scenario_that_begins_with_each_fault() {
     for seed in 0..150 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let mut names: BTreeSet<&str> = FaultName::ALL.iter().map(|name| name.name()).collect();
+        let mut names: BTreeSet<&str> = FaultList::MAIN_NAMES.map(FaultName::name).into();
         names.retain(|_| rng.random());
-        names.insert(FaultName::ALL[seed as usize % 7].name());
+        names.insert(FaultList::MAIN_NAMES[seed as usize % 7].name());
         let s = made(&Vec::from_iter(names.clone()).join(","), seed, |s| {
             s.load.rate = 10f64.powf(rng.random_range(-1.0..6.0));
             s.load.duration = Span::Fixed(Duration::from_millis(1 << rng.random_range(0..20)));
@@ -170,7 +170,7 @@ fn an_impossible_fault_is_refused_if_it_is_named_and_listed_otherwise() {
     };
     let (possible, left_out) = FaultList::All.select(&Target::Leader, &leaderless).unwrap();
     assert_eq!(
-        (possible.len(), left_out[0].fault.name),
+        (possible.len(), left_out[0].fault),
         (6, FaultName::Failover)
     );
     let named: FaultList = "pause,failover".parse().unwrap();
@@ -234,6 +234,7 @@ fn an_invalid_list_says_what_to_write() {
         ("leader", "use `failover`"),
         ("client-crash", "use `client-kill`"),
         ("client-failover", "unknown fault"),
+        ("disk-slow", "unknown fault"),
     ] {
         let error = text.parse::<FaultList>().unwrap_err();
         assert!(error.contains(wanted), "{error}");
