@@ -52,12 +52,23 @@ fn every_command_of_the_page_does_what_it_says() {
     assert!(summary.starts_with("# ✅ gate: 3 of 3 runs"), "{summary}");
 }
 
-/// One grant is enough, because a busy machine completes few in a second.
-const SHORT: &str = "about = \"short\"\nworkers = 1\nclients = 2\n[load]\nduration = \"1s\"\ncalm = \"100ms\"\n\
-                     [allow]\nmin_grants = 1\n";
-/// A client that writes after its release.
-const BROKEN: &str = "about = \"broken\"\nfail_fast = true\nparams = { bug = \"early-release\" }\n\
-                      workers = 2\nclients = 2\n[load]\nrate = 100.0\nbest_effort = true\nlocks = 1\nduration = \"10s\"\n";
+/// On a busy machine, a cycle can take seconds. One grant is therefore enough, and no request,
+/// wait or lease ends soon.
+const SHORT: &str = r#"
+about = "short"
+workers = 1
+clients = 2
+timeout = "20s"
+start_timeout = "60s"
+lease.ttl = "20s"
+load = { duration = "1s", calm = "100ms", wait = "20s" }
+allow.min_grants = 1
+"#;
+
+/// A scenario whose client writes after its release.
+fn broken() -> String {
+    format!("fail_fast = true\nparams.bug = 'early-release'{TWO_UPDATES}")
+}
 
 fn write(dir: &Path, name: &str, text: &str) {
     std::fs::write(dir.join(name), text).unwrap();
@@ -106,7 +117,7 @@ fn run_readme_commands(select: impl Fn(&[&str]) -> bool) -> usize {
         require(needs);
         let hunt = line.starts_with("hunt");
         if hunt {
-            write(dir.path(), "my.toml", BROKEN);
+            write(dir.path(), "my.toml", &broken());
         }
         let out = shell(dir.path(), &format!("fencepost {line}"));
         assert_eq!(code(&out), i32::from(hunt), "{line}\n{}", told(&out));
@@ -147,7 +158,7 @@ fn ci_runs_the_cargo_commands_of_the_readme() {
 /// Writes a gate in which runs pass, violate a check, and exceed a threshold.
 fn mixed(dir: &Path) {
     write(dir, "short.toml", SHORT);
-    write(dir, "broken.toml", BROKEN);
+    write(dir, "broken.toml", &broken());
     let bug = "[[runs]]\nscenarios = [\"broken.toml\"]\n";
     let limit =
         "[[runs]]\nscenarios = [\"short.toml\"]\nseed = 9\nlimits = [\"p50.acquire < 0ms\"]\n";
@@ -271,8 +282,19 @@ fn what_kept_a_gate_from_its_answer_has_a_code_of_its_own() {
     write(dir.path(), "short.toml", SHORT);
     let expects = format!("{SHORT}[expect]\nlost-update = \"violated\"\n");
     write(dir.path(), "expects.toml", &expects);
-    let gone = "[[faults]]\nfault = \"kill\"\ntarget = \"worker:0\"\nparams = { stay_down = true }\nat = \"300ms\"\n\
-                [[faults]]\nfault = \"pause\"\ntarget = \"worker:0\"\nat = \"600ms\"\nfor = \"100ms\"\n";
+    let gone = r#"
+        [[faults]]
+        fault = "kill"
+        target = "worker:0"
+        params.stay_down = true
+        on.event = "grant"
+        count = 1
+
+        [[faults]]
+        fault = "pause"
+        target = "worker:0"
+        on.event = "exit"
+        for = "100ms""#;
     write(dir.path(), "gone.toml", &format!("{SHORT}{gone}"));
     for (runs, wanted) in [
         ("scenarios = [\"short.toml\"]\nworkers = [\"false\"]", 3),
@@ -301,14 +323,8 @@ fn a_gate_that_is_stopped_says_so_and_goes_on_later() {
     let runs = "scenarios = [\"short.toml\"]\nseeds = 3\n";
     write(dir.path(), "gate.toml", &format!("[[runs]]\n{runs}"));
     let gate = start(dir.path(), "ci");
-    // `wait_for_load` needs more events than so short a run records on a busy machine.
-    let history = dir.path().join("runs/ci/raftlock-short-1/history.jsonl");
-    wait_until("the load begins", || {
-        std::fs::read_to_string(&history).is_ok_and(|text| text.contains(r#""phase":"load""#))
-    });
-    let pid = nix::unistd::Pid::from_raw(gate.id().cast_signed());
-    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
-    let out = gate.wait_with_output().unwrap();
+    wait_for_phase(&dir.path().join("runs/ci/raftlock-short-1"), "load");
+    let out = stop_with_ctrl_c(gate);
     assert_eq!(code(&out), 130, "{}", told(&out));
 
     // A run that is killed while it writes its first file leaves only a temporary one.
@@ -384,7 +400,7 @@ fn a_gate_that_makes_no_sense_is_refused_before_anything_runs() {
 #[test]
 fn a_hunt_finds_a_mistake_and_a_smaller_scenario_shows_it() {
     let dir = tempfile::tempdir().unwrap();
-    write(dir.path(), "broken.toml", BROKEN);
+    write(dir.path(), "broken.toml", &broken());
     let hunt = fencepost(dir.path(), "hunt broken.toml --budget 5m");
     assert_eq!(code(&hunt), 1, "{}", told(&hunt));
     let text = stdout(&hunt);
@@ -396,8 +412,7 @@ fn a_hunt_finds_a_mistake_and_a_smaller_scenario_shows_it() {
     let text = stdout(&shrink);
     let again = text.lines().find_map(|l| l.strip_prefix("Repeat: "));
     let again = shell(dir.path(), again.unwrap());
-    // The reduced scenario may show the bug only in some runs, as `shrink` has reported.
-    assert!([0, 1].contains(&code(&again)), "{}", told(&again));
+    assert_eq!(code(&again), 1, "{}", told(&again));
     assert!(dir.path().join("runs/shrink/shown/report.html").exists());
 }
 
@@ -419,30 +434,49 @@ fn runs_are_compared_side_by_side() {
 #[test]
 fn a_matrix_explores_and_tells_what_was_tried_and_what_never() {
     let dir = tempfile::tempdir().unwrap();
-    let faults = "[lease]\nttl = \"400ms\"\n[story]\nlock = \"story\"\nwork = \"100ms\"\n\
-                  [[faults]]\nfault = \"pause\"\ntarget = \"holder\"\nat = \"200ms\"\nfor = \"100ms\"\n";
-    let short = SHORT.replace("workers = 1", "workers = 2");
-    write(dir.path(), "short.toml", &(short + faults));
-    let line = "matrix --scenarios short.toml --explore --budget 12s --out m";
-    let out = fencepost(dir.path(), line);
+    let faults = "faults = [{ fault = 'pause', target = 'trigger', on.event = 'grant', count = 1, for = '100ms' }]";
+    write(dir.path(), "short.toml", &format!("{SHORT}{faults}"));
+    let line = "matrix --scenarios short.toml --explore";
+
+    // The first round always runs, and no other begins after the budget has ended.
+    let out = fencepost(dir.path(), &format!("{line} --budget 1ms --out first"));
+    let matrix = json(&dir.path().join("first/matrix.json"));
+    let rows = matrix["rows"].as_array().unwrap();
+    assert_eq!(rows.len(), 1, "{}", told(&out));
+
+    // No short budget is sure to allow a second round, so the test ends the matrix itself.
+    let started = start(dir.path(), &format!("{line} --budget 5m --out m"));
+    wait_for_phase(&dir.path().join("m/raftlock-short-2"), "load");
+    let out = stop_with_ctrl_c(started);
     let text = stdout(&out);
-    for said in ["how often each fault", "a releasing client", "never"] {
+    // The table may wrap the cell "a releasing client".
+    for said in ["how often each fault", "releasing", "never"] {
         assert!(text.contains(said), "{said}: {}", told(&out));
     }
     let matrix = json(&dir.path().join("m/matrix.json"));
     let rows = matrix["rows"].as_array().unwrap();
     assert!(rows.len() > 1, "{matrix:#}");
     assert_eq!(rows[0]["tried"][0]["times"], 1, "{matrix:#}");
-    // In later rounds, an event triggers the fault, so that it meets the intended situation.
+    // In later rounds, a delay after an event makes the fault meet the intended situation.
     let second = std::fs::read_to_string(rows[1]["found_by"].as_str().unwrap()).unwrap();
-    assert!(second.contains("event = "), "{second}");
+    assert!(
+        second.contains("event = ") && second.contains("after = "),
+        "{second}"
+    );
 }
 
 #[test]
 fn refused_cycles_count_as_served_but_not_as_granted() {
     let dir = tempfile::tempdir().unwrap();
-    let contended =
-        "[load]\nrate = 50.0\nlocks = 1\nwork = '300ms'\nwait = '0s'\nduration = '2s'\n";
+    // Every cycle has a client of its own, and is due while the first holder still works.
+    let contended = r#"
+        workers = 1
+        clients = 32
+        timeout = "20s"
+        start_timeout = "60s"
+        lease.ttl = "20s"
+        load = { rate = 8.0, locks = 1, work = "2s", wait = "0s", duration = "1s", calm = "100ms" }
+        allow.min_grants = 1"#;
     std::fs::write(dir.path().join("contended.toml"), contended).unwrap();
     let limits = "limits = ['served > 50%', 'granted > 50%', 'granted > 0%']";
     let gate = format!("[[runs]]\nscenarios = ['contended.toml']\n{limits}\n");

@@ -8,16 +8,16 @@ use crate::common::*;
 #[test]
 fn a_run_ends_with_its_last_server_and_quotes_the_panic_in_its_log_file() {
     let dir = tempfile::tempdir().unwrap();
-    let server = r"
-        sleep 2
+    let server = r#"
+        until grep -qs '"phase":"load"' "$2/o/history.jsonl"; do sleep 0.2; done
         exec >> $1/server.log
         printf 'panic: log not found\n\ngoroutine 1:\n'
         for frame in 1 2 3 4 5 6 7 8 9; do printf 'main.f()\n\tmain.go:%s\n' $frame; done
-        exit 2";
+        exit 2"#;
     let system = r#"
         client = "noop"
         program = "sh"
-        args = ["{here}/server.sh", "{data}"]
+        args = ["{here}/server.sh", "{data}", "{here}"]
         promises.lease = true"#;
     fs::write(dir.path().join("server.sh"), server).unwrap();
     fs::write(dir.path().join("s.toml"), system).unwrap();
@@ -39,7 +39,7 @@ fn a_pause_reaches_a_server_that_has_daemonized() {
     let dir = tempfile::tempdir().unwrap();
     let scenario = r#"
         load.duration = "1s"
-        faults = [{ fault = "pause", target = "node:0", at = "300ms", for = "100ms" }]
+        faults = [{ fault = "pause", target = "node:0", on.event = "grant", count = 1, for = "100ms" }]
         [system]
         client = "noop"
         program = "sh"

@@ -1,15 +1,24 @@
 //! Tests `--faults`, with which a command generates its scenario.
 
+use std::process::Output;
+
 use fencepost_testkit::needs::require;
 
 use crate::common::{code, command, fencepost, json, receipts, stderr, told, unwrapped};
+
+/// Asserts that a generated scenario found no violation. On a busy machine, it may miss its rate or
+/// the timing of a situation, and such a gap gives exit code 5.
+#[track_caller]
+fn assert_passes_or_has_gap(out: &Output) {
+    assert!([0, 5].contains(&code(out)), "{}", told(out));
+}
 
 #[test]
 fn a_pause_always_tests_fencing_and_the_saved_scenario_runs() {
     let dir = tempfile::tempdir().unwrap();
     let line = "run --faults pause --param nodes=1 --rate 10 --best-effort --duration 2s --seed 1";
     let fenced = fencepost(dir.path(), &format!("{line} --out fenced"));
-    assert_eq!(code(&fenced), 0, "{}", told(&fenced));
+    assert_passes_or_has_gap(&fenced);
     let page = std::fs::read_to_string(dir.path().join("fenced/report.html")).unwrap();
     for answer in [
         "Two holders",
@@ -156,7 +165,7 @@ fn a_matrix_passes_its_rate_on_and_a_run_without_late_writes_says_so() {
         dir.path(),
         "matrix --systems raftlock --faults none --rate 17 --duration 1s --out m",
     );
-    assert_eq!(code(&out), 0, "{}", told(&out));
+    assert_passes_or_has_gap(&out);
     assert_eq!(
         json(&dir.path().join("m/raftlock-none-1/run.json"))["target_rate"],
         17.0

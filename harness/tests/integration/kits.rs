@@ -279,7 +279,8 @@ fn a_command_is_tested_as_a_lock() {
 #[test]
 fn a_command_that_ignores_the_server_is_told_how_to_reach_it() {
     let dir = tempfile::tempdir().unwrap();
-    let mut test = command(dir.path(), "test --system raftlock --command");
+    // The time that the command has to start `{hold}` depends on the lease.
+    let mut test = command(dir.path(), "test --system raftlock --ttl 20s --command");
     let out = test.arg("env L={lock} T={ttl} {hold}").output().unwrap();
     assert!(
         code(&out) == 3 && stderr(&out).contains("address with {addr}"),

@@ -4,27 +4,27 @@ use std::path::Path;
 
 use crate::common::*;
 
-/// A short scenario without faults.
-const SHORT: &str = "about = \"short\"\nworkers = 1\nclients = 2\n\
-                      [load]\nrate = 50.0\nbest_effort = true\nlocks = 1\nduration = \"1s\"\ncalm = \"100ms\"\n\
-                      [allow]\nmin_grants = 1\n";
-
+/// Runs a command that must exit with `wanted`, and returns its output on one line.
 #[track_caller]
 fn output(dir: &Path, command: &str, wanted: i32) -> String {
     let out = fencepost(dir, command);
     assert_eq!(code(&out), wanted, "{command}\n{}", told(&out));
-    told(&out)
+    Vec::from_iter(told(&out).split_whitespace()).join(" ")
 }
 
 #[test]
 fn a_missed_rate_is_a_gap_that_can_be_accepted() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
-    // Two clients that work for 100 ms cannot complete more than 20 cycles per second.
-    let slow = SHORT.replace(
-        "best_effort = true\nlocks = 1",
-        "locks = 50\nwork = '100ms'",
-    );
+    // No cycle ends before the load does, so no machine holds the rate even for a moment.
+    let slow = r#"
+        workers = 1
+        clients = 2
+        timeout = "20s"
+        start_timeout = "60s"
+        lease.ttl = "20s"
+        load = { rate = 1000.0, locks = 50, work = "1s", duration = "200ms", calm = "100ms" }
+        allow.min_grants = 1"#;
     std::fs::write(dir.join("lock.toml"), slow).unwrap();
 
     let missed = output(dir, "run lock.toml --out missed", 5);
@@ -40,14 +40,13 @@ fn a_missed_rate_is_a_gap_that_can_be_accepted() {
 fn a_run_that_did_not_finish_cannot_be_accepted() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
-    let mut run = start(dir, "run healthy --param bug=early-release --out stopped");
-    wait_for_load(&dir.join("stopped"));
-    let mut interrupt = std::process::Command::new("kill");
-    interrupt
-        .args(["-INT", &run.id().to_string()])
-        .status()
-        .unwrap();
-    run.wait().unwrap();
+    std::fs::write(dir.join("lock.toml"), TWO_UPDATES).unwrap();
+    let run = start(
+        dir,
+        "run lock.toml --param bug=early-release --duration 5m --out stopped",
+    );
+    wait_for_phase(&dir.join("stopped"), "load");
+    stop_with_ctrl_c(run);
 
     let refused = output(dir, "accept stopped --known known.toml", 2);
 
@@ -60,7 +59,7 @@ fn an_accepted_run_passes_until_its_bug_is_fixed_in_strict_mode() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
     let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
-    write("lock.toml", SHORT);
+    write("lock.toml", TWO_UPDATES);
     let buggy = "run lock.toml --param bug=early-release";
 
     let failed = output(dir, &format!("{buggy} --out buggy"), 1);
@@ -75,15 +74,10 @@ fn an_accepted_run_passes_until_its_bug_is_fixed_in_strict_mode() {
     let text = std::fs::read_to_string(dir.join("known.toml")).unwrap();
     assert!(text.contains("fault = \"none\""), "{text}");
 
-    // Whether a late write loses an update depends on timing, so the gate accepts both outcomes.
-    let entry = |symptom| format!("[[finding]]\nsymptom = '{symptom}'\ncases = ['run']\n");
-    let symptoms = [
-        "two-holders",
-        "token-order",
-        "unheld-write",
-        "lease-overrun",
-    ];
-    write("wide.toml", &symptoms.map(entry).concat());
+    write(
+        "wide.toml",
+        "[[finding]]\nsymptom = 'two-holders'\ncases = ['run']\n",
+    );
     let passed = output(dir, &format!("{buggy} --known wide.toml --out known"), 0);
     assert!(passed.contains("Known finding: "), "{passed}");
     output(dir, "check known", 0);
@@ -131,7 +125,7 @@ fn the_summary_of_a_gate_has_each_finding_and_each_stale_entry() {
     let dir = folder.path();
     let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
     for name in ["first.toml", "second.toml", "correct.toml"] {
-        write(name, SHORT);
+        write(name, TWO_UPDATES);
     }
     write(
         "known.toml",

@@ -3,6 +3,7 @@
 pub mod check;
 pub mod junit;
 pub mod measure;
+pub mod patient;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,29 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_fencepost");
+
+/// A scenario in which one holder reads and writes twice. With `bug=early-release`, the second read
+/// precedes the first write, so every run loses an update, however slow the machine is.
+pub const TWO_UPDATES: &str = r#"
+workers = 1
+clients = 2
+timeout = "20s"
+start_timeout = "60s"
+lease.ttl = "20s"
+load = { rate = 0.0, duration = "100ms", calm = "100ms" }
+allow.min_grants = 1
+
+[[situations]]
+name = "two-updates"
+steps = [
+    { do = "acquire", client = "0/0", lock = "job" },
+    { do = "read", client = "0/0" },
+    { do = "write", client = "0/0" },
+    { do = "read", client = "0/0" },
+    { do = "write", client = "0/0" },
+    { do = "release", client = "0/0" },
+]
+"#;
 
 pub fn command(dir: &Path, line: &str) -> Command {
     let mut c = Command::new(PROGRAM);
@@ -131,10 +155,25 @@ pub fn wait_for_load(run: &Path) {
     wait_until("the load begins", || size() >= 20_000);
 }
 
-/// Polls `condition`, and panics if it stays false for a minute.
+/// Waits until a started run has entered a phase. Unlike [`wait_for_load`], it needs no cycles.
+pub fn wait_for_phase(run: &Path, phase: &str) {
+    let event = format!(r#""phase":"{phase}""#);
+    wait_until(&format!("the phase {phase} begins"), || {
+        std::fs::read_to_string(run.join("history.jsonl")).is_ok_and(|text| text.contains(&event))
+    });
+}
+
+/// Presses Ctrl-C on a started command, and waits for its end.
+pub fn stop_with_ctrl_c(child: Child) -> Output {
+    let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
+    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
+    child.wait_with_output().unwrap()
+}
+
+/// Polls `condition`, and panics if it stays false for three minutes.
 #[track_caller]
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(60);
+    let end = Instant::now() + Duration::from_secs(180);
     while !condition() {
         assert!(Instant::now() < end, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(20));
