@@ -4,12 +4,14 @@
 //! Other responses are never changed, because data such as a lock's owner may also contain a
 //! server's host name. A response that spans several reads is held back until it is complete.
 
-use super::bson::{self, OP_MSG, OP_REPLY};
+use bson::{RawArrayBuf, RawBson, RawBsonRef, RawDocument, RawDocumentBuf};
+
+use super::bson::{OP_MSG, OP_REPLY, sized};
 use super::input::{Fields, little_endian};
 use super::message::{Announces, Dialogue, Hosts, Redirect};
 
 /// The fields of a response to `hello` that name members of a replica set.
-const MEMBERS: [&[u8]; 5] = [b"hosts", b"passives", b"arbiters", b"primary", b"me"];
+const MEMBERS: [&str; 5] = ["hosts", "passives", "arbiters", "primary", "me"];
 
 /// The size limit for rewriting, in bytes. A longer response is forwarded unchanged.
 const MAX_HELD: usize = 1 << 20;
@@ -119,14 +121,36 @@ pub(super) fn mongodb(message: &[u8], to: &Redirect) -> Option<Vec<u8>> {
         OP_REPLY => message.split_at_checked(36)?,
         _ => return None,
     };
-    let me = bson::string(bson::field(document, "setName").and(bson::field(document, "me"))?);
-    let member = |address: &[u8]| {
-        if address == me {
-            to.listener.to_string().into_bytes()
+    let document = RawDocument::from_bytes(document).ok()?;
+    document.get_str("setName").ok()?;
+    let me = document.get_str("me").ok()?;
+
+    let mut rewritten = RawDocumentBuf::new();
+    for field in document {
+        let (name, value) = field.ok()?;
+        if !MEMBERS.contains(&name.as_str()) {
+            rewritten.append(name, value);
+        } else if let RawBsonRef::Array(members) = value {
+            let mut list = RawArrayBuf::new();
+            for member in members {
+                list.push(redirect_member(member.ok()?, me, to));
+            }
+            rewritten.append(name, list);
         } else {
-            replace_hosts(address, to.hosts)
+            rewritten.append(name, redirect_member(value, me, to));
         }
-    };
-    let document = bson::map_strings(document, &|name| MEMBERS.contains(&name), &member)?;
-    Some(bson::sized(&[&head[4..], &document].concat()))
+    }
+    Some(sized(&[&head[4..], rewritten.as_bytes()].concat()))
+}
+
+/// The address to which a client must connect for this member. `me` is the responding member.
+fn redirect_member(member: RawBsonRef<'_>, me: &str, to: &Redirect) -> RawBson {
+    match member {
+        RawBsonRef::String(address) if address == me => RawBson::String(to.listener.to_string()),
+        RawBsonRef::String(address) => {
+            let replaced = replace_hosts(address.as_bytes(), to.hosts);
+            RawBson::String(String::from_utf8_lossy(&replaced).into_owned())
+        }
+        other => other.into(),
+    }
 }

@@ -1,6 +1,11 @@
-//! Reads and edits BSON, the document format of MongoDB. The proxy uses it to summarise a message
-//! in one line, and to replace the server addresses in a response.
+//! Summarises BSON, the document format of MongoDB, for a line of a trace.
+//!
+//! The decoder keeps only the start of a long message, whereas the `bson` crate reads only complete
+//! documents. This module therefore closes a truncated document first, and shows the start of the
+//! value that was cut.
 
+use bson::spec::{BinarySubtype, ElementType};
+use bson::{RawBsonRef, RawDocumentBuf};
 use fencepost_secrets::passwords::{HIDDEN, is_secret};
 
 use super::input::Fields;
@@ -12,13 +17,14 @@ pub(super) const OP_QUERY: usize = 2004;
 pub(super) const OP_MSG: usize = 2013;
 
 const MAX_DEPTH: usize = 8;
+const MAX_ARRAY_ITEMS: usize = 8;
 
 /// Bookkeeping fields of drivers and servers. They are omitted because they would fill the trace
 /// line.
 const OMITTED: &str = "$db lsid txnNumber $clusterTime $readPreference operationTime electionId opTime \
     ordered multi apiVersion maxTimeMS ns";
 
-/// Returns each field's name and text. It stops at a field that is truncated or undecodable.
+/// Returns each field's name and text. It stops after a field that is truncated or malformed.
 pub(super) fn fields(document: &[u8]) -> Vec<(String, String)> {
     fields_at(document, 0)
 }
@@ -31,81 +37,18 @@ pub(super) fn join(fields: &[(String, String)]) -> String {
     list
 }
 
-fn fields_at(document: &[u8], depth: usize) -> Vec<(String, String)> {
-    let mut fields = Vec::new();
-    for mut element in elements(document, depth) {
-        if is_secret(element.name, element.shown.as_bytes()) {
-            element.shown = HIDDEN.into();
-        }
-        if !OMITTED.split(' ').any(|o| o.as_bytes() == element.name) {
-            fields.push((text::argument(element.name), element.shown));
-        }
-    }
-    fields
-}
-
-struct Element<'a> {
-    kind: u8,
-    name: &'a [u8],
-    value: &'a [u8],
-    shown: String,
-}
-
-fn elements(document: &[u8], depth: usize) -> impl Iterator<Item = Element<'_>> {
-    let mut input = Fields(document.get(4..).unwrap_or_default());
-    std::iter::from_fn(move || {
-        let kind = input.take(1).filter(|kind| kind[0] != 0)?[0];
-        let (name, rest) = (input.c_string(), input.0);
-        let shown = value(kind, &mut input, depth)?;
-        Some(Element {
-            kind,
-            name,
-            value: &rest[..rest.len() - input.0.len()],
-            shown,
-        })
-    })
-}
-
-/// The encoded value of a field.
-pub(super) fn field<'a>(document: &'a [u8], name: &str) -> Option<&'a [u8]> {
-    let found = elements(document, 0).find(|element| element.name == name.as_bytes());
-    found.map(|element| element.value)
-}
-
-/// The text of an encoded string.
-pub(super) fn string(value: &[u8]) -> &[u8] {
-    Fields(value.get(4..).unwrap_or_default()).c_string()
-}
-
-pub(super) fn encode_string(text: &[u8]) -> Vec<u8> {
-    [&(text.len() as u32 + 1).to_le_bytes(), text, &[0]].concat()
+/// Whether the document, which may be truncated, has a field with this name.
+pub(super) fn has_field(document: &[u8], name: &str) -> bool {
+    close(document)
+        .iter_elements()
+        .flatten()
+        .any(|element| element.key() == name)
 }
 
 /// Prefixes the bytes with their length. As in a document or a message, the length counts its own
 /// four bytes.
 pub(super) fn sized(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32 + 4).to_le_bytes(), bytes].concat()
-}
-
-/// Changes the selected strings and arrays of strings. Returns `None` unless all of the document
-/// is understood.
-pub(super) fn map_strings(
-    document: &[u8],
-    select: &dyn Fn(&[u8]) -> bool,
-    change: &dyn Fn(&[u8]) -> Vec<u8>,
-) -> Option<Vec<u8>> {
-    let (mut changed, mut read) = (Vec::new(), sized(&[0]).len());
-    for element in elements(document, 0) {
-        let value = match element.kind {
-            2 if select(element.name) => encode_string(&change(string(element.value))),
-            4 if select(element.name) => map_strings(element.value, &|_| true, change)?,
-            _ => element.value.into(),
-        };
-        changed.extend([&[element.kind], element.name, &[0], &value].concat());
-        read += 2 + element.name.len() + element.value.len();
-    }
-    changed.push(0);
-    (read == document.len()).then(|| sized(&changed))
 }
 
 /// Consumes the next BSON document, including its length prefix.
@@ -116,62 +59,119 @@ pub(super) fn document<'a>(input: &mut Fields<'a>) -> Option<&'a [u8]> {
     Some(input.take_kept(length))
 }
 
-fn value(kind: u8, input: &mut Fields, depth: usize) -> Option<String> {
-    let hex = |bytes: &[u8]| {
-        bytes
-            .iter()
-            .take(16)
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
-    };
-    Some(match kind {
-        1 => f64::from_bits(input.little_endian(8)? as u64).to_string(),
-        // A string, JavaScript or a symbol.
-        2 | 13 | 14 => {
-            let length = input.little_endian(4)?;
-            text::argument(Fields(input.take_kept(length)).c_string())
-        }
-        3 | 4 if depth < MAX_DEPTH => {
-            let inner = fields_at(document(input)?, depth + 1);
-            let items = inner.iter().take(8).map(|(_, value)| &**value);
-            match kind {
-                3 => format!("{{{}}}", join(&inner)),
-                _ => format!("[{}]", items.collect::<Vec<_>>().join(", ")),
+/// Gives a document, which may be truncated, a correct length and a terminator.
+fn close(document: &[u8]) -> RawDocumentBuf {
+    let elements = document.get(4..).unwrap_or_default();
+    RawDocumentBuf::from_bytes(sized(&[elements, &[0]].concat())).unwrap_or_default()
+}
+
+fn fields_at(document: &[u8], depth: usize) -> Vec<(String, String)> {
+    let closed = close(document);
+    // An element does not expose its bytes, so this cursor follows the iterator.
+    let mut rest = Fields(document.get(4..).unwrap_or_default());
+    let mut fields = Vec::new();
+
+    for element in closed.iter_elements() {
+        let Some(kind) = rest.take(1).and_then(|tag| ElementType::from(tag[0])) else {
+            break;
+        };
+        let name = rest.c_string();
+
+        let shown = match element {
+            Ok(element) if element.size() <= rest.0.len() => {
+                let bytes = rest.take_kept(element.size());
+                match element.value() {
+                    Ok(value) => show(value, bytes, depth),
+                    Err(_) => show_bytes(kind, bytes, depth),
+                }
             }
+            _ => show_bytes(kind, std::mem::take(&mut rest.0), depth),
+        };
+        let Some(mut shown) = shown else {
+            break;
+        };
+
+        if is_secret(name, shown.as_bytes()) {
+            shown = HIDDEN.into();
         }
-        // A document that is nested too deeply, or JavaScript with its variables.
-        3 | 4 | 15 => document(input).map(|_| "…".into())?,
-        // Binary data is shown only if it is a UUID.
-        5 => match (input.little_endian(4)?, input.take(1)?) {
-            (16, [3 | 4]) => hex(input.take(16)?),
-            (length, _) => text::hidden(input.take_kept(length)),
-        },
-        7 => hex(input.take(12)?),
-        8 => (input.take(1)? != [0]).to_string(),
-        // A date, as its time of day.
-        9 => {
-            let ms = input.little_endian(8)? % 86_400_000;
-            format!(
-                "{:02}:{:02}:{:06.3}",
-                ms / 3_600_000,
-                ms / 60_000 % 60,
-                (ms % 60_000) as f64 / 1e3
-            )
+        if !OMITTED.split(' ').any(|omitted| omitted.as_bytes() == name) {
+            fields.push((text::argument(name), shown));
         }
-        6 | 10 => "null".into(),
-        11 => {
-            let [pattern, flags] = [(); 2].map(|()| text::redacted(input.c_string()));
+    }
+    fields
+}
+
+/// The text of a complete value, whose encoding is `bytes`.
+fn show(value: RawBsonRef<'_>, bytes: &[u8], depth: usize) -> Option<String> {
+    Some(match value {
+        RawBsonRef::Double(number) => number.to_string(),
+        RawBsonRef::Int32(number) => number.to_string(),
+        RawBsonRef::Int64(number) => number.to_string(),
+        RawBsonRef::Decimal128(number) => decimal(u128::from_le_bytes(number.bytes())),
+        RawBsonRef::Boolean(flag) => flag.to_string(),
+        RawBsonRef::Null | RawBsonRef::Undefined => "null".into(),
+        RawBsonRef::MaxKey => "MaxKey".into(),
+        RawBsonRef::MinKey => "MinKey".into(),
+        RawBsonRef::ObjectId(id) => id.to_hex(),
+        RawBsonRef::DateTime(date) => time_of_day(date.timestamp_millis()),
+        RawBsonRef::Timestamp(stamp) => {
+            (i64::from(stamp.time) << 32 | i64::from(stamp.increment)).to_string()
+        }
+        RawBsonRef::RegularExpression(regex) => {
+            let pattern = text::redacted(regex.pattern.as_str().as_bytes());
+            let flags = text::redacted(regex.options.as_str().as_bytes());
             format!("/{pattern}/{flags}")
         }
-        // A pointer has a collection's name and an id.
-        12 => format!("{} {}", value(2, input, depth)?, value(7, input, depth)?),
-        16 => (input.little_endian(4)? as i32).to_string(),
-        17 | 18 => (input.little_endian(8)? as i64).to_string(),
-        19 => decimal(u128::from_le_bytes(input.take(16)?.try_into().ok()?)),
-        0x7f => "MaxKey".into(),
-        0xff => "MinKey".into(),
+        // Binary data is shown only if it is a UUID.
+        RawBsonRef::Binary(binary) => match (binary.subtype, binary.bytes.len()) {
+            (BinarySubtype::Uuid | BinarySubtype::UuidOld, 16) => hex(binary.bytes),
+            _ => text::hidden(binary.bytes),
+        },
+        // A pointer has a collection's name and an id, which the crate keeps private.
+        RawBsonRef::DbPointer(_) => {
+            let (collection, id) = bytes.split_last_chunk::<12>()?;
+            let collection = show_bytes(ElementType::String, collection, depth)?;
+            format!("{collection} {}", hex(id))
+        }
+        _ => show_bytes(value.element_type(), bytes, depth)?,
+    })
+}
+
+/// The text of a value of variable length. The value may be truncated, and need not be UTF-8.
+fn show_bytes(kind: ElementType, bytes: &[u8], depth: usize) -> Option<String> {
+    let contents = bytes.get(4..)?;
+    Some(match kind {
+        ElementType::String | ElementType::JavaScriptCode | ElementType::Symbol => {
+            text::argument(Fields(contents).c_string())
+        }
+        ElementType::EmbeddedDocument if depth < MAX_DEPTH => {
+            format!("{{{}}}", join(&fields_at(bytes, depth + 1)))
+        }
+        ElementType::Array if depth < MAX_DEPTH => {
+            let items = fields_at(bytes, depth + 1)
+                .into_iter()
+                .map(|(_, item)| item);
+            format!(
+                "[{}]",
+                Vec::from_iter(items.take(MAX_ARRAY_ITEMS)).join(", ")
+            )
+        }
+        ElementType::EmbeddedDocument
+        | ElementType::Array
+        | ElementType::JavaScriptCodeWithScope => "…".into(),
+        ElementType::Binary => text::hidden(contents),
         _ => return None,
     })
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn time_of_day(unix_ms: i64) -> String {
+    let ms = unix_ms.rem_euclid(86_400_000);
+    let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, (ms % 60_000) as f64 / 1e3);
+    format!("{hours:02}:{minutes:02}:{seconds:06.3}")
 }
 
 /// Formats a Decimal128: a sign, a biased exponent of 14 bits and a coefficient of 113 bits.

@@ -5,8 +5,11 @@
 //! If the protocol allows it, the request is replaced by one that makes the server itself raise the
 //! error. That keeps the replies in order, and aborts an open transaction.
 
-use super::redis_error::Commands;
-use super::{bson, redis_error};
+use bson::raw::cstr;
+use bson::{RawArrayBuf, rawdoc};
+
+use super::bson::sized;
+use super::redis_error::{self, Commands};
 
 /// How a request can be answered with an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,20 +138,14 @@ fn mysql(has_attributes: bool) -> Vec<u8> {
 
 /// Builds a MongoDB response that fails `request` with the error ShutdownInProgress.
 fn mongodb(request: u32, label: Option<&str>) -> Vec<u8> {
-    let string = |name: &str, text: &str| {
-        let value = bson::encode_string(text.as_bytes());
-        [b"\x02", name.as_bytes(), b"\0", &value].concat()
-    };
-    let mut fields = b"\x10ok\0\0\0\0\0\x10code\0\x5b\0\0\0".to_vec();
-    fields.extend(string("codeName", "ShutdownInProgress"));
+    let mut body = rawdoc! { "ok": 0, "code": 91, "codeName": "ShutdownInProgress" };
     if let Some(label) = label {
-        fields.extend(b"\x04errorLabels\0");
-        fields.extend(bson::sized(&[string("0", label), vec![0]].concat()));
+        body.append(cstr!("errorLabels"), RawArrayBuf::from_iter([label]));
     }
-    fields.extend(string("errmsg", "shutdown in progress"));
-    fields.push(0);
+    body.append(cstr!("errmsg"), "shutdown in progress");
+
     let header = [0, request, 2013, 0].map(u32::to_le_bytes).concat();
-    bson::sized(&[header, vec![0], bson::sized(&fields)].concat())
+    sized(&[header, vec![0], body.into_bytes()].concat())
 }
 
 /// Returns a frame that cancels the stream for the server, and the frames that end it for the

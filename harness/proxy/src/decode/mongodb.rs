@@ -89,9 +89,11 @@ fn fields(mut sections: Fields<'_>) -> (&[u8], Vec<(String, String)>) {
 /// The label that a real server would attach to this command's error. It depends on whether the
 /// write has a transaction number, which drivers send only to replica sets and sharded clusters.
 fn error_label(command: &str, body: &[u8]) -> Option<&'static str> {
-    bson::field(body, "txnNumber")?;
+    if !bson::has_field(body, "txnNumber") {
+        return None;
+    }
     let ends_transaction = matches!(command, "committransaction" | "aborttransaction");
-    if bson::field(body, "autocommit").is_some() && !ends_transaction {
+    if bson::has_field(body, "autocommit") && !ends_transaction {
         return Some("TransientTransactionError");
     }
     Some("RetryableWriteError")
@@ -137,7 +139,7 @@ impl Protocol for MongoDb {
             "ping" => Purpose::Keepalive,
             _ => Purpose::Operation,
         };
-        let is_awaited = bson::field(&message.body, "maxAwaitTimeMS").is_some();
+        let is_awaited = bson::has_field(&message.body, "maxAwaitTimeMS");
         self.is_monitor |= is_awaited && purpose == Purpose::Handshake;
         let is_hidden = purpose == Purpose::Handshake || SECRET.contains(&&*lower);
         let shown = match is_hidden {

@@ -1,4 +1,7 @@
-use super::super::bson::sized;
+use ::bson::spec::BinarySubtype;
+use ::bson::{Binary, DateTime, Timestamp, rawdoc};
+
+use super::super::bson::{fields, has_field, join, sized};
 use super::super::error_reply::ErrorReply;
 use super::*;
 
@@ -23,6 +26,10 @@ fn document(fields: &[(&str, &str)]) -> Vec<u8> {
             .chain([0])
             .collect::<Vec<u8>>(),
     )
+}
+
+fn summary(document: &[u8]) -> String {
+    join(&fields(document))
 }
 
 fn message(id: u32, response_to: u32, body: &[(&str, &str)], more: &[u8]) -> Vec<u8> {
@@ -125,6 +132,7 @@ fn no_type_of_value_hides_the_fields_after_it() {
         (11, b"^a.*\0i\0", "/^a.*/i"),
         (13, b"\x02\0\0\0f\0", "f"),
         (12, &pointer, "c 000000000000000000000000"),
+        (2, b"\x03\0\0\0a\xff\0", r"a\xff"),
         (6, b"", "null"),
         (0x7f, b"", "MaxKey"),
         (0xff, b"", "MinKey"),
@@ -132,7 +140,56 @@ fn no_type_of_value_hides_the_fields_after_it() {
     ] {
         let rest = document(&[("_id", LOCK)]);
         let body = sized(&[&[kind, b'v', 0], value, &rest[4..]].concat());
-        let text = super::super::bson::join(&super::super::bson::fields(&body));
-        assert_eq!(text, format!("v={shown} _id={LOCK}"));
+        assert_eq!(summary(&body), format!("v={shown} _id={LOCK}"));
+    }
+}
+
+fn document_of_many_types() -> Vec<u8> {
+    let uuid = Binary {
+        subtype: BinarySubtype::Uuid,
+        bytes: vec![0xab; 16],
+    };
+    let document = rawdoc! {
+        "at": DateTime::from_millis(86_400_000 + 3_723_004),
+        "ts": Timestamp { time: 1, increment: 2 },
+        "id": uuid,
+        "set": { "list": [1.5, true], "owner": "somebody" },
+        "n": 258,
+    };
+    document.into_bytes()
+}
+
+#[test]
+fn a_truncated_document_shows_its_start() {
+    let document = document_of_many_types();
+    let start = format!("at=01:02:03.004 ts=4294967298 id={}", "ab".repeat(16));
+
+    for (missing, end) in [
+        (0, "owner=somebody} n=258"),
+        // A number that lacks a byte would have a wrong value.
+        (2, "owner=somebody}"),
+        (14, "owner=some}"),
+    ] {
+        let kept = &document[..document.len() - missing];
+        assert_eq!(
+            summary(kept),
+            format!("{start} set={{list=[1.5, true] {end}")
+        );
+        assert!(has_field(kept, "ts") && !has_field(kept, "owner"));
+    }
+}
+
+#[test]
+fn damage_keeps_the_fields_before_it() {
+    let document = document_of_many_types();
+    let end_of_first_field = 16;
+
+    for at in end_of_first_field..document.len() {
+        assert!(summary(&document[..at]).starts_with("at=01:02:03.004"));
+        for byte in [0, 3, 5, 11, 15, 0x7f, 0xff] {
+            let mut damaged = document.clone();
+            damaged[at] = byte;
+            assert!(summary(&damaged).starts_with("at=01:02:03.004"));
+        }
     }
 }
