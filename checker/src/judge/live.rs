@@ -93,7 +93,7 @@ impl Live {
             if !self.told.insert(check) {
                 continue;
             }
-            let expected = outcome::expected(&self.run, check);
+            let expected = outcome::expected(&self.run, check, &finding.details);
             let certain = Certain {
                 check,
                 expected,

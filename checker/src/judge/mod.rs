@@ -5,6 +5,7 @@ mod asked;
 mod live;
 mod outcome;
 mod tokenless;
+mod waivers;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use self::asked::Asked;
 pub use self::live::{Certain, Live};
 use self::outcome::Circumstances;
 use self::tokenless::Tokens;
+pub use self::waivers::waived_checks;
 use crate::checks::{self, Lineup, applied, unknown};
 use crate::fold::{Fold, Seen};
 use crate::leadership::Elections;

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use fencepost_history::{RunFile, Status};
 
+use super::waivers::is_waived;
 use crate::checks::{
     told, {self},
 };
-use crate::verdict::{CheckResult, Expected, Outcome, Verdict};
+use crate::verdict::{CheckResult, Details, Expected, Outcome, Verdict};
 
 /// What decides the outcome besides the checks: whether the recording and the faults worked.
 #[derive(Default)]
@@ -22,8 +23,8 @@ pub(crate) struct Circumstances {
 }
 
 /// The expectation for one check or class. A class has that of its whole check, unless the run
-/// names a class.
-pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
+/// names a class. `details` describe its violation, if it has one.
+pub(crate) fn expected(run: &RunFile, name: &str, details: &Details) -> Expected {
     let whole = whole_of(name);
     let by_class = class_named(run, whole);
     let of_whole = run.expect.get(whole).filter(|_| !by_class);
@@ -32,13 +33,14 @@ pub(crate) fn expected(run: &RunFile, name: &str) -> Expected {
     }
 
     let is_allowed = match name {
+        _ if is_waived(run, name, details) => true,
         // If no fault hid the end of the lease, `double-holder.client` is violated too.
         _ if checks::is_limit_of_leases(name) => true,
         // Its classes report the same violations.
         checks::DOUBLE_HOLDER => true,
         // An early revocation is a double grant in which only the rival is missing.
         checks::REVOKED_EARLY => {
-            let double_grant = expected(run, checks::DOUBLE_HOLDER_SERVICE);
+            let double_grant = expected(run, checks::DOUBLE_HOLDER_SERVICE, details);
             matches!(double_grant, Expected::Any | Expected::Violated)
         }
         _ => by_class && name == whole,
@@ -73,7 +75,7 @@ pub(crate) fn expect(run: &RunFile, checks: &mut BTreeMap<String, CheckResult>) 
         let whole = whole_of(name);
         let is_compared_as_whole =
             name != whole && run.expect.contains_key(whole) && !class_named(run, whole);
-        result.expected = expected(run, name);
+        result.expected = expected(run, name, &result.details);
         let is_excused = result.details.all_excused && result.expected != Expected::Violated;
         if is_compared_as_whole || is_excused {
             result.expected = Expected::Any;

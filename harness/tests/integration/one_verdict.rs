@@ -69,6 +69,72 @@ fn a_correct_client_passes_every_command() {
     assert_eq!(code(&shrunk), 2, "{}", told(&shrunk));
 }
 
+/// Runs `fencepost test` on raftlock in the folder `out`, and asserts that it exits with `wanted`.
+/// The folder of each case must then agree with that case's result.
+fn assert_cases_agree(dir: &Path, options: &str, wanted: i32) {
+    let tested = fencepost(dir, &format!("test --system raftlock --out out {options}"));
+    assert_eq!(code(&tested), wanted, "{}", told(&tested));
+
+    let results = json(&dir.join("out/test.json"));
+    for case in results["cases"].as_array().unwrap() {
+        let expected = match case["status"].as_str() {
+            Some("passed") => 0,
+            Some("failed") => 1,
+            _ => continue,
+        };
+        let folder = format!("out/{}", case["folder"].as_str().unwrap());
+
+        let verdict = json(&dir.join(&folder).join("verdict.json"));
+        assert_eq!(verdict["exit_code"], expected, "{folder}");
+        let checked = fencepost(dir, &format!("check {folder}"));
+        assert_eq!(code(&checked), expected, "{folder}\n{}", told(&checked));
+
+        // Only named rules may set a case apart from a run.
+        let run = json(&dir.join(&folder).join("run.json"));
+        assert_eq!(run["expect"], serde_json::json!({}), "{folder}");
+    }
+
+    let checked = fencepost(dir, "check out");
+    assert_eq!(code(&checked), wanted, "{}", told(&checked));
+}
+
+#[test]
+fn a_client_without_a_deadline_fails_a_test_and_its_case() {
+    let folder = tempfile::tempdir().unwrap();
+
+    let options = "--param bug=told-losses --case outage-after-renewal";
+    assert_cases_agree(folder.path(), options, 1);
+
+    let case = folder.path().join("out/cases/outage-after-renewal");
+    assert_eq!(verdict(&case, "double-holder.client"), "violated");
+}
+
+#[test]
+fn a_correct_client_passes_a_test_and_each_of_its_cases() {
+    let folder = tempfile::tempdir().unwrap();
+
+    let options = "--case outage-after-renewal kleppmann-pause";
+    assert_cases_agree(folder.path(), options, 0);
+}
+
+#[test]
+fn a_crash_in_the_evidence_fails_a_test_and_its_case() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    assert_cases_agree(dir, "--case release", 0);
+
+    let file = dir.join("out/cases/release/evidence.json");
+    let mut evidence = json(&file);
+    evidence["crash"] = serde_json::json!({"kind": "fault", "time": 1, "text": "A panicked"});
+    std::fs::write(file, evidence.to_string()).unwrap();
+
+    for saved in ["out", "out/cases/release"] {
+        let checked = fencepost(dir, &format!("check {saved}"));
+        assert_eq!(code(&checked), 1, "{}", told(&checked));
+        assert!(told(&checked).contains("A panicked"), "{}", told(&checked));
+    }
+}
+
 #[test]
 #[ignore = "needs redis-server"]
 fn the_result_of_a_batch_says_that_a_lock_has_no_fencing() {

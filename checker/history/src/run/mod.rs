@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
-pub use self::rules::{CaseKind, Excuse, Rules};
+pub use self::rules::{CaseKind, Excuse, Rules, Waiver};
 use self::upgrade::upgrade;
 use crate::{stamp, words};
 
@@ -22,7 +22,7 @@ const LONGEST_CYCLE: f64 = 2.0;
 
 /// The contents of `run.json` without `scenario`, as docs/reference/fields.md describes
 /// them. A missing field gets the value that assumes the least.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct RunFile {
     pub format: u32,
@@ -31,8 +31,11 @@ pub struct RunFile {
     pub name: String,
     pub seed: u64,
     pub host: Option<HostKind>,
+    #[schemars(with = "serde_json::Value")]
     pub system: Facts,
+    #[schemars(with = "serde_json::Value")]
     pub store: StoreFacts,
+    #[schemars(with = "serde_json::Value")]
     pub lease: LeaseFacts,
     pub workers: u32,
     /// The number of clients that each worker has for the load.
@@ -54,6 +57,7 @@ pub struct RunFile {
     pub permits: Option<u64>,
     pub workload: Option<Workload>,
     pub expect: BTreeMap<String, Expected>,
+    #[schemars(with = "serde_json::Value")]
     pub allow: Allow,
     pub rules: Rules,
     /// The target number of lock cycles per second.
@@ -92,7 +96,7 @@ pub struct RunFile {
 }
 
 /// The rate that the load reached while no fault was active.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Served {
     /// The cycles per second that got their lock or found it busy.
@@ -129,7 +133,7 @@ impl Served {
 }
 
 /// One machine of a run.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct MachineFacts {
     pub name: String,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::words;
 
 /// What a run requires and tolerates, apart from `expect`, `allow` and the system's promises.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Rules {
     /// The excuses that the scenario lists in `allow.excuses`.
@@ -49,6 +49,36 @@ pub struct Rules {
     /// version of the lock.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tolerates_outdated_versions: bool,
+    /// `lost-update` and `stale-fence-accepted` may be violated after a lease has expired or its
+    /// holder was paused. The test forces that late write, and its store cannot reject it unless
+    /// the lock has tokens.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tolerates_late_writes: bool,
+    /// `lost-early` and `herd` may be violated, because they find only wasted time.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tolerates_wasted_work: bool,
+    /// `revoked-early` may be violated, because `usable` reports the same lost lock, and does not
+    /// assume that the service has caused it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tolerates_early_revocations: bool,
+    /// `available` and `coverage` do not count, because they measure a steady load. The controller
+    /// directs the calls instead, and saves evidence for each of its actions.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waives_load_checks: bool,
+    /// `returns-in-time`, `deadlock` and `double-holder.client` may be violated, because the
+    /// service is under test and not its client. The last still counts for a lock that renews
+    /// itself, because a lost renewal shows only in its client's claims.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waives_client_checks: bool,
+    /// The holders ignore their deadlines in order to test a store. Only the store's checks count,
+    /// and those that no store can make up for: `fence-monotonic` and, for a lock with a lease,
+    /// `double-holder.service`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub requires_only_fencing: bool,
+    /// The reasons why no client of this lock can satisfy some checks in this case, such as
+    /// `lost-state`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waivers: Vec<Waiver>,
     /// A violation is reported as the service's even with a user's worker, because the faults are
     /// aimed at the servers. Otherwise its reason names the library too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -61,7 +91,8 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Marks the history as a case of `fencepost test`, and adds the rules of that kind of case.
+    /// Marks the history as a case of `fencepost test`, and adds the rules that every case of that
+    /// kind has.
     pub fn set_case(&mut self, kind: CaseKind) {
         self.case = Some(kind);
         self.requires_baseline = true;
@@ -79,6 +110,29 @@ impl Rules {
 words! {
     /// What a case of `fencepost test` is about.
     CaseKind { Client = "client", Server = "server" }
+}
+
+words! {
+    /// A reason why no client can satisfy some checks in a case of `fencepost test`.
+    Waiver {
+        /// A client's wall clock is skewed, and its worker promises `synchronised_clocks`.
+        SynchronisedClocks = "synchronised-clocks",
+        /// All servers restart, and the system is not `durable` or is `asynchronous`. The promise
+        /// of a built-in system is enough, because the client is under test and not the service.
+        LostState = "lost-state",
+        /// A lock that renews itself is acquired again by its holder. Session locks and elections
+        /// grant that by design, and the first release then ends both holds.
+        NestedAcquire = "nested-acquire",
+        /// An operator ends a hold. That may remove the counter of tokens too, and may leave a
+        /// session that a late release then ends successfully.
+        PartlyRemoved = "partly-removed",
+        /// An operator deletes the lock of a client that renews only its session.
+        UnnoticedDeletion = "unnoticed-deletion",
+        /// An operator ends a hold that has no lease, and so no renewal that could notice it.
+        NoRenewal = "no-renewal",
+        /// An operator must guess which keys to delete, and those that remain may block the lock.
+        GuessedKeys = "guessed-keys",
+    }
 }
 
 words! {

@@ -18,6 +18,8 @@ const OF_A_SERVER_CASE: [&str; 4] = [
     "tolerates_outdated_versions",
     "blames_service",
 ];
+/// The checks that a late write violates.
+const OF_LATE_WRITES: [&str; 2] = ["lost-update", "stale-fence-accepted"];
 
 pub(super) fn upgrade(run: &mut Value) {
     if !run.is_object() {
@@ -28,6 +30,21 @@ pub(super) fn upgrade(run: &mut Value) {
         derive_rules(run);
     }
     add_rules_of_case(&mut run["rules"]);
+    narrow_late_writes(run);
+}
+
+/// Older cases allowed every bad write in `expect`, and the test then failed those that no expiry
+/// explained. Their other entries in `expect` still mean what they did.
+fn narrow_late_writes(run: &mut Value) {
+    let is_allowed = |check: &&str| run["expect"][*check] == "any";
+    if run["rules"]["case"].is_null() || !OF_LATE_WRITES.iter().all(is_allowed) {
+        return;
+    }
+
+    if let Some(expect) = run["expect"].as_object_mut() {
+        expect.retain(|check, _| !OF_LATE_WRITES.contains(&check.as_str()));
+    }
+    run["rules"]["tolerates_late_writes"] = true.into();
 }
 
 /// Adds the rules that `case` stood for, if the file has none of them.
@@ -134,6 +151,18 @@ mod tests {
             assert_eq!(read(old).rules, wanted);
             assert_eq!(read(json!({"rules": wanted})).rules, wanted);
         }
+    }
+
+    #[test]
+    fn an_old_case_tolerates_only_late_writes() {
+        let expect = json!({"lost-update": "any", "stale-fence-accepted": "any", "herd": "any"});
+
+        let case = read(json!({"rules": {"case": "client"}, "expect": expect}));
+        let scenario = read(json!({"rules": {}, "expect": expect}));
+
+        assert!(case.rules.tolerates_late_writes);
+        assert_eq!(Vec::from_iter(case.expect.keys()), ["herd"]);
+        assert!(!scenario.rules.tolerates_late_writes && scenario.expect.len() == 3);
     }
 
     #[test]

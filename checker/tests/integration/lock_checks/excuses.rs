@@ -231,3 +231,20 @@ fn only_a_late_write_excuses_a_lost_update() {
     assert!(is_excused(lost_update(1100, 1200)));
     assert!(!is_excused(lost_update(100, 200)));
 }
+
+#[test]
+fn a_rule_tolerates_a_lost_update_only_after_an_expiry() {
+    let is_tolerated = |mut script: Script, has_rule: bool| {
+        script.facts.rules.tolerates_late_writes = has_rule;
+        let check = &verdict(&script, &[]).checks["lost-update"];
+        assert_eq!(check.verdict, Verdict::Violated);
+        check.as_expected()
+    };
+    let held = with(r#"{"system":{"lease":true},"lease":{"ttl_ms":1000}}"#).grant(0, "a", 1);
+    let written = held.t(10).wr(0, "a", 1, "v", "null").ok(0);
+    let within_lease = written.t(20).wr(0, "a", 1, "w", "null").ok(0);
+
+    assert!(is_tolerated(lost_update(1100, 1200), true));
+    assert!(!is_tolerated(lost_update(1100, 1200), false));
+    assert!(!is_tolerated(within_lease, true));
+}

@@ -20,8 +20,8 @@ use fencepost_checker::{
     CheckError, Engine, Intake, Leases, MODELS, ModelEntry, ModelKind, Options, Outcome, OwnerBy,
     exit,
 };
-use fencepost_findings::FINDINGS_FILE;
 use fencepost_findings::file::write_whole;
+use fencepost_findings::{CaseResult, FINDINGS_FILE};
 use fencepost_history::import::{Settings, Unit};
 use fencepost_history::{F, ReadError, Value, Writer, saved, units};
 use fencepost_reports::Pass;
@@ -139,7 +139,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         return fail(exit::USAGE, e);
     }
     if path.join(fencepost_reports::suite::RESULTS_FILE).exists() {
-        return super::test::check_again(path, args.json, || fencepost_suite::check_again(path));
+        return super::test::check_again(path, args.json, || {
+            fencepost_suite::check_again(path).map_err(|e| e.to_string())
+        });
     }
     if let Some(results) = fencepost_suite::salvage(path) {
         return super::test::check_again(path, args.json, || Ok(results));
@@ -185,6 +187,15 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
         }
     }
 
+    // A case of a test can fail by its evidence or its trace, which the checker does not read.
+    if code != exit::VIOLATED {
+        match fencepost_suite::failure_of_attempt(dir) {
+            Ok(Some(case)) => return failed_case(&case, json.then_some(text.as_str())),
+            Ok(None) => {}
+            Err(e) => return fail(exit::MALFORMED, e),
+        }
+    }
+
     // The digest is read from verdict.json, so it would be stale if that was not written.
     let digest = if written.is_err() {
         None
@@ -204,6 +215,20 @@ fn folder(dir: &Path, json: bool, verbose: bool) -> ExitCode {
         show::saved_run(dir, &digest, &verdict, &[], verbose);
     }
     ExitCode::from(thresholds.exit_code(code))
+}
+
+/// Reports a case that has failed although its history has no violation. `json` is the text of
+/// `verdict.json`, if the user has asked for that.
+fn failed_case(case: &CaseResult, json: Option<&str>) -> ExitCode {
+    if let Some(text) = json {
+        raw(text.trim_end());
+    } else {
+        if let Some(failure) = &case.failure {
+            show::wrapped("Evidence: ", &failure.explanation);
+        }
+        show::wrapped("FAIL ", case.headline());
+    }
+    ExitCode::from(exit::VIOLATED)
 }
 
 /// Whether the folder has reports that Fencepost wrote, which must agree with its verdict.

@@ -2,16 +2,14 @@
 //! violation. Such an explanation is called an excuse. All those of `fencepost test` are here. An
 //! excuse does not discard a violation: `ledger.rs` runs the case again alone to see if it recurs.
 //!
-//! Two related questions are also answered here: whether timing alone can have acted like an
-//! injected fault (`chance`), and whether an expired lease makes a bad write unavoidable
-//! (`follows_expiry`). All times are in nanoseconds.
+//! A related question is also answered here: whether timing alone can have acted like an injected
+//! fault (`chance`). All times are in nanoseconds.
 
 use std::ops::Range;
 
 use fencepost_checker::checks;
-use fencepost_checker::verdict::{CheckResult, GrantRecord, Symptom};
+use fencepost_checker::verdict::{CheckResult, Symptom};
 use fencepost_findings::causes::is_safety;
-use fencepost_history::{FaultKind, RunFile};
 use fencepost_reports::suite::{
     CaseResult, CaseStatus, ClockStep, Evidence, Failure, GapKind, Trigger,
 };
@@ -185,24 +183,4 @@ pub(crate) fn chance(
 
     // A race, or a stall of more than 5% of the lease, acts like a delayed request.
     (is_race || have_raced || longest_stall > lease(evidence) / 20).then_some(Trigger::Fault)
-}
-
-/// Whether an expired lease can explain a lost update or an accepted stale token. No lock can
-/// prevent those after an expiry.
-pub(super) fn follows_expiry(check: &CheckResult, run: &RunFile) -> bool {
-    let details = &check.details;
-    let end = details.at.map_or(i64::MAX, |at| at.time);
-    let has_expired = |grant: &GrantRecord| {
-        grant
-            .lease
-            .is_some_and(|lease| lease.earliest_expiry.time <= end)
-    };
-
-    // Either a lease may have run out before the violation, or a fault may have ended a hold
-    // without its holder noticing. If the lock ends with its connection, any fault can do that.
-    details.grants.iter().any(has_expired)
-        || details.faults.iter().any(|fault| {
-            let pauses_client = fault.kind == Some(FaultKind::Pause) && !fault.servers;
-            fault.hid_expiry || pauses_client || run.system.ends_with_connection
-        })
 }

@@ -1,6 +1,6 @@
-//! Saves a finished test case in the folder format of `fencepost run`, so that the same checker can
-//! read it. This module also lists the checks whose violations do not fail a case, because they are
-//! inherent to leases or cost only time. `fencepost test` reports those violations as notes.
+//! Saves an attempt whose clients are workers, in the folder format of `fencepost run`, so that the
+//! same checker can read it. Each subject chooses the scenario and the rules of its `run.json`.
+//! [`assign`] also serves a subject that has no workers.
 //!
 //! One run of a case is an *attempt*, and each has a folder of its own. The *survey* is the initial
 //! trial of the lock. It is saved in the same way, but its folder is kept only if it goes wrong.
@@ -13,8 +13,7 @@ use fencepost_checker::checks;
 use fencepost_checker::judge::judge_events;
 use fencepost_findings::causes::is_safety;
 use fencepost_findings::file::write_whole;
-use fencepost_history::run::{CaseKind, OwnStore, StoreFacts};
-use fencepost_history::{Baseline, Expected, Mode, RunFile, Status, Workload};
+use fencepost_history::{Baseline, Mode, RunFile, Status, Workload};
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Frame, TRACE_FILE, TraceLine};
 use fencepost_secrets::passwords::{mask_json_lines, masked};
@@ -22,43 +21,29 @@ use fencepost_systems::scenario::Scenario;
 use fencepost_testbed::record;
 
 use super::ledger::{Attempt, is_proof};
-use super::verdict::{Findings, Waiver};
+use super::verdict::Findings;
 use super::{salvage, verdict};
 use crate::lock::{Actor, Lock, NO_SYSTEM};
 use crate::options::Options;
 use crate::workers::Cluster;
 use crate::workers::recorder::{Record, Recorder};
 
-/// Checks whose violations are notes. They are inherent to leases, or cost only time. A lost update
-/// or an accepted stale token still fails a case unless a pause or an expiry explains it. An early
-/// revocation is reported through `usable`.
-const NOT_FAILURES: [&str; 7] = [
-    checks::REVOKED_EARLY,
-    checks::LOST_UPDATE,
-    checks::STALE_FENCE_ACCEPTED,
-    checks::AVAILABLE,
-    checks::LOST_EARLY,
-    checks::HERD,
-    checks::COVERAGE,
-];
-
-/// The settings of a case, in the form that `run.json` records.
-fn scenario(options: &Options, name: String, about: String, lock: &Lock) -> Scenario {
+/// The settings that all cases have, in the form that `run.json` records. A subject adapts them to
+/// its case.
+pub(crate) fn scenario(options: &Options, planned: &CaseResult, lock: &Lock) -> Scenario {
     let mut s = Scenario {
-        name,
-        about,
+        name: planned.id.clone(),
+        about: planned.description.clone(),
         system: options.system.clone().unwrap_or_else(|| NO_SYSTEM.into()),
         host: options.host,
         workers: Actor::SLOTS.len() as u32,
         clients: 2,
         timeout: Span::Fixed(lock.timeout()),
         params: options.params.clone(),
-        expect: NOT_FAILURES
-            .map(|check| (check.into(), Expected::Any))
-            .into(),
         ..Scenario::default()
     };
     s.lease.ttl = Span::Fixed(lock.lease);
+    s.load.workload = Workload::Lock;
     (s.load.rate, s.load.locks) = (0.0, 1);
     (s.load.duration, s.load.calm) = (Span::Fixed(Duration::ZERO), Span::Fixed(Duration::ZERO));
     s.allow.recovery = Span::Fixed(lock.expiry() * 2);
@@ -93,16 +78,13 @@ pub(crate) fn assign_named(test: &Path, name: &str, planned: &mut CaseResult) ->
 
 /// Writes the folder of one attempt: its settings, history, trace and evidence.
 pub(crate) struct Folder<'a> {
-    options: &'a Options,
-    cluster: &'a Cluster,
     lock: Lock,
-    /// The settings that `run.json` records, which each subject adapts to its cases.
-    pub scenario: Scenario,
-    /// The further checks that do not fail this particular case.
-    pub waiver: Option<Waiver>,
+    scenario: Scenario,
+    /// The contents of `run.json` before anything is recorded. The subject adds its rules.
+    pub run: RunFile,
+    /// The log of the reference store, if the case writes to that store.
+    pub store_log: Option<&'a Path>,
     dir: PathBuf,
-    /// The worker's own store, if the case is about that.
-    pub store: Option<OwnStore>,
     /// The case's result before it has run, which has its name and description.
     pub planned: CaseResult,
     findings: Findings,
@@ -111,27 +93,27 @@ pub(crate) struct Folder<'a> {
 impl<'a> Folder<'a> {
     /// Prepares to save an attempt in `dir`, the folder that [`assign`] has chosen for `planned`.
     pub(crate) fn new(
-        options: &'a Options,
-        cluster: &'a Cluster,
+        cluster: &Cluster,
         lock: &Lock,
+        scenario: Scenario,
         planned: CaseResult,
         dir: &Path,
         findings: Findings,
     ) -> Folder<'a> {
-        let mut scenario = scenario(
-            options,
-            planned.id.clone(),
-            planned.description.clone(),
-            lock,
-        );
-        scenario.load.workload = Workload::Lock;
+        let (facts, command) = (lock.facts.clone(), planned.repeat.clone());
+        let mut run = record::describe(&scenario, facts, &cluster.run_id, 0, command);
+        run.foreign_worker = cluster.foreign_worker;
+        run.fence_declared = lock.fence_declared;
+        run.nodes = None;
+        if scenario.mode != Mode::Semaphore && lock.promised.shared {
+            (run.mode, run.modes) = (Mode::Exclusive, vec![Mode::Exclusive, Mode::Shared]);
+        }
+
         Folder {
-            options,
-            cluster,
             lock: lock.clone(),
             scenario,
-            waiver: None,
-            store: None,
+            run,
+            store_log: None,
             dir: dir.into(),
             planned,
             findings,
@@ -140,35 +122,12 @@ impl<'a> Folder<'a> {
 
     /// The contents of `run.json` for what has been recorded so far.
     fn run_file(&self, recorded: &Record) -> RunFile {
-        let Folder {
-            options,
-            cluster,
-            scenario,
-            ..
-        } = self;
-        let command = self.planned.repeat.clone();
-        let facts = self.lock.facts.clone();
-        let mut run = record::describe(scenario, facts, &cluster.run_id, 0, command);
-        run.foreign_worker = cluster.foreign_worker;
-        run.fence_declared = self.lock.fence_declared;
-        run.rules.set_case(if options.servers {
-            CaseKind::Server
-        } else {
-            CaseKind::Client
-        });
-        if let Some(own) = &self.store {
-            run.store = StoreFacts::of_own(own.clone());
+        RunFile {
+            slots: recorded.slots.clone(),
+            workers: recorded.slots.len() as u32,
+            faults_planned: recorded.faults as u64,
+            ..self.run.clone()
         }
-        run.slots = recorded.slots.clone();
-        run.workers = run.slots.len() as u32;
-        run.faults_planned = recorded.faults as u64;
-        run.nodes = options
-            .servers
-            .then_some(cluster.env.as_ref().map_or(0, |env| env.nodes.len() as u64));
-        if scenario.mode != Mode::Semaphore && self.lock.promised.shared {
-            (run.mode, run.modes) = (Mode::Exclusive, vec![Mode::Exclusive, Mode::Shared]);
-        }
-        run
     }
 
     /// Whether the history so far has a safety violation.
@@ -208,7 +167,7 @@ impl<'a> Folder<'a> {
         let saved = self.save(recorded, trace, is_finished);
         let saved = saved.map_err(|e| format!("{}: {e}", self.dir.display()));
         let examined = saved.and_then(|()| {
-            verdict::examine(&self.dir, planned.clone(), self.waiver, self.findings)
+            verdict::examine(&self.dir, planned.clone(), self.findings).map_err(|e| e.to_string())
         });
 
         let mut attempt = examined.unwrap_or_else(|why| {
@@ -288,8 +247,8 @@ impl<'a> Folder<'a> {
         masked(recorded.evidence).write(dir)?;
 
         // All cases share one reference store, so only the lines about this case's locks are kept.
-        if self.scenario.load.workload != Workload::Lock && self.store.is_none() {
-            let log = std::fs::read_to_string(&self.cluster.store_log)?;
+        if let Some(store_log) = self.store_log {
+            let log = std::fs::read_to_string(store_log)?;
             let lines = log.split_inclusive('\n');
             let own = lines.filter(|line| line.contains(&*recorded.prefix));
             write_whole(&dir.join("store.jsonl"), own.collect::<String>())?;

@@ -1,4 +1,5 @@
-//! Lists the distinct violations in the folder of one attempt, which is one execution of a case.
+//! Lists the distinct violations in the history of one attempt, which is one execution of a case
+//! whose clients are workers. A check counts here if and only if it fails the checker's verdict.
 //!
 //! The checker's verdict has only one example for each check, so one violation can hide another. If
 //! a history has failed, parts of it are therefore checked again, in two ways:
@@ -25,7 +26,7 @@ use fencepost_reports::suite::{CaseResult, CaseStatus, Evidence, Failure};
 
 use super::excuses;
 use super::ledger::Violation;
-use super::verdict::run_file;
+use super::verdict::Checked;
 
 /// The maximum number of times that a history is checked again without the locks that failed.
 const PASSES: usize = 4;
@@ -59,15 +60,9 @@ type Describe = fn(&ViolatedCheck<'_>) -> Description;
 
 /// The state of the search for the violations of one attempt.
 struct Search<'a> {
-    dir: &'a Path,
-    run: RunFile,
+    attempt: &'a Checked<'a>,
     events: &'a [Event],
-    evidence: &'a Evidence,
-    /// The attempt's result if violations are ignored.
-    outcome: &'a CaseResult,
     describe: Describe,
-    /// The verdict on the whole history.
-    whole: &'a VerdictFile,
     /// The locks with a violation in `found`. It is emptied before each prefix of the history is
     /// checked, so that a violation in a prefix is no consequence of one found earlier.
     failed_locks: Vec<String>,
@@ -76,47 +71,23 @@ struct Search<'a> {
     locks: Vec<Option<String>>,
 }
 
-/// The distinct violations of the attempt in `dir`, with the most informative first.
-pub(crate) fn find(
-    dir: &Path,
-    mut verdict: VerdictFile,
-    evidence: &Evidence,
-    outcome: &CaseResult,
-    describe: Describe,
-) -> Vec<Violation> {
-    let Some(run) = run_file(dir) else {
-        return Vec::new();
-    };
-
-    // A case tolerates these two violations, because no lock can prevent them after a lease has
-    // expired. If no expiry explains one, it does fail the case.
-    for name in [checks::LOST_UPDATE, checks::STALE_FENCE_ACCEPTED] {
-        if let Some(check) = verdict.checks.get_mut(name)
-            && outcome.evidence.is_some()
-            && !excuses::follows_expiry(check, &run)
-        {
-            check.expected = Expected::NotViolated;
-        }
-    }
-    if most_telling(&verdict).is_none() {
+/// The distinct violations of `attempt`, with the most informative first.
+pub(crate) fn find(attempt: &Checked<'_>, describe: Describe) -> Vec<Violation> {
+    if most_telling(&attempt.verdict).is_none() {
         return Vec::new();
     }
 
-    let records = Reader::open(&history_of(dir)).into_iter().flatten();
+    let records = Reader::open(&history_of(attempt.dir)).into_iter().flatten();
     let events: Vec<Event> = records.map_while(Result::ok).map(|r| r.event).collect();
     let mut search = Search {
-        dir,
-        run,
+        attempt,
         events: &events,
-        evidence,
-        outcome,
         describe,
-        whole: &verdict,
         failed_locks: Vec::new(),
         found: Vec::new(),
         locks: Vec::new(),
     };
-    search.add(verdict.clone());
+    search.add(attempt.verdict.clone());
 
     // Leave out the locks that have failed, until no further lock fails.
     for _ in 0..PASSES {
@@ -128,6 +99,7 @@ pub(crate) fn find(
     }
 
     // Check each prefix of the history that ends where an action changes the trigger or the faults.
+    let evidence = attempt.evidence;
     let condition = |time| (evidence.trigger_at(time), evidence.faults_at(time));
     let starts = evidence.steps.iter().filter_map(|step| step.began);
     for end in starts.filter(|time| condition(*time) != condition(time.saturating_sub(1))) {
@@ -146,16 +118,15 @@ fn most_telling(verdict: &VerdictFile) -> Option<(&str, &CheckResult)> {
 impl Search<'_> {
     /// Checks only the events for which `is_kept` is true, and adds the safety violations that they
     /// prove by themselves. A check counts only if it also failed on the whole history, and if
-    /// tokens that were issued out of order could not explain its violation.
+    /// tokens that were issued out of order could not explain its violation. Damage to the store's
+    /// data is left out, because each further example would show only a consequence.
     fn add_part(&mut self, is_kept: impl Fn(&Event) -> bool) {
-        let mut verdict = judge_events(&self.run, self.events.iter().filter(|e| is_kept(e)));
+        let (run, whole) = (&self.attempt.run, &self.attempt.verdict);
+        let mut verdict = judge_events(run, self.events.iter().filter(|e| is_kept(e)));
         verdict.checks.retain(|name, check| {
-            let has_failed = self
-                .whole
-                .checks
-                .get(name)
-                .is_some_and(|c| !c.as_expected());
-            has_failed && is_safety(name) && !check.details.assumes_token_order
+            let has_failed = whole.checks.get(name).is_some_and(|c| !c.as_expected());
+            let is_of_lock = is_safety(name) && !checks::OF_THE_STORE.contains(&name.as_str());
+            has_failed && is_of_lock && !check.details.assumes_token_order
         });
         self.add(verdict);
     }
@@ -175,7 +146,7 @@ impl Search<'_> {
                 self.record(violation, lock);
             }
 
-            // Mark the check as tolerated, so that the loop moves on to the next one.
+            // Mark the check as done in this copy, so that the loop moves on to the next one.
             let name = name.to_owned();
             verdict
                 .checks
@@ -229,20 +200,20 @@ impl Search<'_> {
         check: &CheckResult,
         lock: Option<&str>,
     ) -> Violation {
-        let evidence = self.evidence;
+        let (evidence, outcome) = (self.attempt.evidence, &self.attempt.outcome);
         let Description { mut failure, fix } = (self.describe)(&ViolatedCheck {
-            dir: self.dir,
-            run: &self.run,
+            dir: self.attempt.dir,
+            run: &self.attempt.run,
             verdict,
             name,
             check,
             lock,
             evidence,
-            outcome: self.outcome,
+            outcome,
         });
 
         failure.fingerprint = fingerprint::of(&failure, check, lock, self.events);
-        let mut result = failed(self.outcome, failure, evidence);
+        let mut result = failed(outcome, failure, evidence);
         result.advise(fix);
         let excuse = excuses::of_violation(&result, check, evidence);
         Violation { result, excuse }
@@ -258,9 +229,8 @@ pub(crate) fn failed(
     let mut result = outcome.clone();
     // Only client cases have a trigger, because a server case names its faults instead. The greater
     // of two triggers is the less ordinary one, such as an expired lease rather than a fault.
-    if failure.fault.is_none() && outcome.evidence.is_some() {
+    if failure.fault.is_none() {
         failure.trigger = failure.trigger.max(Some(evidence.trigger_at(failure.time)));
-        failure.follows_stall = evidence.stall_is_fault;
     }
 
     // If the failure points to another method than the one that the case is about, the source line
@@ -281,7 +251,7 @@ pub(crate) fn failed(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use fencepost_checker::judge::judge;
+    use fencepost_checker::verdict::Outcome;
     use fencepost_history::run::Facts;
     use fencepost_reports::suite::SERVICE;
     use fencepost_systems::scenario::Scenario;
@@ -289,6 +259,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::engine::verdict::check_history;
     use crate::servers::findings::describe;
 
     /// A call of `client` that begins at this second, and succeeds at once.
@@ -321,19 +292,14 @@ mod tests {
 
     fn failed_checks(calls: &[Vec<Value>]) -> Vec<String> {
         let (dir, mut scenario) = (tempfile::tempdir().unwrap(), Scenario::default());
-        for waived in [
-            checks::LOST_UPDATE,
-            checks::STALE_FENCE_ACCEPTED,
-            checks::LEASE_OVERRUN,
-            checks::DOUBLE_HOLDER_CLIENT,
-        ] {
-            scenario.expect.insert(waived.into(), Expected::Any);
-        }
+        let waived = checks::DOUBLE_HOLDER_CLIENT;
+        scenario.expect.insert(waived.into(), Expected::Any);
         let facts = Facts {
             fence: true,
             ..Facts::leased("test")
         };
-        let run = record::describe(&scenario, facts, "id", 0, Vec::new());
+        let mut run = record::describe(&scenario, facts, "id", 0, Vec::new());
+        run.rules.tolerates_late_writes = true;
         record::write(dir.path(), &run, &scenario).unwrap();
         let mut history = String::new();
         for (index, mut event) in calls.concat().into_iter().enumerate() {
@@ -341,15 +307,14 @@ mod tests {
             history += &format!("{event}\n");
         }
         std::fs::write(dir.path().join("history.jsonl"), history).unwrap();
-        let mut outcome = CaseResult::new("no-fault", String::new(), SERVICE);
-        outcome.evidence = Some(Default::default());
-        let found = find(
-            dir.path(),
-            judge(dir.path()).unwrap(),
-            &Evidence::default(),
-            &outcome,
-            describe,
-        );
+
+        let outcome = CaseResult::new("no-fault", String::new(), SERVICE);
+        let evidence = Evidence::default();
+        let checked = check_history(dir.path(), outcome, &evidence).unwrap();
+        let found = find(&checked, describe);
+
+        let has_failed = checked.verdict.outcome == Outcome::Violated;
+        assert_eq!(has_failed, !found.is_empty(), "{}", checked.verdict.reason);
         found
             .into_iter()
             .map(|v| v.result.failure.unwrap().check)

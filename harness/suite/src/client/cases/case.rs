@@ -300,7 +300,7 @@ impl Case {
         self.sequences.first().map_or(Lease::Usual, |s| s.lease)
     }
 
-    /// The checks that no client of this lock can satisfy in this case, if there are any.
+    /// The reason why no client of this lock can satisfy some checks in this case, if there is one.
     pub(crate) fn waiver(&self, lock: &Lock) -> Option<Waiver> {
         let own = self.sequences.iter().find_map(|s| (s.waiver)(lock));
         own.or_else(|| sequences::waiver_of_operator(lock, &self.actions(lock)))

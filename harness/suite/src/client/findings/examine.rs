@@ -4,7 +4,9 @@
 use std::path::Path;
 
 use fencepost_checker::checks;
+use fencepost_checker::judge::waived_checks;
 use fencepost_findings::fingerprint;
+use fencepost_history::run::Waiver;
 use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, Evidence, Failure, read_trace};
 
 use super::diagnosis::diagnose;
@@ -18,11 +20,13 @@ use crate::engine::violations::{self, Description, ViolatedCheck};
 
 /// Builds the attempt at a client case from the checker's verdict and the attempt's folder.
 pub(crate) fn examine(checked: Checked<'_>) -> Attempt {
-    let note = checked.tolerance_note().or_else(|| note(&checked));
+    let note = waiver_note(&checked)
+        .or_else(|| checked.late_write_note())
+        .or_else(|| note(&checked));
     let mut notes = Vec::from_iter(note.map(String::from));
 
+    let mut violations = violations::find(&checked, describe);
     let (dir, evidence, outcome) = (checked.dir, checked.evidence, checked.outcome);
-    let mut violations = violations::find(dir, checked.verdict, evidence, &outcome, describe);
     let unchecked = unchecked_failure(dir, &outcome, evidence, !violations.is_empty());
     violations.extend(unchecked.map(|failure| Violation {
         result: violations::failed(&outcome, failure, evidence),
@@ -47,17 +51,12 @@ fn describe(violated: &ViolatedCheck<'_>) -> Description {
         evidence,
         outcome,
     } = *violated;
-    let mut diagnosis = diagnose(dir, run, verdict, (name, check), outcome);
-    // The cases of earlier releases have no evidence, and so no trigger.
-    if outcome.evidence.is_none() {
-        diagnosis.failure.trigger = None;
-    }
+    let diagnosis = diagnose(dir, run, verdict, (name, check), outcome);
     let fix = fixes::choose(&diagnosis);
 
     let mut failure = diagnosis.failure;
     failure.lock = lock.map(Into::into);
-    let chance = excuses::chance(&failure, check, evidence, is_race(&outcome.id));
-    failure.chance = chance.filter(|_| outcome.evidence.is_some());
+    failure.chance = excuses::chance(&failure, check, evidence, is_race(&outcome.id));
     Description { failure, fix }
 }
 
@@ -77,13 +76,45 @@ fn unchecked_failure(
         return Some(failure);
     }
 
-    // The trace is searched only for a case that has evidence and no other violation.
-    if outcome.evidence.is_none() || has_violations {
+    // The trace is searched only for a case that has no other violation.
+    if has_violations {
         return None;
     }
     let trace = read_trace(dir).unwrap_or_default();
     stale_response::find(&trace, method)
         .or_else(|| stray_requests::find(&trace, &Past::read(dir, i64::MAX)))
+}
+
+/// A note about the first waiver of the case that has let a violation pass.
+fn waiver_note(checked: &Checked<'_>) -> Option<&'static str> {
+    let mut waivers = checked.run.rules.waivers.iter().copied();
+    let used = waivers.find(|waiver| {
+        let mut waived = waived_checks(*waiver).iter();
+        waived.any(|check| checked.violates(check))
+    })?;
+
+    Some(match used {
+        Waiver::SynchronisedClocks => {
+            "A skewed wall clock broke the lock. The worker promises `synchronised_clocks`, so this is not a failure."
+        }
+        Waiver::LostState => {
+            "The servers forgot a lock or its tokens when they restarted. They do not promise `durable`, so no client can prevent this."
+        }
+        Waiver::NestedAcquire => {
+            "A nested acquire and its release ended the outer hold. That is usual for the lock of a session or an elector, so do not nest it."
+        }
+        Waiver::PartlyRemoved => {
+            "After an operator had ended a hold, the fencing tokens started again, or a late call reported success. That alone is not a failure."
+        }
+        Waiver::UnnoticedDeletion => {
+            "A holder did not notice that an operator had deleted its lock. That is usual on this service, where a client renews only its session, so end the session instead."
+        }
+        Waiver::NoRenewal => {
+            "A holder did not notice that an operator had ended its hold. The lock has no lease, so there is no renewal at which it could."
+        }
+        // The case then does not apply, and its reason explains why.
+        Waiver::GuessedKeys => return None,
+    })
 }
 
 /// A note about a violated check that does not fail a client case. The first rule that applies

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use fencepost_checker::checks;
-use fencepost_history::run::OwnStore;
-use fencepost_history::{Expected, Workload};
+use fencepost_history::Workload;
+use fencepost_history::run::{CaseKind, OwnStore, StoreFacts};
 use fencepost_reports::suite::CaseResult;
 
-use crate::engine::folder::Folder;
+use crate::engine::folder::{Folder, scenario};
 use crate::lock::Lock;
 use crate::options::Options;
 use crate::store::findings::examine;
@@ -16,22 +15,19 @@ use crate::workers::Cluster;
 /// Prepares the folder of an attempt at a case of `store`. Its holders ignore their deadlines, so
 /// of the lock's checks only those count whose violation would defeat any store.
 pub(super) fn folder<'a>(
-    options: &'a Options,
+    options: &Options,
     cluster: &'a Cluster,
     lock: &Lock,
     planned: CaseResult,
     dir: &Path,
     store: OwnStore,
 ) -> Folder<'a> {
-    let mut folder = Folder::new(options, cluster, lock, planned, dir, examine);
-    let counts = |name: &str| {
-        checks::OF_THE_STORE.contains(&name)
-            || name == checks::FENCE_MONOTONIC
-            || (name == checks::DOUBLE_HOLDER_SERVICE && lock.facts.lease)
-    };
-    let waived = checks::result_names().filter(|name| !counts(name) && !store.without_lock);
-    folder.scenario.expect = waived.map(|name| (name.into(), Expected::Any)).collect();
-    folder.scenario.load.workload = Workload::Register;
-    folder.store = Some(store);
+    let mut scenario = scenario(options, &planned, lock);
+    scenario.load.workload = Workload::Register;
+
+    let mut folder = Folder::new(cluster, lock, scenario, planned, dir, examine);
+    folder.run.rules.set_case(CaseKind::Client);
+    folder.run.rules.requires_only_fencing = !store.without_lock;
+    folder.run.store = StoreFacts::of_own(store);
     folder
 }

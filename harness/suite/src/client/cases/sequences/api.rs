@@ -6,8 +6,8 @@
 //! `Regain` in this folder is an action. `lock/action.rs` documents each of them.
 
 pub(super) use fencepost_history::Mode;
+pub(crate) use fencepost_history::run::Waiver;
 
-pub(crate) use crate::engine::verdict::Waiver;
 pub(super) use crate::lock::Action::*;
 pub(super) use crate::lock::Actor::{A, A2, B, B2, C, C2};
 use crate::lock::List;
@@ -38,8 +38,8 @@ pub(crate) struct Sequence {
     /// The mode in which the client under test acquires the lock.
     pub mode: Mode,
     pub lease: Lease,
-    /// Returns the checks that no client of this lock can satisfy in this sequence, if there are
-    /// any.
+    /// Returns the reason why no client of this lock can satisfy some checks in this sequence, if
+    /// there is one.
     pub waiver: fn(&Lock) -> Option<Waiver>,
     /// Whether the sequence also runs in every other mode that the worker promises.
     pub in_every_mode: bool,

@@ -11,43 +11,20 @@
 //! - `Notice` gives A half a lease to report that it has lost the lock.
 //! - `Heal` lets all of A's traffic pass again.
 
-use fencepost_checker::checks;
-
 use super::api::*;
 
 /// The size of a clock skew, in leases.
 const SKEW: f64 = 5.0;
-
-/// Turns the violations that a skewed clock causes into a note, for a lock that declares that it
-/// relies on synchronised clocks.
-const RELIES_ON_CLOCKS: Waiver = Waiver {
-    checks: &[
-        checks::DOUBLE_HOLDER_SERVICE,
-        checks::DOUBLE_HOLDER_CLIENT,
-        checks::LINEARIZABLE,
-        checks::OWNER_ONLY,
-        checks::FENCE_MONOTONIC,
-        checks::USABLE,
-    ],
-    note: "A skewed wall clock broke the lock. The worker promises `synchronised_clocks`, so this is not a failure.",
-};
-
-/// Turns the violations that a restart causes into a note, for servers that may lose their state.
-const FORGETS: Waiver = Waiver {
-    checks: &[
-        checks::DOUBLE_HOLDER_SERVICE,
-        checks::LINEARIZABLE,
-        checks::FENCE_MONOTONIC,
-    ],
-    note: "The servers forgot a lock or its tokens when they restarted. They do not promise `durable`, so no client can prevent this.",
-};
 
 /// The defaults of the cases that skew a clock.
 const CLOCK: Sequence = Sequence {
     needs: &[Need::Lease],
     // Readers and permits often have deadlines of their own, which the client computes.
     in_every_mode: true,
-    waiver: |lock| lock.synchronised_clocks.then_some(RELIES_ON_CLOCKS),
+    waiver: |lock| {
+        lock.synchronised_clocks
+            .then_some(Waiver::SynchronisedClocks)
+    },
     ..PLAIN
 };
 
@@ -134,7 +111,9 @@ pub(super) const ALL: &[Sequence] = &[
         exposes: Some("a client that loads its script only once"),
         needs: &[Need::Server, Need::OwnServers],
         is_alone: true,
-        waiver: |lock| (!lock.facts.durable || lock.facts.asynchronous).then_some(FORGETS),
+        waiver: |lock| {
+            (!lock.facts.durable || lock.facts.asynchronous).then_some(Waiver::LostState)
+        },
         actions: |lock| {
             // Every rival uses the lock once beforehand, because a rival that first works after the
             // restart could repair the service for A.

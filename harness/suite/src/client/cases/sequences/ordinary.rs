@@ -16,8 +16,6 @@
 //! - `Nest` has A acquire the lock that it holds, and release the inner hold. `Unnest` releases the
 //!   outer one.
 
-use fencepost_checker::checks;
-
 use super::api::*;
 
 /// How many locks `many-names` holds. A typical table of local locks has only 256 slots.
@@ -25,18 +23,6 @@ const MANY_NAMES: usize = 300;
 
 /// How many extra locks `several-names` holds, which is as many as one probe tries.
 const OTHER_NAMES: usize = 4;
-
-/// A waiver for session locks and leader elections, which by design grant a holder its lock again.
-const IDEMPOTENT: Waiver = Waiver {
-    checks: &[
-        checks::DOUBLE_HOLDER_SERVICE,
-        checks::DOUBLE_HOLDER_CLIENT,
-        checks::LINEARIZABLE,
-        checks::OWNER_ONLY,
-        checks::USABLE,
-    ],
-    note: "A nested acquire and its release ended the outer hold. That is usual for the lock of a session or an elector, so do not nest it.",
-};
 
 pub(super) const ALL: &[Sequence] = &[
     Sequence {
@@ -98,7 +84,7 @@ pub(super) const ALL: &[Sequence] = &[
         name: "nested-acquire",
         description: "A tries the lock that it holds, although the lock is not reentrant",
         needs: &[Need::NotReentrant, Need::Refusal],
-        waiver: |lock| lock.facts.self_renewing.then_some(IDEMPOTENT),
+        waiver: |lock| lock.facts.self_renewing.then_some(Waiver::NestedAcquire),
         with_kept_object: true,
         actions: |_| vec![Acquire(A, LOCK), Nest, Probe, Unnest],
         ..PLAIN
