@@ -49,7 +49,7 @@ record CuratorSessionLock(CuratorFramework client, long ttl) implements Fencepos
 
     @Override
     public Map<String, Object> promises() {
-        return Map.of("self_renewing", true);
+        return Map.of("self_renewing", true, "fence", false);
     }
 
     public static void main(String[] args) {

@@ -8,6 +8,7 @@ from fencepost_worker import Held, Lock, run
 
 class Etcd3gw(Lock):
     name = f"etcd3gw {version('etcd3gw')}"
+    promises = {"fence": False}
 
     def __init__(self, setup):
         host, port = setup.address(setup.worker % len(setup.endpoints))

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use etcd_client::{Client, LockOptions};
-use fencepost_worker::{Acquire, AsyncLock, Held, Result, run_async};
+use fencepost_worker::{Acquire, AsyncLock, Held, Result, Value, json, run_async};
 use tokio::time::{sleep, timeout};
 
 /// etcd cannot try a lock, so an acquire that must not wait has this timeout.
@@ -46,6 +46,10 @@ impl EtcdLock {
 
 impl AsyncLock for EtcdLock {
     type Guard = (i64, Vec<u8>);
+
+    fn promises(&self) -> Value {
+        json!({"fence": false})
+    }
 
     async fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Self::Guard>>> {
         let seconds = ask.ttl.as_secs_f64().ceil() as i64;

@@ -10,7 +10,7 @@ from kazoo.version import __version__
 
 class KazooLock(Lock):
     name = f"kazoo {__version__}"
-    promises: ClassVar = {"self_renewing": True}
+    promises: ClassVar = {"self_renewing": True, "fence": False}
 
     def __init__(self, setup: Setup) -> None:
         self.ttl = setup.ttl

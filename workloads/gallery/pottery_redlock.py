@@ -10,6 +10,7 @@ from redis import Redis
 
 class Pottery(Lock):
     name = f"pottery {version('pottery')}"
+    promises = {"fence": False}
 
     def __init__(self, setup):
         servers = [setup.address(n) for n in range(len(setup.endpoints))]

@@ -6,7 +6,7 @@ const lockfile = require("proper-lockfile");
 const { run } = require("../kits/node/fencepost.cjs");
 
 run(() => ({
-  promises: { self_renewing: true, lease: true, min_ttl: "2s" },
+  promises: { self_renewing: true, lease: true, fence: false, min_ttl: "2s" },
   async acquire({ key, ttl, wait, stamp, lose }) {
     // The library counts retries instead of time.
     for (const end = performance.now() + wait; ; await sleep(20)) {

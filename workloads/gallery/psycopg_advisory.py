@@ -9,6 +9,7 @@ from fencepost_worker import Held, Lock, NoEffect, run
 
 class Advisory(Lock):
     name = f"psycopg {psycopg.__version__}, pg_try_advisory_lock"
+    promises = {"fence": False}
 
     def __init__(self, setup):
         (host, port), self.session = setup.address(), None

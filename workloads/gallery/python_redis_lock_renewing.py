@@ -10,7 +10,7 @@ from fencepost_worker import Acquire, Held, Lock, Setup, run
 
 class RenewingLock(Lock):
     name = f"python-redis-lock {redis_lock.__version__}"
-    promises: ClassVar = {"self_renewing": True}
+    promises: ClassVar = {"self_renewing": True, "fence": False}
 
     def __init__(self, setup: Setup) -> None:
         self.redis = redis.Redis(*setup.address())

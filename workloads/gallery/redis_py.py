@@ -7,6 +7,7 @@ from redis.exceptions import LockError
 
 class RedisPy(Lock):
     name = f"redis-py {redis.__version__}"
+    promises = {"fence": False}
 
     def __init__(self, setup):
         host, port = setup.address()

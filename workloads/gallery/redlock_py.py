@@ -8,6 +8,7 @@ from redlock import Redlock
 
 class RedlockPy(Lock):
     name = f"redlock-py {version('redlock-py')}"
+    promises = {"fence": False}
 
     def __init__(self, setup):
         servers = [setup.address(n) for n in range(len(setup.endpoints))]

@@ -1,12 +1,16 @@
 //! This worker runs rslock's Redlock with its default retries. The kit renews its lease.
 
-use fencepost_worker::{Acquire, AsyncLock, Held, Result, run_async};
+use fencepost_worker::{Acquire, AsyncLock, Held, Result, Value, json, run_async};
 use rslock::{Lock, LockError, LockManager};
 
 struct Redlock(LockManager);
 
 impl AsyncLock for Redlock {
     type Guard = Lock;
+
+    fn promises(&self) -> Value {
+        json!({"fence": false})
+    }
 
     async fn acquire(&self, ask: &Acquire) -> Result<Option<Held<Lock>>> {
         match self.0.lock(ask.key.as_str(), ask.ttl).await {

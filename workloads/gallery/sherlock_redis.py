@@ -12,6 +12,7 @@ FOREVER = sys.argv[1:] == ["none"]
 
 class Sherlock(Lock):
     name = f"sherlock {version('sherlock')}" + (", expire=None" if FOREVER else "")
+    promises = {"fence": False}
 
     def __init__(self, setup):
         host, port = setup.address()

@@ -19,6 +19,8 @@ def expiry(ttl: float | None) -> Document:
 class Correct(Lock):
     """A document with an owner and an expiry time, which only the server's clock sets and compares."""
 
+    promises = {"fence": False}  # noqa: RUF012
+
     def __init__(self, setup: Setup) -> None:
         client: pymongo.MongoClient[Document] = pymongo.MongoClient(setup.endpoints, timeoutMS=setup.timeout * 1000)
         self.leases = client.track_record.leases

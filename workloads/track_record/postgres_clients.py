@@ -35,7 +35,7 @@ class Session:
 class Correct(Lock):
     """A row with an owner and an expiry time, which only the server's clock sets and compares."""
 
-    promises = {"lease": True, "fifo": False, "ends_with_connection": False}  # noqa: RUF012
+    promises = {"lease": True, "fifo": False, "ends_with_connection": False, "fence": False}  # noqa: RUF012
     CREATE = """SELECT pg_advisory_xact_lock(0);
         CREATE TABLE IF NOT EXISTS leases (name text PRIMARY KEY, owner text, expires timestamptz)"""
     UPSERT = """INSERT INTO leases VALUES (%s, %s, now() + %s * interval '1 s')
@@ -113,7 +113,7 @@ def watch_connection(connection: psycopg.Connection[Row], ask: Acquire, released
 class CorrectAdvisory(Lock):
     """A session-level advisory lock, on a connection that belongs to one caller."""
 
-    promises = {"fifo": False}  # noqa: RUF012
+    promises = {"fifo": False, "fence": False}  # noqa: RUF012
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)

@@ -27,6 +27,8 @@ def millis(ttl: float | None) -> int:
 class Correct(Lock):
     """SET NX PX with a random token. Renewal and release compare the token in a script."""
 
+    promises: ClassVar[Mapping[str, Any]] = {"fence": False}
+
     def __init__(self, setup: Setup) -> None:
         host, port = setup.address()
         self.redis = Redis(host, port, socket_timeout=setup.timeout, retry=NO_RETRY, decode_responses=True)
@@ -199,6 +201,7 @@ class RenewalExtendsNothing(Correct):
 class CorrectFenced(Correct):
     """Draws a fencing token from a counter, in the script that takes the lock."""
 
+    promises: ClassVar[Mapping[str, Any]] = {}
     TAKE = """if not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 0 end
         return redis.call('INCR', KEYS[2])"""
 
@@ -228,7 +231,7 @@ class Lease:
 class CorrectWatchdog(Correct):
     """Waits and renews by itself. It gives up a lock at its own deadline, or when a renewal is refused."""
 
-    promises: ClassVar[Mapping[str, Any]] = {"self_renewing": True}
+    promises: ClassVar[Mapping[str, Any]] = {"self_renewing": True, "fence": False}
     TRUSTED_SHARE = 0.9
 
     def acquire(self, ask: Acquire) -> Held | None:

@@ -12,7 +12,7 @@ from redis_clients import IF_OWNER, Correct, millis
 class CorrectReentrant(Lock):
     """Each acquire states its lease, which is not renewed. The client counts its holds."""
 
-    promises = {"reentrant": True}  # noqa: RUF012
+    promises = {"reentrant": True, "fence": False}  # noqa: RUF012
     EXTEND = IF_OWNER + "redis.call('PEXPIRE', KEYS[1], ARGV[2], 'GT') return 1"
 
     def __init__(self, setup: Setup) -> None:
@@ -76,7 +76,7 @@ class HolderSet(Correct):
 
 
 class CorrectReadWrite(HolderSet):
-    promises = {"shared": True}  # noqa: RUF012
+    promises = {"shared": True, "fence": False}  # noqa: RUF012
 
     def is_full(self, ask: Acquire) -> str:
         return "#holders > 0 and holders[1]:find('^exclusive')" if ask.mode == "shared" else "#holders > 0"
@@ -90,7 +90,7 @@ class RenewsEveryReader(CorrectReadWrite):
 
 
 class CorrectSemaphore(HolderSet):
-    promises = {"semaphore": True}  # noqa: RUF012
+    promises = {"semaphore": True, "fence": False}  # noqa: RUF012
 
     def is_full(self, ask: Acquire) -> str:
         return f"#holders >= {ask.permits}"

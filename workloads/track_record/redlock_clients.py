@@ -17,6 +17,8 @@ Votes = list[bool | None]
 class Correct(Lock):
     """Sends each request to every server in turn, and needs a majority of all servers."""
 
+    promises = {"fence": False}  # noqa: RUF012
+
     def __init__(self, setup: Setup) -> None:
         timeout = millis(setup.ttl) / 1000 / len(setup.endpoints)
         addresses = map(setup.address, range(len(setup.endpoints)))

@@ -2,6 +2,7 @@
 
 import secrets
 import sys
+from typing import ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, run
 
@@ -27,6 +28,8 @@ class EtcdErrorAsGrant(etcd_clients.Correct):
 
 class ZxidToken(zookeeper_clients.Correct):
     """The fencing token is the id of the transaction that created the holder's node."""
+
+    promises: ClassVar[dict[str, bool]] = {}
 
     def token(self, zxid: int) -> int:
         return zxid

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from threading import Event
 from time import monotonic
+from typing import ClassVar
 
 from fencepost_worker import Acquire, Held, Lock, Setup, run
 from kazoo.client import KazooClient
@@ -24,6 +25,8 @@ def retried[T](request: Callable[[], T]) -> T:
 
 class Correct(Lock):
     """Each caller creates an ephemeral sequential node and watches its predecessor. The lease is the session."""
+
+    promises: ClassVar[dict[str, bool]] = {"fence": False}
 
     def __init__(self, setup: Setup) -> None:
         self.ttl = setup.ttl

@@ -11,6 +11,7 @@ from fencepost_worker import Acquire, Held, Lock, Setup, run
 
 class PotteryLock(Lock):
     name = f"pottery {version('pottery')}"
+    promises = {"fence": False}  # noqa: RUF012
 
     def __init__(self, setup: Setup) -> None:
         servers = map(setup.address, range(len(setup.endpoints)))

@@ -13,7 +13,7 @@ from fencepost_worker import Acquire, Held, Lock, Setup, run
 
 class PythonRedisLock(Lock):
     name = f"python-redis-lock {version('python-redis-lock')}"
-    promises: ClassVar[Mapping[str, bool]] = {"self_renewing": True}
+    promises: ClassVar[Mapping[str, bool]] = {"self_renewing": True, "fence": False}
 
     def __init__(self, setup: Setup) -> None:
         self.redis = redis.StrictRedis(*setup.address())

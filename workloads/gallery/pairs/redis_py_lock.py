@@ -16,6 +16,7 @@ DIRECT = sys.argv[1:] == ["direct"]
 
 class RedisPyLock(Lock):
     name = f"redis-py {version('redis')}"
+    promises = {"fence": False}  # noqa: RUF012
 
     def __init__(self, setup: Setup) -> None:
         self.redis = redis.StrictRedis(*setup.address(), socket_timeout=setup.timeout)

@@ -8,6 +8,7 @@ from fencepost_worker import Acquire, Held, Lock, Setup, run
 
 class RedLock(Lock):
     name = f"redlock {version('redlock')}"
+    promises = {"fence": False}  # noqa: RUF012
 
     def __init__(self, setup: Setup) -> None:
         servers = map(setup.address, range(len(setup.endpoints)))

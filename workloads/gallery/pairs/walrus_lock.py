@@ -9,6 +9,7 @@ from fencepost_worker import Acquire, Held, Lock, Setup, run
 
 class WalrusLock(Lock):
     name = f"walrus {version('walrus')}"
+    promises = {"fence": False}  # noqa: RUF012
 
     def __init__(self, setup: Setup) -> None:
         self.database = walrus.Database(*setup.address())

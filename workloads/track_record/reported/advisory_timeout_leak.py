@@ -10,6 +10,8 @@ from fencepost_worker import Acquire, Held, Lock, Setup, run
 
 
 class Advisory(Lock):
+    promises = {"fence": False}  # noqa: RUF012
+
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         self.connections: dict[str, psycopg.Connection] = {}

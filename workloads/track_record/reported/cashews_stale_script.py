@@ -8,6 +8,8 @@ from fencepost_worker import Acquire, AsyncLock, Held, Setup, run
 
 
 class CacheLock(AsyncLock):
+    promises = {"fence": False}  # noqa: RUF012
+
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         self.cache = Cache()

@@ -27,7 +27,7 @@ class Lease:
 
 
 class Watched(Lock):
-    promises: ClassVar[Mapping[str, Any]] = {"self_renewing": True}
+    promises: ClassVar[Mapping[str, Any]] = {"self_renewing": True, "fence": False}
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)

@@ -23,7 +23,7 @@ class Corrected(InterProcessLock):  # type: ignore[misc]
 
 
 class RecordLock(Lock):
-    promises: ClassVar[Mapping[str, Any]] = {"lease": False}
+    promises: ClassVar[Mapping[str, Any]] = {"lease": False, "fence": False}
 
     def acquire(self, ask: Acquire) -> Held | None:
         directory = Path(self.setup.params.get("dir") or tempfile.gettempdir())

@@ -13,7 +13,7 @@ from filelock import AsyncFileLock, Timeout  # type: ignore[import-not-found]
 
 
 class ExecutorLock(AsyncLock):
-    promises: ClassVar[Mapping[str, Any]] = {"lease": False, "cancellable": True}
+    promises: ClassVar[Mapping[str, Any]] = {"lease": False, "cancellable": True, "fence": False}
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)

@@ -26,7 +26,7 @@ LATEST_EXPIRY = "return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl
 
 
 class ReadWrite(Lock):
-    promises: ClassVar[Mapping[str, Any]] = {"shared": True}
+    promises: ClassVar[Mapping[str, Any]] = {"shared": True, "fence": False}
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)

@@ -38,6 +38,8 @@ class Corrected(Stamped):
 
 
 class Subscriber(Lock):
+    promises = {"fence": False}  # noqa: RUF012
+
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         host, port = setup.address()

@@ -13,6 +13,8 @@ from redis.backoff import NoBackoff
 
 
 class RetriedRelease(AsyncLock):
+    promises = {"fence": False}  # noqa: RUF012
+
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         host, port = setup.address()

@@ -11,6 +11,8 @@ from redis.exceptions import LockError
 
 
 class WithBlock(Lock):
+    promises = {"fence": False}  # noqa: RUF012
+
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         host, port = setup.address()

@@ -26,7 +26,7 @@ RELEASE = "return redis.call('zrem', KEYS[1], ARGV[1]) == 1 and redis.call('rpus
 
 
 class TokenList(Lock):
-    promises: ClassVar[Mapping[str, Any]] = {"semaphore": True}
+    promises: ClassVar[Mapping[str, Any]] = {"semaphore": True, "fence": False}
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
