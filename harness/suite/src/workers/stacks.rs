@@ -4,6 +4,8 @@
 use fencepost_reports::suite::Frame;
 use fencepost_testbed::worker::stack::Stack;
 
+use crate::lock::Operation;
+
 /// Parts of the paths of database drivers and HTTP clients.
 const DRIVERS: &str = "redis/ valkey/ aioredis/ coredis/ psycopg/ psycopg2/ psycopg_pool/ asyncpg/ \
     sqlalchemy/ django/db/ pymysql/ MySQLdb/ pymongo/ kazoo/ aiozk/ etcd3/ etcd3gw/ grpc/ consul/ \
@@ -21,8 +23,8 @@ const LOCK_WORDS: [&str; 5] = ["lock", "mutex", "semaphore", "elect", "session.g
 /// Words that contain one of `LOCK_WORDS` but have nothing to do with locks.
 const OTHER_WORDS: [&str; 3] = ["select", "block", "clock"];
 
-/// The function of etcd's client that writes renewals to a stream. It does not await the response.
-const STREAM_SENDER: &str = "sendKeepAliveLoop";
+/// The words by which the name of a function refers to a renewal, in lower case.
+const RENEWAL_WORDS: [&str; 3] = ["renew", "keepalive", "heartbeat"];
 
 /// Whether the frame is in a database driver or an HTTP client, and not in a lock that it includes.
 pub(crate) fn is_driver(frame: &Frame) -> bool {
@@ -50,8 +52,9 @@ pub(crate) fn is_driver(frame: &Frame) -> bool {
 /// network code is more likely to be that one than a thread in the lock's `method`, which may be
 /// waiting for a pool. If equally likely threads are in different places, there is no result.
 pub(crate) fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
-    let mut frames = stacks.iter().flat_map(|stack| &stack.frames);
-    if let Some(frame) = frames.find(|frame| method == "renew" && frame.function == STREAM_SENDER) {
+    if method == Operation::Renew.method()
+        && let Some(frame) = stacks.iter().find_map(idle_renewal_sender)
+    {
         return vec![frame.clone()];
     }
 
@@ -92,6 +95,16 @@ pub(crate) fn sender(stacks: Vec<Stack>, method: &str) -> Vec<Frame> {
     }
 }
 
+/// The innermost frame of a thread that is idle in a function which is named for sending renewals.
+/// A client that renews over a stream has such a thread, and another one awaits the responses.
+fn idle_renewal_sender(stack: &Stack) -> Option<&Frame> {
+    let frame = stack.frames.first().filter(|_| !stack.io)?;
+    let name = frame.function.to_lowercase().replace('_', "");
+    let sends_renewals =
+        name.contains("send") && RENEWAL_WORDS.iter().any(|word| name.contains(word));
+    sends_renewals.then_some(frame)
+}
+
 /// Gives the innermost of `frames` the line that it has in `other`, if it is the same named
 /// function with other callers. Such a helper may still be sending its request, or already be
 /// waiting for the response, so its line depends on timing.
@@ -112,15 +125,19 @@ mod tests {
 
     use super::*;
 
-    /// Each stack is a list of `file:function`.
     fn chosen(stacks: &[&[&str]]) -> Vec<String> {
+        chosen_for("release", stacks)
+    }
+
+    /// Each stack is a list of `file:function`.
+    fn chosen_for(method: &str, stacks: &[&[&str]]) -> Vec<String> {
         let stack = |frames: &&[&str]| {
             let frames = frames.iter().map(|frame| frame.split_once(':').unwrap());
             let frames =
                 frames.map(|(file, name)| json!({"file": file, "line": 1, "function": name}));
             serde_json::from_value(json!({"frames": frames.collect::<Vec<_>>()})).unwrap()
         };
-        let frames = sender(stacks.iter().map(stack).collect(), "release");
+        let frames = sender(stacks.iter().map(stack).collect(), method);
         frames.into_iter().map(|frame| frame.function).collect()
     }
 
@@ -139,6 +156,23 @@ mod tests {
         assert_eq!(chosen(&[caller, &["/w.py:<module>"]]), ["release"]);
         assert!(chosen(&[listener, pooled]).is_empty());
         assert_eq!(chosen(&[caller, &[READ, "/w.py:is_held"]]), ["release"]);
+    }
+
+    #[test]
+    fn a_renewal_on_a_stream_belongs_to_the_thread_that_sends_it() {
+        let receiver: &[&str] = &[
+            "/go/pkg/mod/google.golang.org/grpc/stream.go:RecvMsg",
+            "/go/pkg/mod/go.etcd.io/client/lease.go:recvKeepAliveLoop",
+        ];
+        let sender: &[&str] = &["/go/pkg/mod/go.etcd.io/client/lease.go:sendKeepAliveLoop"];
+        let own: &[&str] = &["/w.py:send_heartbeats", "/w.py:run"];
+
+        assert_eq!(
+            chosen_for("renew", &[receiver, sender]),
+            ["sendKeepAliveLoop"]
+        );
+        assert_eq!(chosen_for("renew", &[own]), ["send_heartbeats"]);
+        assert!(chosen_for("release", &[receiver, sender]).is_empty());
     }
 
     /// The innermost line of `stack` once it is aligned with `other`.

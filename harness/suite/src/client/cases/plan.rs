@@ -17,7 +17,7 @@ use super::disturbances::{self, Position};
 use super::generate::{self, LENGTH};
 use super::polling::without_polls;
 use super::sequences::{self, Sequence};
-use crate::lock::{List, Lock, Need, Operation};
+use crate::lock::{Action, List, Lock, Need, Operation};
 use crate::selection::{Selection, is_pattern, matches};
 
 /// The maximum number of occurrences of one command that are disturbed in one operation.
@@ -133,6 +133,13 @@ pub(crate) fn is_race(id: &str) -> bool {
 /// Whether `id` names a race in which acquires are cancelled.
 pub(crate) fn is_cancel_race(id: &str) -> bool {
     race(id).is_some_and(|race| race.needs.contains(&Need::Cancellation))
+}
+
+/// Whether one of the sequences in the case `id` has `action`, even for a lock without features.
+pub(crate) fn performs(id: &str, action: &Action) -> bool {
+    let is_part = |sequence: &&Sequence| id.split(['/', '+']).any(|part| part == sequence.name);
+    let mut parts = sequences::all().filter(is_part);
+    parts.any(|sequence| (sequence.actions)(&Lock::default()).contains(action))
 }
 
 fn race(id: &str) -> Option<&'static Sequence> {

@@ -189,3 +189,17 @@ fn known_findings_know_every_race() {
     let names = std::collections::BTreeSet::from_iter(races.map(|race| race.name));
     assert_eq!(names, fencepost_findings::known::RACES.into());
 }
+
+#[test]
+fn an_action_is_found_in_every_case_that_has_its_sequence() {
+    let having = |action: Action| {
+        let names = sequences::all().map(|sequence| sequence.name);
+        Vec::from_iter(names.filter(|name| performs(name, &action)))
+    };
+
+    assert_eq!(having(Action::Throw), ["work-throws"]);
+    assert_eq!(having(Action::Nest), ["nested-acquire"]);
+    assert!(performs("shared/long-wait+work-throws", &Action::Throw));
+    assert!(performs(&format!("{KEPT}/nested-acquire"), &Action::Nest));
+    assert!(!performs("release/1/outage", &Action::Throw));
+}

@@ -24,7 +24,7 @@ use super::past::Past;
 use super::precautions::Precautions;
 use super::{foreign_write, free_lock};
 use crate::client::cases::plan;
-use crate::lock::{Actor, INTERVENTION, Operation};
+use crate::lock::{Action, Actor, INTERVENTION, Operation};
 
 /// A failure, and what had happened when it occurred.
 #[derive(Default)]
@@ -63,8 +63,12 @@ pub(super) struct Diagnosis {
     pub was_cut_off: bool,
     /// Whether the client uses a quorum, so that a request may have failed on only some servers.
     pub uses_quorum: bool,
-    /// The name of the case, such as `work-throws`.
-    pub case: String,
+    /// Whether the work that the client under test ran under the lock threw an exception.
+    pub has_thrown: bool,
+    /// Whether the client under test tried a lock that it held, and that is not reentrant.
+    pub has_nested_acquire: bool,
+    /// Whether the case cancels acquires in a race, so that no fault is recorded for that.
+    pub is_cancel_race: bool,
     /// Whether the server applied a renewal by the client under test while a rival held the lock.
     pub has_foreign_renewal: bool,
     /// Whether the blamed call passed its owner check with the next holder's token.
@@ -163,7 +167,9 @@ pub(super) fn diagnose(
         has_error: past.calls_of_a().any(|c| c.is(F::Release, EventType::Info)),
         hit_acquire: fault.is_some_and(|(_, at)| past.was_acquiring(*at)),
         outlived_waiter: past.has_outlived_waiter(time),
-        case: case.id.clone(),
+        has_thrown: plan::performs(&case.id, &Action::Throw),
+        has_nested_acquire: plan::performs(&case.id, &Action::Nest),
+        is_cancel_race: plan::is_cancel_race(&case.id),
         shares_token: foreign_write::shares_token(dir, &past, details.operation.as_ref()),
         ..Diagnosis::default()
     };

@@ -16,7 +16,6 @@ use fencepost_reports::suite::Key;
 
 use super::diagnosis::Diagnosis;
 use super::past::ERRORS;
-use crate::client::cases::plan::is_cancel_race;
 use crate::lock::Operation::{Acquire, Release, Renew};
 use crate::lock::{INTERVENTION, Operation};
 
@@ -93,7 +92,7 @@ const FIXES: &[Fix] = &[
         advice: advice::REFUSE_OR_COUNT_NESTING,
         fits: |d| {
             let is_miscounted = d.shows(Kind::TwoHolders) || d.shows(Kind::StaysTaken);
-            d.case.ends_with("nested-acquire") && is_miscounted && d.fault.is_none()
+            d.has_nested_acquire && is_miscounted && d.fault.is_none()
         },
     },
     Fix {
@@ -103,9 +102,7 @@ const FIXES: &[Fix] = &[
     Fix {
         advice: advice::RELEASE_AFTER_EXCEPTION,
         fits: |d| {
-            d.case == "work-throws"
-                && (d.blocks(Release) || d.shows(Kind::Hang))
-                && !d.precautions.releases
+            d.has_thrown && (d.blocks(Release) || d.shows(Kind::Hang)) && !d.precautions.releases
         },
     },
     Fix {
@@ -261,7 +258,7 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         advice: advice::UNDO_CANCELLED,
-        fits: |d| d.blocks(Acquire) && (d.follows(&["cancel"]) || is_cancel_race(&d.case)),
+        fits: |d| d.blocks(Acquire) && (d.follows(&["cancel"]) || d.is_cancel_race),
     },
     Fix {
         advice: advice::UNDO_REFUSED,

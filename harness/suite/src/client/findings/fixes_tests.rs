@@ -30,7 +30,7 @@ fn a_leak_in_the_race_of_cancellations_is_not_blamed_on_a_refusal() {
     let mut leak = diagnosis(checks::FREED_IN_TIME, "acquire", None);
     leak.follows_refusal = true;
     assert_eq!(fix(&leak), Some("undo-refused"));
-    leak.case = "cancel-at-handoff".into();
+    leak.is_cancel_race = true;
     assert_eq!(fix(&leak), Some("undo-cancelled"));
 }
 
@@ -52,9 +52,9 @@ const ROWS: &str = "
 atomic-renewal | granted renew stale-renewal | renews-atomically
 keep-session | granted fault=aged-client | fault=pause
 promise-ends-with-connection | granted killed | counts-from-response
-refuse-or-count-nesting | granted case=nested-acquire | fault=kill
+refuse-or-count-nesting | granted nested | fault=kill
 check-lock-at-renewal | claimed renew fault=operator | fault=outage
-release-after-exception | taken release case=work-throws | releases
+release-after-exception | taken release thrown | releases
 owner-per-caller | granted within-process | varies-token
 promise-fifo | unfair | fault=drop-request
 wait-until-timeout | early-timeout | lost
@@ -116,6 +116,8 @@ fn add_fact(d: &mut Diagnosis, fact: &str) {
         "outlived-waiter" => d.outlived_waiter = true,
         "late-grant" => d.ends_in_late_grant = true,
         "refusal" => d.follows_refusal = true,
+        "nested" => d.has_nested_acquire = true,
+        "thrown" => d.has_thrown = true,
         "error" => d.has_error = true,
         "renews-atomically" => d.precautions.renews_atomically = true,
         "releases" => d.precautions.releases = true,
@@ -125,7 +127,6 @@ fn add_fact(d: &mut Diagnosis, fact: &str) {
         "sets-expiry" => d.precautions.sets_expiry = true,
         _ => match fact.split_once('=') {
             Some(("fault", name)) => d.fault = Some(name.into()),
-            Some(("case", name)) => d.case = name.into(),
             _ => panic!("unknown fact {fact}"),
         },
     }

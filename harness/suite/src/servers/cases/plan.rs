@@ -18,6 +18,11 @@ use super::service::Servers;
 use super::step::Role::{self, All, Follower, Followers, Leader, Majority, Minority, Same};
 use super::step::ServerStep::{self, At, Failover, Fault, Fill, Heal, HealOne, Lapse, Outlast};
 
+/// The faults that take one server out of its cluster until they are healed.
+const ALL_OUTAGES: [ServerFault; 3] = [Kill, Isolate, Pause];
+/// Those of an ordinary test. A paused server keeps its memory, as an isolated one does.
+const OUTAGES: [ServerFault; 2] = [Kill, Isolate];
+
 /// The steps that follow a fault in a generated list.
 #[derive(Clone, Copy)]
 enum Sequel {
@@ -57,10 +62,13 @@ pub(crate) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerList> {
     };
 
     // Cases start in the order of the result, so the special lists are spread among the first basic
-    // lists instead of being appended. With B for a basic list, S for staggered recovery and C for
+    // lists instead of being appended. With B for a basic list, S for outages in turn and C for
     // crash points, the three insertions give: B, no fault, S, B, C, B, C, B, C, S, C, B, and so
     // on.
-    for (nth, list) in with_staggered_recovery(servers).into_iter().enumerate() {
+    for (nth, list) in with_outages_in_turn(servers, &OUTAGES)
+        .into_iter()
+        .enumerate()
+    {
         lists.insert(4 * nth + 1, list);
     }
 
@@ -76,6 +84,7 @@ pub(crate) fn lists(servers: &Servers, thorough: bool) -> Vec<ServerList> {
     if thorough {
         lists.extend(slow(servers).map(|list| list.0));
         lists.extend(with_second_fault(servers));
+        lists.extend(with_outages_in_turn(servers, &ALL_OUTAGES));
     }
 
     let mut distinct = Vec::new();
@@ -192,47 +201,54 @@ pub(crate) fn slow(servers: &Servers) -> Option<ServerList> {
     (servers.keeps_writes && servers.has_peers()).then(|| ServerList(vec![kill]))
 }
 
-/// The two lists in which one follower is killed and another is isolated, at different times, so
-/// that they miss different writes. The lists differ in which of the two leaves first:
-///
-/// 1. One follower leaves, and a lease ends without it.
-/// 2. The other follower leaves, and the remaining leases run out.
-/// 3. The isolated follower returns.
-/// 4. The leader is killed.
-/// 5. The killed follower returns, and the isolated one must bring it up to date.
-/// 6. The old leader returns.
-fn with_staggered_recovery(servers: &Servers) -> Vec<Vec<ServerStep>> {
+/// One list for each ordered pair of different `outages`. Such a list makes a follower pass on
+/// writes that it has itself learnt only while it caught up.
+fn with_outages_in_turn(servers: &Servers, outages: &[ServerFault]) -> Vec<Vec<ServerStep>> {
     if !servers.has_peers() || !servers.keeps_writes {
         return Vec::new();
     }
 
-    // `killed` and `isolated` may both be the role `Follower`. They still become different servers,
+    let mut lists = Vec::new();
+    for &first in outages {
+        for &second in outages.iter().filter(|second| **second != first) {
+            lists.push(outages_in_turn(servers, first, second));
+        }
+    }
+    lists
+}
+
+/// The list in which two followers and then the leader leave, and return one after another:
+///
+/// 1. The fault `first` takes one follower out, and a lease ends without it.
+/// 2. The fault `second` takes another one out, and the remaining leases run out.
+/// 3. One of the two returns, and catches up from the leader.
+/// 4. The leader is killed.
+/// 5. The other follower returns, and must catch up from the one that returned early.
+/// 6. The old leader returns.
+fn outages_in_turn(servers: &Servers, first: ServerFault, second: ServerFault) -> Vec<ServerStep> {
+    // `early` and `late` may both be the role `Follower`. They still become different servers,
     // because the driver prefers a follower that no fault has hit yet.
-    let [leader, killed, isolated] = single_roles(servers);
+    let [leader, late, early] = single_roles(servers);
 
-    // These are steps 1 to 3. The isolated server returns first in both lists, because a partition
-    // does not cover a server that was down when it began. `HealOne(Same)` ends the newest fault,
-    // and `HealOne` with another role ends the oldest fault on that role.
-    let kill_first = [
-        Fault(Kill, killed),
-        Lapse,
-        Fault(Isolate, isolated),
-        Outlast,
-        HealOne(Same),
-    ];
-    let isolate_first = [
-        Fault(Isolate, isolated),
-        Lapse,
-        Fault(Kill, killed),
-        Outlast,
-        HealOne(isolated),
-    ];
+    // The followers return in the order in which they left, except that a killed one returns late.
+    // A partition does not cover a server that was down when it began. `HealOne(Same)` ends the
+    // newest fault, and `HealOne` with another role ends the oldest fault on that role.
+    let (leaves_first, leaves_second, returns_first) = if first == Kill {
+        (late, early, Same)
+    } else {
+        (early, late, early)
+    };
 
-    // These are steps 4 to 6.
-    let rest = [Fault(Kill, leader), HealOne(killed), Heal];
-    [kill_first, isolate_first]
-        .map(|start| [&start[..], &rest].concat())
-        .into()
+    vec![
+        Fault(first, leaves_first),
+        Lapse,
+        Fault(second, leaves_second),
+        Outlast,
+        HealOne(returns_first),
+        Fault(Kill, leader),
+        HealOne(late),
+        Heal,
+    ]
 }
 
 /// The lists for independent servers, of which a client needs a majority.
@@ -346,5 +362,46 @@ fn adapt_role(servers: &Servers, role: Role, turn: usize, has_leader_fault: bool
         Follower if has_leader_fault => Role::Node(replicas[(turn + 1) % replicas.len()]),
         Leader | Follower => Role::Node(replicas[turn]),
         _ => role,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names_with_lapse(has_leader: bool, thorough: bool) -> Vec<String> {
+        let servers = Servers {
+            nodes: 3,
+            replicas: vec![0, 1, 2],
+            has_leader,
+            keeps_writes: true,
+            ..Servers::default()
+        };
+        let mut lists = lists(&servers, thorough);
+        lists.retain(|list| list.0.contains(&Lapse));
+        lists.iter().map(ServerList::to_string).collect()
+    }
+
+    #[test]
+    fn two_followers_leave_in_each_order() {
+        assert_eq!(
+            names_with_lapse(true, false),
+            [
+                "kill.follower+lapse+isolate.follower+outlast+heal.same+kill.leader+heal.follower+heal",
+                "isolate.follower+lapse+kill.follower+outlast+heal.follower+kill.leader+heal.follower+heal",
+            ]
+        );
+        assert_eq!(
+            names_with_lapse(false, false),
+            [
+                "kill.node1+lapse+isolate.node2+outlast+heal.same+kill.node0+heal.node1+heal",
+                "isolate.node2+lapse+kill.node1+outlast+heal.node2+kill.node0+heal.node1+heal",
+            ]
+        );
+    }
+
+    #[test]
+    fn a_thorough_test_pairs_all_outages() {
+        assert_eq!(names_with_lapse(true, true).len(), 6);
     }
 }
