@@ -1,6 +1,6 @@
-//! Embeds data files in the binary: the scenarios, the system files, the self-test cases, the
-//! Python kit, the mappings that import application logs, and the templates of `fencepost init`. A
-//! file that is added to one of these folders needs no registration.
+//! Embeds data files in the binary: the scenarios, the system files, the files of the self-test,
+//! the Python kit, the mappings that import application logs, and the templates of `fencepost
+//! init`. A file that is added to one of these folders needs no registration.
 //!
 //! Files from outside this package are read through the symlinks in `embedded/`, which
 //! `cargo package` follows. `systems/build.rs` is a symlink to this file.
@@ -29,9 +29,29 @@ fn main() {
         write("systems.rs", with_kit("embedded/scenarios/systems"));
     } else {
         write("mappings.rs", tomls("mappings"));
-        write("controls.rs", with_kit("embedded/scenarios/controls"));
+        write("selftest.rs", selftest_files());
+        write("python_kit.rs", modules.cloned());
         write("templates.rs", tree("templates/init", ""));
     }
+}
+
+/// The programs, system files and scenarios that the commands in `bugs.toml` refer to.
+fn selftest_files() -> Vec<File> {
+    let mut all = files("embedded/scenarios/controls", "controls/");
+    all.extend(files("embedded/kits/python", "kits/"));
+    for folder in [
+        "track_record",
+        "track_record/raft_service",
+        "track_record/reported",
+    ] {
+        all.extend(files(&format!("embedded/{folder}"), &format!("{folder}/")));
+    }
+    all.retain(|(name, _)| {
+        [".py", ".toml", ".txt"]
+            .iter()
+            .any(|end| name.ends_with(end))
+    });
+    all
 }
 
 /// The entries of a folder of this package, sorted, with `prefix` before each name.

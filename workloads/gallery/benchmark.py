@@ -12,6 +12,7 @@ import shlex
 import statistics
 import sys
 import tempfile
+import tomllib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,15 +22,12 @@ from runner.builds import Build, build
 from runner.catalog import read_libraries
 from runner.environments import InstallError, call, prepare_worker
 from runner.generated_run import Size, write_run
+from runner.markdown_text import table
 from runner.memory import with_peak_memory
 from runner.processor import with_own_share
+from runner.timed_run import FINDING, PASSED, TimedRun, timed_run
 
-# isort: split
-from markdown_text import table
-from run import HERE as TRACK_RECORD
-from run import read_clients
-from timed_run import FINDING, PASSED, TimedRun, timed_run
-
+TRACK_RECORD = REPOSITORY / "workloads/track_record"
 EVENTS = 10_000_000
 FAULTS = ["--faults", "partition,pause,clock,failover", "--seed", "1"]
 # A single Redis server has no failover.
@@ -106,8 +104,10 @@ class Bench:
 
     def time_to_finding(self) -> float:
         """The median over the buggy clients of redis_clients.py."""
-        buggy = [client for client in read_clients() if client.system == "redis" and client.bug and not client.file]
-        commands = [["--fail-fast", "--", *client.command(self.work)] for client in buggy]
+        entries = tomllib.loads((TRACK_RECORD / "bugs.toml").read_text())["entry"]
+        arguments = [case.get("buggy", "") for entry in entries for case in entry["case"]]
+        names = [line.split()[-1] for line in arguments if "/redis_clients.py " in line]
+        commands = [["--fail-fast", "--", sys.executable, f"{TRACK_RECORD}/redis_clients.py", name] for name in names]
         return statistics.median(self.test("redis", command, (FINDING,)) for command in commands)
 
     def store(self) -> Figures:
@@ -181,7 +181,7 @@ WORKLOADS: dict[str, Callable[[Bench], float | Figures]] = {
     "postgres": lambda bench: bench.correct_client("postgres"),
     "etcd": lambda bench: bench.correct_client("etcd"),
     "consul": lambda bench: bench.test("consul", []),
-    "slow-import": lambda bench: bench.correct_client("redis", str(TRACK_RECORD / "slow_import.py")),
+    "slow-import": lambda bench: bench.correct_client("redis", str(GALLERY / "slow_import.py")),
     "kazoo": lambda bench: bench.library("kazoo"),
     "curator": lambda bench: bench.library("curator"),
     "redisson": lambda bench: bench.library("redisson"),

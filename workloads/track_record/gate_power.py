@@ -9,6 +9,7 @@ The exit code is 1 if fewer than nine in ten gates fail, or if a gate fails with
 import argparse
 import ast
 import itertools
+import os
 import random
 import re
 import shlex
@@ -20,9 +21,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from timed_run import FINDING, PASSED, timed_run
-
 HERE = Path(__file__).resolve().parent
+PASSED, FINDING = 0, 1
 Pair = tuple[str, str]
 # A gate with a run uses a seed whose findings nobody has seen.
 ACCEPTED_SEEDS = (1, 2, 3)
@@ -54,7 +54,12 @@ class Gates:
             command = ["run", *options, *load, "--worker", shlex.join(worker)]
         else:
             command = ["test", *options, "--", *worker]
-        return timed_run([self.fencepost, *command], self.out / f"{folder}.log").exit_code
+
+        environment = {**os.environ, "PYTHONPATH": str(HERE.parent / "kits/python")}
+        with (self.out / f"{folder}.log").open("wb") as log:
+            return subprocess.call(
+                [self.fencepost, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
+            )
 
     def accept(self, bug: str) -> set[str]:
         """Accepts the findings of a lock with one bug, and returns their symptoms. A missed bug has none."""

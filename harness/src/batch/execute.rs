@@ -2,6 +2,7 @@
 //! Each run needs its own process, because a run on the local host moves its whole process into new
 //! Linux namespaces.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -39,7 +40,7 @@ pub(crate) async fn run(
             () = overdue(limit, || test::progress(dir)) => is_overdue = true,
         }
     };
-    let mut row = match output(command, dir, stopped).await {
+    let mut row = match output(command, &planned.variables, dir, stopped).await {
         Ok(output) => row(planned, &output, dir),
         Err(e) => Row::new(planned, Came::Judged(Outcome::HarnessFailure), e),
     };
@@ -74,6 +75,7 @@ async fn overdue<T: PartialEq>(limit: Duration, mut progress: impl FnMut() -> T)
 
 async fn output(
     command: &[String],
+    variables: &BTreeMap<String, String>,
     dir: &Path,
     stopped: impl Future<Output = ()>,
 ) -> Result<Output, String> {
@@ -83,7 +85,9 @@ async fn output(
     let mut args: Vec<OsString> = command.iter().map(Into::into).collect();
     // These go first, because a test's command line ends with the worker's command.
     args.splice(1..1, ["--json".into(), "--out".into(), dir.into()]);
-    output_of(&args, Stdio::piped(), stopped).await
+    let mut child = own_command(&args)?;
+    child.envs(variables).stderr(Stdio::piped());
+    wait_for(child, stopped).await
 }
 
 /// Runs this program with `args`, and interrupts it when `stop` completes. The child is killed if
@@ -96,6 +100,12 @@ pub(crate) async fn output_of(
     stderr: Stdio,
     stop: impl Future<Output = ()>,
 ) -> Result<Output, String> {
+    let mut child = own_command(args)?;
+    child.stderr(stderr);
+    wait_for(child, stop).await
+}
+
+fn own_command(args: &[OsString]) -> Result<Command, String> {
     let program = std::env::current_exe()
         .map_err(|e| format!("cannot find the path of this executable: {e}"))?;
     let mut command = std::process::Command::new(program);
@@ -116,10 +126,11 @@ pub(crate) async fn output_of(
         });
     }
     let mut command = Command::from(command);
-    command
-        .stdout(Stdio::piped())
-        .stderr(stderr)
-        .kill_on_drop(true);
+    command.stdout(Stdio::piped()).kill_on_drop(true);
+    Ok(command)
+}
+
+async fn wait_for(mut command: Command, stop: impl Future<Output = ()>) -> Result<Output, String> {
     let child = command
         .spawn()
         .map_err(|e| format!("starting a run: {e}"))?;

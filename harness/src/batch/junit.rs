@@ -38,6 +38,8 @@ pub(crate) fn summed(
 fn suite(dir: &Path, row: &Row) -> TestSuite {
     let run = &row.planned.run;
     let own = fencepost_history::saved::read_text(&dir.join(run).join("junit.xml")).ok();
+    // The run's own file would report a finding that was required as a failure.
+    let own = own.filter(|_| !row.planned.must_fail);
     let own = own.and_then(|text| Report::deserialize_from_str(&text).ok());
     let own = own.and_then(|report| {
         report.test_suites.into_iter().reduce(|mut all, next| {

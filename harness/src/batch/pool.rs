@@ -45,16 +45,17 @@ impl Pool {
 pub async fn carry_out(
     results: &mut Batch,
     pool: Pool,
-    told: impl FnMut(&Row),
+    mut told: impl FnMut(&Row),
 ) -> Result<bool, String> {
-    carry_out_until(results, pool, told, interrupted()).await
+    carry_out_until(results, pool, |row| told(row), interrupted()).await
 }
 
-/// The same, but it stops when `interrupted` completes, and not on Ctrl-C.
+/// The same, but it stops when `interrupted` completes, and not on Ctrl-C. `told` may change a row
+/// before it is saved.
 pub(crate) async fn carry_out_until(
     results: &mut Batch,
     pool: Pool,
-    mut told: impl FnMut(&Row),
+    mut told: impl FnMut(&mut Row),
     interrupted: impl Future<Output = ()>,
 ) -> Result<bool, String> {
     results.check_run_folders()?;
@@ -76,8 +77,8 @@ pub(crate) async fn carry_out_until(
         }
         tokio::select! {
             row = running.next() => match row {
-                Some(row) => {
-                    told(&row);
+                Some(mut row) => {
+                    told(&mut row);
                     results.keep(row)?;
                 }
                 None => break,

@@ -104,17 +104,7 @@ fn row_of(planned: &Planned, results: &Results, dir: &Path) -> Row {
         [case] => case.dir(dir).and_then(|case| folder::verdict(&case).ok()),
         _ => None,
     };
-    let mut row = fencepost_reports::row_of(planned, results, verdict.as_ref());
-
-    if planned.test.as_ref().is_some_and(|test| test.must_fail) {
-        let (outcome, reason) = match results.outcome() {
-            Outcome::AsExpected => (Outcome::NotSeen, "the test passed"),
-            Outcome::Violated => (Outcome::AsExpected, ""),
-            _ => return row,
-        };
-        (row.outcome, row.reason) = (Came::Judged(outcome), reason.into());
-    }
-    row
+    fencepost_reports::row_of(planned, results, verdict.as_ref())
 }
 
 /// The row of a test that was killed after it had found a violation. Running it again could hide
@@ -158,11 +148,6 @@ pub(crate) fn repeat_finding(planned: &Planned, batch: &Path) -> Option<Vec<Stri
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-    use fencepost_checker::exit;
-    use fencepost_history::run::Facts;
-    use fencepost_reports::suite::{CaseResult, CaseStatus};
-
     use super::*;
 
     #[test]
@@ -170,20 +155,5 @@ mod tests {
         for name in [NAME, THOROUGH] {
             assert!(fencepost_systems::scenario::find(name).is_err(), "{name}");
         }
-    }
-
-    #[test]
-    fn a_known_bug_is_expected_to_fail_its_test() {
-        let mut planned = planned(NAME, "redis", None, None).unwrap();
-        planned.test.as_mut().unwrap().must_fail = true;
-        let code = |status| {
-            let mut case = CaseResult::new("release", String::new(), "release");
-            case.status = status;
-            let mut results = Results::new(Vec::new(), Facts::default());
-            results.cases = vec![case];
-            row_of(&planned, &results, Path::new("")).code()
-        };
-        assert_eq!(code(CaseStatus::Failed), Some(exit::OK));
-        assert_eq!(code(CaseStatus::Passed), Some(exit::NOT_SEEN));
     }
 }

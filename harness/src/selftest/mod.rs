@@ -1,16 +1,24 @@
-//! Implements `fencepost selftest`, which verifies that the checks detect known lock bugs. Each
-//! case has a bug that must be detected, and a correct version that must pass.
+//! Implements `fencepost selftest`, which runs the collection of known bugs. Each bug must be found
+//! by its symptom, and each correct lock must pass.
 //!
-//! `scenarios/controls/controls.toml` lists the cases. Each becomes two runs whose scenarios state
-//! the expected verdicts, so the self-test runs and reports as an ordinary batch.
+//! `workloads/track_record/bugs.toml` lists the cases. Each has a command with the bug, a command
+//! with a correct version, or both, and those commands run as an ordinary batch.
 
+mod command;
+mod error;
+mod figures;
+mod files;
+mod judge;
+mod manifest;
 mod needs;
 mod outcome;
 mod plan;
-mod registry;
 pub(crate) mod table;
 
+pub(crate) use self::figures::{Figures, figures};
+pub(crate) use self::files::write_files;
+pub(crate) use self::judge::Judgements;
+pub(crate) use self::manifest::Manifest;
 pub(crate) use self::needs::Machine;
-pub(crate) use self::outcome::{Row, exit_code, rows};
-pub(crate) use self::plan::{Plan, Wish, plan};
-pub(crate) use self::registry::{controls, write_files};
+pub(crate) use self::outcome::{Row, State, rows};
+pub(crate) use self::plan::{Plan, Settings, plan, select};

@@ -1,37 +1,41 @@
-//! Derives the result of each self-test case from the results of its runs.
+//! Derives the result of each self-test case from the judgements of its runs.
 
 use std::path::Path;
 
-use fencepost_checker::exit;
-use fencepost_checker::verdict::{Outcome, Verdict};
+use fencepost_checker::verdict::Verdict;
 use fencepost_history::{EventType, Process, Reader};
-use fencepost_reports::row::Came;
 use fencepost_reports::suite::Results;
 use serde::Serialize;
 
-use super::plan::Line;
-use crate::batch::{self, folder};
+use super::judge::{Judgement, Judgements};
+use super::plan::{Plan, PlannedCase, Selected};
+use crate::batch::folder;
 
-/// The result of one self-test case, for one client or service that has its bug.
+/// The result of one case in one part.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
+    pub part: String,
     pub ids: Vec<String>,
     pub name: String,
-    pub mistake: String,
-    /// Which client or service has the bug.
-    pub by: String,
-    /// The checks that must be violated. If empty, no check may be violated.
+    #[serde(rename = "mistake")]
+    pub about: String,
+    /// The client, service or scenario that has the bug.
+    #[serde(rename = "by")]
+    pub lock: String,
+    /// The checks that must all be violated.
     pub flagged: Vec<String>,
+    /// The symptoms of which one must show.
+    pub symptoms: Vec<String>,
     pub state: State,
-    /// Why the case failed or could not be run.
+    /// Why the case is not proven.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
     /// The number of buggy runs in which the bug was detected, out of `runs`.
-    pub caught: u64,
-    pub runs: u64,
+    pub caught: usize,
+    pub runs: usize,
     /// The number of runs of the correct version that passed, out of `twins`.
-    pub clean: u64,
-    pub twins: u64,
+    pub clean: usize,
+    pub twins: usize,
     /// The folders of the runs with the bug.
     pub with: Vec<String>,
     /// The folders of the runs of the correct version.
@@ -46,7 +50,9 @@ pub(crate) struct Row {
 pub(crate) enum State {
     Proven,
     Failed,
-    /// The case cannot run on this machine.
+    /// The bug was missed, and the manifest allows that.
+    Missed,
+    /// The case cannot run on this machine, or the self-test was stopped before its end.
     Skipped,
 }
 
@@ -58,70 +64,59 @@ pub(crate) struct Found {
     pub operations: u64,
 }
 
-/// Builds the result of each planned case from its `runs`, whose folders are in `dir`.
-pub(crate) fn rows(lines: &[Line], runs: &[batch::Row], dir: &Path) -> Vec<Row> {
-    lines.iter().map(|line| row(line, runs, dir)).collect()
+/// Builds the result of each planned case. The folders of its runs are in `dir`.
+pub(crate) fn rows(plan: &Plan, judgements: &Judgements, dir: &Path) -> Vec<Row> {
+    Vec::from_iter(plan.cases.iter().map(|case| row(case, judgements, dir)))
 }
 
-/// The exit code of the runs, unless that is 0 and a case failed. That happens if a required check
-/// did not apply, which a run counts as expected.
-pub(crate) fn exit_code(of_runs: u8, rows: &[Row]) -> u8 {
-    match of_runs {
-        exit::OK if rows.iter().any(|row| row.state == State::Failed) => exit::NOT_SEEN,
-        code => code,
+fn row(planned: &PlannedCase, judgements: &Judgements, dir: &Path) -> Row {
+    let Selected { part, entry, case } = planned.selected;
+    let (buggy, correct) = (
+        judgements.of(&planned.with),
+        judgements.of(&planned.without),
+    );
+    let (state, why) = state(planned, &[&buggy[..], &correct[..]].concat());
+
+    let folders = planned.with.iter().map(|run| dir.join(run));
+    let mut times = Vec::from_iter(folders.filter_map(|run| found(&run, case.flagged.first()?)));
+    times.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
+
+    Row {
+        part: part.name.clone(),
+        ids: entry.ids.clone(),
+        name: entry.name.clone(),
+        about: entry.about.clone(),
+        lock: case.lock.clone(),
+        flagged: case.flagged.clone(),
+        symptoms: case.symptoms.clone(),
+        state,
+        why: why.into(),
+        caught: buggy.iter().filter(|run| run.is_found()).count(),
+        runs: planned.with.len(),
+        clean: correct.iter().filter(|run| run.problem().is_none()).count(),
+        twins: planned.without.len(),
+        with: planned.with.clone(),
+        without: planned.without.clone(),
+        found: times.get(times.len() / 2).copied(),
     }
 }
 
-fn row(line: &Line, runs: &[batch::Row], dir: &Path) -> Row {
-    let good = |names: &[String], flagged: &[String], never: &[String]| {
-        let came = names
-            .iter()
-            .filter_map(|name| runs.iter().find(|r| r.planned.run == *name));
-        // A scenario waives a check that does not apply, but a self-test case still requires it.
-        let is_flagged = |r: &batch::Row, c: &String| r.checks.get(c) == Some(&Verdict::Violated);
-        let (fine, other): (Vec<_>, Vec<_>) = came.partition(|r| {
-            r.outcome == Came::Judged(Outcome::AsExpected)
-                && flagged.iter().all(|c| is_flagged(r, c))
-                && !never.iter().any(|c| is_flagged(r, c))
-        });
-        let why = other
-            .first()
-            .map(|r| format!("{}: {} {}", r.planned.run, r.word(), r.said()));
-        (fine.len() as u64, why)
-    };
-    let (caught, missed) = good(&line.with, &line.flagged, &line.never);
-    let (clean, accused) = good(&line.without, &[], &[]);
-    let all = (line.with.len(), line.without.len());
-    let proven = (caught as usize, clean as usize) == all;
-    let mut found: Vec<Found> = line
-        .with
-        .iter()
-        .filter_map(|run| found(&dir.join(run), line.flagged.first()?))
-        .collect();
-    found.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
-    Row {
-        ids: line.ids.clone(),
-        name: line.name.clone(),
-        mistake: line.mistake.clone(),
-        by: line.by.clone(),
-        flagged: line.flagged.clone(),
-        state: match (&line.lacks, proven) {
-            (Some(_), _) => State::Skipped,
-            (None, true) => State::Proven,
-            (None, false) => State::Failed,
-        },
-        why: match &line.lacks {
-            Some(why) => why.clone(),
-            None if proven => String::new(),
-            None => missed.or(accused).unwrap_or_else(|| "not run".into()),
-        },
-        caught,
-        runs: all.0 as u64,
-        clean,
-        twins: all.1 as u64,
-        with: line.with.clone(),
-        without: line.without.clone(),
-        found: found.get(found.len() / 2).copied(),
+/// The state of a case whose runs have these judgements, and the reason for it.
+fn state<'a>(case: &'a PlannedCase, runs: &[&'a Judgement]) -> (State, &'a str) {
+    if let Some(why) = &case.lacks {
+        return (State::Skipped, why.as_str());
+    }
+
+    let may_miss = case.selected.may_miss();
+    if let Some(failed) = runs.iter().find(|run| run.fails_selftest(may_miss)) {
+        return (State::Failed, failed.problem().unwrap_or_default());
+    }
+    if runs.len() < case.with.len() + case.without.len() {
+        return (State::Skipped, "the self-test was stopped");
+    }
+    match runs.iter().find_map(|run| run.problem()) {
+        Some(why) => (State::Missed, why),
+        None => (State::Proven, ""),
     }
 }
 
@@ -161,35 +156,8 @@ fn found(run: &Path, check: &str) -> Option<Found> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::Planned;
-
-    fn line(lacks: Option<&str>) -> Line {
-        Line {
-            ids: vec!["A2".into()],
-            name: "m".into(),
-            mistake: String::new(),
-            by: String::new(),
-            flagged: vec!["owner-only".into()],
-            never: Vec::new(),
-            with: vec!["with".into()],
-            without: vec!["without".into()],
-            lacks: lacks.map(Into::into),
-        }
-    }
-
-    fn run(name: &str, outcome: Outcome) -> batch::Row {
-        let planned = Planned {
-            run: name.into(),
-            ..Planned::default()
-        };
-        let mut row = batch::Row::new(&planned, Came::Judged(outcome), "reason");
-        let flagged = (name == "with", outcome) == (true, Outcome::AsExpected);
-        row.checks = flagged
-            .then(|| ("owner-only".to_owned(), Verdict::Violated))
-            .into_iter()
-            .collect();
-        row
-    }
+    use crate::selftest::judge::tests::judged;
+    use crate::selftest::plan::tests::planned;
 
     #[test]
     fn a_violation_is_timed_even_if_its_test_lists_further_cases() -> std::io::Result<()> {
@@ -215,44 +183,25 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_proven_where_the_mistake_is_flagged_and_its_twin_is_not() {
-        let state = |with, without| {
-            let runs = [run("with", with), run("without", without)];
-            let row = &rows(&[line(None)], &runs, Path::new("/nowhere"))[0];
-            (row.state, row.why.clone())
+    fn a_case_needs_every_run() {
+        let plan = planned("checks faults", "python/herd redis/get-then-set", |_| {});
+        let states = |endings: &[(&str, Judgement)]| {
+            let rows = rows(&plan, &judged(&plan, endings), Path::new("/nowhere"));
+            Vec::from_iter(rows.iter().map(|row| row.state))
         };
-        let good = Outcome::AsExpected;
-        assert_eq!(state(good, good), (State::Proven, String::new()));
-        let missed = state(Outcome::NotSeen, good);
-        assert_eq!(missed, (State::Failed, "with: not-seen reason".into()));
-        let accused = state(good, Outcome::Violated);
-        assert_eq!(accused.0, State::Failed);
-        assert!(accused.1.starts_with("without: violated"), "{accused:?}");
-        // The check did not apply, so the run itself did not require it.
-        let mut silent = run("with", good);
-        silent.checks.clear();
-        let row = &rows(
-            &[line(None)],
-            &[silent, run("without", good)],
-            Path::new("/"),
-        )[0];
-        assert_eq!((row.state, row.caught), (State::Failed, 0));
-        assert_eq!(
-            exit_code(exit::OK, std::slice::from_ref(row)),
-            exit::NOT_SEEN
-        );
-    }
+        let found = ("", Judgement::Found(String::new()));
+        let missed = ("-2", Judgement::Missed(String::new()));
+        let false_alarm = ("corrected-1", Judgement::Failed(String::new()));
 
-    #[test]
-    fn what_was_not_run_is_no_proof() {
-        let rows = rows(&[line(None), line(Some("no redis"))], &[], Path::new("/"));
+        assert_eq!(states(std::slice::from_ref(&found)), [State::Proven; 2]);
         assert_eq!(
-            (rows[0].state, rows[0].why.as_str()),
-            (State::Failed, "not run")
+            states(&[missed, found.clone()]),
+            [State::Failed, State::Missed]
         );
         assert_eq!(
-            (rows[1].state, rows[1].why.as_str()),
-            (State::Skipped, "no redis")
+            states(&[false_alarm, found]),
+            [State::Failed, State::Proven]
         );
+        assert_eq!(states(&[]), [State::Skipped; 2]);
     }
 }

@@ -1,8 +1,10 @@
 //! Formats the results of the self-test as text, Markdown and HTML.
 
 use fencepost_reports::markdown::{Inline, Markdown};
+use fencepost_reports::track_record::Standing;
 use fencepost_reports::{ReportError, track_record};
 
+use super::figures::Figures;
 use super::outcome::{Row, State};
 use crate::batch::table::plain;
 
@@ -17,113 +19,157 @@ const COLUMNS: [&str; 7] = [
     "correct version passed",
 ];
 
-pub(crate) fn text(rows: &[Row]) -> String {
-    let lines = rows.iter().map(|row| {
-        let [mark, _, by, flagged, _, caught, clean] = cells(row);
-        vec![
-            mark,
-            format!("{}\n  in {by}", row.name),
-            flagged,
-            caught,
-            clean,
-        ]
-    });
-    let mut text = format!("{}\n", plain(HEADER, lines));
-    for row in rows.iter().filter(|r| r.state != State::Proven) {
-        let word = match row.state {
-            State::Skipped => "not run here",
-            _ => "FAILED",
-        };
-        text += &format!("{word}: {} in {}: {}\n", row.name, row.by, row.why);
-    }
-    text + &tally(rows)
+/// The results of one self-test.
+pub(crate) struct Summary<'a> {
+    pub rows: &'a [Row],
+    pub figures: &'a [Figures],
+    /// The command that repeats the self-test.
+    pub command: &'a str,
+    pub day: &'a str,
 }
 
-pub(crate) fn tally(rows: &[Row]) -> String {
-    let count = |state| rows.iter().filter(|r| r.state == state).count();
-    let (proven, failed, skipped) = (
-        count(State::Proven),
-        count(State::Failed),
-        count(State::Skipped),
-    );
-    let mut text = format!("{proven} of {} self-test cases passed", proven + failed);
-    if skipped > 0 {
-        text += &format!("; {skipped} cannot run on this machine");
-    }
-    text
-}
+impl Summary<'_> {
+    pub(crate) fn text(&self) -> String {
+        let table = self.rows.iter().map(|row| {
+            let mark = match row.state {
+                State::Proven => "ok",
+                State::Failed => "!!",
+                State::Missed | State::Skipped => "--",
+            };
+            vec![
+                mark.into(),
+                format!("{}\n  in {}", row.name, place(row)),
+                reported_as(row),
+                share(row.caught, row.runs),
+                share(row.clean, row.twins),
+            ]
+        });
 
-/// Formats the results as Markdown, headed by the command and the date.
-pub(crate) fn markdown(rows: &[Row], command: &str, day: &str) -> String {
-    let mut document = Markdown::default();
-    document.paragraph(format!("`{command}`, {day}: {}.", tally(rows)));
-
-    let lines = rows.iter().map(|row| {
-        let mut cells = cells(row);
-        cells[0] = match row.state {
-            State::Proven => row.name.clone(),
-            State::Failed => format!("❌ {}", row.name),
-            State::Skipped => format!("– {}", row.name),
-        };
-        cells[1] = row.mistake.clone();
-        Vec::from(cells.map(Inline::from))
-    });
-    document.table(&COLUMNS, lines);
-    document.into_text()
-}
-
-/// Formats the results as HTML, with a link to each run's report.
-///
-/// # Errors
-/// If the template cannot be rendered.
-pub(crate) fn page(rows: &[Row], command: &str, day: &str) -> Result<String, ReportError> {
-    let control = |row: &Row| {
-        let [_, _, by, flagged, after, caught, clean] = cells(row);
-        track_record::Control {
-            proven: (row.state != State::Skipped).then_some(row.state == State::Proven),
-            ids: row.name.clone(),
-            mistake: row.mistake.clone(),
-            why: row.why.clone(),
-            by,
-            flagged,
-            after,
-            runs: [(caught, row.with.clone()), (clean, row.without.clone())],
+        let mut lines = vec![plain(HEADER, table).to_string()];
+        for row in self.rows {
+            let word = match row.state {
+                State::Proven => continue,
+                State::Failed => "FAILED",
+                State::Missed => "missed",
+                State::Skipped => "not run",
+            };
+            lines.push(format!("{word}: {}: {}", place(row), row.why));
         }
-    };
-    track_record::page(
-        &tally(rows),
-        command,
-        day,
-        rows.iter().map(control).collect(),
-    )
+        lines.extend(self.figure_lines());
+        lines.push(self.tally());
+        lines.join("\n")
+    }
+
+    pub(crate) fn markdown(&self) -> String {
+        let mut document = Markdown::default();
+        document.paragraph(format!(
+            "`{}`, {}: {}.",
+            self.command,
+            self.day,
+            self.tally()
+        ));
+        document.list(self.figure_lines());
+
+        let lines = self.rows.iter().map(|row| {
+            let name = match row.state {
+                State::Proven => row.name.clone(),
+                State::Failed => format!("❌ {}", row.name),
+                State::Missed | State::Skipped => format!("– {}", row.name),
+            };
+            let cells = [
+                name,
+                row.about.clone(),
+                place(row),
+                reported_as(row),
+                after(row),
+                share(row.caught, row.runs),
+                share(row.clean, row.twins),
+            ];
+            Vec::from(cells.map(Inline::from))
+        });
+        document.table(&COLUMNS, lines);
+        document.into_text()
+    }
+
+    /// The page, with a link to each run's report.
+    ///
+    /// # Errors
+    /// If the template cannot be rendered.
+    pub(crate) fn html(&self) -> Result<String, ReportError> {
+        let controls = self.rows.iter().map(|row| track_record::Control {
+            standing: match row.state {
+                State::Proven => Standing::Proven,
+                State::Failed => Standing::Failed,
+                State::Missed => Standing::Missed,
+                State::Skipped => Standing::NotRun,
+            },
+            ids: row.name.clone(),
+            mistake: row.about.clone(),
+            why: row.why.clone(),
+            by: place(row),
+            flagged: reported_as(row),
+            after: after(row),
+            runs: [
+                (share(row.caught, row.runs), row.with.clone()),
+                (share(row.clean, row.twins), row.without.clone()),
+            ],
+        });
+        let (headline, figures) = (self.tally(), self.figure_lines());
+        track_record::page(
+            &headline,
+            &figures,
+            self.command,
+            self.day,
+            controls.collect(),
+        )
+    }
+
+    fn figure_lines(&self) -> Vec<String> {
+        self.figures.iter().map(ToString::to_string).collect()
+    }
+
+    fn tally(&self) -> String {
+        let count = |state| self.rows.iter().filter(|row| row.state == state).count();
+        let (missed, skipped) = (count(State::Missed), count(State::Skipped));
+
+        let ran = self.rows.len() - skipped;
+        let mut text = format!("{} of {ran} self-test cases passed", count(State::Proven));
+        if missed > 0 {
+            text += &format!("; {missed} missed a bug that may be missed");
+        }
+        if skipped > 0 {
+            text += &format!("; {skipped} not run");
+        }
+        text
+    }
 }
 
-fn cells(row: &Row) -> [String; 7] {
-    let mark = match row.state {
-        State::Proven => "ok",
-        State::Failed => "!!",
-        State::Skipped => "--",
-    };
-    let after = row.found.map_or(String::new(), |f| {
-        format!("{:.1} s, {} operations", f.seconds, f.operations)
-    });
-    let share = |n: u64, of: u64| match of {
+fn place(row: &Row) -> String {
+    format!("{} ({})", row.lock, row.part)
+}
+
+fn reported_as(row: &Row) -> String {
+    let mut required = row.flagged.clone();
+    if !row.symptoms.is_empty() {
+        required.push(row.symptoms.join(" or "));
+    }
+    if required.is_empty() {
+        return "no finding".into();
+    }
+    required.join(", ")
+}
+
+fn after(row: &Row) -> String {
+    row.found.map_or(String::new(), |found| {
+        format!("{:.1} s, {} operations", found.seconds, found.operations)
+    })
+}
+
+fn share(count: usize, total: usize) -> String {
+    match total {
         0 => String::new(),
-        _ => format!("{n} of {of}"),
-    };
-    let flagged = match row.flagged.is_empty() {
-        true => "nothing".into(),
-        false => row.flagged.join(", "),
-    };
-    [
-        mark.into(),
-        String::new(),
-        row.by.clone(),
-        flagged,
-        after,
-        share(row.caught, row.runs),
-        share(row.clean, row.twins),
-    ]
+        _ => format!("{count} of {total}"),
+    }
 }
 
 #[cfg(test)]
@@ -134,11 +180,13 @@ mod tests {
 
     fn row(state: State) -> Row {
         Row {
+            part: "checks".into(),
             ids: vec!["A2".into()],
             name: "unchecked-delete".into(),
-            mistake: "a plain DEL".into(),
-            by: "redis".into(),
+            about: "a plain DEL".into(),
+            lock: "redis".into(),
             flagged: vec!["owner-only".into()],
+            symptoms: Vec::new(),
             state,
             why: "it was not seen".into(),
             caught: 1,
@@ -154,15 +202,24 @@ mod tests {
         }
     }
 
+    fn summary(rows: &[Row]) -> Summary<'_> {
+        Summary {
+            rows,
+            figures: &[],
+            command: "fencepost selftest",
+            day: "2026-01-01",
+        }
+    }
+
     #[test]
     fn what_failed_and_what_was_not_run_say_why() {
         let rows = [row(State::Proven), row(State::Failed), row(State::Skipped)];
-        let text = text(&rows);
-        assert!(text.contains("FAILED: unchecked-delete in redis: it was not seen"));
-        assert!(text.ends_with("1 of 2 self-test cases passed; 1 cannot run on this machine"));
-        let md = markdown(&rows, "fencepost selftest", "2026-01-01");
+        let text = summary(&rows).text();
+        assert!(text.contains("FAILED: redis (checks): it was not seen"));
+        assert!(text.ends_with("1 of 2 self-test cases passed; 1 not run"));
+        let md = summary(&rows).markdown();
         assert!(
-            md.contains("| unchecked-delete | a plain DEL | redis | owner-only |"),
+            md.contains("| unchecked-delete | a plain DEL | redis "),
             "{md}"
         );
         assert!(
@@ -175,7 +232,7 @@ mod tests {
     fn the_page_begins_with_what_failed_and_leads_to_every_run() {
         let mut failed = row(State::Failed);
         failed.why = "<script>".into();
-        let html = page(&[row(State::Proven), failed], "fencepost selftest", "").unwrap();
+        let html = summary(&[row(State::Proven), failed]).html().unwrap();
         assert!(
             html.contains("<h1>1 of 2 self-test cases passed</h1>"),
             "{html}"

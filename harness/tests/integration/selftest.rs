@@ -17,6 +17,8 @@ fn a_mistake_is_flagged_and_its_twin_is_not() {
     assert_eq!(code(&out), 0, "{}", told(&out));
     let rows = rows(&out);
     assert_eq!(rows.len(), 2);
+    let summary = std::fs::read_to_string(dir.path().join("proof/selftest.md")).unwrap();
+    assert!(summary.contains("checks: found 2 of 2 bugs"), "{summary}");
     for row in &rows {
         assert_eq!(row["state"], "proven", "{row}");
         assert_eq!((&row["caught"], &row["clean"]), (&1.into(), &1.into()));
@@ -66,6 +68,24 @@ assert Right.checked(lock, SimpleNamespace(key="L", owner="me"), "DEL")
         .output()
         .unwrap();
     assert_eq!(code(&out), 0, "{}", told(&out));
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_plan_says_what_cannot_run() {
+    require(&["python3"]);
+    let dir = tempfile::tempdir().unwrap();
+
+    let out = fencepost(
+        dir.path(),
+        "selftest --part all --only redis/cashews-* --plan",
+    );
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let listed = stdout(&out);
+    assert!(listed.contains("stale-script (cannot run: "), "{listed}");
+    assert!(listed.contains("Cases: 2. Runs: 0."), "{listed}");
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
 #[test]

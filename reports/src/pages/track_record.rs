@@ -7,10 +7,19 @@ use askama::Template;
 use crate::ReportError;
 use crate::pages::report::shown;
 
+/// The result of one self-test case.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    Proven,
+    Failed,
+    /// The bug was missed, which does not fail this case.
+    Missed,
+    NotRun,
+}
+
 /// The row of one self-test case, as text.
 pub struct Control {
-    /// Whether the bug was detected as required, or `None` if this machine cannot run the case.
-    pub proven: Option<bool>,
+    pub standing: Standing,
     pub ids: String,
     pub mistake: String,
     /// Why it is not proven.
@@ -27,6 +36,7 @@ pub struct Control {
 #[template(path = "track_record.html")]
 struct Page<'a> {
     headline: &'a str,
+    figures: &'a [String],
     command: &'a str,
     day: &'a str,
     controls: Vec<Control>,
@@ -38,13 +48,15 @@ struct Page<'a> {
 /// If the template cannot be rendered.
 pub fn page(
     headline: &str,
+    figures: &[String],
     command: &str,
     day: &str,
     mut controls: Vec<Control>,
 ) -> Result<String, ReportError> {
-    controls.sort_by_key(|control| control.proven != Some(false));
+    controls.sort_by_key(|control| control.standing != Standing::Failed);
     let page = Page {
         headline,
+        figures,
         command,
         day,
         controls,

@@ -9,9 +9,8 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from timed_run import KITS
-
 from .catalog import Release
+from .timed_run import KITS
 
 # Many of the releases are years old, and do not run on the current Python.
 RELEASES_PYTHON = "3.11"

@@ -5,10 +5,9 @@ import shutil
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from timed_run import FINDING, PASSED, failed_cases, timed_run
-
 from . import REPOSITORY
 from .catalog import Release
+from .timed_run import FINDING, PASSED, failed_cases, timed_run
 
 
 @dataclass(frozen=True)

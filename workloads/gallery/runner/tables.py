@@ -2,9 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from markdown_text import report_link, table
-
 from .catalog import Library, Pair
+from .markdown_text import report_link, table
 from .results import Result
 
 Results = Mapping[str, Result]

@@ -1,4 +1,4 @@
-"""Server bugs that a built-in scenario is about. ../scenarios.toml says which scenario must catch each."""
+"""Server bugs that a built-in scenario is about. ../bugs.toml says which scenario must catch each."""
 
 import asyncio
 import json

@@ -1,5 +1,5 @@
 //! Tests that no check flags behaviour that looks odd but is correct (N1 to N8 in
-//! `scenarios/controls/controls.toml`). Each case comes with the most similar incorrect history.
+//! `workloads/track_record/bugs.toml`). Each case comes with the most similar incorrect history.
 
 use super::script::{Script, fifo, script};
 

@@ -61,6 +61,15 @@ pub struct Planned {
     /// Present if this is a `fencepost test` rather than a scenario.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub test: Option<PlannedTest>,
+    /// All arguments of `fencepost`, if they are given and not derived from the other fields.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub arguments: Vec<String>,
+    /// Further environment variables of `fencepost`, which its local servers inherit.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub variables: BTreeMap<String, String>,
+    /// The lock has a known bug, so the row passes if the run has found it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub must_fail: bool,
 }
 
 /// The arguments that only `fencepost test` has.
@@ -71,9 +80,6 @@ pub struct PlannedTest {
     /// The only case to run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub case: Option<String>,
-    /// The worker has a known bug, so a finding is the expected outcome.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub must_fail: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<String>,
     /// [`Planned::worker`], split into words.
@@ -87,6 +93,10 @@ impl Planned {
 
     /// The arguments of `fencepost` that execute the run, without its output folder.
     pub fn command(&self) -> Vec<String> {
+        if !self.arguments.is_empty() {
+            return self.arguments.clone();
+        }
+
         let mut all = match self.test {
             Some(_) if self.scenario == Self::SERVER_TEST => {
                 vec!["test".into(), "--servers".into()]

@@ -1,4 +1,4 @@
-"""Markdown for the tables of the track record and the gallery."""
+"""Markdown for the tables of the gallery and the benchmark."""
 
 from collections.abc import Iterable, Sequence
 

@@ -1,4 +1,4 @@
-"""Runs one `fencepost` command and measures it. The track record and the gallery both use this module."""
+"""Runs one `fencepost` command and measures it."""
 
 import json
 import os
@@ -11,7 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic
 
-KITS = Path(__file__).resolve().parent.parent / "kits"
+from . import REPOSITORY
+
+KITS = REPOSITORY / "workloads/kits"
 PASSED, FINDING = 0, 1
 
 
@@ -60,10 +62,3 @@ def failed_cases(folder: Path) -> dict[str, str]:
     """The failed cases in a results folder of `fencepost test`, simplest first, each with its violated check."""
     cases = json.loads((folder / "test.json").read_text())["cases"]
     return {case["id"]: case.get("failure", {}).get("check", "") for case in cases if case["status"] == "failed"}
-
-
-def printed_fixes(folder: Path) -> list[str]:
-    """For each finding in a results folder, the name of the fix of its leading case, or an empty string."""
-    fixes = {case["id"]: case.get("fix", "") for case in json.loads((folder / "test.json").read_text())["cases"]}
-    leading = re.findall(r"^### (\S+): ", (folder / "summary.md").read_text(), re.MULTILINE)
-    return [fixes[name] for name in leading]
