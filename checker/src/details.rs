@@ -10,11 +10,12 @@ use crate::fold::{Fault, Grant, GrantId, LeaseBounds, Op, Who};
 use crate::leadership::Leadership;
 
 /// The grants, the operation and the faults of one violation.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Details {
     /// The event at which the history first shows the violation.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub at: Option<Stamp>,
     /// The grants involved. The earlier holder's comes first, and its rival's last.
     pub grants: Vec<GrantRecord>,
@@ -27,6 +28,7 @@ pub struct Details {
     /// For how long each lock of a leader election had two leaders, or none. Only the
     /// `double-holder` check fills this in, and it does so even if it finds no violation.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "serde_json::Value")]
     pub leadership: Vec<Leadership>,
     /// Whether the order of the grants was inferred from their fencing tokens alone. If so, the
     /// real bug may instead be that the service issued the tokens out of order.
@@ -53,7 +55,7 @@ pub struct Details {
 }
 
 /// The time at which a violation was complete, and its lock if it has one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Moment {
     pub time: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -80,7 +82,7 @@ pub struct Step {
 }
 
 /// A part of a run that did not take place.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Untested {
     /// `fault/NAME`, `faults`, `situation/NAME`, `audit`, `connections`, `grants` or `rate`.
     pub name: String,
@@ -97,7 +99,7 @@ impl Untested {
 }
 
 /// The violations of one check that one fault excuses.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Excused {
     pub excuse: Excuse,
     /// Whether a declared weakness allows the excuse, and not the scenario.
@@ -131,20 +133,26 @@ impl Details {
 }
 
 /// A [`Grant`] as it stood when the violation was found.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct GrantRecord {
+    #[schemars(with = "serde_json::Value")]
     pub id: GrantId,
     pub lock: String,
+    #[schemars(with = "serde_json::Value")]
     pub who: Who,
     pub fence: Option<u64>,
     /// The invocation of the acquire.
+    #[schemars(with = "serde_json::Value")]
     pub acquire: Stamp,
     /// The response to the acquire.
+    #[schemars(with = "serde_json::Value")]
     pub granted: Stamp,
     /// The last request whose response shows that the service still knew the grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub upheld: Option<Stamp>,
     /// The bounds on when the lease expires, or `None` if the lock is held until it is released.
+    #[schemars(with = "serde_json::Value")]
     pub lease: Option<LeaseBounds>,
 }
 
@@ -204,14 +212,17 @@ words! {
 }
 
 /// The operation that caused a violation.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Culprit {
     pub role: Role,
+    #[schemars(with = "serde_json::Value")]
     pub who: Who,
     pub fence: Option<u64>,
     /// The invocation. For a renewal that a worker made by itself, the last event before it.
+    #[schemars(with = "serde_json::Value")]
     pub invoke: Stamp,
     /// The completion, or `None` if no response had arrived.
+    #[schemars(with = "serde_json::Value")]
     pub completion: Option<Stamp>,
 }
 
@@ -239,7 +250,7 @@ impl Culprit {
 }
 
 /// A [`Fault`] that began before the violation.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct FaultRecord {
     pub id: String,
     pub name: String,
@@ -247,6 +258,7 @@ pub struct FaultRecord {
     pub workers: Vec<u32>,
     /// Whether it affected the servers or the store, and no worker in particular.
     pub servers: bool,
+    #[schemars(with = "serde_json::Value")]
     pub start: Stamp,
     /// Whether the fault took effect after the violation's first grant was requested, and was not
     /// healed before that acquire returned. Only such a fault can make a server forget the grant.

@@ -14,6 +14,7 @@
 pub mod env;
 pub mod far;
 mod fault;
+pub mod fault_params;
 mod faults;
 pub mod fuse_disk;
 pub mod mend;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -122,8 +123,9 @@ impl From<Target> for String {
 }
 
 /// One target or a list of targets. A list selects their union.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Default, JsonSchema)]
 #[serde(transparent)]
+#[schemars(schema_with = "targets_schema")]
 pub struct Targets(pub Vec<Target>);
 
 impl Targets {
@@ -182,6 +184,10 @@ impl<'de> Visitor<'de> for Words {
         }
         Ok(Targets(all))
     }
+}
+
+fn targets_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "type": ["string", "array"], "items": { "type": "string" } })
 }
 
 /// How many of `n` nodes are a minority: at least one.

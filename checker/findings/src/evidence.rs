@@ -1,4 +1,4 @@
-//! Defines and reads `evidence.json`, which `fencepost test` writes for each case. It lists the
+//! Defines `evidence.json`, which `fencepost test` writes for each case. It lists the
 //! case's actions, each with the record that proves it happened, such as a client's response.
 
 use std::ops::Range;
@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::crash_points::CrashPoint;
 use super::noise::Noise;
-use crate::error::ReportError;
 
 pub const EVIDENCE_FILE: &str = "evidence.json";
 
@@ -59,7 +58,7 @@ pub struct Proof {
     pub text: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Step {
     /// The action, as a sentence without its full stop.
     pub action: String,
@@ -68,6 +67,7 @@ pub struct Step {
     pub began: Option<i64>,
     /// The evidence that the action took place, with `kind`, `time` and `text`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub proof: Option<Proof>,
     /// The trigger that the action adds to ordinary use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -75,6 +75,7 @@ pub struct Step {
     /// The kind of fault that the action of a server case injects, such as `partition`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    #[schemars(with = "serde_json::Value")]
     pub fault: Option<FaultName>,
     /// The time from that fault, or from the end of an outage, to the next grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -128,7 +129,7 @@ pub struct Gap {
     pub reason: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Evidence {
     /// The lease of this attempt, if the lock has one.
     pub lease_ms: Option<u64>,
@@ -136,6 +137,7 @@ pub struct Evidence {
     pub steps: Vec<Step>,
     /// Explains the first step that has no `proof`, with a `reason` in words and a `kind`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub gap: Option<Gap>,
     /// The position in `steps` at which the ending begins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -143,11 +145,9 @@ pub struct Evidence {
     /// The longest stall of a worker or a server, if it exceeded 5% of the lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_ms: Option<u64>,
-    /// That stall counts as the trigger of the case's violation. Only earlier releases set this.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub stall_is_fault: bool,
     /// When and how the process under test ended by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub crash: Option<Proof>,
     /// The last lines that the crashed process printed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -170,11 +170,13 @@ pub struct Evidence {
     /// Present if an action took place, but missed its purpose. For example, the case made many
     /// writes to force a snapshot, and the server took none. It has the same fields as `gap`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub shortfall: Option<Gap>,
     /// The time and the kind of each fault that is no step of the case, such as one with which the
     /// audit changed the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    #[schemars(with = "serde_json::Value")]
     pub audit_faults: Vec<(i64, FaultName)>,
     /// The server cases that ran one after another in this attempt, if there were several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -182,7 +184,7 @@ pub struct Evidence {
 }
 
 /// One server case in a chain of cases that share a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Link {
     /// The name of the case.
     pub case: String,
@@ -228,14 +230,6 @@ impl Gap {
 }
 
 impl Evidence {
-    /// Reads the evidence in a case's folder.
-    ///
-    /// # Errors
-    /// If it is missing or malformed.
-    pub fn read(dir: &Path) -> Result<Evidence, ReportError> {
-        super::json::read(&dir.join(EVIDENCE_FILE))
-    }
-
     /// Saves the evidence in a case's folder.
     ///
     /// # Errors
@@ -264,8 +258,7 @@ impl Evidence {
     /// The trigger of a failure at this time. A later action can have played no part in it.
     pub fn trigger_at(&self, time: i64) -> Trigger {
         let triggers = self.begun_by(time).filter_map(|step| step.trigger);
-        let of_stall = self.stall_is_fault.then_some(Trigger::Fault);
-        (triggers.chain(of_stall).max()).unwrap_or(Trigger::OrdinaryUse)
+        triggers.max().unwrap_or(Trigger::OrdinaryUse)
     }
 
     /// The action of the ending that was under way at this time, unless it is the first probe.

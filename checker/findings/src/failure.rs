@@ -50,7 +50,7 @@ pub fn name_servers(nodes: &[usize], services: &[String]) -> String {
 }
 
 /// The violation that failed a case.
-#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Failure {
     /// The name of the violated check. It can also be `client-crash`, `stale-response` if the
     /// client mistook a late response for the response to its next request, or `stray-requests` if
@@ -82,9 +82,6 @@ pub struct Failure {
     /// True if the lock was held as a semaphore, which may have several holders.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_semaphore: bool,
-    /// True if a stall of the machine triggered the failure. Only earlier releases set this.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub follows_stall: bool,
     /// A trigger that may have occurred by chance. It is `expired-lease` if a stall of the machine
     /// may have let the lease expire, or `fault` if a race or a stall may have delayed a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -119,7 +116,7 @@ pub struct Failure {
 }
 
 /// What the servers went through before a violation. It is empty unless the case tests the servers.
-#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ServerCause {
     /// In a server case, the last crash point before the failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -140,6 +137,7 @@ pub struct ServerCause {
     /// The kinds in `fault` that only the audit injected, to make another server the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    #[schemars(with = "serde_json::Value")]
     pub audit_faults: Vec<FaultName>,
 }
 

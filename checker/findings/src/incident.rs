@@ -13,20 +13,23 @@ use fencepost_history::{FaultKind, FaultName, RunFile, Stamp};
 use serde::{Deserialize, Serialize};
 
 /// The violations of a run that have one symptom, one fingerprint and the same kinds of suspect.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Incident {
     /// The clearest of the violations, in the format of a check's result in `verdict.json`. Its
     /// `count` is the number of all of them.
+    #[schemars(with = "serde_json::Value")]
     pub example: CheckResult,
     /// The faults that could have caused the example, with the likeliest first.
     pub suspects: Vec<Suspect>,
     /// The kinds of all faults on the servers that began before the example, however long before.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    #[schemars(with = "serde_json::Value")]
     pub earlier_kinds: BTreeSet<FaultName>,
     /// If the run's situations showed several bugs, the one to which it belongs: `stale-release`,
     /// `stale-renewal`, `clock`, `client-clock`, `restart` or `interruption`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub mechanism: Option<Mechanism>,
 }
 
@@ -46,12 +49,14 @@ pub enum Mechanism {
 }
 
 /// A fault that could have caused a violation.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Suspect {
     /// Its kind, as a file of known findings names it.
     #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    #[schemars(with = "serde_json::Value")]
     pub kind: FaultName,
     /// The start of its injection, which identifies it in the history.
+    #[schemars(with = "serde_json::Value")]
     pub start: Stamp,
     /// Whether it was active while the violation's grants were at risk, or the service had not
     /// recovered from it by then. Only a violation without grants has other suspects.

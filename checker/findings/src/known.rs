@@ -64,7 +64,7 @@ pub struct KnownFindings {
     pub other_systems: BTreeSet<String>,
 }
 
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
     /// `two-holders`, `stays-taken`, `refused`, `lost`, `late-timeout`, `early-timeout`,

@@ -5,13 +5,15 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Noise {
     /// The `start` and `end` of each period in which the machine was overloaded. `waited` is how
     /// long a worker or a server made no progress.
+    #[schemars(with = "serde_json::Value")]
     pub delays: Vec<Delay>,
     /// The unplanned jumps of the machine's wall clock, each with `time` and `size`.
+    #[schemars(with = "serde_json::Value")]
     pub clock_steps: Vec<ClockStep>,
     /// A call failed because a server had no connection left.
     pub connection_limit: bool,

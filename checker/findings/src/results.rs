@@ -36,7 +36,7 @@ words! {
     }
 }
 
-#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct CaseResult {
     /// The case's name.
     pub id: String,
@@ -66,6 +66,7 @@ pub struct CaseResult {
     /// The stack `frames` and the source `lines` of the code that sent the disturbed request of a
     /// failed case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub source: Option<Source>,
     /// The likely fix, if the symptom in this case points to one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -76,12 +77,15 @@ pub struct CaseResult {
     /// If the case is a known finding or an accepted gap, the `reason` and `link` of the entry
     /// that accepts it. `by_chance` is true if the entry accepts it as a failure by chance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub known: Option<Known>,
     /// With `--repeat`, how often the case ran (`runs`), and how often it failed (`failed`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub repeats: Option<Repeats>,
     /// How many `actions`, `faults` and `probes` provably took place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub evidence: Option<Tally>,
     /// The number of actions in a generated case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,16 +137,18 @@ pub struct Recorded {
     pub requests: Vec<String>,
 }
 
-#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Results {
     /// The version of this format, which is 1.
     pub format: u32,
     /// The command that repeats the test.
     pub command: Vec<String>,
     /// The lock's features, as the survey found them.
+    #[schemars(with = "serde_json::Value")]
     pub lock: Facts,
     /// Present if the worker's own store was tested. Otherwise the store was Fencepost's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "serde_json::Value")]
     pub store: Option<OwnStore>,
     /// The name that the worker gave itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -165,6 +171,7 @@ pub struct Results {
     pub reached: Option<Reached>,
     /// One entry for each lock operation, with its name (`operation`) and the commands that it
     /// sent when undisturbed (`requests`).
+    #[schemars(with = "serde_json::Value")]
     pub operations: Vec<Recorded>,
     /// The result of each case, from the simplest to the most complex.
     pub cases: Vec<CaseResult>,
@@ -200,7 +207,7 @@ pub struct Results {
 }
 
 /// What decides the result of a run, apart from its violations.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct RunSummary {
     /// The outcome that the run would have without its violations.
     pub otherwise: Outcome,
@@ -208,11 +215,12 @@ pub struct RunSummary {
     pub reason: String,
     /// The kinds of fault that took effect.
     #[serde(deserialize_with = "crate::upgrade::fault_names::deserialize")]
+    #[schemars(with = "serde_json::Value")]
     pub faults: BTreeSet<FaultName>,
 }
 
 /// What `fencepost test --servers` has learnt about a service before its cases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct ServerSummary {
     pub nodes: usize,
     /// How long the service granted no lock after a server was isolated, if it failed over.

@@ -27,10 +27,11 @@ pub struct Source {
 }
 
 /// What is known about a call that never returned.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 pub struct Hang {
     /// The code in which the call is stuck. It has no frames if the worker did not report them.
+    #[schemars(with = "serde_json::Value")]
     pub source: Source,
     /// True if the call is looping. The first frame is then one line of its loop.
     pub is_loop: bool,

@@ -48,6 +48,10 @@ pub mod value;
 mod words;
 pub mod write;
 
+// `words!` needs it in crates that do not depend on it.
+#[doc(hidden)]
+pub use schemars;
+
 pub use self::baseline::Baseline;
 pub use self::body::{Body, F};
 pub use self::error::{ReadError, Unread, Warning};

@@ -12,9 +12,10 @@ use fencepost_reports::suite::{CLIENT_CRASH, Failure, STALE_RESPONSE, STRAY_REQU
 use fencepost_systems::refusal::nearest;
 use fencepost_systems::{scenario, system};
 
+use super::list;
 use super::manual::{self, render};
+use super::markdown::{Block, Table};
 use super::process::fail;
-use super::{keys, list};
 
 /// Describe a check, fault, scenario or system, or print a guide
 ///
@@ -89,7 +90,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         let text = describe_symptom(name)
             .or_else(|| describe_case(name))
             .or_else(|| list::describe(name).map(|text| render(&text)))
-            .or_else(|| keys::describe(name, manual::PAGES).map(|text| render(&text)));
+            .or_else(|| manual::describe_key(name).map(|text| render(&text)));
         if let Some(text) = text.filter(|_| args.kind.is_none()) {
             println!("{text}");
             return ExitCode::SUCCESS;
@@ -114,10 +115,10 @@ fn describe_fault(name: &str) -> Option<String> {
     let about = FAULTS.iter().find(|f| f.name == name)?.about;
     let (needs, details) = (
         manual::fault_requirements(name)?,
-        keys::expand(manual::fault_section(name)?),
+        manual::fault_section(name)?,
     );
     Some(render(&format!(
-        "# Fault {name}: {about}\n\n{needs}\n\n{details}\n\
+        "# Fault {name}: {about}\n\n{needs}\n\n{details}\n\n\
          `fencepost explain scenario` describes targets and the rules for all faults."
     )))
 }
@@ -171,28 +172,38 @@ fn describe_symptom(name: &str) -> Option<String> {
 /// word of a test's results, such as `not-reached`.
 fn describe_case(name: &str) -> Option<String> {
     let pages = ["cases", "server-cases", "test", "history-format", "fields"];
-    let pages = Vec::from_iter(pages.into_iter().filter_map(manual::guide));
-    let lines: Vec<&str> = pages.iter().flat_map(|page| page.lines()).collect();
-    let describe = |part: &str| {
-        // The rows of the quorum cases and of the cases of a store give whole names.
-        let names = [
-            format!("`{part}`"),
-            format!("/{part}`"),
-            format!("store/{part}/"),
-        ];
-        let is_in_first_cell = |line: &&str| {
-            let cell = line.strip_prefix('|').and_then(|row| row.split('|').next());
-            cell.is_some_and(|cell| names.iter().any(|name| cell.contains(name)))
-        };
-        let row = lines.iter().position(is_in_first_cell)?;
-        let rule = lines[..row].iter().rposition(|l| l.starts_with("|-"))?;
-        Some([lines[rule - 1], lines[rule], lines[row], ""].join("\n"))
-    };
+    let pages = pages.into_iter().filter_map(manual::page);
+    let tables = Vec::from_iter(pages.flat_map(manual::tables));
+
     let is_request = |part: &&str| *part == "N" || part.parse::<u32>().is_ok();
-    let parts = name.split('/').filter(|part| !is_request(part));
-    let tables = parts.map(describe).collect::<Option<Vec<_>>>()?.join("\n");
+    let mut blocks = Vec::new();
+    for part in name.split('/').filter(|part| !is_request(part)) {
+        let row = tables.iter().find_map(|table| row_of_part(table, part))?;
+        blocks.push(Block::Table(row));
+    }
+    if blocks.is_empty() {
+        return None;
+    }
+
     let more = "`fencepost explain cases` describes all cases, and `fencepost explain test` their results.";
-    (!tables.is_empty()).then(|| render(&format!("{tables}\n{more}")))
+    blocks.push(Block::Paragraph(more.into()));
+    Some(manual::render_blocks(&blocks))
+}
+
+/// The table with only the row that describes this part of a case's name, if it has one.
+fn row_of_part(table: &Table, part: &str) -> Option<Table> {
+    // The rows of the quorum cases and of the cases of a store give whole names.
+    let names = [
+        format!("`{part}`"),
+        format!("/{part}`"),
+        format!("store/{part}/"),
+    ];
+    let has_name = |cell: &String| names.iter().any(|name| cell.contains(name));
+    let row = (table.rows.iter()).find(|row| row.first().is_some_and(has_name))?;
+    Some(Table {
+        header: table.header.clone(),
+        rows: vec![row.clone()],
+    })
 }
 
 /// The error for an unknown name. It suggests a close spelling and the names that contain it.

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ),
     ("Compare locks", &["review", "matrix", "risk", "bench"]),
     ("Search for bugs", &["hunt", "shrink", "worker-check"]),
-    ("Look things up", &["list", "man"]),
+    ("Look things up", &["list", "schema", "man"]),
     (
         "Set up this machine",
         &["doctor", "selftest", "images", "heal", "completions"],

@@ -35,6 +35,9 @@ use super::process::fail;
 /// acquire, renew and release with calls to your own lock. In a Python, Maven, Gradle, Go or Node
 /// project, the worker can import your code.
 ///
+/// The gate file and the system file name a JSON Schema, which this writes beside them for your
+/// editor.
+///
 /// A second call adds what is missing, and never replaces a file that you have changed.
 ///
 /// With --store, this also writes lock-test/fenced_store.py, a store that rejects old fencing

@@ -1,10 +1,8 @@
-//! The pages of the manual that are embedded in the binary, and their layout on a terminal.
+//! The pages of the manual that are embedded in the binary, and the lookups in them.
 
-use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use comfy_table::{ContentArrangement, Table};
-use textwrap::{Options, WordSplitter};
+use pulldown_cmark::HeadingLevel;
 
-use super::keys;
+use super::markdown::{self, Block, Table};
 
 macro_rules! pages {
     ($($folder:literal / $name:literal,)*) => {
@@ -74,121 +72,89 @@ pub(super) fn page(name: &str) -> Option<&'static str> {
     found.map(|(_, markdown)| *markdown)
 }
 
-/// The page or the section with this name, with its generated tables.
+/// The page or the section with this name.
 pub(super) fn guide(name: &str) -> Option<String> {
     if let Some(markdown) = page(name) {
-        return Some(keys::expand(markdown));
+        return Some(markdown.into());
     }
 
     let (_, parent, heading) = SECTIONS.iter().find(|(section, ..)| *section == name)?;
-    let (_, rest) = page(parent)?.split_once(&format!("\n## {heading}\n"))?;
-    let body = keys::expand(rest.split("\n## ").next()?);
+    let sections = markdown::sections(page(parent)?, HeadingLevel::H2);
+    let body = sections.iter().find(|s| s.title == *heading)?.body;
     Some(format!(
-        "# {heading}\n{body}\n`fencepost explain {parent}` prints the whole page."
+        "# {heading}\n\n{body}\n\n`fencepost explain {parent}` prints the whole page."
     ))
 }
 
 /// The text under the `###` heading that names this fault. One heading may name several faults.
 pub(super) fn fault_section(name: &str) -> Option<&'static str> {
-    page("faults")?.split("\n### ").skip(1).find_map(|section| {
-        let (heading, body) = section.split_once('\n')?;
-        let body = body.split("\n## ").next()?.trim();
-        heading.split(", ").any(|n| n == name).then_some(body)
-    })
+    let sections = markdown::sections(page("faults")?, HeadingLevel::H3);
+    let mut sections = sections.into_iter();
+    let found = sections.find(|section| section.title.split(", ").any(|fault| fault == name));
+    found.map(|section| section.body)
 }
 
 /// How this fault is verified and what it requires, from the table of all faults.
 pub(super) fn fault_requirements(name: &str) -> Option<String> {
-    let start = format!("| `{name}` |");
-    let row = page("faults")?.lines().find(|l| l.starts_with(&start))?;
-    let [_, _, verified_by, requires] = &cells(row)[..] else {
-        return None;
-    };
-    Some(format!(
-        "Requires: {requires}.\n\nVerified by: {verified_by}."
-    ))
+    let code = format!("`{name}`");
+    let mut rows = tables(page("faults")?).flat_map(|table| table.rows);
+    rows.find_map(|row| match &row[..] {
+        [fault, _, verified_by, requires] if *fault == code => Some(format!(
+            "Requires: {requires}.\n\nVerified by: {verified_by}."
+        )),
+        _ => None,
+    })
 }
 
-/// Wraps paragraphs and lists, aligns tables, and leaves code as it is so that it can be copied.
-pub(super) fn render(markdown: &str) -> String {
-    let width = Table::new().width().unwrap_or(DEFAULT_WIDTH);
-    render_at(markdown, width.min(2 * DEFAULT_WIDTH))
-}
-
-fn render_at(markdown: &str, width: u16) -> String {
-    let mut out = Vec::new();
-    let mut lines = markdown.lines().peekable();
-    while let Some(line) = lines.next() {
-        if line.starts_with("```") {
-            let code = lines.by_ref().take_while(|l| !l.starts_with("```"));
-            out.extend(code.map(|l| format!("    {l}")));
-        } else if line.is_empty() || line.starts_with("    ") {
-            out.push(line.to_owned());
-        } else if line.starts_with("<!--") {
-            lines.next_if(|l| l.is_empty());
-        } else if line.starts_with('|') {
-            let mut table = Table::new();
-            table
-                .load_style(UTF8_HORIZONTAL_ONLY)
-                .set_header(cells(line));
-            lines.next_if(|l| l.chars().all(|c| "|-: ".contains(c)) && !l.is_empty());
-            while let Some(row) = lines.next_if(|l| l.starts_with('|')) {
-                table.add_row(cells(row));
+/// The meaning of each TOML key with this name, with the page that lists it.
+pub(super) fn describe_key(name: &str) -> Option<String> {
+    let code = format!("`{name}`");
+    let mut found = Vec::new();
+    for (page, markdown) in PAGES.iter().filter(|(_, text)| text.contains(&code)) {
+        let of_keys = tables(markdown).filter(|table| table.header == ["key", "meaning"]);
+        for row in of_keys.flat_map(|table| table.rows) {
+            if let [key, meaning] = &row[..]
+                && *key == code
+            {
+                found.push(format!(
+                    "{name} (see `fencepost explain {page}`): {meaning}"
+                ));
             }
-            out.push(fit(table, width));
-        } else {
-            let mut paragraph = line.to_owned();
-            while let Some(next) = lines.next_if(|l| continues_paragraph(l)) {
-                paragraph = format!("{paragraph} {}", next.trim());
-            }
-            let options = Options::new(width.into()).word_splitter(WordSplitter::NoHyphenation);
-            out.push(textwrap::fill(&unlink(&paragraph), options));
         }
     }
-    out.join("\n")
+    (!found.is_empty()).then(|| found.join("\n\n"))
 }
 
-fn fit(mut table: Table, width: u16) -> String {
-    table.set_content_arrangement(ContentArrangement::Dynamic);
-    table.set_width(width).trim_fmt()
+pub(super) fn tables(markdown: &str) -> impl Iterator<Item = Table> {
+    let blocks = markdown::blocks(markdown, link_text);
+    blocks.into_iter().filter_map(|block| match block {
+        Block::Table(table) => Some(table),
+        _ => None,
+    })
 }
 
-fn continues_paragraph(line: &str) -> bool {
-    let numbered = line.split_once(". ");
-    let numbered = numbered.is_some_and(|(n, _)| n.parse::<u8>().is_ok());
-    let starts_block = ["- ", "|", "```"].iter().any(|s| line.starts_with(s));
-    !(line.is_empty() || numbered || starts_block)
+/// Lays out Markdown for the terminal.
+pub(super) fn render(markdown: &str) -> String {
+    render_blocks(&markdown::blocks(markdown, link_text))
 }
 
-fn cells(row: &str) -> Vec<String> {
-    // An escaped bar is part of its cell.
-    let row = row.trim().replace("\\|", "\0");
-    let cells = row.trim_matches('|').split('|');
-    cells.map(|c| unlink(c.trim()).replace('\0', "|")).collect()
+pub(super) fn render_blocks(blocks: &[Block]) -> String {
+    let width = comfy_table::Table::new().width().unwrap_or(DEFAULT_WIDTH);
+    markdown::lay_out(blocks, width.min(2 * DEFAULT_WIDTH))
 }
 
-/// Replaces each link with its text. A URL, the name of an embedded page, or a path in the
-/// repository follows the text.
-fn unlink(text: &str) -> String {
-    let (mut out, mut rest) = (String::new(), text);
-    while let Some((before, after)) = rest.split_once("](")
-        && let Some((plain, label)) = before.rsplit_once('[')
-        && let Some((target, tail)) = after.split_once(')')
-    {
-        let file = target.rsplit('/').next().unwrap_or(target);
-        let embedded = file.split_once(".md").filter(|(n, _)| page(n).is_some());
-        let path = target.trim_start_matches("../");
-        out += plain;
-        out += &match embedded {
-            _ if target.contains("://") => format!("{label} ({target})"),
-            Some((name, _)) if label == file => format!("`fencepost explain {name}`"),
-            Some((name, _)) => format!("{label} (`fencepost explain {name}`)"),
-            None if target.starts_with('#') || label.contains(path) => label.to_owned(),
-            None => format!("{label} ({path})"),
-        };
-        rest = tail;
+/// A link's label, followed by a URL, the name of an embedded page, or a path in the repository.
+fn link_text(label: &str, target: &str) -> String {
+    let file = target.rsplit('/').next().unwrap_or(target);
+    let embedded = file.split_once(".md").filter(|(n, _)| page(n).is_some());
+    let path = target.trim_start_matches("../");
+    match embedded {
+        _ if target.contains("://") => format!("{label} ({target})"),
+        Some((name, _)) if label == file => format!("`fencepost explain {name}`"),
+        Some((name, _)) => format!("{label} (`fencepost explain {name}`)"),
+        None if target.starts_with('#') || label.contains(path) => label.to_owned(),
+        None => format!("{label} ({path})"),
     }
-    out + rest
 }
 
 #[cfg(test)]
@@ -206,32 +172,13 @@ mod tests {
     }
 
     #[test]
-    fn prose_is_wrapped_and_code_is_not() {
-        let markdown =
-            "one two\nthree four five\n\n- a\n  b\n- c\n\n```sh\na long command to copy\n```";
-        assert_eq!(
-            render_at(markdown, 15),
-            "one two three\nfour five\n\n- a b\n- c\n\n    a long command to copy"
-        );
-    }
-
-    #[test]
     fn a_link_becomes_something_that_a_terminal_user_can_follow() {
+        let links = "[a](../guides/ci.md#x), [ci.md](ci.md), [b](#b), [c](https://c.org/ci.md), \
+                     [d](../../kits/d.py), [`kits/`](../../kits)";
         assert_eq!(
-            unlink("[a](../guides/ci.md#x), [ci.md](ci.md), [b](#b), [c](https://c.org/ci.md)"),
-            "a (`fencepost explain ci`), `fencepost explain ci`, b, c (https://c.org/ci.md)"
+            markdown::lay_out(&markdown::blocks(links, link_text), 200),
+            "a (`fencepost explain ci`), `fencepost explain ci`, b, c (https://c.org/ci.md), \
+             d (kits/d.py), `kits/`"
         );
-        assert_eq!(
-            unlink("[d](../../kits/d.py), [`kits/`](../../kits)"),
-            "d (kits/d.py), `kits/`"
-        );
-    }
-
-    #[test]
-    fn the_rule_under_a_header_is_not_a_row() {
-        for rule in ["|---|---|", "| --- | --- |", "|:--|--:|"] {
-            let table = render_at(&format!("| a | b |\n{rule}\n| 1 | 2 |"), 40);
-            assert!(table.contains('1') && !table.contains("--"), "{table}");
-        }
     }
 }

@@ -11,14 +11,16 @@ mod compare;
 mod doctor;
 mod explain;
 mod explored;
+#[cfg(test)]
+mod generated;
 mod heal;
 mod help;
 mod hunt;
 mod images;
 mod init;
-mod keys;
 mod list;
 mod manual;
+mod markdown;
 mod matrix;
 mod packages;
 mod parts;
@@ -28,6 +30,7 @@ mod report;
 mod review;
 mod risk;
 mod run;
+mod schema;
 mod selftest;
 mod serve;
 mod shell;
@@ -67,6 +70,7 @@ enum Cmd {
     Serve(serve::Args),
     List(list::Args),
     Explain(explain::Args),
+    Schema(schema::Args),
     Matrix(matrix::Args),
     Review(review::Args),
     Ci(ci::Args),
@@ -210,6 +214,7 @@ fn execute() -> Exit {
         Cmd::Serve(args) => serve::main(&args),
         Cmd::List(args) => Ok(list::main(&args)),
         Cmd::Explain(args) => Ok(explain::main(&args)),
+        Cmd::Schema(args) => Ok(schema::main(&args)),
         Cmd::Matrix(args) => matrix::main(&args),
         Cmd::Review(args) => review::main(&args),
         Cmd::Ci(args) => ci::main(&args),

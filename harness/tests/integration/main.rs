@@ -34,6 +34,7 @@ mod patterns;
 mod reexec;
 mod released;
 mod schedules;
+mod schemas;
 mod secrets;
 mod selftest;
 mod servers;

@@ -30,10 +30,11 @@ const WAIT: Duration = Duration::from_secs(3);
 /// Patching or reading a process stops it. If that takes longer than this, the receipt says so.
 const NOTABLE_STALL: Duration = Duration::from_millis(250);
 
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Clock {
+pub struct Clock {
     /// The clock to skew: `wall` (default), `monotonic` or `both`.
+    #[schemars(with = "serde_json::Value")]
     clock: Which,
     /// The offset in seconds. A negative offset sets the clock back, but the clock never reads
     /// less than zero.

@@ -54,10 +54,11 @@ pub(crate) struct ConnectionClose {
     rule: Rule,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-struct Params {
+pub struct Params {
     /// The fault closes the connections between the targets and these processes.
+    #[schemars(with = "serde_json::Value")]
     from: From,
     /// Closes each new connection this long after it was opened, up to 5,000 ms. Existing
     /// connections are closed this long after the fault starts.
@@ -67,10 +68,12 @@ struct Params {
     after_bytes: Option<u32>,
     /// Which bytes count towards `after_bytes`: `in` (to the target, the default), `out`, or
     /// `both` for whichever direction reaches the limit first.
+    #[schemars(with = "serde_json::Value")]
     direction: Option<Direction>,
     /// `reset` (default) resets both ends. `slow` resets the peer first and the target `delay_ms`
     /// later, and drops the target's packets in between. `half-open` resets only the peer, and
     /// drops whatever the target sends on the connection until the fault is healed.
+    #[schemars(with = "serde_json::Value")]
     how: How,
     /// For a slow close, how much later than the peer the target gets its reset, up to 5,000 ms.
     delay_ms: Option<u64>,

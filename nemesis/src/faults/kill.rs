@@ -24,13 +24,15 @@ pub(crate) const ABOUT: &str =
 
 const POLL: Duration = Duration::from_millis(2);
 
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Kill {
+pub struct Kill {
     /// The data with which the target restarts: `kept` (default), `wiped`, or `snapshot` for the
     /// copy made by an earlier `snapshot` fault.
+    #[schemars(with = "serde_json::Value")]
     data: Data,
     /// The signal that ends the processes: `kill` (default) or `term`.
+    #[schemars(with = "serde_json::Value")]
     signal: How,
     /// If true, healing does not restart the target.
     stay_down: bool,

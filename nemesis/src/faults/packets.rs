@@ -38,14 +38,16 @@ const FEW: u32 = 20;
 /// Time to take the baseline measurements and to read the existing firewall rules.
 const LEAD: Duration = Duration::from_millis(150);
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Packets {
+pub struct Packets {
     /// The fault affects the links between the targets and these processes: `nodes`, `workers` or
     /// `all` (default).
+    #[schemars(with = "serde_json::Value")]
     from: From,
     /// Which packets are affected: `out` (default) for those that leave the targets, `in` for
     /// those that come to them, or `both`.
+    #[schemars(with = "serde_json::Value")]
     direction: Direction,
     /// If true, links between the targets are not affected.
     together: bool,

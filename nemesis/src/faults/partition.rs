@@ -35,21 +35,25 @@ pub(crate) const ABOUT: &str = "block traffic between servers, or between worker
 /// Time to probe the healthy links and to read the existing firewall rules.
 const LEAD: Duration = Duration::from_millis(100);
 
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Partition {
+pub struct Partition {
     /// `isolate` (default) separates the targets, as a group, from the processes that `from`
     /// selects. `halves` splits the targets into two random halves. `bridge` splits them into two
     /// groups, with one node that can reach both. `majorities-ring` lets each node reach a
     /// different majority, and needs at least four nodes.
+    #[schemars(with = "serde_json::Value")]
     shape: Shape,
     /// The processes from which `isolate` separates the targets: `nodes` (default), `workers` or
     /// `all`.
+    #[schemars(with = "serde_json::Value")]
     from: From,
     /// Which packets are blocked: `both` (default), `in` (packets to the targets) or `out`
     /// (packets from the targets).
+    #[schemars(with = "serde_json::Value")]
     direction: Direction,
     /// `drop` (default) to drop packets silently, or `reset` to answer TCP packets with RST.
+    #[schemars(with = "serde_json::Value")]
     how: How,
 }
 

@@ -13,9 +13,9 @@ use crate::net::packet::{Packet, Segment};
 use crate::net::queue::{Fate, Policy};
 
 /// The traffic shaping settings. If all are zero, packets are not affected.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Shape {
+pub struct Shape {
     /// Every packet waits this long.
     pub delay_ms: f64,
     /// The delay varies uniformly by up to this much in either direction. Packets keep their

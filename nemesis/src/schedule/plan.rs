@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -18,7 +19,7 @@ use crate::target::Targets;
 ///
 /// `fault` (with `target` and `params`) or `mix` says what to inject, and `with` adds simultaneous
 /// faults. `at`, `calm` or `on` says when. `for`, `until` and `at_most` say for how long.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
     /// The name of the fault, from `fencepost list faults`.
@@ -75,7 +76,7 @@ pub struct Plan {
 }
 
 /// One fault of `with`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Piece {
     pub fault: String,
@@ -85,7 +86,7 @@ pub struct Piece {
 }
 
 /// One fault of `mix`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Choice {
     pub fault: String,
@@ -103,7 +104,7 @@ fn one() -> u32 {
 }
 
 /// Selects the events that trigger a fault. An absent filter matches everything.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct On {
     /// The event that starts the fault: `acquire`, `queued`, `grant`, `renew`, `read`, `write`,
@@ -153,7 +154,7 @@ impl On {
 }
 
 /// What ends a fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Until {
     /// A worker that is not a target has been granted the lock since the fault took effect.

@@ -5,12 +5,13 @@
 use std::time::Duration;
 
 use fencepost_history::Serves;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::span::Span;
 
 /// `true`, a share from 0 to 1, or `"within 3s"`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "Written", into = "Written")]
 pub enum Demand {
     /// Once the fault is active, the service responds to all requests, apart from a brief
@@ -40,7 +41,7 @@ impl Demand {
     }
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(
     untagged,
     expecting = "`serves` must be true, a fraction above 0 and at most 1, or a time such as \"within 3s\""

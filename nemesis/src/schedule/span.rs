@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use fencepost_history::units::{self, DurationText};
 use rand::{Rng, RngExt};
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// A duration, which may be relative to the run's TTL or drawn from a range.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(into = "String")]
+#[schemars(with = "String")]
 pub enum Span {
     Fixed(Duration),
     /// Multiples of the run's TTL.

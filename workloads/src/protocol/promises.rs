@@ -6,10 +6,11 @@ use std::time::Duration;
 use fencepost_history::run::Facts;
 use fencepost_history::units::optional_duration;
 use humantime_serde::serialize;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Every field is optional. An omitted one keeps the value of the facts that these override.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Promises {
     /// A grant expires after a time unless it is renewed.
@@ -33,14 +34,17 @@ pub struct Promises {
     /// How early the service may end a lease because of its clock's resolution.
     #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     pub granularity: Option<Duration>,
     /// The shortest lease that the service grants.
     #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     pub min_ttl: Option<Duration>,
     /// How long a lock stays unavailable after the lease of a failed holder has expired.
     #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     pub lock_delay: Option<Duration>,
     /// A hold ends with the connection that took it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,6 +52,7 @@ pub struct Promises {
     /// The server ends a session that is idle for this long.
     #[serde(deserialize_with = "optional_duration", serialize_with = "serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     pub idle_limit: Option<Duration>,
     /// Acknowledged operations survive a server crash.
     #[serde(skip_serializing_if = "Option::is_none")]

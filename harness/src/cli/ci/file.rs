@@ -11,6 +11,7 @@ use fencepost_reports::limits::Limit;
 use fencepost_suite::Selection;
 use fencepost_systems::scenario::{self, HostKind};
 use fencepost_testbed::worker::launch;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
@@ -18,7 +19,7 @@ use crate::batch::variables::with_variables;
 use crate::batch::{self, Planned, named, test};
 use crate::cli::arguments;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Gate {
     /// A shell command that runs before the first run, for example to compile your worker. If it
@@ -28,6 +29,7 @@ pub(crate) struct Gate {
     /// The gate starts no further run after this much time. If a run is left out for that reason,
     /// the exit code is 5.
     #[serde(default, deserialize_with = "budget")]
+    #[schemars(with = "Option<String>")]
     pub budget: Option<Duration>,
     /// How many runs execute at once. Use 1 if you have latency thresholds, because concurrent
     /// runs slow each other down. Default: 1.
@@ -46,7 +48,7 @@ pub(crate) struct Gate {
 }
 
 /// A `[[runs]]` table, which combines each of its scenarios, systems, workers and seeds.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Runs {
     /// What to run. Each entry is a name from `fencepost list scenarios`, the path of a scenario
@@ -71,6 +73,7 @@ pub(crate) struct Runs {
     seed: Option<u64>,
     /// `test-servers` only: how long the test searches for bugs.
     #[serde(default, deserialize_with = "budget")]
+    #[schemars(with = "Option<String>")]
     budget: Option<Duration>,
     /// Where the servers run: `local`, `docker` or `swarm`. Only scenarios can use `swarm`.
     /// Default: as in the scenario; `local` for a test.
@@ -87,6 +90,7 @@ pub(crate) struct Runs {
     duration: Option<Span>,
     /// Scenarios only: thresholds that every run must meet.
     #[serde(default)]
+    #[schemars(with = "Vec<String>")]
     limits: Vec<Limit>,
     /// Tests only: the length of the lease that clients request, such as `"2s"`. Default: as in
     /// `fencepost test`.

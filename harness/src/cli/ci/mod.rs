@@ -1,6 +1,6 @@
 //! `fencepost ci`: runs the tests and scenarios of a gate file, and reports one result.
 
-mod file;
+pub(super) mod file;
 mod github;
 
 use std::collections::BTreeSet;

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use fencepost_systems::system::{Proposal, compose_files, propose};
 
 use super::error::InitError;
-use super::project::project;
+use super::project::{project, schema_of};
 use super::templates::{FOLDER, Files, GATE, SYSTEM_FILE, WORKFLOW, template};
 use super::toolchain::Toolchain;
+use crate::cli::schema::FileKind;
 
 pub(super) struct Compose {
     paths: Vec<PathBuf>,
@@ -72,6 +73,7 @@ impl Compose {
             None => "compose-worker.toml",
         };
         files.push((SYSTEM_FILE.into(), self.fill(system, toolchain)));
+        files.push(schema_of(FileKind::System));
         Ok(files)
     }
 

@@ -1,12 +1,13 @@
 //! Fills in the templates of a project that tests a lock client.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::error::InitError;
 use super::store::Store;
 use super::templates::{FOLDER, Files, GATE, SYSTEM_FILE, WORKFLOW, template, templates_in};
 use super::toolchain::Toolchain;
+use crate::cli::schema::FileKind;
 
 /// The worker and its kit, and a gate and a workflow that test it on `system`.
 pub(super) fn project(
@@ -55,11 +56,17 @@ pub(super) fn project(
             .replace("@VERSION@", env!("CARGO_PKG_VERSION"));
         files.push((path, text));
     }
+    files.push(schema_of(FileKind::Gate));
 
     if let Some(store) = store {
         store.add_to(&mut files, toolchain, system);
     }
     Ok(files)
+}
+
+/// The schema to which the first line of a template points an editor.
+pub(super) fn schema_of(kind: FileKind) -> (PathBuf, String) {
+    (kind.schema_file().into(), kind.schema())
 }
 
 /// The steps that install the servers, the language, the project's dependencies and the store's

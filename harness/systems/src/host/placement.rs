@@ -1,6 +1,7 @@
 //! Decides on which machine of a swarm each node and worker runs. It follows the scenario's
 //! `[placement]` table, and by default uses all machines in turn.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::error::HostError;
@@ -8,14 +9,14 @@ use super::id::UnitId;
 
 /// A scenario's `[placement]` table, which assigns nodes and workers to a swarm's Docker engines.
 /// Each list is used round-robin, and an empty list means all engines.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Placement {
     nodes: Vec<Named>,
     workers: Vec<Named>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(
     untagged,
     expecting = "an engine must be given as its number or its host name"

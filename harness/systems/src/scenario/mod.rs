@@ -20,4 +20,4 @@ pub use self::builtin::{builtin, builtins};
 pub use self::parse::{ScenarioError, find, parse, validate};
 pub use self::purpose::Purpose;
 pub use self::times::absolute_time;
-pub use self::types::{Kind, Scenario, longest};
+pub use self::types::{Allow, Kind, Lease, Load, Scenario, Store, StoryTable, longest};

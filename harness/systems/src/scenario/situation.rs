@@ -6,13 +6,14 @@ use std::str::FromStr;
 
 use fencepost_nemesis::Targets;
 use fencepost_nemesis::schedule::{Plan, Span};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// The worker whose writes can be stopped between their requests.
 pub const WATCHED_WORKER: usize = 0;
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Situation {
     pub name: String,
@@ -30,7 +31,7 @@ pub struct Situation {
 }
 
 /// A way to use a lock that only some locks offer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Feature {
     Shared,
@@ -55,7 +56,7 @@ impl Situation {
 }
 
 /// One step of a situation. Each step begins when the one before it has its evidence.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Step {
     /// Tries the lock until it is granted.
@@ -187,7 +188,9 @@ pub enum Step {
 
 /// One of the clients that a worker keeps for situations. A scenario writes client 0 of worker 3 as
 /// `"3/0"`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(try_from = "String", into = "String")]
 pub struct Client {
     pub worker: u32,

@@ -9,6 +9,7 @@ use fencepost_history::{Expected, HostKind, Mode, Workload};
 use fencepost_nemesis::schedule::{Plan, Span};
 use fencepost_workloads::protocol::Promises;
 use fencepost_workloads::stores::witness;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::situation::Situation;
@@ -19,7 +20,7 @@ use crate::system::{self, Which};
 ///
 /// A gate compares a hash of the serialised scenario with that of its baseline, so a new field must
 /// be skipped while it has its default.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scenario {
     /// The name of the run, on one line. If it is empty, the run has the name of the file.
@@ -83,11 +84,12 @@ pub struct Scenario {
     /// The expected result of each check: `holds` (the check passes), `violated`, `not-violated`
     /// or `any`. The run's outcome depends on whether the results match. Default: `{}`.
     #[serde(deserialize_with = "expect")]
+    #[schemars(with = "BTreeMap<String, Expectation>")]
     pub expect: BTreeMap<String, Expected>,
     pub allow: Allow,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Lease {
     /// The requested lease; the service may grant a longer one. Default: `"2s"`.
@@ -95,7 +97,7 @@ pub struct Lease {
 }
 
 /// The background load. Lock cycles start at a fixed rate, however slowly the service responds.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Load {
     /// The number of cycles started per second; the rate does not drop if the service responds
@@ -131,7 +133,7 @@ pub struct Load {
     pub long_names: u32,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Store {
     /// The resource that the locks protect (`fencepost list stores`). Default: `"witness"`.
@@ -161,7 +163,7 @@ pub struct Store {
 }
 
 /// One kind of cycle in `load.mix`. Settings that are `None` come from the scenario.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Kind {
     /// How often this kind is picked, relative to the other kinds. Default: `1`.
@@ -204,7 +206,7 @@ impl Default for Kind {
 }
 
 /// The `[story]` table: extra clients that compete for one lock, so that a takeover is certain.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoryTable {
     /// The name of the lock; if it is empty, these clients do not run. Default: `""`.
@@ -228,7 +230,7 @@ pub struct StoryTable {
 }
 
 /// The thresholds of the liveness and coverage checks.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allow {
     /// A dead holder's lock must be freed within (lease + lock-delay) × this factor. For example,
@@ -401,25 +403,27 @@ pub fn longest(span: &Span, ttl: Duration) -> Duration {
     }
 }
 
+/// The expected result of a check, or the results of the classes of its violations.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged)]
+enum Expectation {
+    Flat(Expected),
+    Nested(BTreeMap<String, Expected>),
+}
+
 /// Deserializes `[expect]`. TOML reads `double-holder.limit = "violated"` as a nested table, so
 /// this flattens the names.
 fn expect<'de, D: Deserializer<'de>>(d: D) -> Result<BTreeMap<String, Expected>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Entry {
-        Flat(Expected),
-        Nested(BTreeMap<String, Expected>),
-    }
     let mut flat = BTreeMap::new();
     for (name, entry) in BTreeMap::<String, toml::Value>::deserialize(d)? {
-        let entry: Entry = entry.try_into().map_err(|_| {
+        let entry: Expectation = entry.try_into().map_err(|_| {
             serde::de::Error::custom(format!(
                 "`expect.{name}` must be \"holds\", \"violated\", \"any\" or \"not-violated\""
             ))
         })?;
         match entry {
-            Entry::Flat(e) => drop(flat.insert(name, e)),
-            Entry::Nested(inner) => {
+            Expectation::Flat(e) => drop(flat.insert(name, e)),
+            Expectation::Nested(inner) => {
                 flat.extend(inner.into_iter().map(|(k, e)| (format!("{name}.{k}"), e)))
             }
         }

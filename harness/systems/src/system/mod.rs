@@ -40,7 +40,8 @@ pub(crate) use self::api::{addr, client_params, odd, params, servers, until_read
 pub use self::common::is_of_disk;
 pub use self::described::fill::{fill, names as placeholders};
 pub use self::described::{
-    Definition, Origin, Promises, Proposal, compose_files, find_compose, propose, worker_line,
+    Definition, Hooks, Node, Origin, Promises, Proposal, compose_files, find_compose, propose,
+    worker_line,
 };
 pub use self::effect::{Usage, misspelt_parameter};
 pub use self::files::names as defined_in_files;

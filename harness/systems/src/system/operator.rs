@@ -11,6 +11,7 @@ use fencepost_workloads::RedisLink;
 use fencepost_workloads::protocol::SystemConf;
 use raftlock_client::Api;
 use redis::{Cmd, FromRedisValue};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zookeeper_client::Client;
@@ -33,7 +34,7 @@ pub enum Intervention {
 }
 
 /// The protocol of a service for which an operator is built in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
     Redis,

@@ -5,6 +5,7 @@ use std::path::Path;
 use fencepost_checker::verdict::Step;
 use fencepost_findings::Hang;
 use fencepost_history::{saved, words};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ReportError;
@@ -46,7 +47,7 @@ words! {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TraceLine {
     /// Nanoseconds since the case began, as in its history.
     pub time: i64,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fencepost_reports::words::clip;
 use fencepost_secrets::passwords::mask;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{self, MapAccess, SeqAccess, Visitor, value};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -23,7 +24,8 @@ const MAX_LOGGED: usize = 10_000;
 pub(super) type Outcome = Result<String, String>;
 
 /// A command, as a list of words. `["a", "b"]` is short for `{ run = ["a", "b"] }`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(schema_with = "command_schema")]
 pub struct Command {
     pub run: Vec<String>,
     pub on: Place,
@@ -33,7 +35,7 @@ pub struct Command {
     pub within: Duration,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Place {
     /// The command runs with the server's network, files and programs.
@@ -56,8 +58,9 @@ impl fmt::Display for Place {
     }
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "CommandTable")]
 struct Table {
     #[serde(default)]
     run: Vec<String>,
@@ -73,6 +76,7 @@ struct Table {
         default,
         deserialize_with = "fencepost_history::units::optional_duration"
     )]
+    #[schemars(with = "Option<String>")]
     within: Option<Duration>,
 }
 
@@ -120,6 +124,12 @@ impl TryFrom<Table> for Command {
     }
 }
 
+fn command_schema(generator: &mut SchemaGenerator) -> Schema {
+    let words = generator.subschema_for::<Vec<String>>();
+    let table = generator.subschema_for::<Table>();
+    json_schema!({ "anyOf": [words, table] })
+}
+
 impl<'de> Deserialize<'de> for Command {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         struct Either;
@@ -149,7 +159,7 @@ impl<'de> Deserialize<'de> for Command {
 
 /// The conditions under which a node is ready. All that are set must hold. If none is set, its port
 /// only has to accept a connection.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Ready {
     /// A URL, or a path at the node's port, that must return 2xx.
@@ -167,6 +177,7 @@ pub struct Ready {
     #[serde(deserialize_with = "fencepost_history::units::optional_duration")]
     #[serde(serialize_with = "humantime_serde::serialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     pub recovery: Option<Duration>,
 }
 

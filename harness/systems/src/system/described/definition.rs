@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use fencepost_nemesis::env::Deed;
 use fencepost_workloads::protocol::Promises;
+use schemars::JsonSchema;
 use serde::de::value::SeqAccessDeserializer;
 use serde::de::{self, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -20,7 +21,7 @@ use crate::system::Params;
 
 /// The definition of a lock service. Every key has a default, except `program` and
 /// `promises.lease`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Definition {
     /// The system's name, which `fencepost list` and the reports show. Default: the file's name.
@@ -130,11 +131,12 @@ impl Origin {
 }
 
 /// The number of identical nodes, or a table for each node.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum Nodes {
     /// `nodes` is not set. There are as many nodes as in the `like` system, or else one.
     #[default]
+    #[schemars(skip)]
     Unset,
     Count(usize),
     Each(Vec<Node>),
@@ -169,7 +171,7 @@ impl<'de> Deserialize<'de> for Nodes {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Node {
     /// A label for the node, such as `"etcd"`. It becomes part of the node's name, and appears in
@@ -212,7 +214,7 @@ pub struct Node {
 }
 
 /// The user that runs a server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(
     rename_all = "lowercase",
     expecting = "`user` must be \"root\", \"nobody\", a numeric user ID or \"UID:GID\""
@@ -229,7 +231,7 @@ pub enum User {
 }
 
 /// A command that runs before a node's first start.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct First {
     pub run: Vec<String>,
@@ -238,7 +240,7 @@ pub struct First {
 }
 
 /// The commands through which a run sets up, queries and disturbs a service.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Hooks {
     /// Runs once on the first node, when all nodes are ready. Use it to join the nodes into a
@@ -282,7 +284,7 @@ pub struct Hooks {
 }
 
 /// The value of `compose_file`. Compose merges several files in their order.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(
     untagged,
     expecting = "`compose_file` must be a path, or a list of paths"

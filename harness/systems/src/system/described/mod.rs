@@ -16,7 +16,7 @@ mod system;
 pub use fencepost_workloads::protocol::Promises;
 
 pub use self::compose::{Proposal, compose_files, find_compose, propose};
-pub use self::definition::{Definition, Origin};
+pub use self::definition::{Definition, Hooks, Node, Origin};
 pub(super) use self::params::split as split_params;
 pub use self::params::worker_line;
 pub(super) use self::system::open;
