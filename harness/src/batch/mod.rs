@@ -31,4 +31,4 @@ pub(crate) use self::pool::carry_out_until;
 pub use self::pool::{Pool, carry_out};
 pub use self::results::{Batch, clear};
 pub(crate) use self::results::{check_output, check_unused, output_folder};
-pub(crate) use self::saved::{Saved, results_file};
+pub(crate) use self::saved::Saved;

@@ -8,9 +8,10 @@ use fencepost_findings::{RESULTS_FILE, Results};
 use fencepost_history::{RunFile, saved};
 use fencepost_reports::markdown::headline_of;
 use fencepost_reports::shelf::{self, Beside, Listed};
+use fencepost_reports::thresholds::Thresholds;
 use serde_json::Value;
 
-use crate::batch::{Row, folder, results_file, rows_of};
+use crate::batch::{Row, folder};
 
 /// The most runs that the index page lists.
 const MOST: usize = 5_000;
@@ -151,7 +152,6 @@ impl Found {
         if depth >= DEPTH {
             return;
         }
-        let first_inside = self.runs.len();
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
             // A name that is not UTF-8 cannot be used in a URL.
             let Ok(name) = entry.file_name().into_string() else {
@@ -161,18 +161,6 @@ impl Found {
                 let path = format!("{path}/{name}");
                 self.look(&entry.path(), path.trim_start_matches('/'), depth + 1);
             }
-        }
-        apply_batch(dir, path, &mut self.runs[first_inside..]);
-    }
-}
-
-/// Shows what a batch has decided about its runs. Only the batch knows their thresholds.
-fn apply_batch(dir: &Path, path: &str, runs: &mut [Listed]) {
-    let rows = results_file(dir).and_then(|file| rows_of(&file).ok());
-    for row in rows.iter().flatten().filter(|row| row.fails_by_threshold()) {
-        let own = Path::new(path).join(&row.planned.run);
-        if let Some(run) = runs.iter_mut().find(|run| Path::new(&run.path) == own) {
-            (run.misses_threshold, run.says) = (true, row.said());
         }
     }
 }
@@ -219,8 +207,8 @@ fn describe_run(dir: &Path, listed: &mut Listed) {
     listed.system = format!("{} {}", run.system.name, run.system.version);
     (listed.name, listed.seed, listed.started) = (run.name, run.seed.to_string(), run.started);
 
-    // Only the findings say which violations are known. An old run has saved none, and checking it
-    // again would hold up the page.
+    // Only the findings say which violations are known. If the run has saved none, its verdict
+    // counts, because checking it again would hold up the page.
     let verdict = json("verdict.json");
     listed.outcome = match Results::read_run(dir) {
         Ok(results) => Some(results.outcome()),
@@ -229,4 +217,15 @@ fn describe_run(dir: &Path, listed: &mut Listed) {
     let checks = verdict["checks"].as_object().into_iter().flatten();
     let violated = checks.filter(|(_, check)| check["verdict"] == Verdict::Violated.name());
     listed.violated = violated.map(|(name, _)| name.clone()).collect();
+
+    // A threshold matters here only if it decides the run's exit code.
+    let code = listed.outcome.map(Outcome::exit_code);
+    match Thresholds::read(dir) {
+        Ok(thresholds) if code.is_some_and(|code| thresholds.exit_code(code) != code) => {
+            listed.misses_threshold = true;
+            listed.says = thresholds.missed().unwrap_or_default();
+        }
+        Ok(_) => {}
+        Err(e) => (listed.outcome, listed.says) = (Some(Outcome::Malformed), e.to_string()),
+    }
 }

@@ -227,11 +227,11 @@ fn the_list_has_the_outcome_of_a_test_and_of_a_run_with_known_findings() {
 #[test]
 fn a_run_that_missed_a_threshold_is_not_listed_as_passed() {
     let dir = store();
-    let gate = r#"{"format": 1, "rows": [{"run": "redis-1", "outcome": "as-expected",
-        "measured": [{"limit": "p99.acquire < 1ms", "value": 5.0, "within": false}]}]}"#;
-    std::fs::write(dir.path().join("runs/gate/ci.json"), gate).unwrap();
+    let missed = r#"{"measured": [{"limit": "p99.acquire < 1ms", "value": 5.0, "within": false}]}"#;
+    let run = dir.path().join("runs/gate/redis-1");
+    std::fs::write(run.join("thresholds.json"), missed).unwrap();
 
-    for served in ["runs", "runs/gate"] {
+    for served in ["runs", "runs/gate", "runs/gate/redis-1"] {
         let page = Shelf::open(&dir.path().join(served)).unwrap().list("");
         assert!(page.unwrap().contains("Missed a threshold"), "{served}");
     }

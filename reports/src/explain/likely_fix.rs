@@ -6,8 +6,8 @@ use super::headline::remedy;
 use super::suite::findings::Finding;
 use crate::read::{Pass, Run};
 
-/// The fix of the finding's diagnosis. A scenario of `--thorough` and the cases of earlier releases
-/// have none, so their history may point to one instead. `test` is the folder of the test.
+/// The fix of the finding's diagnosis. A scenario of `--thorough` has no diagnosis, so its history
+/// may point to a fix instead. `test` is the folder of the test.
 pub(crate) fn likely_fix<'a>(finding: &Finding<'a>, test: &Path) -> Option<&'a str> {
     let is_diagnosed = finding.failure.trigger.is_some() || finding.failure.fault.is_some();
     if finding.case.advice.is_some() || is_diagnosed {

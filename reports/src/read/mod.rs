@@ -113,20 +113,15 @@ impl Run {
         }
     }
 
-    /// The findings, if they fit the verdict. A folder of an earlier release has saved none, so
-    /// it is checked again.
+    /// The findings, if they fit the verdict.
     fn read_findings(&self, folder: &Path, fresh: Option<Results>) -> Option<Results> {
         let verdicts = self.verdicts.as_ref()?;
         if self.is_case || self.facts.is_test_case() {
             return None;
         }
-        let derived = || {
-            let has_failed = verdicts.outcome != Outcome::AsExpected;
-            has_failed.then(|| fencepost_findings::run::of_folder(folder).ok())?
-        };
         let findings = fresh
             .or_else(|| Results::read_run(folder).ok())
-            .or_else(derived)?;
+            .or_else(|| upgrade::findings(folder, verdicts.outcome))?;
 
         let is_violated = |name: &String| {
             let mut checks = verdicts.checks.iter();

@@ -1,7 +1,11 @@
-//! Brings the rows of a batch and the `latency.json` of an older release up to date as they are
-//! read. The texts here are those that older releases wrote, so they stay as they are when a
-//! message changes.
+//! Brings the rows of a batch, and the findings and the `latency.json` of a run, up to date as they
+//! are read from an older release. The texts here are those that older releases wrote, so they stay
+//! as they are when a message changes.
 
+use std::path::Path;
+
+use fencepost_checker::verdict::Outcome;
+use fencepost_findings::Results;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
@@ -31,6 +35,14 @@ fn add_fields_from_notes(row: &mut Row) {
         row.has_excused_violation |= note.starts_with("excused: ");
         row.returned_no_token |= note.starts_with("the lock returns no fencing token");
     }
+}
+
+/// The findings of a run that has saved none. Unless it has passed, its folder is checked again.
+pub(super) fn findings(folder: &Path, outcome: Outcome) -> Option<Results> {
+    if outcome == Outcome::AsExpected {
+        return None;
+    }
+    fencepost_findings::run::of_folder(folder).ok()
 }
 
 /// The rate of a `latency.json` without `rate`, which counted only the served cycles between the

@@ -2,6 +2,7 @@
 //! are those that older releases wrote, so they stay as they are when the current ones change.
 
 pub(crate) mod fault_names;
+mod stalls;
 
 use crate::evidence::Trigger;
 use crate::failure::Failure;

@@ -26,7 +26,8 @@ pub(super) fn scenario(dir: &Path, ran: &Ran) -> Result<Scenario, String> {
     if let (Some(path), Some(sha256)) = (saved["file"].as_str(), saved["sha256"].as_str()) {
         restored.system = system(path, sha256)?;
     } else if original.system.name() == restored.system.name() {
-        // Earlier releases did not record the system's file.
+        // The system has no file that can be read again, as in a built-in scenario that describes
+        // it.
         restored.system = original.system;
     }
     let given = ran.command.windows(2).filter(|pair| pair[0] == "--param");
