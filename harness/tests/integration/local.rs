@@ -2,10 +2,18 @@
 
 use crate::common::*;
 
+/// Runs a built-in pause with a lease of 5 s, which leaves room for slow requests and still ends
+/// within the load.
+fn run_pause(dir: &std::path::Path, name: &str, seed: u64) -> std::process::Output {
+    let scenario = patient::built_in(name).replace("ttl = \"2s\"", "ttl = \"5s\"");
+    std::fs::write(dir.join(format!("{name}.toml")), scenario).unwrap();
+    fencepost(dir, &format!("run {name}.toml --seed {seed} --out run"))
+}
+
 #[test]
 fn the_kleppmann_pause_is_reproduced_on_the_embedded_default() {
     let dir = tempfile::tempdir().unwrap();
-    let out = fencepost(dir.path(), "run kleppmann-pause --seed 1 --out run");
+    let out = run_pause(dir.path(), "kleppmann-pause", 1);
     assert_eq!(code(&out), 0, "{}", told(&out));
     let run = dir.path().join("run");
     for check in [
@@ -120,7 +128,7 @@ fn judged_again_is_the_same(dir: &std::path::Path) {
 #[test]
 fn a_store_that_checks_fences_refuses_the_late_write() {
     let dir = tempfile::tempdir().unwrap();
-    let out = fencepost(dir.path(), "run kleppmann-pause-fenced --seed 2 --out run");
+    let out = run_pause(dir.path(), "kleppmann-pause-fenced", 2);
     assert_eq!(code(&out), 0, "{}", told(&out));
     let refused = |e: &serde_json::Value| {
         e["f"] == "write" && e["type"] == "fail" && e["error"] == "stale-fence"
@@ -144,7 +152,7 @@ fn fail_fast_ends_at_the_first_violation_that_is_not_allowed() {
 /// The pause of the main scenario, in a run of two minutes that does not expect all of its damage.
 fn ends_early(expect: &str, check: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let text = std::fs::read_to_string(repo("scenarios/kleppmann-pause.toml")).unwrap();
+    let text = patient::built_in("kleppmann-pause");
     let (body, _) = text.split_once("[expect]").unwrap();
     let body = body.replace("duration = \"8s\"", "duration = \"120s\"");
     std::fs::write(dir.path().join("own.toml"), format!("{body}{expect}")).unwrap();
@@ -172,23 +180,19 @@ fn ends_early(expect: &str, check: &str) {
     nothing_left(&run);
 }
 
-/// The client's write arrives 50 ms after its release, so the next holder must read within that
-/// time. All clients therefore queue for one lock, and the run lasts until an update is lost.
+/// The client's write arrives only after its release, so its second read misses its first write.
 #[test]
 fn work_that_goes_on_after_the_release_loses_updates() {
     let dir = tempfile::tempdir().unwrap();
-    let scenario = "about = 'queue'\nworkers = 2\nclients = 2\n[lease]\nttl = '30s'\n\
-        [load]\nrate = 50.0\nbest_effort = true\nlocks = 1\nwork = '30ms'\nwait = '30s'\nduration = '120s'\n\
-        [allow]\nmin_grants = 1\n";
-    std::fs::write(dir.path().join("queue.toml"), scenario).unwrap();
-    let buggy = "run queue.toml --out buggy --param bug=early-release --fail-fast";
+    std::fs::write(dir.path().join("own.toml"), TWO_UPDATES).unwrap();
+    let buggy = "run own.toml --out buggy --param bug=early-release";
     let out = fencepost(dir.path(), buggy);
     assert_eq!(code(&out), 1, "{}", told(&out));
     assert_eq!(
         verdict(&dir.path().join("buggy"), "lost-update"),
         "violated"
     );
-    let out = fencepost(dir.path(), "run queue.toml --out correct --duration 2s");
+    let out = fencepost(dir.path(), "run own.toml --out correct");
     assert_eq!(code(&out), 0, "{}", told(&out));
     assert_eq!(verdict(&dir.path().join("correct"), "lost-update"), "holds");
 }
@@ -197,8 +201,9 @@ fn work_that_goes_on_after_the_release_loses_updates() {
 #[test]
 fn a_lease_that_is_given_up_for_a_lost_answer_is_found() {
     let dir = tempfile::tempdir().unwrap();
-    let scenario = "about = \"holders work for two thirds of their lease\"\n[lease]\nttl = \"1500ms\"\n\
-        [load]\nrate = 5.0\nduration = \"6s\"\nlocks = 8\nwork = \"1s\"\n";
+    // Every holder renews after 4 s, which is seconds before its work or its lease ends.
+    let scenario = "timeout = '20s'\nlease.ttl = '12s'\nallow.min_grants = 1\n\
+        [load]\nrate = 3.0\nbest_effort = true\nduration = '1s'\ncalm = '100ms'\nlocks = 8\nwork = '7s'\n";
     std::fs::write(dir.path().join("long.toml"), scenario).unwrap();
     let out = fencepost(
         dir.path(),
@@ -216,7 +221,8 @@ fn a_lease_that_is_given_up_for_a_lost_answer_is_found() {
 #[test]
 fn ctrl_c_ends_in_order_keeps_and_judges() {
     let dir = tempfile::tempdir().unwrap();
-    let mut child = start(dir.path(), "run healthy --seed 3 --out run --json");
+    std::fs::write(dir.path().join("own.toml"), patient::SHORT).unwrap();
+    let mut child = start(dir.path(), "run own.toml --duration 10min --out run --json");
     wait_for_load(&dir.path().join("run"));
     nix::sys::signal::kill(
         nix::unistd::Pid::from_raw(child.id() as i32),
@@ -239,8 +245,9 @@ fn ctrl_c_ends_in_order_keeps_and_judges() {
 #[test]
 fn a_controller_that_was_killed_leaves_a_folder_that_can_be_judged_and_no_process() {
     let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("own.toml"), patient::SHORT).unwrap();
     // With a register of its own, the runs of other tests cannot clean up after this one.
-    let mut child = command(dir.path(), "run healthy --seed 4 --out run")
+    let mut child = command(dir.path(), "run own.toml --duration 10min --out run")
         .env("XDG_RUNTIME_DIR", dir.path())
         .env("TMPDIR", dir.path())
         .stdout(std::process::Stdio::null())

@@ -4,7 +4,7 @@
 use crate::common::*;
 
 const SCENARIO: &str = "about = \"a worker that misbehaves\"\nsystem = \"noop\"\nworkers = 1\nclients = 1\n\
-                        timeout = \"300ms\"\nstart_timeout = \"15s\"\n[load]\nrate = 20.0\nbest_effort = true\nwait = \"0s\"\nwork = \"0s\"\n\
+                        [load]\nrate = 20.0\nbest_effort = true\nwait = \"0s\"\nwork = \"0s\"\n\
                         duration = \"30s\"\n[store]\nkind = \"none\"\n";
 
 /// The request at which the worker misbehaves, how, with which text, and the expected error.
@@ -203,6 +203,9 @@ const ENDS: &[Case] = &[
         r#"{"id":@,"type":"#,
         "died: exit status: 0",
     ),
+];
+
+const HANGS: &[Case] = &[
     ("read", "silent", "", "(read) within"),
     ("write", "silent", "", "(write) within"),
     ("ping", "silent", "", "(ping) within"),
@@ -247,7 +250,14 @@ const BEGINS: &[Case] = &[
 /// Runs the scenario with a worker that misbehaves at request `at`.
 fn run_mangled(at: &str, how: &str, text: &str) -> (tempfile::TempDir, std::process::Output) {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("short.toml"), SCENARIO).unwrap();
+    // A time limit is short only if the worker is meant to exceed it.
+    let limits = match (at, how) {
+        ("init", "silent") => "start_timeout = '15s'",
+        (_, "silent" | "stands") => "start_timeout = '60s'\ntimeout = '1s'",
+        _ => "start_timeout = '60s'\ntimeout = '60s'",
+    };
+    let scenario = format!("{limits}\n{SCENARIO}");
+    std::fs::write(dir.path().join("short.toml"), scenario).unwrap();
     let script = repo("harness/tests/workers/mangled.sh");
     let worker = format!("sh {} {at} {how} '{text}'", script.display());
     let mut run = command(dir.path(), "run short.toml --out run --worker");
@@ -333,6 +343,7 @@ fn answers_to_what_was_not_asked() {
 #[test]
 fn workers_that_end_or_stand_still() {
     drive_all(ENDS);
+    drive_all(HANGS);
 }
 
 #[test]

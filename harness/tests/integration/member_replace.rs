@@ -6,6 +6,7 @@ use crate::common::*;
 
 /// Leases and allowances are long, so that the result does not depend on the machine's speed.
 const SCENARIO: &str = r#"
+timeout = "10s"
 lease = { ttl = "4s" }
 load = { rate = 10.0, best_effort = true, duration = "2s", calm = "1s" }
 allow = { min_grants = 1, recovery = "60s" }

@@ -13,9 +13,8 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::common::patient::{self, SHORT};
 use crate::common::*;
-
-const SHORT: &str = "workers = 1\nclients = 2\n[load]\nrate = 50\nbest_effort = true\nduration = \"1s\"\ncalm = \"300ms\"\n";
 
 /// Files of other tools that resemble our reports.
 const LOOKALIKES: [(&str, &str); 4] = [
@@ -123,7 +122,12 @@ fn our_own_reports_are_replaced() {
 #[test]
 fn shrink_deletes_no_folder_of_the_users() {
     let dir = tempfile::tempdir().unwrap();
-    let out = fencepost(dir.path(), "run kleppmann-pause --seed 1 --out run");
+    put(
+        dir.path(),
+        "own.toml",
+        &patient::built_in("kleppmann-pause"),
+    );
+    let out = fencepost(dir.path(), "run own.toml --seed 1 --out run");
     assert!(
         dir.path().join("run/verdict.json").exists(),
         "{}",
@@ -185,12 +189,19 @@ fn a_run_masks_only_its_own_logs() {
 #[test]
 fn a_result_that_is_lost_is_no_success() {
     let dir = folder();
-    let mut run = command(dir.path(), "run short.toml --out out --duration 4s");
-    let mut child = run.stdout(Stdio::null()).spawn().unwrap();
-    wait_for_load(&dir.path().join("out"));
-    // A file cannot replace a folder, so the report cannot be saved.
-    fs::create_dir(dir.path().join("out/report.html")).unwrap();
-    assert_eq!(child.wait().unwrap().code(), Some(3));
+    // A file cannot replace a folder, so the report cannot be saved. The hook creates that folder
+    // after the run has claimed `out`.
+    let report = dir.path().join("out/report.html");
+    let system = format!("like = 'raftlock'\nhooks.setup = ['mkdir', {report:?}]");
+    put(dir.path(), "system.toml", &system);
+    let mut run = command(dir.path(), "run short.toml --system system.toml --out out");
+    let out = run.output().unwrap();
+    assert_eq!(code(&out), 3, "{}", told(&out));
+    assert!(
+        unwrapped(&out).contains("the report could not be saved"),
+        "{}",
+        told(&out)
+    );
 
     let full_disk = fs::File::create("/dev/full").unwrap();
     let mut check = command(dir.path(), "check out --json");
@@ -253,7 +264,7 @@ fn status_after_hangup(wrapper: &[&str], duration: &str) -> serde_json::Value {
         .spawn()
         .unwrap();
     let run = dir.path().join("out");
-    wait_for_load(&run);
+    wait_for_phase(&run, "load");
     kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGHUP).unwrap();
     child.wait().unwrap();
     assert!(run.join("verdict.json").is_file());

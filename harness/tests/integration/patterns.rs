@@ -109,7 +109,10 @@ fn generations_of_a_log_go_back_only_where_it_does_not_check_them() {
 
 #[test]
 fn a_sequencer_is_refused_where_a_comparison_of_fences_would_accept_it() {
-    let ran = as_expected("sequencer");
+    let dir = tempfile::tempdir().unwrap();
+    let scenario = dir.path().join("sequencer.toml");
+    std::fs::write(&scenario, patient::built_in("sequencer")).unwrap();
+    let ran = as_expected(scenario.to_str().unwrap());
     let highest = |l: &Value| l["accepted"] == false && l["fence"] == l["highest"];
     assert!(ran.store.iter().any(highest));
     assert!(ran.writes("story", true).is_sorted());

@@ -172,7 +172,7 @@ fn assert_nothing_planted(dir: &Path) {
 #[test]
 fn a_run_records_the_names_in_a_system_file_and_can_be_shrunk() {
     let dir = tempfile::tempdir().unwrap();
-    let scenario = fs::read_to_string(repo("scenarios/kleppmann-pause.toml")).unwrap();
+    let scenario = patient::built_in("kleppmann-pause");
     let mut scenario: toml::Table = toml::from_str(&scenario).unwrap();
     let system: toml::Table = toml::from_str(UNSUSPICIOUS).unwrap();
     scenario.insert("system".into(), system.into());

@@ -20,11 +20,15 @@ fn found(dir: &Path, output: &std::process::Output) -> String {
 #[test]
 fn one_of_three_that_dies_is_found_though_a_majority_serves_on() {
     let dir = tempfile::tempdir().unwrap();
-    let line = "run healthy --param nodes=3 --seed 1 --out run";
+    // Both clients wait for one lock, so it changes hands however few cycles there are.
+    let scenario = "workers = 1\nclients = 2\ntimeout = '20s'\nlease.ttl = '10s'\n\
+        load = { locks = 1, wait = '30s', duration = '10s' }";
+    std::fs::write(dir.path().join("own.toml"), scenario).unwrap();
+    let line = "run own.toml --param nodes=3 --seed 1 --out run";
     let child = start(dir.path(), line);
     let run = dir.path().join("run");
     let victim = server(&run, "--id=2");
-    wait_for_load(&run);
+    wait_for_phase(&run, "load");
     let pid = nix::unistd::Pid::from_raw(victim);
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).unwrap();
     let reason = found(dir.path(), &child.wait_with_output().unwrap());

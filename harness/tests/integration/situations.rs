@@ -39,7 +39,8 @@ fn the_manuals_example_is_reached() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("embedded/docs/reference/situations.md");
     let page = std::fs::read_to_string(page).unwrap();
     let example = page.lines().filter_map(|line| line.strip_prefix("    "));
-    let scenario = Vec::from_iter(example).join("\n");
+    let limits = ["timeout = '20s'", "allow.min_grants = 1"];
+    let scenario = Vec::from_iter(limits.into_iter().chain(example)).join("\n");
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("own.toml"), scenario).unwrap();
 
@@ -117,7 +118,10 @@ fn a_reset_is_no_renewal() {
 #[test]
 fn a_silence_stops_the_load_and_costs_no_rate() {
     let dir = tempfile::tempdir().unwrap();
-    let scenario = "load = { rate = 20, duration = '2s' }
+    let scenario = "timeout = '20s'
+        lease.ttl = '30s'
+        allow.min_grants = 1
+        load = { rate = 20, best_effort = true, duration = '2s' }
         situations = [{ name = 'quiet', steps = [{ do = 'silence' }, { do = 'wait', for = '2s' }] }]";
     std::fs::write(dir.path().join("own.toml"), scenario).unwrap();
 
@@ -129,4 +133,22 @@ fn a_silence_stops_the_load_and_costs_no_rate() {
     let has_acquire = |part: &[serde_json::Value]| part.iter().any(|event| event["f"] == "acquire");
     assert_eq!(parts.next().map(has_acquire), Some(false));
     assert_eq!(parts.next().map(has_acquire), Some(true));
+
+    // The rate depends on the machine, but the time over which it is measured excludes the silence.
+    // If no cycle has ended within the load, there is no such time.
+    let drain = events
+        .iter()
+        .position(|event| event["value"]["phase"] == "drain")
+        .unwrap();
+    let silence_end = events
+        .iter()
+        .rposition(|event| event["f"] == "situation")
+        .unwrap();
+    let has_cycle = events[..drain]
+        .iter()
+        .any(|event| event["f"] == "release" && event["type"] == "ok");
+    let time = |index: usize| events[index]["time"].as_f64().unwrap() / 1e9;
+    let served = &json(&dir.path().join("run/run.json"))["served"];
+    let excess = served["seconds"].as_f64().unwrap() - (time(drain) - time(silence_end));
+    assert!(!has_cycle || excess < 1.0, "{served}");
 }

@@ -109,8 +109,7 @@ fn keys_that_do_not_apply_are_refused_before_anything_runs() {
 #[test]
 fn server_cases_are_checked_from_their_runs() {
     let dir = tempfile::tempdir().unwrap();
-    let broken = "about = 'broken'\nfail_fast = true\nparams = { bug = 'early-release' }\n\
-                  workers = 2\nclients = 2\n[load]\nrate = 100.0\nbest_effort = true\nlocks = 1\nduration = '10s'\n";
+    let broken = format!("about = 'broken'\nparams.bug = 'early-release'\n{TWO_UPDATES}");
     fs::write(dir.path().join("broken.toml"), broken).unwrap();
     let gate = "[[runs]]\nscenarios = ['broken.toml', 'leader-kill']\nsystems = ['raftlock']\n";
     fs::write(dir.path().join("gate.toml"), gate).unwrap();
@@ -129,7 +128,7 @@ fn server_cases_are_checked_from_their_runs() {
     let step = verdict["checks"][check]["story"][0]["text"].as_str();
     let text = stdout(&first);
     for part in [step.unwrap(), "fencepost run broken.toml --system raftlock"] {
-        assert!(text.contains(part), "{part}: {text}");
+        assert!(unwrapped(&first).contains(part), "{part}: {text}");
     }
     assert_eq!(stdout(&fencepost(dir.path(), "check t")), text);
     assert_eq!(json(&dir.path().join("t/test.json")), results);

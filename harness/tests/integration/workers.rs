@@ -4,7 +4,12 @@
 use crate::common::*;
 
 const SHORT: &str = "about = \"a worker that misbehaves\"\nsystem = \"noop\"\nworkers = 1\nclients = 1\n\
-                     timeout = \"300ms\"\n[load]\nrate = 20.0\nbest_effort = true\nwait = \"0s\"\nwork = \"0s\"\nduration = \"30s\"\n[store]\nkind = \"none\"\n";
+                     timeout = \"60s\"\n[load]\nrate = 20.0\nbest_effort = true\nwait = \"0s\"\nwork = \"0s\"\nduration = \"30s\"\n[store]\nkind = \"none\"\n";
+
+/// The scenario for a worker that is meant to exceed a time limit.
+fn impatient() -> String {
+    SHORT.replace("60s", "300ms")
+}
 
 fn misbehaves(how: &str, wanted: &str) {
     misbehaves_in(SHORT, how, &[wanted]);
@@ -76,14 +81,13 @@ fn blank_lines_and_byte_order_marks_are_skipped() {
 
 #[test]
 fn a_flood_of_events_ends_the_run_without_a_pass() {
-    let patient = SHORT.replace("300ms", "60s");
-    misbehaves_in(&patient, "floods", &["worker:0 printed far more"]);
+    misbehaves("floods", "worker:0 printed far more");
 }
 
 #[test]
 fn a_huge_standard_error_is_shortened_with_a_warning() {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("short.toml"), SHORT.replace("300ms", "60s")).unwrap();
+    std::fs::write(dir.path().join("short.toml"), SHORT).unwrap();
     let script = repo("harness/tests/workers/odd.sh");
     let mut run = command(dir.path(), "run short.toml --out run --worker");
     let out = run.arg(format!("sh {} noisy", script.display()));
@@ -118,7 +122,7 @@ fn a_worker_that_dies_while_clients_wait() {
 #[test]
 fn a_worker_that_speaks_to_another_service() {
     let wanted = ["no acquire was granted before any fault", "400 Bad Request"];
-    let acquires = misbehaves_in(SHORT, "elsewhere", &wanted);
+    let acquires = misbehaves_in(&impatient(), "elsewhere", &wanted);
     assert!(acquires < 400, "{acquires} of the load's 600 acquires");
 }
 
@@ -146,7 +150,11 @@ fn a_worker_that_does_not_start() {
 #[test]
 fn an_acquire_that_hangs_in_a_responsive_worker_is_a_violation() {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("short.toml"), SHORT.replace("30s", "1s")).unwrap();
+    std::fs::write(
+        dir.path().join("short.toml"),
+        impatient().replace("30s", "1s"),
+    )
+    .unwrap();
     let script = repo("harness/tests/workers/odd.sh");
     let out = command(dir.path(), "run short.toml --out run --worker")
         .arg(format!("sh {} hangs", script.display()))

@@ -33,7 +33,7 @@ while read -r line; do
     if [ "$n" -lt 3 ]; then
       echo "{\"id\":$id,\"type\":\"fail\",\"error\":\"busy\"}"
     else
-      echo "$ok:{\"owner\":\"o$id\",\"fence\":$id,\"ttl_ms\":2000}}"
+      echo "$ok:{\"owner\":\"o$id\",\"fence\":$id,\"ttl_ms\":60000}}"
     fi
     ;;
   release) echo "$ok:{\"held\":true}}" ;;

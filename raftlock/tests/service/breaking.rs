@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::common::{Server, eventually, hold, open, scratch, wait};
 
 /// This is shorter than the interval between keepalives, so only a notification arrives in time.
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(15);
 
 fn serve(dir: &Path) -> Server {
     Server::start(&["--listen", "127.0.0.1:0", "--data", dir.to_str().unwrap()])
@@ -27,11 +27,11 @@ async fn the_holders_stream_is_told_and_the_next_has_a_higher_token() {
     let dir = scratch();
     let server = serve(dir.path());
     let (stream, mut told) = Stream::connect(&server.url()).await.unwrap();
-    let (session, held) = hold(&stream, "x", 30_000).await;
-    let (other, kept) = hold(&stream, "y", 30_000).await;
+    let (session, held) = hold(&stream, "x", 60_000).await;
+    let (other, kept) = hold(&stream, "y", 60_000).await;
     let next = {
-        let (stream, session) = (stream.clone(), open(&stream, "x", 30_000).await);
-        tokio::spawn(async move { stream.acquire("x", &session, &wait(20_000)).await })
+        let (stream, session) = (stream.clone(), open(&stream, "x", 60_000).await);
+        tokio::spawn(async move { stream.acquire("x", &session, &wait(60_000)).await })
     };
     let queued = timeout(SOON, told.recv()).await.unwrap();
     assert!(matches!(queued, Some(Event::Queued { .. })), "{queued:?}");
@@ -119,7 +119,7 @@ async fn a_break_that_no_stream_told_of_is_found_when_there_is_one_again() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(guard.is_valid(), "nobody could tell it");
     relay.open.send_replace(true);
-    timeout(SOON * 2, guard.lost()).await.unwrap();
+    timeout(SOON, guard.lost()).await.unwrap();
     assert!(guard.is_broken());
     server.signal("TERM");
     server.ended();
@@ -234,7 +234,7 @@ async fn only_an_administrator_may_and_the_events_say_who_did() {
     let url = format!("{}/v1/events", server.url());
     let mut events = http.get(url).send().await.unwrap();
     let opened = jobs
-        .create_session(30_000, "cron on host-3", Some("jobs/a"))
+        .create_session(60_000, "cron on host-3", Some("jobs/a"))
         .await;
     let session = opened.result().unwrap().session;
     let owned = raftlock_client::AcquireOptions {

@@ -11,10 +11,10 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use raftlock::buckets::{BucketMap, bucket_of};
 use raftlock::{Config, Handle, ServeError, serve};
-use raftlock_client::{Api, Client, ClientOptions, Mode, Security, Stream};
+use raftlock_client::{Api, Client, Mode, Security, Stream};
 use serde_json::{Value, json};
 
-use crate::common::{PATIENCE, eventually, free_addr, hold, peers, scratch};
+use crate::common::{PATIENCE, eventually, free_addr, hold, patient, peers, scratch};
 
 async fn json_of(handle: &Handle, path: &str) -> Value {
     let http = Security::default().http(None).unwrap();
@@ -99,7 +99,7 @@ async fn a_session_of_another_group_is_refused_with_the_maps_version() {
     let handle = serve(config).await.unwrap();
     let url = format!("http://{}", handle.addr());
     let (stream, _events) = Stream::connect(&url).await.unwrap();
-    let (session, _) = hold(&stream, &name_in(0), 5000).await;
+    let (session, _) = hold(&stream, &name_in(0), 60_000).await;
     let api = Api::new(&[url], PATIENCE).unwrap();
     let opened = api.create_session(5000, "", Some(&name_in(0))).await;
     assert_eq!(opened.result().unwrap().map, 1);
@@ -188,7 +188,7 @@ async fn a_client_with_an_old_map_reads_it_anew() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = [listener.local_addr().unwrap().to_string()];
     let server = tokio::spawn(async move { axum::serve(listener, router).await });
-    let client = Client::new(&endpoint, ClientOptions::default()).unwrap();
+    let client = Client::new(&endpoint, patient()).unwrap();
     let guard = client
         .lock("a", Mode::Exclusive, Duration::ZERO)
         .await
@@ -205,7 +205,7 @@ async fn an_acquire_that_nobody_awaits_any_more_keeps_no_lock() {
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.path().to_owned());
     let handle = serve(config).await.unwrap();
     let endpoint = [handle.addr().to_string()];
-    let client = || Client::new(&endpoint, ClientOptions::default()).unwrap();
+    let client = || Client::new(&endpoint, patient()).unwrap();
     let (first, second) = (client(), client());
     let guard = first
         .lock("a", Mode::Exclusive, Duration::ZERO)

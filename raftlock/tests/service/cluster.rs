@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use raftlock::{Config, Handle, serve};
-use raftlock_client::{AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security};
+use raftlock_client::{AcquireOptions, Api, Client, Mode, Outcome, Security};
 
-use crate::common::{PATIENCE, free_addr, peers, scratch};
+use crate::common::{PATIENCE, eventually, free_addr, patient, peers, scratch};
 
 struct Cluster {
     nodes: BTreeMap<u64, Handle>,
@@ -53,9 +53,10 @@ impl Cluster {
             .collect()
     }
 
-    fn leader(&self, group: usize) -> Option<u64> {
-        let leads = |node: &&u64| self.nodes[node].status()[group].state == "Leader";
-        self.nodes.keys().find(leads).copied()
+    /// Waits for a leader, because a stall of the machine can cause an election at any time.
+    async fn leader(&self, group: usize) -> u64 {
+        let leads = |node: &u64| self.nodes[node].status()[group].state == "Leader";
+        eventually("a leader", async || self.nodes.keys().copied().find(leads)).await
     }
 
     async fn stop_all(mut self) {
@@ -83,13 +84,13 @@ async fn until_ok<T, F: Future<Output = Outcome<T>>>(mut call: impl FnMut() -> F
 async fn a_grant_outlives_its_leader_and_the_session_goes_on() {
     let mut cluster = Cluster::start(11, 3, 1).await;
     let api = Api::new(&cluster.endpoints(), Duration::from_secs(2)).unwrap();
-    let info = until_ok(|| api.create_session(10_000, "one", None)).await;
+    let info = until_ok(|| api.create_session(60_000, "one", None)).await;
     let ask = AcquireOptions {
         request_id: Some(1),
         ..AcquireOptions::default()
     };
     let grant = until_ok(|| api.acquire("a", &info.session, &ask)).await;
-    let leader = cluster.leader(0).unwrap();
+    let leader = cluster.leader(0).await;
     cluster.nodes.remove(&leader).unwrap().stop().await;
     let alive = until_ok(|| api.keepalive(&info.session)).await;
     assert!(alive.epoch > info.epoch);
@@ -121,8 +122,8 @@ async fn a_grant_outlives_its_leader_and_the_session_goes_on() {
 async fn a_follower_sends_plain_clients_to_the_leader() {
     let cluster = Cluster::start(14, 3, 1).await;
     let api = Api::new(&cluster.endpoints(), Duration::from_secs(2)).unwrap();
-    let info = until_ok(|| api.create_session(10_000, "", None)).await;
-    let leader = cluster.leader(0).unwrap();
+    let info = until_ok(|| api.create_session(60_000, "", None)).await;
+    let leader = cluster.leader(0).await;
     let follower = cluster.configs.keys().find(|id| **id != leader).unwrap();
     let base = |id: &u64| format!("http://{}", cluster.configs[id].listen);
     let http = Security::default().http(None).unwrap();
@@ -149,18 +150,11 @@ async fn a_follower_sends_plain_clients_to_the_leader() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn several_groups_and_a_client_that_opens_sessions_as_needed() {
     let cluster = Cluster::start(12, 3, 4).await;
-    let options = ClientOptions {
-        ttl: Duration::from_secs(5),
-        ..ClientOptions::default()
-    };
-    let client = Client::new(&cluster.endpoints(), options).unwrap();
+    let client = Client::new(&cluster.endpoints(), patient()).unwrap();
     let mut last = BTreeMap::new();
     for round in 0..3 {
         for name in ["a", "b", "c", "d", "e", "f"] {
-            let guard = client
-                .lock(name, Mode::Exclusive, Duration::from_secs(5))
-                .await
-                .unwrap();
+            let guard = client.lock(name, Mode::Exclusive, PATIENCE).await.unwrap();
             let before = last.insert(name, guard.fence());
             assert!(
                 before < Some(guard.fence()),
@@ -178,13 +172,13 @@ async fn several_groups_and_a_client_that_opens_sessions_as_needed() {
 async fn a_wiped_replica_is_refused() {
     let mut cluster = Cluster::start(13, 3, 1).await;
     let api = Api::new(&cluster.endpoints(), Duration::from_secs(2)).unwrap();
-    let info = until_ok(|| api.create_session(10_000, "one", None)).await;
-    let leader = cluster.leader(0).unwrap();
+    let info = until_ok(|| api.create_session(60_000, "one", None)).await;
+    let leader = cluster.leader(0).await;
     let victim = *cluster.configs.keys().find(|id| **id != leader).unwrap();
     cluster.nodes.remove(&victim).unwrap().stop().await;
     std::fs::remove_dir_all(&cluster.configs[&victim].data).unwrap();
     let mut wiped = serve(cluster.configs[&victim].clone()).await.unwrap();
-    let why = tokio::time::timeout(Duration::from_secs(20), wiped.failed()).await;
+    let why = tokio::time::timeout(PATIENCE, wiped.failed()).await;
     assert!(why.unwrap().to_string().contains("it was wiped"));
     assert_eq!(wiped.status()[0].leader, None, "nobody talks to it");
     until_ok(|| api.keepalive(&info.session)).await;
@@ -196,8 +190,8 @@ async fn a_wiped_replica_is_refused() {
 async fn a_replica_that_was_set_back_while_all_were_stopped_is_refused() {
     let mut cluster = Cluster::start(15, 3, 1).await;
     let api = Api::new(&cluster.endpoints(), Duration::from_secs(2)).unwrap();
-    until_ok(|| api.create_session(10_000, "one", None)).await;
-    let leader = cluster.leader(0).unwrap();
+    until_ok(|| api.create_session(60_000, "one", None)).await;
+    let leader = cluster.leader(0).await;
     let victim = *cluster.configs.keys().find(|id| **id != leader).unwrap();
     let config = cluster.configs[&victim].clone();
     let saved = config.data.with_extension("saved");
@@ -212,10 +206,10 @@ async fn a_replica_that_was_set_back_while_all_were_stopped_is_refused() {
     // applied an entry would not prove that.
     let third = *cluster.nodes.keys().find(|id| **id != leader).unwrap();
     let follows = async || (again.status()[0].leader == Some(leader)).then_some(());
-    crate::common::eventually("it hears the leader", follows).await;
+    eventually("it hears the leader", follows).await;
     cluster.nodes.remove(&third).unwrap().stop().await;
     for _ in 0..5 {
-        until_ok(|| api.create_session(10_000, "two", None)).await;
+        until_ok(|| api.create_session(60_000, "two", None)).await;
     }
     again.stop().await;
     while let Some((_, node)) = cluster.nodes.pop_first() {

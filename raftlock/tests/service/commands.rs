@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use raftlock_client::{Client, ClientOptions, Mode};
 
-use crate::common::{Server, certificates, eventually, free_addr, peers_argument, scratch};
+use crate::common::{
+    Server, certificates, eventually, free_addr, patient, peers_argument, scratch,
+};
 
 /// Runs `raftlock` with these endpoints. Returns whether it succeeded, its stdout and its stderr.
 fn raftlock(endpoints: &str, args: &[&str]) -> (bool, String, String) {
@@ -38,7 +40,7 @@ async fn held_locks_are_listed_though_a_node_does_not_answer() {
     let dir = scratch();
     let data = dir.path().to_str().unwrap();
     let server = Server::start(&["--listen", "127.0.0.1:0", "--data", data]);
-    let client = Client::new(&[server.url()], ClientOptions::default()).unwrap();
+    let client = Client::new(&[server.url()], patient()).unwrap();
     let mut guards = Vec::new();
     for name in ["jobs/a", "jobs/b", "other"] {
         let guard = client.lock(name, Mode::Exclusive, Duration::ZERO).await;

@@ -45,10 +45,7 @@ async fn victim(addrs: &[String], name: &str) -> (Client, Guard) {
         ..ClientOptions::default()
     };
     let client = Client::new(addrs, options).unwrap();
-    let guard = client
-        .lock(name, Mode::Exclusive, Duration::from_secs(10))
-        .await
-        .unwrap();
+    let guard = client.lock(name, Mode::Exclusive, PATIENCE).await.unwrap();
     (client, guard)
 }
 
@@ -401,10 +398,20 @@ async fn silence_on_a_plain_peer_port_keeps_nobody_out() {
     replicas.ready(0).await;
     let mut silent = Vec::new();
     for round in 0..4 {
-        for _ in 0..100 {
-            silent.push(TcpStream::connect(replicas.peers[0]).await.unwrap());
+        // With a longer wait, the silent connections would time out and make room. A busy machine
+        // gets another try behind new ones instead.
+        let mut is_answered = false;
+        for _ in 0..5 {
+            silent.truncate(round * 100);
+            for _ in 0..100 {
+                silent.push(TcpStream::connect(replicas.peers[0]).await.unwrap());
+            }
+            is_answered = answers(replicas.peers[0]).await;
+            if is_answered {
+                break;
+            }
         }
-        assert!(answers(replicas.peers[0]).await, "round {round}");
+        assert!(is_answered, "round {round}");
     }
     replicas.nodes[0].assert_sound();
 }

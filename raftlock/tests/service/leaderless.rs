@@ -6,8 +6,8 @@ use std::time::Duration;
 use raftlock_client::{Client, ClientOptions, Mode, Retry};
 use serde_json::{Value, json};
 
-use crate::common::eventually;
 use crate::common::replicas::{Replicas, post};
+use crate::common::{PATIENCE, eventually};
 
 /// Asserts that node `at` reports that it has no leader, and redirects no client.
 async fn assert_leaderless(replicas: &Replicas, at: usize, session: &str) {
@@ -42,7 +42,7 @@ async fn assert_leaderless(replicas: &Replicas, at: usize, session: &str) {
 async fn who_lost_its_leader_and_the_majority_names_nobody() {
     let mut replicas = Replicas::start(54).await;
     let session = replicas.session().await;
-    let leader = replicas.leader(0).await.unwrap();
+    let leader = eventually("a leader", async || replicas.leader(0).await).await;
     let (survivor, other) = ((leader + 1) % 3, (leader + 2) % 3);
     for at in [other, leader] {
         replicas.signal(at, "KILL");
@@ -54,8 +54,7 @@ async fn who_lost_its_leader_and_the_majority_names_nobody() {
     replicas.is_ready(other, true).await;
     let endpoints = [replicas.url(survivor)];
     let client = Client::new(&endpoints, ClientOptions::default()).unwrap();
-    let wait = Duration::from_secs(10);
-    let held = client.lock("a", Mode::Exclusive, wait).await.unwrap();
+    let held = client.lock("a", Mode::Exclusive, PATIENCE).await.unwrap();
     assert!(held.release().await.unwrap());
 }
 
@@ -63,7 +62,7 @@ async fn who_lost_its_leader_and_the_majority_names_nobody() {
 async fn a_leader_whose_followers_are_silent_names_nobody_until_they_are_back() {
     let replicas = Replicas::start(55).await;
     let session = replicas.session().await;
-    let leader = replicas.leader(0).await.unwrap();
+    let leader = eventually("a leader", async || replicas.leader(0).await).await;
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     for at in followers {
         replicas.signal(at, "STOP");

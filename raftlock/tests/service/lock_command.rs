@@ -62,9 +62,9 @@ fn signal(pid: u32, name: &str) {
     assert!(done.unwrap().success());
 }
 
-/// Waits up to `limit` for the process to exit, and returns its exit code.
-fn ends(mut child: Child, limit: Duration) -> Option<i32> {
-    let until = Instant::now() + limit;
+/// Waits for the process to exit, and returns its exit code.
+fn ends(mut child: Child) -> Option<i32> {
+    let until = Instant::now() + PATIENCE;
     while Instant::now() < until {
         if let Some(status) = child.try_wait().unwrap() {
             return status.code();
@@ -72,7 +72,7 @@ fn ends(mut child: Child, limit: Duration) -> Option<i32> {
         std::thread::sleep(Duration::from_millis(10));
     }
     let _ = child.kill();
-    panic!("it still runs after {limit:?}");
+    panic!("it still runs after {PATIENCE:?}");
 }
 
 fn serve(dir: &Path) -> Server {
@@ -95,7 +95,7 @@ async fn the_exit_status_is_the_commands_and_the_lock_is_free_at_once() {
     );
     let (code, ..) = output(&server, &["--", "/etc/passwd"]);
     assert_eq!((code, held(&server).await), (Some(126), (false, 0)));
-    let held_by = lock(&server, &["--", "sleep", "30"]).spawn().unwrap();
+    let held_by = lock(&server, &["--", "sleep", "300"]).spawn().unwrap();
     eventually("held", async || held(&server).await.0.then_some(())).await;
     let (code, _, why) = output(&server, &["--wait-ms", "0", "--", "true"]);
     assert_eq!(code, Some(75));
@@ -104,7 +104,7 @@ async fn the_exit_status_is_the_commands_and_the_lock_is_free_at_once() {
         "{why}"
     );
     signal(held_by.id(), "TERM");
-    ends(held_by, Duration::from_secs(5));
+    ends(held_by);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,10 +125,10 @@ async fn a_signal_goes_to_the_command_and_the_lock_is_free_afterwards() {
     })
     .await;
     signal(waiting.id(), "TERM");
-    assert_eq!(ends(waiting, Duration::from_secs(5)), Some(128 + 15));
+    assert_eq!(ends(waiting), Some(128 + 15));
     assert_eq!(held(&server).await, (true, 0));
     signal(running.id(), "TERM");
-    assert_eq!(ends(running, Duration::from_secs(5)), Some(5));
+    assert_eq!(ends(running), Some(5));
     assert!(is_over(pid));
     assert_eq!(held(&server).await, (false, 0));
 }
@@ -138,7 +138,7 @@ async fn the_command_does_not_outlive_who_keeps_its_lock() {
     let dir = scratch();
     let server = serve(dir.path());
     let file = dir.path().join("pid");
-    let script = format!("echo $$ > {}; exec sleep 30", file.display());
+    let script = format!("echo $$ > {}; exec sleep 300", file.display());
     let mut running = lock(&server, &["--", "sh", "-c", &script]).spawn().unwrap();
     let pid = pid_in(&file).await;
     signal(running.id(), "KILL");
@@ -153,7 +153,7 @@ async fn with_the_lock_goes_everything_that_the_command_started() {
     let path = |name: &str| dir.path().join(name);
     let (child, orphan) = (path("child"), path("orphan"));
     let script = format!(
-        "trap '' TERM; (sh -c 'echo $$ > {}; exec sleep 30' & ) ; sh -c 'echo $$ > {}; exec sleep 30'; true",
+        "trap '' TERM; (sh -c 'echo $$ > {}; exec sleep 300' & ) ; sh -c 'echo $$ > {}; exec sleep 300'; true",
         orphan.display(),
         child.display()
     );
@@ -162,7 +162,7 @@ async fn with_the_lock_goes_everything_that_the_command_started() {
         .unwrap();
     let (child, orphan) = (pid_in(&child).await, pid_in(&orphan).await);
     server.signal("STOP");
-    let code = ends(running, Duration::from_secs(10));
+    let code = ends(running);
     server.signal("CONT");
     assert_eq!(code, Some(76));
     over(child).await;
@@ -175,12 +175,12 @@ async fn no_signal_that_would_end_it_leaves_the_lock_behind() {
     let server = serve(dir.path());
     for (name, number) in [("QUIT", 3), ("USR1", 10), ("USR2", 12)] {
         let file = dir.path().join(name);
-        let script = format!("echo $$ >{}; exec sleep 30", file.display());
+        let script = format!("echo $$ >{}; exec sleep 300", file.display());
         let running = lock(&server, &["--", "sh", "-c", &script]).spawn().unwrap();
         eventually("held", async || held(&server).await.0.then_some(())).await;
         pid_in(&file).await;
         signal(running.id(), name);
-        assert_eq!(ends(running, Duration::from_secs(5)), Some(128 + number));
+        assert_eq!(ends(running), Some(128 + number));
         assert_eq!(held(&server).await, (false, 0), "after SIG{name}");
     }
 }

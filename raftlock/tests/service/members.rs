@@ -229,12 +229,14 @@ async fn a_wiped_replica_is_kept_out_and_another_takes_its_place() {
     load.ends_whole(&cluster.endpoints(&[1, 3, 4])).await;
     // Kill all and restart them with their original arguments, which list 2. Only 4 knows of 4.
     let api = Api::new(&cluster.endpoints(&[1, 3, 4]), Duration::from_secs(2)).unwrap();
-    let opened = api.create_session(60_000, "test", Some("kept")).await;
-    let session = opened.result().unwrap().session;
-    let grant = api
-        .acquire("kept", &session, &AcquireOptions::default())
-        .await;
-    let token = grant.result().unwrap().token;
+    let opened = async || api.create_session(60_000, "test", Some("kept")).await.ok();
+    let session = eventually("a session", opened).await.session;
+    let options = AcquireOptions {
+        request_id: Some(1),
+        ..AcquireOptions::default()
+    };
+    let grant = async || api.acquire("kept", &session, &options).await.ok();
+    let token = eventually("a grant", grant).await.token;
     [1, 3, 4].into_iter().for_each(|id| cluster.kill(id));
     // Two replicas are a majority, even if one of them is new.
     [3, 4].into_iter().for_each(|id| cluster.run(id));
@@ -356,7 +358,8 @@ async fn crashes(net: u8, rounds: usize) {
             .ok()
     };
     let opened = eventually("a session", opened).await;
-    let (session, map) = (opened.session, asked.map().await.result().unwrap());
+    let session = opened.session;
+    let map = eventually("the map", async || asked.map().await.ok()).await;
     // A session belongs to one group, and can only hold that group's locks.
     let names = (0..).map(|number| format!("kept/{number}"));
     let mut names = names.filter(|name| map.group_of(name) == Some(opened.group));

@@ -9,7 +9,7 @@ use raftlock_client::{
     AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security, Stream, Undone,
 };
 
-use crate::common::{PATIENCE, scratch};
+use crate::common::{PATIENCE, eventually, patient, scratch};
 
 async fn start(dir: &Path) -> (Handle, Api, String) {
     let config = Config::single("127.0.0.1:0".parse().unwrap(), dir.to_owned());
@@ -63,7 +63,7 @@ async fn acquire_wait_release_and_check() {
         let (api, two) = (api.clone(), two.clone());
         async move { api.acquire("jobs/a b", &two, &wait(60_000)).await }
     });
-    let info = crate::common::eventually("a waiter", async || {
+    let info = eventually("a waiter", async || {
         let info = api.show("jobs/a b").await.result().unwrap();
         (info.waiters > 0).then_some(info)
     })
@@ -223,7 +223,7 @@ fn numbered(id: u64, ms: u64) -> AcquireOptions {
 }
 
 async fn session(api: &Api) -> String {
-    let opened = api.create_session(5000, "test", Some("a")).await;
+    let opened = api.create_session(60_000, "test", Some("a")).await;
     opened.result().unwrap().session
 }
 
@@ -237,7 +237,7 @@ async fn a_wait_that_is_asked_for_again_is_answered_even_if_it_says_not_to_wait(
         let (api, two) = (api.clone(), two.clone());
         tokio::spawn(async move { api.acquire("a", &two, &numbered(7, ms)).await })
     };
-    let waiting = ask(4000);
+    let waiting = ask(60_000);
     while api.show("a").await.result().unwrap().waiters == 0 {}
     let again = ask(0);
     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -325,20 +325,17 @@ async fn a_client_waits_for_a_node_as_it_waits_for_a_lock() {
 
 /// Waits until the lock has this many waiters.
 async fn queue_of(api: &Api, name: &str, waiters: u64) {
-    for _ in 0..200 {
-        if api.show(name).await.result().unwrap().waiters == waiters {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("not {waiters} waiters: {:?}", api.show(name).await);
+    eventually(&format!("{waiters} waiters"), async || {
+        (api.show(name).await.result().unwrap().waiters == waiters).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_gives_up_a_wait_leaves_the_queue() {
     let dir = scratch();
     let (handle, api, endpoint) = start(dir.path()).await;
-    let client = Client::new(&[endpoint], ClientOptions::default()).unwrap();
+    let client = Client::new(&[endpoint], patient()).unwrap();
     let long = Duration::from_secs(60);
     let guard = client.lock("a", Mode::Exclusive, long).await.unwrap();
     let given_up = client.lock("a", Mode::Exclusive, long);
@@ -348,7 +345,7 @@ async fn who_gives_up_a_wait_leaves_the_queue() {
     // The same over a stream, with the low-level calls.
     let base = format!("http://{}", handle.addr());
     let (stream, _events) = Stream::connect(&base).await.unwrap();
-    let info = stream.create_session(5000, "t", "a").await;
+    let info = stream.create_session(60_000, "t", "a").await;
     let session = info.result().unwrap().session;
     let ask = AcquireOptions {
         request_id: Some(5),
@@ -386,7 +383,7 @@ async fn who_gives_up_a_wait_leaves_the_queue() {
 async fn an_owner_takes_its_lock_again() {
     let dir = scratch();
     let (handle, api, endpoint) = start(dir.path()).await;
-    let client = Client::new(&[endpoint], ClientOptions::default()).unwrap();
+    let client = Client::new(&[endpoint], patient()).unwrap();
     let mode = Mode::Exclusive;
     let outer = client.lock_as("me", "a", mode, Duration::ZERO).await;
     let outer = outer.unwrap();

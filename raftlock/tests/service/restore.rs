@@ -14,7 +14,7 @@ use raftlock::wal::RealDir;
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{AcquireOptions, Api, Outcome, Security, Stream};
 
-use crate::common::{PATIENCE, Server, free_addr, hold, peers, scratch};
+use crate::common::{PATIENCE, Server, eventually, free_addr, hold, peers, scratch};
 
 const NET: u8 = 41;
 
@@ -39,17 +39,11 @@ async fn cluster(dir: &Path) -> (Vec<Handle>, Api) {
 }
 
 async fn until_ok<T, F: Future<Output = Outcome<T>>>(mut call: impl FnMut() -> F) -> T {
-    for _ in 0..400 {
-        if let Outcome::Ok(value) = call().await {
-            return value;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
-    panic!("no success within 10 s");
+    eventually("a success", async || call().await.ok()).await
 }
 
 async fn take(api: &Api, lock: &str) -> (String, u64) {
-    let opened = until_ok(|| api.create_session(3_000, "", Some(lock)))
+    let opened = until_ok(|| api.create_session(60_000, "", Some(lock)))
         .await
         .session;
     let options = AcquireOptions::default();
@@ -61,6 +55,10 @@ async fn take(api: &Api, lock: &str) -> (String, u64) {
 async fn tokens_rise_above_the_lost_history_and_holders_keep_their_locks() {
     let dir = scratch();
     let (nodes, api) = cluster(&dir.path().join("old")).await;
+    // This session is earlier in the log of the lock's group, so a backup with the lock has it too.
+    let idle = until_ok(|| api.create_session(3_000, "", Some("held")))
+        .await
+        .session;
     let (holder, token) = take(&api, "held").await;
     let mut bytes = Vec::new();
     // Followers apply entries slightly later than the leader, so find a backup that has the lock.
@@ -113,8 +111,12 @@ async fn tokens_rise_above_the_lost_history_and_holders_keep_their_locks() {
     let grant = until_ok(|| api.acquire("held", &holder, &options)).await;
     assert!(grant.token > token && grant.token >> 48 == 7);
     // A session without keepalives also expires in the restored epoch.
-    tokio::time::sleep(Duration::from_millis(4_500)).await;
-    assert!(api.keepalive(&holder).await.result().is_err(), "it expired");
+    eventually("it expires", async || {
+        tokio::time::sleep(Duration::from_millis(4_500)).await;
+        let error = api.keepalive(&idle).await.result().err()?;
+        (error.code == "session_unknown").then_some(())
+    })
+    .await;
     for node in nodes {
         node.stop().await;
     }

@@ -10,7 +10,7 @@ use raftlock_client::{
     AcquireOptions, Api, Client, ClientOptions, Mode, Outcome, Security, Stream,
 };
 
-use crate::common::{certificates, peers, scratch, wait};
+use crate::common::{PATIENCE, certificates, eventually, patient, peers, scratch, wait};
 
 const JOBS: &str = "token-of-the-jobs-team";
 const ORDERS: &str = "token-of-the-orders-team";
@@ -38,12 +38,7 @@ fn api(handle: &Handle, token: &str, ca: Option<PathBuf>) -> Api {
         token: (!token.is_empty()).then(|| token.to_owned()),
         ca,
     };
-    Api::secured(
-        &[handle.addr().to_string()],
-        Duration::from_secs(5),
-        security,
-    )
-    .unwrap()
+    Api::secured(&[handle.addr().to_string()], PATIENCE, security).unwrap()
 }
 
 fn code<T: std::fmt::Debug>(outcome: Outcome<T>) -> String {
@@ -57,7 +52,7 @@ async fn a_token_opens_its_namespace_and_nothing_else() {
     let url = format!("http://{}", handle.addr());
     let jobs = api(&handle, JOBS, None);
     let session = jobs
-        .create_session(5000, "", Some("jobs/a"))
+        .create_session(60_000, "", Some("jobs/a"))
         .await
         .result()
         .unwrap();
@@ -150,20 +145,29 @@ async fn a_namespace_has_its_own_limits() {
             .result()
             .unwrap()
     };
-    let (first, dying) = (open(60_000).await, open(1_000).await);
-    assert_eq!((first.ttl_ms, dying.ttl_ms), (30_000, 1_000));
+    let (first, holder) = (open(60_000).await, open(60_000).await);
+    assert_eq!(first.ttl_ms, 30_000);
+
+    // Whichever of the two requests arrives second finds the queue full.
     let wait = wait(20_000);
-    jobs.acquire("jobs/a", &dying.session, &wait)
-        .await
-        .result()
-        .unwrap();
-    let (one, two) = tokio::join!(jobs.acquire("jobs/a", &first.session, &wait), async {
-        tokio::time::sleep(Duration::from_millis(60)).await;
-        jobs.acquire("jobs/a", &first.session, &wait).await
-    });
-    assert_eq!(code(two), "queue_full");
+    let held = jobs.acquire("jobs/a", &holder.session, &wait).await;
+    let token = held.result().unwrap().token;
+    let ask = || Box::pin(jobs.acquire("jobs/a", &first.session, &wait));
+    let (refused, _, mut queued) = futures_util::future::select_all([ask(), ask()]).await;
+    assert_eq!(code(refused), "queue_full");
+    let released = jobs.release("jobs/a", &holder.session, token, None).await;
+    assert!(released.result().is_ok() && queued.remove(0).await.result().is_ok());
+
+    // On a busy machine, a session may expire before it gets the lock.
+    eventually("a holder that will expire", async || {
+        let dying = open(1_000).await;
+        assert_eq!(dying.ttl_ms, 1_000);
+        jobs.acquire("jobs/b", &dying.session, &wait).await.ok()
+    })
+    .await;
+    let next = jobs.acquire("jobs/b", &first.session, &wait).await;
     assert!(
-        one.result().is_ok(),
+        next.result().is_ok(),
         "granted once the dead holder's lock-delay is over"
     );
     // On a busy machine, requests that take turns could stay below the rate.
@@ -200,7 +204,7 @@ async fn clients_speak_tls_and_trust_one_authority_only() {
             token: Some(JOBS.to_owned()),
             ca: Some(ca.clone()),
         },
-        ..ClientOptions::default()
+        ..patient()
     };
     let endpoints = [handle.addr().to_string()];
     let client = Client::new(&endpoints, options.clone()).unwrap();
@@ -277,23 +281,16 @@ async fn replicas_show_each_other_certificates() {
     stranger.stop().await;
     let second = serve(config(2, &cert, &key)).await.unwrap();
     assert!(
-        first.wait_ready(Duration::from_secs(20)).await,
+        first.wait_ready(PATIENCE).await,
         "no leader with two of three"
     );
     let api = Api::new(
         &[first.addr().to_string(), second.addr().to_string()],
-        Duration::from_secs(5),
+        PATIENCE,
     )
     .unwrap();
-    let mut opened = None;
-    for _ in 0..200 {
-        opened = api.create_session(5000, "", Some("a")).await.ok();
-        if opened.is_some() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let session = opened.unwrap().session;
+    let opened = async || api.create_session(60_000, "", Some("a")).await.ok();
+    let session = eventually("a session", opened).await.session;
     let grant = api.acquire("a", &session, &AcquireOptions::default()).await;
     assert!(grant.result().unwrap().token > 0);
     first.stop().await;

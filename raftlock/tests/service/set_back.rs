@@ -65,7 +65,7 @@ async fn no_grant_is_lost_to_a_disk_that_was_set_back() {
             api.acquire(&name, &session, &asked).await.ok()
         })
         .await;
-        assert!(api.keepalive(&session).await.ok().is_some());
+        eventually("a keepalive", async || api.keepalive(&session).await.ok()).await;
         held.push((name, grant.token));
         tokio::time::sleep(Duration::from_millis(40)).await;
     }

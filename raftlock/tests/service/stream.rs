@@ -1,7 +1,5 @@
 //! Tests the WebSocket stream protocol: queueing, wake-ups, lost sessions and full queues.
 
-use std::time::Duration;
-
 use raftlock::{Config, Handle, serve};
 use raftlock_client::{Api, Event, Outcome, Stream};
 use tokio::time::timeout;
@@ -30,17 +28,17 @@ async fn has_waiters(api: &Api, count: u64) {
 async fn waiters_are_told_that_they_queue_and_woken_one_by_one() {
     let (handle, url, _dir) = start().await;
     let (stream, mut events) = Stream::connect(&url).await.unwrap();
-    let (holder, first) = hold(&stream, "x", 5000).await;
+    let (holder, first) = hold(&stream, "x", 60_000).await;
     let mut sessions = vec![holder];
     for _ in 0..2 {
-        sessions.push(open(&stream, "x", 5000).await);
+        sessions.push(open(&stream, "x", 60_000).await);
     }
     let mut waiting = Vec::new();
     for session in &sessions[1..] {
         let (stream, session, number) = (stream.clone(), session.clone(), stream.number());
         waiting.push(tokio::spawn(async move {
             let grant = stream
-                .acquire_numbered(number, "x", &session, &wait(5000))
+                .acquire_numbered(number, "x", &session, &wait(60_000))
                 .await
                 .result()
                 .unwrap();
@@ -76,8 +74,21 @@ async fn waiters_are_told_that_they_queue_and_woken_one_by_one() {
 async fn a_lost_session_is_told_with_its_grants() {
     let (handle, url, _dir) = start().await;
     let (stream, mut events) = Stream::connect(&url).await.unwrap();
-    let (session, grant) = hold(&stream, "x", 300).await;
-    let event = timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
+    // On a busy machine, a session may expire before it gets the lock.
+    let (session, grant) = eventually("a grant", async || {
+        let session = open(&stream, "x", 300).await;
+        let grant = stream.acquire("x", &session, &wait(0)).await.ok()?;
+        Some((session, grant))
+    })
+    .await;
+    let event = loop {
+        match timeout(PATIENCE, events.recv()).await.unwrap().unwrap() {
+            Event::Lost {
+                session: earlier, ..
+            } if earlier != session => {}
+            event => break event,
+        }
+    };
     let locks = vec![("x".to_owned(), grant.token)];
     assert_eq!(
         event,
@@ -107,14 +118,14 @@ async fn a_call_on_a_stream_that_has_ended_fails_at_once() {
 async fn a_full_queue_refuses_and_names_a_pause() {
     let (handle, url, _dir) = start().await;
     let (stream, _events) = Stream::connect(&url).await.unwrap();
-    let (session, _) = hold(&stream, "x", 5000).await;
+    let (session, _) = hold(&stream, "x", 60_000).await;
     for _ in 0..3 {
         let (stream, session) = (stream.clone(), session.clone());
-        tokio::spawn(async move { stream.acquire("x", &session, &wait(5000)).await });
+        tokio::spawn(async move { stream.acquire("x", &session, &wait(60_000)).await });
     }
     let api = Api::new(std::slice::from_ref(&url), PATIENCE).unwrap();
     has_waiters(&api, 3).await;
-    match stream.acquire("x", &session, &wait(5000)).await {
+    match stream.acquire("x", &session, &wait(60_000)).await {
         Outcome::DefiniteFail(error) => assert_eq!(
             (error.code.as_str(), error.retry_after_ms),
             ("queue_full", Some(1000))
@@ -127,9 +138,9 @@ async fn a_full_queue_refuses_and_names_a_pause() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_acquire_tells_that_it_is_queued() {
     let (handle, url, _dir) = start().await;
-    let api = Api::new(&[url], Duration::from_secs(2)).unwrap();
+    let api = Api::new(&[url], PATIENCE).unwrap();
     let open = async || {
-        let opened = api.create_session(5000, "", Some("x")).await;
+        let opened = api.create_session(60_000, "", Some("x")).await;
         opened.result().unwrap().session
     };
     let (first, second) = (open().await, open().await);
@@ -144,7 +155,7 @@ async fn a_single_acquire_tells_that_it_is_queued() {
         .await;
     assert_eq!(waiting.result().unwrap_err().code, "wait_timeout");
     assert_eq!(calls, [0]);
-    let patient = wait(3000);
+    let patient = wait(60_000);
     let (next, released) = tokio::join!(
         api.acquire_queued("x", &second, &patient, |ahead| calls.push(ahead)),
         async {

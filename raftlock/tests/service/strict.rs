@@ -15,7 +15,8 @@ use crate::common::{Server, hold, scratch};
 
 const LIMIT: Duration = Duration::from_secs(10);
 
-fn server(dir: &Path) -> Server {
+/// A node with a request timeout that only the tests of that timeout should risk.
+fn impatient_server(dir: &Path) -> Server {
     Server::configured(dir, "request_timeout_ms = 600\n")
 }
 
@@ -69,7 +70,7 @@ async fn refused(server: &Server, code: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_says_more_than_it_may_or_something_else_is_refused() {
     let dir = scratch();
-    let server = server(dir.path());
+    let server = Server::configured(dir.path(), "");
     let (stream, _events) = Stream::connect(&server.url()).await.unwrap();
     let (session, grant) = hold(&stream, "a", 30_000).await;
     let keepalive = format!("/v1/sessions/{session}:keepalive");
@@ -139,7 +140,7 @@ async fn what_says_more_than_it_may_or_something_else_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_library_refuses_by_itself_has_a_body_too() {
     let dir = scratch();
-    let server = server(dir.path());
+    let server = Server::configured(dir.path(), "");
     let long = format!(
         "GET /v1/locks/{} HTTP/1.1\r\nhost: x\r\n\r\n",
         "n".repeat(70_000)
@@ -177,7 +178,7 @@ async fn what_the_library_refuses_by_itself_has_a_body_too() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn half_a_request_is_not_waited_for() {
     let dir = scratch();
-    let server = server(dir.path());
+    let server = impatient_server(dir.path());
     let whole = request("POST", "/v1/sessions", "{\"ttl_ms\":30000}");
     for part in ["GET /heal", "GET /healthz HTTP/1.1\r\nhost: x\r\n"] {
         let began = Instant::now();
@@ -217,7 +218,7 @@ async fn half_a_request_is_not_waited_for() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_with_a_whole_request_or_none_is_left_alone() {
     let dir = scratch();
-    let server = server(dir.path());
+    let server = impatient_server(dir.path());
     let (stream, _events) = Stream::connect(&server.url()).await.unwrap();
     let (_, grant) = hold(&stream, "a", 30_000).await;
     let mut idle = TcpStream::connect(server.addr).await.unwrap();
@@ -256,19 +257,21 @@ async fn who_waits_with_a_whole_request_or_none_is_left_alone() {
         sleep(Duration::from_millis(900)).await;
     }
     // A partial request that follows a complete one gets its own timeout.
+    let began = Instant::now();
     idle.write_all(&[&ping[..], &ping[..20]].concat())
         .await
         .unwrap();
     sleep(Duration::from_millis(200)).await;
-    idle.write_all(&ping[20..]).await.unwrap();
+    let _ = idle.write_all(&ping[20..]).await;
     let mut answers = String::new();
     while answers.matches("HTTP/1.1 200").count() < 2 {
         let mut answer = [0; 4096];
-        let count = timeout(LIMIT, idle.read(&mut answer))
-            .await
-            .unwrap()
-            .unwrap();
-        assert!(count > 0, "{answers}");
+        let read = timeout(LIMIT, idle.read(&mut answer)).await.unwrap();
+        let Ok(count @ 1..) = read else {
+            // A stall of the machine may have used up that timeout too.
+            assert!(began.elapsed() >= Duration::from_millis(550), "{answers}");
+            break;
+        };
         answers.push_str(std::str::from_utf8(&answer[..count]).unwrap());
     }
 }

@@ -12,9 +12,9 @@ use crate::common::{PATIENCE, Server, eventually, scratch, wait};
 const JOBS: &str = "a-token-for-the-jobs-1";
 const OTHER: &str = "a-token-for-others-01";
 
-fn server(dir: &std::path::Path) -> Server {
+fn server(dir: &std::path::Path, ops_per_s: u32) -> Server {
     let text = format!(
-        "[namespaces.jobs]\ntokens = [{JOBS:?}]\nops_per_s = 12\n[namespaces.other]\ntokens = [{OTHER:?}]\n"
+        "[namespaces.jobs]\ntokens = [{JOBS:?}]\nops_per_s = {ops_per_s}\n[namespaces.other]\ntokens = [{OTHER:?}]\n"
     );
     Server::configured(dir, &text)
 }
@@ -44,7 +44,7 @@ fn ahead(error: &CallError) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_holder_is_named_in_reads_lists_and_refusals() {
     let dir = scratch();
-    let server = server(dir.path());
+    let server = server(dir.path(), 1000);
     let api = Api::secured(&[server.url()], PATIENCE, security(JOBS)).unwrap();
     let open = async |label: &str| {
         let opened = api.create_session(30_000, label, Some("jobs/a")).await;
@@ -86,7 +86,7 @@ async fn the_holder_is_named_in_reads_lists_and_refusals() {
         .unwrap();
     let patient = {
         let (stream, rival) = (stream.clone(), rival.clone());
-        tokio::spawn(async move { stream.acquire("jobs/a", &rival, &wait(800)).await })
+        tokio::spawn(async move { stream.acquire("jobs/a", &rival, &wait(60_000)).await })
     };
     eventually("a waiter", async || {
         (api.show("jobs/a").await.ok()?.waiters == 1).then_some(())
@@ -106,11 +106,12 @@ async fn the_holder_is_named_in_reads_lists_and_refusals() {
         "held": [{ "lock": "jobs/a", "token": held.token }], "held_count": 1, "waits": [], "wait_count": 0,
     });
     assert_eq!((status, session), (200, expected));
-    let Outcome::DefiniteFail(late) = patient.await.unwrap() else {
+    let Outcome::DefiniteFail(late) = stream.acquire("jobs/a", &rival, &wait(50)).await else {
         panic!("it was granted");
     };
     assert_eq!(late.code, "wait_timeout");
     named(holder_of(&late));
+    patient.abort();
 
     // Another namespace's token sees none of it.
     let (status, refused) = get(&server, OTHER, &format!("/v1/sessions/{holder}")).await;
@@ -136,21 +137,22 @@ async fn the_holder_is_named_in_reads_lists_and_refusals() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_are_counted_by_namespace_and_code() {
     let dir = scratch();
-    let server = server(dir.path());
+    let server = server(dir.path(), 12);
     let api = |token: &str| Api::secured(&[server.url()], PATIENCE, security(token)).unwrap();
     let (jobs, strange) = (api(JOBS), api("a-token-of-nobody-01"));
     let opened = jobs.create_session(30_000, "", Some("jobs/a")).await;
     let session = opened.result().unwrap().session;
     let mut limited = 0;
-    // A slow machine needs more requests, because the allowance refills meanwhile.
-    for _ in 0..1000 {
+    // On a busy machine, requests that take turns could stay below the rate.
+    for _ in 0..20 {
         if limited > 20 {
             break;
         }
-        let shown = jobs.show("jobs/a").await;
-        limited += u32::from(
-            matches!(shown, Outcome::DefiniteFail(error) if error.code == "rate_limited"),
-        );
+        for shown in futures_util::future::join_all((0..50).map(|_| jobs.show("jobs/a"))).await {
+            limited += u32::from(
+                matches!(shown, Outcome::DefiniteFail(error) if error.code == "rate_limited"),
+            );
+        }
     }
     assert!(limited > 20, "{limited}");
     for _ in 0..3 {

@@ -87,7 +87,7 @@ impl Bench {
         };
         let hello = bench
             .ask(json!({"id":1,"op":"init","protocol":1,"worker":0,"clients":4,"seed":7,"system":system,
-                "store":{"kind":"witness","addr":addr},"ttl_ms":300,"timeout_ms":500}))
+                "store":{"kind":"witness","addr":addr},"ttl_ms":300,"timeout_ms":20_000}))
             .await;
         assert_eq!(hello["type"], "ok", "{hello}");
         bench
@@ -121,7 +121,7 @@ impl Bench {
                 self.seen.push(line);
             }
         };
-        tokio::time::timeout(Duration::from_secs(5), read)
+        tokio::time::timeout(Duration::from_secs(60), read)
             .await
             .unwrap()
     }

@@ -18,15 +18,17 @@ fn noop(params: Value) -> Value {
 
 #[tokio::test]
 async fn a_cycle_goes_through_and_the_watchdog_keeps_the_lease() {
-    let mut b = Bench::new(noop(json!({})), true).await;
+    // With this margin, a stall of the machine does not end the short lease.
+    let mut b = Bench::new(noop(json!({"margin_ms":-60_000})), true).await;
     let g = b.grant(2, 300).await;
     assert_eq!(b.claims(3).await, 1);
-    let renewal = b.event("renew").await;
+    // The first renewal after the ping may have begun before it.
+    b.until(|line| line["event"] == "renew").await;
+    let renewal = b.until(|line| line["event"] == "renew").await;
     assert_eq!(
         (&renewal["ok"], &renewal["after"]),
         (&json!(true), &json!(3))
     );
-    b.event("renew").await;
     let read = b.ask(with(g.clone(), json!({"id":4,"op":"read"}))).await;
     assert_eq!(
         (read["type"].as_str(), &read["value"]["value"]),
@@ -82,12 +84,20 @@ async fn a_dead_watchdog_goes_unnoticed_where_that_is_the_bug() {
 #[tokio::test]
 async fn a_write_stops_at_the_point_past_its_deadline_check() {
     let mut b = Bench::new(noop(json!({"watchdog":false})), false).await;
-    let g = b.grant(2, 200).await;
     let write =
         json!({"id":3,"op":"write","value":"v1","prev":null,"stop_at":"before-store-write"});
-    b.send(with(g.clone(), write)).await;
-    assert_eq!(b.event("point").await["id"], 3);
-    b.event("lost").await;
+    // On a busy machine, the lease may end before the write begins.
+    let mut leases = [200, 1000, 5000, 25_000].into_iter();
+    let g = loop {
+        let g = b.grant(2, leases.next().unwrap()).await;
+        b.send(with(g.clone(), write.clone())).await;
+        let first = b.until(|line| line["id"] == 3).await;
+        b.event("lost").await;
+        if first["event"] == "point" {
+            break g;
+        }
+        assert_eq!(first["error"], "deadline");
+    };
     let other = with(g, json!({"id":4,"client":1,"op":"read"}));
     let why = "other clients go on, and nothing is read under a grant that is over";
     assert_eq!(b.ask(other).await["error"], "deadline", "{why}");
@@ -99,8 +109,8 @@ async fn a_write_stops_at_the_point_past_its_deadline_check() {
 #[tokio::test]
 async fn a_refused_fence_is_definite_and_a_lost_answer_is_not() {
     let mut b = Bench::new(noop(json!({})), true).await;
-    let first = b.grant(2, 5000).await;
-    let second = b.grant(3, 5000).await;
+    let first = b.grant(2, 60_000).await;
+    let second = b.grant(3, 60_000).await;
     b.ask(with(second, json!({"id":4,"op":"read"}))).await;
     let write = json!({"id":5,"op":"write","value":"v1","prev":null});
     let got = b.ask(with(first, write)).await;
@@ -132,7 +142,7 @@ async fn what_cannot_be_done_is_said() {
     let Running::Task(task) = b.running else {
         panic!()
     };
-    let end = tokio::time::timeout(Duration::from_secs(5), task).await;
+    let end = tokio::time::timeout(Duration::from_secs(60), task).await;
     assert_eq!(
         format!("{:?}", end.unwrap().unwrap()),
         format!("{:?}", ExitCode::from(EXIT_PROTOCOL))

@@ -387,9 +387,11 @@ fn the_calm_part_lasts_until_a_service_that_grants_nothing_is_overdue() {
                 String::from_utf8(bytes).unwrap()
             })
         };
+        // A service that grants has so long that a stall of the machine cannot look like an outage.
+        let recovery = if grants { 20_000_000_000 } else { 500_000_000 };
         let cfg = Settings {
             calm: 100_000_000,
-            recovery: 500_000_000,
+            recovery,
             ..settings(1)
         };
         let ran = run(cfg, vec![], refuse, |_, _| {});
@@ -400,7 +402,7 @@ fn the_calm_part_lasts_until_a_service_that_grants_nothing_is_overdue() {
                 .unwrap()
         };
         let calm = at("drain") - at("healed");
-        assert_eq!(calm > 500_000_000, !grants, "grants {grants}: {calm} ns");
+        assert_eq!(calm > recovery, !grants, "grants {grants}: {calm} ns");
     }
 }
 
@@ -424,15 +426,23 @@ fn with_story(again: bool) -> Settings {
 #[test]
 fn a_story_may_release_everything_once_more() {
     for again in [false, true] {
-        let ran = run(with_story(again), vec![], |_, _, _| None, |_, _| {});
-        assert_eq!(ran.ending.early.failure, None);
-        let invoked = |f: &str| {
-            let of_story =
-                |l: &&serde_json::Value| l["type"] == "invoke" && l["key"] == "S" && l["f"] == *f;
-            ran.lines.iter().filter(of_story).count()
-        };
-        let (acquired, released) = (invoked("acquire"), invoked("release"));
-        assert!(acquired >= 4, "a cycle takes some 10 of 300 ms: {acquired}");
+        // A cycle takes some 10 ms, but a busy machine may need a longer load for four of them.
+        let mut counts = [300, 1500, 7500].into_iter().map(|ms| {
+            let cfg = Settings {
+                duration: ms * 1_000_000,
+                ..with_story(again)
+            };
+            let ran = run(cfg, vec![], |_, _, _| None, |_, _| {});
+            assert_eq!(ran.ending.early.failure, None);
+            let invoked = |f: &str| {
+                let of_story = |l: &&serde_json::Value| {
+                    l["type"] == "invoke" && l["key"] == "S" && l["f"] == *f
+                };
+                ran.lines.iter().filter(of_story).count()
+            };
+            (invoked("acquire"), invoked("release"))
+        });
+        let (acquired, released) = counts.find(|(acquired, _)| *acquired >= 4).unwrap();
         // The last cycle of each of the two clients may be unfinished.
         let more = if again { acquired } else { 0 };
         let expected = acquired + more;

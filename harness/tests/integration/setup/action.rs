@@ -11,11 +11,8 @@ use std::process::Output;
 use tempfile::TempDir;
 
 use super::runner::{scripts, step, tarball, tool};
+use crate::common::patient::SHORT;
 use crate::common::*;
-
-/// One grant is enough, because a busy machine completes few in a second.
-pub const SHORT: &str = "about = 'short'\nworkers = 1\nclients = 2\n[load]\nduration = '1s'\n\
-                         calm = '100ms'\n[allow]\nmin_grants = 1\n";
 
 /// A workspace with a gate, and with the action in `fencepost/`.
 fn workspace() -> TempDir {

@@ -9,7 +9,7 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::action::SHORT;
+use crate::common::patient::SHORT;
 use crate::common::*;
 
 const NOBODY: u32 = 65534;

@@ -83,9 +83,14 @@ impl Fake {
         }
     }
 
+    /// A client whose requests do not time out, even on a busy machine.
     pub fn client(&self) -> Client {
+        self.client_with(Duration::from_secs(20))
+    }
+
+    pub fn client_with(&self, timeout: Duration) -> Client {
         let options = ClientOptions {
-            timeout: Duration::from_millis(500),
+            timeout,
             ..ClientOptions::default()
         };
         Client::new(std::slice::from_ref(&self.addr), options).unwrap()
@@ -100,7 +105,7 @@ impl Fake {
 
     /// Waits for a request whose path ends with `end`, and that satisfies `fits`.
     pub fn sees(&self, end: &str, fits: impl Fn(&Ask) -> bool) -> bool {
-        for _ in 0..300 {
+        for _ in 0..3000 {
             if self.asked(end).iter().any(&fits) {
                 return true;
             }

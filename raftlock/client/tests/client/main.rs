@@ -206,11 +206,7 @@ fn ask_the_silent_group(client: &Client) -> Vec<JoinHandle<bool>> {
 async fn a_group_that_does_not_answer_keeps_nobody_from_the_others() {
     let node = node_with_a_silent_group();
     // No request times out, so a caller that waits behind a silent one never returns.
-    let options = ClientOptions {
-        timeout: Duration::from_secs(3600),
-        ..ClientOptions::default()
-    };
-    let client = Client::new(std::slice::from_ref(&node.addr), options).unwrap();
+    let client = node.client_with(Duration::from_secs(3600));
     let waiting = ask_the_silent_group(&client);
     assert!(node.sees("", |ask| ask.body["lock"] == "slow/a"));
     let granted = timeout(LONG, client.lock("fast/a", Mode::Exclusive, LONG)).await;
@@ -221,7 +217,8 @@ async fn a_group_that_does_not_answer_keeps_nobody_from_the_others() {
 #[tokio::test]
 async fn callers_of_a_silent_group_do_not_time_out_one_after_the_other() {
     let node = node_with_a_silent_group();
-    for is_granted in ask_the_silent_group(&node.client()) {
+    let client = node.client_with(Duration::from_millis(500));
+    for is_granted in ask_the_silent_group(&client) {
         assert!(!is_granted.await.unwrap());
     }
     // Callers that took turns would each have sent a request of their own.

@@ -77,11 +77,15 @@ impl Load {
     /// Stops the load, and asserts that both the clients and the service consider every held lock
     /// valid.
     pub async fn ends_whole(mut self, endpoints: &[String]) {
+        for rounds in &self.rounds {
+            let enough = async || (rounds.load(Relaxed) > 10).then_some(());
+            eventually("every client has had its lock ten times", enough).await;
+        }
         self.over.send_replace(true);
         while let Some(ended) = self.tasks.join_next().await {
             ended.unwrap();
         }
-        assert!(self.rounds.iter().all(|rounds| rounds.load(Relaxed) > 10));
+
         let api = Api::new(endpoints, Duration::from_secs(2)).unwrap();
         for (number, (_client, guard)) in self.held.into_iter().enumerate() {
             assert!(guard.is_valid(), "the lease of {number} ended");

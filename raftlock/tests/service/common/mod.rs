@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 
 pub use fencepost_testkit::servers::{PATIENCE, eventually, free_addr};
-use raftlock_client::{AcquireOptions, Grant, Stream};
+use raftlock_client::{AcquireOptions, ClientOptions, Grant, Stream};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 pub use scratch::scratch;
 
@@ -21,6 +21,15 @@ pub fn wait(ms: u64) -> AcquireOptions {
     AcquireOptions {
         wait_ms: ms,
         ..AcquireOptions::default()
+    }
+}
+
+/// Client options with which no request times out and no lease ends on a busy machine.
+pub fn patient() -> ClientOptions {
+    ClientOptions {
+        ttl: std::time::Duration::from_secs(60),
+        timeout: PATIENCE,
+        ..ClientOptions::default()
     }
 }
 
