@@ -1,13 +1,14 @@
 //! Runs the cases of any subject, and derives each case's result from all attempts at it.
 //!
-//! The [`queue`] runs the cases of a [`subject`]. Each attempt is then processed in this order:
+//! The [`queue`] runs the cases of a [`subject`]. The [`ledger`] collects their attempts, and
+//! decides whether a case runs again. [`salvage`] derives the same results from saved folders.
+//!
+//! If a subject's clients are workers, each attempt is processed in this order:
 //!
 //! - [`folder`] saves it as a run folder.
 //! - [`verdict`] runs the checker on that folder.
 //! - [`violations`] separates the checker's results into distinct failures.
 //! - [`excuses`] decides whether noise, such as an overloaded machine, can explain a failure.
-//! - [`ledger`] collects the attempts, and decides whether the case runs again to confirm a
-//!   failure.
 
 pub(crate) mod capacity;
 pub(crate) mod excuses;
