@@ -109,7 +109,7 @@ pub(super) mod tests {
     use std::collections::BTreeSet;
     use std::sync::LazyLock;
 
-    use fencepost_checker::checks::result_names;
+    use fencepost_checker::checks::{self, result_names};
     use fencepost_findings::Kind;
     use fencepost_systems::scenario::builtins;
 
@@ -163,7 +163,7 @@ pub(super) mod tests {
     /// If a check stopped reporting violations, some case would fail.
     #[test]
     fn every_check_has_a_bug() {
-        for check in result_names().filter(|c| !["coverage", "double-holder"].contains(c)) {
+        for check in result_names().filter(|c| ![checks::COVERAGE, checks::DOUBLE_HOLDER].contains(c)) {
             let is_required = cases().any(|case| case.flagged.iter().any(|name| name == check));
             assert!(is_required, "no bug must violate {check}");
         }

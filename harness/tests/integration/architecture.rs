@@ -265,7 +265,7 @@ fn the_suite_imports_only_from_lower_layers() {
 fn every_subject_runs_on_the_engine() {
     let modules = &MODULES["harness/suite"];
     for subject in SUBJECTS {
-        for part in ["engine::queue", "engine::subject"] {
+        for part in ["engine::queue", "engine::case"] {
             let schedule = format!("{subject}::schedule");
             assert!(modules.imports(&schedule, part), "{subject} lacks {part}");
         }

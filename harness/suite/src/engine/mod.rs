@@ -1,6 +1,6 @@
 //! Runs the cases of any subject, and derives each case's result from all attempts at it.
 //!
-//! The [`queue`] runs the cases of a [`subject`]. The [`ledger`] collects their attempts, and
+//! The [`queue`] runs the cases of a subject. The [`ledger`] collects their attempts, and
 //! decides whether a case runs again. [`salvage`] derives the same results from saved folders.
 //!
 //! If a subject's clients are workers, each attempt is processed in this order:
@@ -11,6 +11,7 @@
 //! - [`excuses`] decides whether noise, such as an overloaded machine, can explain a failure.
 
 pub(crate) mod capacity;
+pub(crate) mod case;
 pub(crate) mod excuses;
 pub(crate) mod folder;
 pub(crate) mod gaps;
@@ -25,6 +26,5 @@ mod queue_tests;
 pub(crate) mod results;
 pub(crate) mod salvage;
 pub(crate) mod source;
-pub(crate) mod subject;
 pub(crate) mod verdict;
 pub(crate) mod violations;

@@ -13,12 +13,38 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio_util::sync::CancellationToken;
 
+use super::case::{Case, Job, Running};
 use super::ledger::{Attempt, Ledger, Next, Setting};
 use super::progress::Progress;
-use super::subject::{Case, Job, Subject};
 
 /// How often the subject is asked whether there is room for another case.
 const TICK: Duration = Duration::from_millis(20);
+
+/// A thing that `fencepost test` can test, with the decisions that the queue leaves to it.
+/// Its attempts may borrow for `'a`.
+pub(crate) trait Subject<'a> {
+    type Case: Case;
+
+    /// Chooses one of the waiting turns, if there is room for it. This is called many times a
+    /// second, and may also add cases.
+    fn choose(&mut self, queue: &mut Queue<Self::Case>) -> Option<Turn>;
+
+    /// Starts one attempt.
+    fn start(&mut self, job: Job<Self::Case>, queue: &Queue<Self::Case>)
+    -> Running<'a, Self::Case>;
+
+    /// Adds or removes the cases that follow from the latest attempt at `queue.entries[entry]`.
+    fn learn(&mut self, queue: &mut Queue<Self::Case>, entry: usize);
+
+    /// Whether the subject has seen that no further case is worth running.
+    fn is_hopeless(&self, _queue: &Queue<Self::Case>) -> bool {
+        false
+    }
+
+    fn show_progress(&self, queue: &mut Queue<Self::Case>) {
+        queue.show_progress();
+    }
+}
 
 /// A case in the queue, with all that has become of it.
 pub(crate) struct Entry<C> {

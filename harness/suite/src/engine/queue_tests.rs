@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::ledger::{Attempt, Ledger, Setting, Violation};
 use super::progress::Progress;
-use super::queue::{Queue, Turn};
-use super::subject::{Case, Job, Running, Subject};
+use super::queue::{Queue, Subject, Turn};
+use super::case::{Case, Job, Running};
 
 #[derive(Clone, Copy)]
 enum Behaviour {

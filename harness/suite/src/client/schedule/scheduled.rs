@@ -8,7 +8,7 @@ use fencepost_reports::suite::CaseResult;
 
 use super::attempt::Observed;
 use crate::client::cases::{Case, plan};
-use crate::engine::subject;
+use crate::engine::case;
 use crate::lock::Lock;
 use crate::workers::proof::Round;
 
@@ -29,7 +29,7 @@ pub(super) struct Scheduled {
     pub at_violation: Option<Observed>,
 }
 
-impl subject::Case for Scheduled {
+impl case::Case for Scheduled {
     fn id(&self) -> String {
         self.case.id()
     }
@@ -105,7 +105,7 @@ impl Scheduled {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::subject::Case as _;
+    use crate::engine::case::Case as _;
 
     #[test]
     fn a_case_that_uses_up_a_process_waits_for_the_others_and_a_retry_comes_last() {

@@ -13,7 +13,7 @@ use super::settings;
 use super::survey::Survey;
 use crate::engine::folder;
 use crate::engine::ledger::{Attempt, Setting};
-use crate::engine::subject::{Case, Job};
+use crate::engine::case::{Case, Job};
 use crate::servers::cases::ServerList;
 use crate::servers::driver::ServerCase;
 

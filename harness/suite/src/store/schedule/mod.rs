@@ -21,8 +21,8 @@ use super::cases::{Kind, StoreCase, generate};
 use crate::engine::interrupt::Interrupt;
 use crate::engine::ledger::Ledger;
 use crate::engine::progress::Progress;
-use crate::engine::queue::{Queue, Turn};
-use crate::engine::subject::{Case, Job, Running, Subject};
+use crate::engine::queue::{Queue, Subject, Turn};
+use crate::engine::case::{Case, Job, Running};
 
 /// How many cases run at once. Each has two processes. With a real lock, they mostly wait for
 /// leases.

@@ -1,11 +1,10 @@
-//! What the [`Queue`] needs from a subject, which is a thing that `fencepost test` can test.
+//! A case and an attempt at it, as the queue knows them.
 
 use futures_util::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::ledger::{Attempt, Setting};
-use super::queue::{Queue, Turn};
 
 /// A case as the queue knows it. It may also hold what its subject remembers between attempts.
 pub(crate) trait Case: Clone {
@@ -43,31 +42,6 @@ pub(crate) struct Job<C> {
 /// An attempt under way. It yields the case with whatever it has to remember, and the attempt. It
 /// yields `None` if it was stopped before it had anything to show.
 pub(crate) type Running<'a, C> = LocalBoxFuture<'a, Option<(C, Attempt)>>;
-
-/// The decisions that the queue leaves to a subject. Its attempts may borrow for `'a`.
-pub(crate) trait Subject<'a> {
-    type Case: Case;
-
-    /// Chooses one of the waiting turns, if there is room for it. This is called many times a
-    /// second, and may also add cases.
-    fn choose(&mut self, queue: &mut Queue<Self::Case>) -> Option<Turn>;
-
-    /// Starts one attempt.
-    fn start(&mut self, job: Job<Self::Case>, queue: &Queue<Self::Case>)
-    -> Running<'a, Self::Case>;
-
-    /// Adds or removes the cases that follow from the latest attempt at `queue.entries[entry]`.
-    fn learn(&mut self, queue: &mut Queue<Self::Case>, entry: usize);
-
-    /// Whether the subject has seen that no further case is worth running.
-    fn is_hopeless(&self, _queue: &Queue<Self::Case>) -> bool {
-        false
-    }
-
-    fn show_progress(&self, queue: &mut Queue<Self::Case>) {
-        queue.show_progress();
-    }
-}
 
 /// Runs an attempt as a task of its own, so that it neither delays the others nor waits for them.
 pub(crate) fn as_task<C: Send + 'static>(
