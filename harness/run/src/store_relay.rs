@@ -16,6 +16,9 @@ use tokio::task::JoinSet;
 use super::core::{Command, CoreHandle};
 use super::store_watch::Watch;
 
+/// The size of a read. A request is recognised only if its lock's name arrives in one piece.
+const BUFFER: usize = 64 << 10;
+
 /// The relays of a run. Dropping this value closes their listeners and connections.
 #[derive(Default)]
 pub(crate) struct Relays(JoinSet<()>);
@@ -48,7 +51,9 @@ async fn accept(listener: TcpListener, server: String, watch: Arc<Watch>, core: 
         };
 
         // If either side fails, both are closed, and the worker sees that as an error.
-        connections.spawn(forward(client, server.clone(), watch.clone(), core.clone()));
+        let core = core.clone();
+        let report_hold = move || core.tell(Command::StoreResponseHeld);
+        connections.spawn(forward(client, server.clone(), watch.clone(), report_hold));
         while connections.try_join_next().is_some() {}
     }
 }
@@ -57,7 +62,7 @@ async fn forward(
     mut client: TcpStream,
     server: String,
     watch: Arc<Watch>,
-    core: CoreHandle,
+    report_hold: impl Fn(),
 ) -> io::Result<()> {
     let mut server = TcpStream::connect(server).await?;
     client.set_nodelay(true)?;
@@ -67,7 +72,7 @@ async fn forward(
     let held = Mutex::new(None);
 
     let requests = async {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(BUFFER);
         while from_client.read_buf(&mut bytes).await? > 0 {
             if let Some(passes) = watch.see(&bytes) {
                 *held.lock() = Some(passes);
@@ -79,11 +84,11 @@ async fn forward(
     };
 
     let responses = async {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(BUFFER);
         while from_server.read_buf(&mut bytes).await? > 0 {
             let passes = held.lock().take();
             if let Some(passes) = passes {
-                core.tell(Command::StoreResponseHeld);
+                report_hold();
                 let _ = passes.await;
             }
             to_client.write_all(&bytes).await?;
@@ -93,4 +98,34 @@ async fn forward(
     };
 
     tokio::try_join!(requests, responses).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn sees_the_lock_anywhere_in_a_request() -> io::Result<()> {
+        let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let relay = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let mut client = TcpStream::connect(relay.local_addr()?).await?;
+        let watch = Arc::new(Watch::default());
+        watch.begin("story".into(), None);
+
+        // The name spans the end of the first 64 bytes, which is all that an empty buffer takes.
+        client
+            .write_all(format!("{:62}story", "").as_bytes())
+            .await?;
+        let address = server.local_addr()?.to_string();
+        tokio::spawn(forward(
+            relay.accept().await?.0,
+            address,
+            watch.clone(),
+            || (),
+        ));
+        server.accept().await?.0.read_exact(&mut [0; 67]).await?;
+
+        assert_eq!(watch.end(), 1);
+        Ok(())
+    }
 }
