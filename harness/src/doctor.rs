@@ -102,14 +102,20 @@ fn namespaces() -> Finding {
             "{reason}, so all processes share the loopback interface"
         )),
     };
-    let fix: &str = if std::env::var_os(DISABLED_BY).is_some() {
-        &format!("unset {DISABLED_BY}")
-    } else {
-        "add --sudo to run as root, or allow user namespaces (on Ubuntu: sysctl \
-         kernel.apparmor_restrict_unprivileged_userns=0; on Debian: sysctl \
-         kernel.unprivileged_userns_clone=1)"
-    };
-    finding(NAMESPACES, found, "network faults on the local host", fix)
+    let needed_for = "network faults on the local host, and `test --app`";
+    let fix: &str = &how_to_get_namespaces();
+    finding(NAMESPACES, found, needed_for, fix)
+}
+
+/// What the user can do if namespaces are not available.
+pub(crate) fn how_to_get_namespaces() -> String {
+    if std::env::var_os(DISABLED_BY).is_some() {
+        return format!("unset {DISABLED_BY}");
+    }
+    "add --sudo to run as root, or allow user namespaces (on Ubuntu: sysctl \
+     kernel.apparmor_restrict_unprivileged_userns=0; on Debian: sysctl \
+     kernel.unprivileged_userns_clone=1)"
+        .into()
 }
 
 fn queue() -> Finding {

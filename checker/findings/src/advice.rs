@@ -431,6 +431,66 @@ pub const ADD_POINT: Advice = Advice::new(
      use a worker kit, which has it.",
 );
 
+// Fixes for an application.
+
+pub const ONE_LOCK_FOR_ALL: Advice = Advice::new(
+    "one-lock-for-all",
+    "No request of A kept B out. Check that the program takes a lock, that every copy uses the same \
+     name for it, and that a copy which does not get it stops.",
+);
+pub const LOCK_FIRST: Advice = Advice::new(
+    "lock-first",
+    "A had not taken the lock yet, but later acted on what it had read by then. Take the lock \
+     before those reads, or repeat them once it is held.",
+);
+pub const RELEASE_LAST: Advice = Advice::new(
+    "release-last",
+    "A had released the lock before this request. Finish the work and commit it, and only then \
+     release the lock.",
+);
+pub const LOCK_IN_ONE_STEP: Advice = Advice::new(
+    "lock-in-one-step",
+    "B took the lock between A's check and A's write. Test and take the lock in one atomic request.",
+);
+pub const KEEP_LOCK_DURING_WORK: Advice = Advice::new(
+    "keep-lock-during-work",
+    "A sent nothing while it waited, and its lock ended. Renew the lease in the background, or \
+     give the work a timeout that is shorter than the lease.",
+);
+pub const KEEP_LOCK_CONNECTION: Advice = Advice::new(
+    "keep-lock-connection",
+    "A closed a connection while it waited, and its lock ended. Keep the connection that holds the \
+     lock out of the pool until the work is done.",
+);
+pub const STOP_AFTER_LOSS: Advice = Advice::new(
+    "stop-after-loss",
+    "Before each step of the work, check that the lock is still held, and stop if it is not.",
+);
+pub const FENCE_THE_STEP: Advice = Advice::new(
+    "fence-the-step",
+    "No check in the program can stop a request that is already on its way. Let the receiver \
+     reject it: send a fencing token with a write, and an idempotency key with a call.",
+);
+pub const RELEASE_ONLY_OWN: Advice = Advice::new(
+    "release-only-own",
+    "Store an owner in the lock, and release it only if it still has that owner, in one atomic \
+     request.",
+);
+pub const STOP_IF_LOCKING_FAILS: Advice = Advice::new(
+    "stop-if-locking-fails",
+    "Treat an error from the lock like a refusal, and do no work after it.",
+);
+pub const EXPIRE_WITH_HOLDER: Advice = Advice::new(
+    "expire-with-holder",
+    "Give the lock a lease in the request that takes it, or use a lock that ends with its \
+     connection. If it is meant to stay until an operator clears it, accept this finding.",
+);
+pub const UNLOCK_ON_SAME_CONNECTION: Advice = Advice::new(
+    "unlock-on-same-connection",
+    "This lock belongs to the connection that took it. Keep that connection, and release the lock \
+     on it.",
+);
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;

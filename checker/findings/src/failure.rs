@@ -5,6 +5,7 @@ use fencepost_checker::verdict::Symptom;
 use fencepost_history::FaultName;
 use serde::{Deserialize, Serialize};
 
+use super::app::AppFailure;
 use super::crash_points::CrashPoint;
 use super::evidence::Trigger;
 use super::faults::FaultNames;
@@ -113,6 +114,9 @@ pub struct Failure {
     /// could have caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Box<Incident>>,
+    /// In the test of an application, the `harm`, its `cause` and its evidence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<Box<AppFailure>>,
 }
 
 /// What the servers went through before a violation. It is empty unless the case tests the servers.

@@ -3,6 +3,7 @@
 use fencepost_checker::checks;
 use fencepost_checker::verdict::Symptom;
 
+use crate::app::Harm;
 use crate::failure::{CLIENT_CRASH, Failure, STALE_RESPONSE, STORE, STRAY_REQUESTS};
 
 /// What went wrong, whichever check has detected it.
@@ -26,13 +27,15 @@ pub enum Kind<'a> {
     NoRecovery,
     StaleResponse,
     StrayRequests,
+    WrongOutcome,
+    FailedInRace,
     /// A violation of this check, which has no other name.
     Check(&'a str),
 }
 
 impl<'a> Kind<'a> {
     /// The kinds that have a name of their own.
-    const SYMPTOMS: [Kind<'static>; 15] = [
+    const SYMPTOMS: [Kind<'static>; 17] = [
         Kind::TwoHolders,
         Kind::StaysTaken,
         Kind::Refused,
@@ -48,10 +51,12 @@ impl<'a> Kind<'a> {
         Kind::NoRecovery,
         Kind::StaleResponse,
         Kind::StrayRequests,
+        Kind::WrongOutcome,
+        Kind::FailedInRace,
     ];
 
     /// Every name of a kind, apart from the names of checks.
-    pub fn symptom_names() -> [&'static str; 15] {
+    pub fn symptom_names() -> [&'static str; 17] {
         Kind::SYMPTOMS.map(Kind::name)
     }
 
@@ -81,6 +86,8 @@ impl<'a> Kind<'a> {
             Kind::NoRecovery => "no-recovery",
             Kind::StaleResponse => STALE_RESPONSE,
             Kind::StrayRequests => STRAY_REQUESTS,
+            Kind::WrongOutcome => Harm::WrongOutcome.name(),
+            Kind::FailedInRace => Harm::FailedInRace.name(),
             Kind::Check(check) => check,
         }
     }
@@ -116,6 +123,9 @@ impl Failure {
     }
 
     fn named(&self) -> Option<Named> {
+        if let Some(app) = &self.app {
+            return Some((of_harm(app.harm), app.harm.headline()));
+        }
         // In a case about the store, these checks say nothing about the lock.
         if self.method == STORE && checks::OF_THE_STORE.contains(&&*self.check) {
             return None;
@@ -147,6 +157,16 @@ impl Failure {
 /// The symptom in one sentence.
 pub fn symptom(symptom: Symptom) -> &'static str {
     of_symptom(symptom).1
+}
+
+fn of_harm(harm: Harm) -> Kind<'static> {
+    match harm {
+        Harm::WrongOutcome => Kind::WrongOutcome,
+        Harm::TwoInside => Kind::TwoHolders,
+        Harm::StaysTaken => Kind::StaysTaken,
+        Harm::FailedInRace => Kind::FailedInRace,
+        Harm::FailedUnlock => Kind::NotOwner,
+    }
 }
 
 fn of_symptom(symptom: Symptom) -> Named {

@@ -69,8 +69,8 @@ pub struct KnownFindings {
 pub struct Entry {
     /// `two-holders`, `stays-taken`, `refused`, `lost`, `late-timeout`, `early-timeout`,
     /// `missed-wakeup`, `hang`, `not-owner`, `token-order`, `unfair`, `crash`, `stale-response`,
-    /// `stray-requests`, `no-recovery`, or the name of a check. `fencepost explain two-holders`
-    /// describes a symptom.
+    /// `stray-requests`, `no-recovery`, `wrong-outcome`, `failed-in-race`, or the name of a check.
+    /// `fencepost explain two-holders` describes a symptom.
     pub symptom: String,
     /// `acquire`, `renew` or `release`. Without this key, the entry covers all three operations.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -10,6 +10,7 @@
 #![warn(unreachable_pub)]
 
 pub mod advice;
+pub mod app;
 pub mod causes;
 mod crash_points;
 mod error;

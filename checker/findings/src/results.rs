@@ -9,6 +9,7 @@ use fencepost_history::{FaultName, words};
 use serde::{Deserialize, Serialize};
 
 use super::advice::Advice;
+use super::app::AppSummary;
 use super::crash_points::Reached;
 use super::evidence::{GapCause, Tally};
 use super::failure::Failure;
@@ -110,6 +111,10 @@ pub struct CaseResult {
     /// process.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_used_process: bool,
+    /// In the test of an application, a wrong outcome that no lock could have prevented. It has
+    /// the format of `failure`, and does not fail the case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<Box<Failure>>,
 }
 
 /// What a file of known findings says about one of them.
@@ -169,6 +174,9 @@ pub struct Results {
     /// With `--servers`, what the test covered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached: Option<Reached>,
+    /// With `--app`, the program's `requests`, and what its outcome consists of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<AppSummary>,
     /// One entry for each lock operation, with its name (`operation`) and the commands that it
     /// sent when undisturbed (`requests`).
     #[schemars(with = "serde_json::Value")]

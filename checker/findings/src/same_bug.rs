@@ -192,6 +192,11 @@ impl CaseResult {
         let Some((own_key, other_key)) = self.key().zip(other.key()) else {
             return false;
         };
+        // One bug of an application does different harm at different requests.
+        let cause = |case: &CaseResult| Some(case.failure.as_ref()?.app.as_ref()?.cause);
+        if cause(self).is_some() || cause(other).is_some() {
+            return cause(self) == cause(other) && self.known == other.known;
+        }
         if self.crash().zip(other.crash()).is_some_and(|(a, b)| a != b) {
             return false;
         }

@@ -5,10 +5,11 @@
 //! proxy can stop the traffic before the server gets it, or before the client gets its response.
 
 use std::collections::{BTreeMap, HashMap};
+use std::os::fd::RawFd;
 use std::time::{Duration, Instant};
 
 use super::background::{Background, Previous, Sender};
-use super::decode::{Purpose, Request, is_read};
+use super::decode::{Purpose, Request, is_failed_unlock, is_read};
 
 /// The most exchanges that one proxy stores. Later ones are only forwarded and counted.
 const MAX_EXCHANGES: usize = 20_000;
@@ -32,6 +33,14 @@ pub struct Exchange {
     pub responded: Option<Instant>,
     /// When the response was passed to the client; `None` if it never was.
     pub delivered: Option<Instant>,
+}
+
+impl Exchange {
+    /// Whether this is a release of an advisory lock that the server says the session did not hold.
+    pub fn is_failed_unlock(&self) -> bool {
+        let exchange = self.request.as_ref().zip(self.response.as_ref());
+        exchange.is_some_and(|(request, response)| is_failed_unlock(&request.signature, response))
+    }
 }
 
 /// Identifies one request of a lock operation across runs. Its position alone would not do, because
@@ -109,11 +118,19 @@ impl Counter {
     }
 }
 
+/// Is shown each request in the [`Scope`] with its server, until it recognises the one at which the
+/// traffic stops.
+pub(super) type Recognizer = Box<dyn FnMut(usize, &Request) -> bool + Send>;
+
+/// Recognises this request, whose occurrences are counted from now on.
+pub(super) fn recognize(awaited: RequestId) -> Recognizer {
+    let mut counter = Counter::default();
+    Box::new(move |server, request| counter.next(server, request) == awaited)
+}
+
 struct Trap {
-    /// The request at which the traffic stops. `None` means whichever request comes next.
-    request: Option<RequestId>,
+    is_awaited: Recognizer,
     stop_at: StopAt,
-    counter: Counter,
 }
 
 #[derive(Default)]
@@ -135,6 +152,8 @@ pub struct Capture {
     /// The most connections that were open at once.
     pub most_open: usize,
     pub scope: Scope,
+    /// The client's socket of each open connection.
+    pub(super) sockets: HashMap<u64, RawFd>,
     trap: Option<Trap>,
     /// For each open connection, the index in `exchanges` of its last request that is no
     /// keepalive.
@@ -176,15 +195,15 @@ impl Capture {
     pub(super) fn disconnect(&mut self, number: u64) {
         self.open.remove(&number);
         self.last_requests.remove(&number);
+        self.sockets.remove(&number);
         self.closed += 1;
     }
 
-    pub(super) fn set_trap(&mut self, at: Option<(Option<RequestId>, StopAt)>) {
+    pub(super) fn set_trap(&mut self, at: Option<(Recognizer, StopAt)>) {
         self.trapped = None;
-        self.trap = at.map(|(request, stop_at)| Trap {
-            request,
+        self.trap = at.map(|(is_awaited, stop_at)| Trap {
+            is_awaited,
             stop_at,
-            counter: Counter::default(),
         });
     }
 
@@ -204,10 +223,7 @@ impl Capture {
             .is_some_and(|request| self.attribute(connection, request));
         let sprung = self.trap.take_if(|trap| {
             request.as_ref().is_some_and(|request| {
-                !is_background
-                    && self.scope.includes(request)
-                    && (trap.request.as_ref())
-                        .is_none_or(|awaited| trap.counter.next(server, request) == *awaited)
+                !is_background && self.scope.includes(request) && (trap.is_awaited)(server, request)
             })
         });
         if sprung.is_some() {
@@ -298,7 +314,7 @@ mod tests {
         send(&mut capture, "EVALSHA aaaa 1 test-7");
         let release = capture.requests(0, false).pop();
         capture.scope.prefixes = Some(("test".into(), "test-8".into()));
-        capture.set_trap(Some((release, StopAt::Request)));
+        capture.set_trap(release.map(|id| (recognize(id), StopAt::Request)));
         assert!(!send(&mut capture, "EVALSHA bbbb 1 test-8"));
         assert!(!send(&mut capture, "EVALSHA aaaa 1 test-7"));
         assert!(!send(&mut capture, "EVALSHA aaaa 1 test-8-warmup-A"));
@@ -329,7 +345,7 @@ mod tests {
         assert_eq!(recorded(&capture), ["BEGIN", "INSERT", "COMMIT"]);
 
         let commit = capture.requests(0, false).pop();
-        capture.set_trap(Some((commit, StopAt::Request)));
+        capture.set_trap(commit.map(|id| (recognize(id), StopAt::Request)));
         let (lock, store) = (1, 2);
         for (connection, command) in [
             (store, "BEGIN"),

@@ -39,6 +39,10 @@ pub(super) struct Gate {
     pub resets: u64,
     /// The one connection that the last of those resets has left open.
     pub spared: Option<u64>,
+    /// If set, every other connection is reset, including new ones.
+    pub only: Option<u64>,
+    /// The last connection that was reset by itself.
+    pub dropped: Option<u64>,
     /// The number of the one connection whose traffic is held in both directions.
     pub held_connection: Option<u64>,
     /// Whether the proxy closes the client's side of `held_connection`.
@@ -119,6 +123,7 @@ pub(super) async fn forward(shared: Arc<Shared>, route: Route, id: u64, mut clie
     };
     let _ = (client.set_nodelay(true), upstream.set_nodelay(true));
     let socket = client.as_raw_fd();
+    shared.capture.lock().sockets.insert(id, socket);
     let cut = async {
         connection
             .until(|gate| gate.is_cut && gate.held_connection == Some(connection.id))
@@ -176,6 +181,8 @@ impl Connection<'_> {
     fn is_reset(&self, gate: &Gate) -> bool {
         (gate.resets != self.resets && gate.spared != Some(self.id))
             || gate.unreachable.contains(&self.server)
+            || gate.only.is_some_and(|only| only != self.id)
+            || gate.dropped == Some(self.id)
     }
 
     async fn until(&self, condition: impl Fn(&Gate) -> bool) {

@@ -35,7 +35,7 @@ pub(crate) use self::capture::Capture;
 pub use self::capture::{Exchange, RequestId, Scope, StopAt};
 pub use self::connection::Refused;
 use self::connection::{Gate, Route, Shared};
-pub use self::decode::{Purpose, UNDECODED};
+pub use self::decode::{Purpose, Request, UNDECODED, is_read};
 use self::tls::Terminator;
 
 #[derive(Clone, Copy)]
@@ -57,11 +57,20 @@ impl From<SocketAddr> for Server {
     }
 }
 
+/// The state of a client whose request the proxy is holding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeldClient {
+    /// It waits. The bytes that it has sent since then are stuck behind the request.
+    Waits { unread_bytes: usize },
+    /// It has closed the connection, for example after a timeout.
+    HasLeft,
+}
+
 /// A TCP proxy between lock clients and servers. Dropping it closes its listeners and connections.
 pub struct Proxy {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
-    _listeners: JoinSet<()>,
+    listeners: JoinSet<()>,
     _closed: Vec<std::net::TcpListener>,
 }
 
@@ -105,9 +114,32 @@ impl Proxy {
         Ok(Proxy {
             shared,
             addresses,
-            _listeners: tasks,
+            listeners: tasks,
             _closed: closed,
         })
+    }
+
+    /// Also listens on `address` for `server`, which has this index among the proxy's servers.
+    ///
+    /// # Errors
+    /// If the address cannot be bound.
+    pub fn listen_at(
+        &mut self,
+        address: SocketAddr,
+        index: usize,
+        server: Server,
+    ) -> io::Result<()> {
+        let listener = std::net::TcpListener::bind(address)?;
+        listener.set_nonblocking(true)?;
+        let route = Route {
+            server: index,
+            address: server.address,
+            tls: (server.tls).then(|| Terminator::new(address.ip(), server.address.ip())),
+        };
+
+        let listener = TcpListener::from_std(listener)?;
+        (self.listeners).spawn(accept(self.shared.clone(), listener, route));
+        Ok(())
     }
 
     /// The proxy address through which a client reaches each server.
@@ -123,12 +155,62 @@ impl Proxy {
     /// call on. `None` cancels the stop.
     pub fn set_trap(&self, at: Option<(RequestId, StopAt)>) {
         self.capture()
-            .set_trap(at.map(|(request, stop_at)| (Some(request), stop_at)));
+            .set_trap(at.map(|(request, stop_at)| (capture::recognize(request), stop_at)));
     }
 
     /// Stops the traffic at the next request in the capture's [`Scope`].
     pub fn trap_next(&self, stop_at: StopAt) {
-        self.capture().set_trap(Some((None, stop_at)));
+        self.trap_if(|_, _| true, stop_at);
+    }
+
+    /// Stops the traffic at the first request in the [`Scope`] that `is_awaited` accepts. It also
+    /// gets the index of the request's server.
+    pub fn trap_if(
+        &self,
+        is_awaited: impl FnMut(usize, &Request) -> bool + Send + 'static,
+        stop_at: StopAt,
+    ) {
+        self.capture()
+            .set_trap(Some((Box::new(is_awaited), stop_at)));
+    }
+
+    /// What the client has done on the connection of a held request since it sent that request.
+    pub fn client_of(&self, exchange: usize) -> HeldClient {
+        let capture = self.capture();
+        let Some(socket) = capture.sockets.get(&capture.exchanges[exchange].connection) else {
+            return HeldClient::HasLeft;
+        };
+
+        let mut polled = libc::pollfd {
+            fd: *socket,
+            events: libc::POLLIN | libc::POLLRDHUP,
+            revents: 0,
+        };
+        // SAFETY: the one entry outlives the call.
+        unsafe { libc::poll(&raw mut polled, 1, 0) };
+        if polled.revents & !libc::POLLIN != 0 {
+            return HeldClient::HasLeft;
+        }
+
+        let mut unread: libc::c_int = 0;
+        // SAFETY: the call writes one integer.
+        unsafe { libc::ioctl(*socket, libc::FIONREAD, &raw mut unread) };
+        HeldClient::Waits {
+            unread_bytes: unread as usize,
+        }
+    }
+
+    /// Resets the connection of this exchange, and discards what it held. All other traffic passes.
+    pub fn reset_only(&self, exchange: usize) {
+        let connection = Some(self.capture().exchanges[exchange].connection);
+        self.open_gate(|gate| gate.dropped = connection);
+    }
+
+    /// Resets every connection except that of this exchange, including new ones, until
+    /// [`Proxy::resume`].
+    pub fn isolate(&self, exchange: usize) {
+        let connection = Some(self.capture().exchanges[exchange].connection);
+        self.shared.gate.send_modify(|gate| gate.only = connection);
     }
 
     /// Lets all traffic pass, except on the connection of this exchange.
@@ -175,6 +257,7 @@ impl Proxy {
             *gate = Gate {
                 resets: gate.resets,
                 spared: gate.spared,
+                dropped: gate.dropped,
                 ..Gate::default()
             };
             except(gate);

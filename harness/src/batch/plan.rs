@@ -130,6 +130,10 @@ pub fn named(mut runs: Vec<Planned>) -> Vec<Planned> {
         run.params = passwords::refer_in_words(&run.params);
         if let Some(test) = &mut run.test {
             test.worker = passwords::refer_in_words(&test.worker);
+            if let Some(app) = &mut test.app {
+                app.setup = app.setup.as_deref().map(passwords::refer);
+                app.check = app.check.as_deref().map(passwords::refer);
+            }
         }
     }
     runs

@@ -1,6 +1,6 @@
 //! Lets a batch include `fencepost test` alongside its scenarios, under the names `test`,
-//! `test-thorough` and `test-servers`. This module plans such a run, and turns its `test.json` into
-//! one row of the batch's results.
+//! `test-thorough`, `test-servers` and `test-app`. This module plans such a run, and turns its
+//! `test.json` into one row of the batch's results.
 
 use std::path::Path;
 
@@ -14,6 +14,8 @@ use super::{folder, runs_as_cases};
 pub(crate) const NAME: &str = "test";
 /// The name that stands for `fencepost test --thorough`.
 pub(crate) const THOROUGH: &str = "test-thorough";
+/// The name of the rows of `fencepost test --app`. A gate selects that test with its key `app`.
+pub(crate) const APP: &str = "test-app";
 
 /// The approximate duration of `fencepost test`, in leases. It also extends the run's timeout.
 const LEASES: u64 = 30;
@@ -89,6 +91,7 @@ pub(super) fn alone(dir: &Path) -> Result<Row, String> {
     let results = Results::read(dir).map_err(|e| e.to_string())?;
     let name = match results.servers {
         Some(_) => Planned::SERVER_TEST,
+        None if results.app.is_some() => APP,
         None => NAME,
     };
     let planned = Planned {
@@ -152,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_reserved_names_are_not_scenarios() {
-        for name in [NAME, THOROUGH] {
+        for name in [NAME, THOROUGH, APP] {
             assert!(fencepost_systems::scenario::find(name).is_err(), "{name}");
         }
     }

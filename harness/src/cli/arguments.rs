@@ -36,8 +36,8 @@ pub(crate) struct ServiceArgs {
     /// The servers' image, instead of one built from Debian's packages (with --on docker)
     #[arg(long, value_name = "IMAGE")]
     pub image: Option<String>,
-    /// A second service for the worker's own store: a name from `fencepost list systems`, or the
-    /// path of a system file [default: the lock's service]
+    /// A second service, for the worker's own store or an application's data: a name from
+    /// `fencepost list systems`, or the path of a system file [default: the lock's service]
     #[arg(long, value_name = "SYSTEM")]
     pub store: Option<String>,
     /// A parameter of the system or its client; may be repeated

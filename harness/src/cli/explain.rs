@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use fencepost_checker::checks::{USABLE, meaning, result_names};
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Symptom;
+use fencepost_findings::app::{AppFailure, Cause, Harm};
 use fencepost_nemesis::registry::FAULTS;
 use fencepost_reports::suite::{CLIENT_CRASH, Failure, STALE_RESPONSE, STRAY_REQUESTS};
 use fencepost_systems::refusal::nearest;
@@ -88,6 +89,7 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     let (words, texts): (Vec<_>, Vec<_>) = kinds.iter().filter_map(describe).unzip();
     if texts.is_empty() {
         let text = describe_symptom(name)
+            .or_else(|| describe_app_case(name))
             .or_else(|| describe_case(name))
             .or_else(|| list::describe(name).map(|text| render(&text)))
             .or_else(|| manual::describe_key(name).map(|text| render(&text)));
@@ -154,6 +156,8 @@ fn describe_symptom(name: &str) -> Option<String> {
         failure.symptom = Some(*symptom);
         failures.push(failure);
     }
+    failures.extend(Harm::ALL.iter().copied().map(failure_of_app));
+
     let mut checks_by_headline: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for failure in failures.iter().filter(|f| f.kind().name() == name) {
         let checks = checks_by_headline.entry(failure.headline()).or_default();
@@ -166,6 +170,36 @@ fn describe_symptom(name: &str) -> Option<String> {
     text += "A file of known findings uses this name as its `symptom`. To read the rule of a check, \
              pass its name to `fencepost explain`.";
     Some(render(&text))
+}
+
+/// A failure with this harm, which names the command that detects it in place of a check.
+fn failure_of_app(harm: Harm) -> Failure {
+    let mut failure = Failure::new("fencepost test --app", "", String::new(), 0);
+    failure.app = Some(Box::new(AppFailure {
+        harm,
+        cause: Cause::Race,
+        extra: Vec::new(),
+        missing: Vec::new(),
+        output: Vec::new(),
+        marks: Vec::new(),
+    }));
+    failure
+}
+
+/// The manual's rows for the kind of an application's case, such as the `race` of `race/3`.
+fn describe_app_case(name: &str) -> Option<String> {
+    let (kind, _) = name.split_once('/')?;
+    let start = format!("`{kind}/");
+
+    let mut table = manual::tables(manual::page("app-cases")?).next()?;
+    (table.rows).retain(|row| row.first().is_some_and(|cell| cell.starts_with(&start)));
+    if table.rows.is_empty() {
+        return None;
+    }
+
+    let more = "`fencepost explain app-cases` describes all cases of an application.";
+    let blocks = [Block::Table(table), Block::Paragraph(more.into())];
+    Some(manual::render_blocks(&blocks))
 }
 
 /// The manual's table row for each part of a case's name, such as `release/2/interleave`, or for a

@@ -25,6 +25,7 @@ Examples:
   fencepost run kleppmann-pause                 See a lock lose an update
   fencepost init --system redis                 Write a gate for your own lock
   fencepost test --system redis -- ./my_worker  Find bugs in your own lock
+  fencepost test --app --system redis -- ./job  Find bugs in how a job locks
   fencepost run --system etcd --faults all      Run etcd under every fault
   fencepost explain manual                      Find the guide for your job
   fencepost explain lost-update                 Read what a check means

@@ -1,11 +1,12 @@
 //! `fencepost init`: sets up lock testing in a user's project. It writes a working example worker,
 //! the library that the worker needs (its kit), a `gate.toml` for `fencepost ci`, and a GitHub
-//! workflow.
+//! workflow. With `--app`, it writes only the last two.
 //!
 //! The files come from `templates/init/`, where `LANG/SYSTEM.EXT`, such as `python/redis.py`, is
 //! the worker for one lock service, and `LANG/skeleton.EXT` is that for all others.
 //! `toolchains.toml` says how each kind of project is recognised and built.
 
+mod app;
 mod compose;
 mod error;
 mod project;
@@ -19,13 +20,18 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
+use fencepost_reports::row::PlannedApp;
+use fencepost_systems::system::canonical;
+use fencepost_testbed::worker::launch;
 
+use self::app::Application;
 use self::compose::Compose;
 use self::error::InitError;
 use self::project::{project, services};
 use self::store::Store;
-use self::templates::{FOLDER, SYSTEM_FILE};
+use self::templates::{FOLDER, Files, SYSTEM_FILE};
 use self::toolchain::{Language, Toolchain};
+use super::app::AppArgs;
 use super::process::fail;
 
 /// Write a worker, a gate file and a CI workflow to start from
@@ -39,6 +45,9 @@ use super::process::fail;
 /// editor.
 ///
 /// A second call adds what is missing, and never replaces a file that you have changed.
+///
+/// With --app, this writes only the gate and the workflow, which test the program after -- as it
+/// is. Add further settings, such as `on` or `cases`, to the gate afterwards.
 ///
 /// With --store, this also writes lock-test/fenced_store.py, a store that rejects old fencing
 /// tokens, and lock-test/requirements.txt, which names its driver. Replace its read and write with
@@ -58,13 +67,23 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME")]
     system: Option<String>,
     /// Also write a fenced store for this system, in Python: postgres, pgbouncer, mysql, mariadb,
-    /// mongodb, redis or valkey. Without --system, it is the lock service too
+    /// mongodb, redis or valkey. Without --system, it is the lock service too. With --app, it is
+    /// the service of the program's data
     #[arg(long, value_name = "SYSTEM")]
     store: Option<String>,
     /// Test the service in this Compose file, with the built-in client of --system if that is
     /// given. Repeat it to merge several files
     #[arg(long, value_name = "FILE")]
     compose_file: Vec<PathBuf>,
+    /// With --app, a variable for the program, such as BANK_URL=http://{calls_addr}; may be
+    /// repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = launch::assignment)]
+    env: Vec<String>,
+    /// With --app, your program's command line
+    #[arg(last = true, value_name = "COMMAND")]
+    program: Vec<String>,
+    #[command(flatten)]
+    application: AppArgs,
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
@@ -79,6 +98,12 @@ pub(crate) fn main(args: &Args) -> ExitCode {
 }
 
 fn set_up(args: &Args) -> Result<(), InitError> {
+    if let Some(settings) = args.application.settings()? {
+        return set_up_application(args, settings);
+    }
+    if !args.program.is_empty() || !args.env.is_empty() {
+        return Err(InitError::ProgramWithoutApp);
+    }
     if args.store.is_some() && !args.compose_file.is_empty() {
         return Err(InitError::StoreWithCompose);
     }
@@ -104,6 +129,35 @@ fn set_up(args: &Args) -> Result<(), InitError> {
     Ok(())
 }
 
+fn set_up_application(args: &Args, settings: PlannedApp) -> Result<(), InitError> {
+    if !args.compose_file.is_empty() {
+        return Err(InitError::AppWithCompose);
+    }
+    if args.program.is_empty() {
+        return Err(InitError::AppWithoutProgram);
+    }
+    let system = args.system.as_deref().ok_or(InitError::AppWithoutSystem)?;
+    let application = Application {
+        program: &args.program,
+        variables: &args.env,
+        system: canonical(system),
+        store: args.store.as_deref().map(canonical),
+        settings,
+    };
+
+    // Without a project, nothing shows which language the program needs.
+    let toolchain = Toolchain::detect(args.lang);
+    let is_known = args.lang.is_some() || toolchain.has_project();
+    let files = application.files(is_known.then_some(&toolchain))?;
+    write::add_missing(&files, &Files::new())?;
+    application.print_missing_parts();
+
+    let packages = missing_packages(application.services());
+    print_gate_command(&packages, None);
+    println!("If the program must be built first, set `build` in the gate.");
+    Ok(())
+}
+
 fn print_compose_steps(toolchain: Option<&Toolchain>) {
     match toolchain {
         Some(Toolchain { worker, note, .. }) => {
@@ -124,31 +178,12 @@ fn print_next_steps(toolchain: &Toolchain, system: &str, store: Option<&Store>) 
         println!("{}", store.note(toolchain, system));
     }
 
-    let mut packages = BTreeSet::new();
-    for missing in services(system, store).flat_map(super::packages::missing_for_system) {
-        if missing.packages.is_empty() {
-            println!(
-                "{} is not on PATH: {}\n",
-                missing.program,
-                missing.instructions()
-            );
-        }
-        packages.extend(missing.packages);
-    }
-
+    let packages = missing_packages(services(system, store));
     let is_skeleton = toolchain.source(system).is_none();
     if is_skeleton {
         println!("The worker is a skeleton. Fill in the places that are marked TODO first.\n");
     }
-    println!("Run the gate:\n");
-    if !packages.is_empty() {
-        let packages = Vec::from_iter(packages).join(" ");
-        println!("    sudo apt-get install {packages}");
-    }
-    if store.is_some() {
-        println!("    {}", Store::install_command());
-    }
-    println!("    fencepost ci\n");
+    print_gate_command(&packages, store);
 
     if !is_skeleton {
         println!(
@@ -159,4 +194,32 @@ fn print_next_steps(toolchain: &Toolchain, system: &str, store: Option<&Store>) 
     if let Some(build) = &toolchain.build {
         println!("Only the gate builds the worker. Before a `Repeat:` command, run: {build}");
     }
+}
+
+/// The Debian packages that these systems need and this machine lacks. It prints how to get a
+/// program that has no package.
+fn missing_packages<'a>(systems: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut packages = BTreeSet::new();
+    for missing in systems.flat_map(super::packages::missing_for_system) {
+        if missing.packages.is_empty() {
+            println!(
+                "{} is not on PATH: {}\n",
+                missing.program,
+                missing.instructions()
+            );
+        }
+        packages.extend(missing.packages);
+    }
+    Vec::from_iter(packages)
+}
+
+fn print_gate_command(packages: &[String], store: Option<&Store>) {
+    println!("Run the gate:\n");
+    if !packages.is_empty() {
+        println!("    sudo apt-get install {}", packages.join(" "));
+    }
+    if store.is_some() {
+        println!("    {}", Store::install_command());
+    }
+    println!("    fencepost ci\n");
 }

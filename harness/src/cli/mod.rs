@@ -2,6 +2,7 @@
 //! module. The internal subcommands, which `--help` hides, share `parts.rs`.
 
 mod accept;
+mod app;
 mod arguments;
 mod batch_plan;
 mod bench;

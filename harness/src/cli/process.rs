@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use fencepost_checker::exit;
+use tokio::runtime::Builder;
 
 /// Prints the first line of the error, and returns `code` as the exit code.
 pub(crate) fn fail(code: u8, error: impl std::fmt::Display) -> ExitCode {
@@ -43,8 +44,16 @@ fn without_middle(text: &str, most: usize) -> String {
 
 /// Runs a future to completion on a new runtime.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T, ExitCode> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
+    run_on(Builder::new_multi_thread().worker_threads(2), future)
+}
+
+/// Like [`block_on`], but the tasks that the future spawns run on this thread too.
+pub(super) fn block_on_one_thread<T>(future: impl Future<Output = T>) -> Result<T, ExitCode> {
+    run_on(&mut Builder::new_current_thread(), future)
+}
+
+fn run_on<T>(builder: &mut Builder, future: impl Future<Output = T>) -> Result<T, ExitCode> {
+    let runtime = builder
         .enable_all()
         .build()
         .map_err(|e| fail(exit::HARNESS, format!("cannot start the runtime: {e}")))?;

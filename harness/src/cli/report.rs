@@ -11,6 +11,7 @@ use fencepost_reports::terminal::Digest;
 use fencepost_reports::{Pass, ReportError};
 use fencepost_systems::outputs;
 
+use super::app::CaseFolder;
 use super::process::fail;
 use super::show;
 
@@ -25,6 +26,12 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
+    if let Some(case) = CaseFolder::recognize(&args.folder) {
+        let test = show::near(&case.test);
+        let what = format!("this folder is one case of a test; run `fencepost report {test}`");
+        return fail(exit::USAGE, what);
+    }
+
     let finished = outputs::check_finished(&args.folder);
     let is_review = args.folder.join(REVIEW_FILE).is_file();
     let files: &[&str] = if is_review {

@@ -1,22 +1,24 @@
-//! `fencepost test`: finds bugs in a lock client by disturbing each of its requests, or in a lock
-//! service by faulting its servers.
+//! `fencepost test`: finds bugs in a lock client or an application by disturbing each of its
+//! requests, or in a lock service by faulting its servers.
 
+mod app;
 mod runs;
 mod schedule;
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_checker::exit;
 use fencepost_history::units;
 use fencepost_reports::row;
-use fencepost_reports::row::Planned;
+use fencepost_reports::row::{Planned, PlannedApp};
 use fencepost_reports::suite::{self as pages, CaseStatus, GapCause, Results};
 use fencepost_secrets::out::raw;
 use fencepost_secrets::passwords;
-use fencepost_suite::{NO_SYSTEM, Options, Selection, known_file};
+use fencepost_suite::{CommandError, NO_SYSTEM, Options, Selection, check_command, known_file};
 use fencepost_systems::host::{HostKind, Site};
 use fencepost_systems::outputs;
 use fencepost_systems::system::{Params, System, SystemError, Which};
@@ -25,7 +27,9 @@ use fencepost_testbed::worker::launch;
 use fencepost_testbed::{RunError, StoreService, network, programs};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::process::{OrFail, block_on, fail, parse};
+use self::app::Refusal;
+use super::app::{AppArgs, first_given};
+use super::process::{OrFail, block_on, block_on_one_thread, fail, parse};
 use super::run::parameters;
 use super::show;
 use crate::batch::runs_as_cases;
@@ -35,11 +39,14 @@ use crate::cli::arguments::{self, ServiceArgs, WorkerArgs};
 const LEASES: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(600);
 
-/// Find bugs in a lock client, a fenced write or a lock service
+/// Find bugs in a program, a lock, a fenced write or a service
 ///
 /// The worker runs behind a proxy that delays, drops or interrupts every request of acquire, renew
 /// and release, while two rivals compete for the lock. The client is then used again, to expose
 /// what that left behind. The exit code is 0 if all cases pass and 1 for a finding.
+///
+/// With --app, no worker is needed. Copies of your unchanged program run at the same time and under
+/// faults, and must leave the same data and make the same calls as when they run in a row.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The lock service: a name from `fencepost list systems`, the path of a system file, or
@@ -98,7 +105,8 @@ pub(crate) struct Args {
     /// Stop at the first finding
     #[arg(long)]
     fail_fast: bool,
-    /// How long the worker may take to respond to `init`
+    /// How long the worker may take to respond to `init`; with --app, how long the program may
+    /// stay busy, if that is more than 2min
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = arguments::time)]
     start_timeout: Duration,
     /// An empty folder for the results [default: a new folder in runs/]
@@ -110,6 +118,8 @@ pub(crate) struct Args {
     /// Print test.json instead of text
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    application: AppArgs,
 }
 
 pub(crate) fn main(args: &Args) -> ExitCode {
@@ -117,6 +127,11 @@ pub(crate) fn main(args: &Args) -> ExitCode {
         Ok(opened) => opened,
         Err(e) => return fail(exit::USAGE, e),
     };
+    if options.app.is_some()
+        && let Err(e) = check_command(&options.worker)
+    {
+        return fail(exit::USAGE, e);
+    }
     if let Some(Err(e)) = args.out.as_deref().map(fencepost_suite::check_empty) {
         let e = RunError::from(e);
         return fail(e.exit_code(), e);
@@ -169,7 +184,9 @@ fn run_cases(
 ) -> Result<(PathBuf, Results), ExitCode> {
     // A lock without a server may use any service of this machine, so it keeps the machine's
     // network.
-    if let Some(system) = &system
+    if let Some(settings) = &options.app {
+        app::enter_network(settings, options.host).or_fail(exit::HARNESS)?;
+    } else if let Some(system) = &system
         && let Err(e) = network::enter(system.running(), options.host)
     {
         return Err(fail(exit::HARNESS, format!("{}: {e}", args.system)));
@@ -178,11 +195,13 @@ fn run_cases(
     let scratch = args.list_cases.then(tempfile::tempdir).and_then(Result::ok);
     options.out = (scratch.as_ref().map(|dir| dir.path().into())).or(options.out);
     let bar = progress_bar(args.json);
-    let tested = block_on(fencepost_suite::run(
-        options,
-        system.map(Into::into).as_ref(),
-        &bar,
-    ));
+    let system = system.map(Arc::<dyn System>::from);
+    let testing = fencepost_suite::run(options, system.as_ref(), &bar);
+    let tested = if args.application.app {
+        block_on_one_thread(testing)
+    } else {
+        block_on(testing)
+    };
     bar.finish_and_clear();
     let (dir, mut results) = tested?.map_err(|e| fail(e.exit_code(), e))?;
 
@@ -204,6 +223,11 @@ fn run_cases(
 }
 
 fn print_plan(args: &Args, system: Option<&dyn System>, options: &Options) -> ExitCode {
+    if let Some(settings) = &options.app {
+        let mut lines = args.service.describe(system, &[]);
+        lines.extend(app::describe(settings, &options.worker));
+        return arguments::print_plan(&lines, args.json);
+    }
     if let Err(e) = users_worker(options).and_then(|words| launch::require_files(&words)) {
         return fail(exit::USAGE, e);
     }
@@ -333,8 +357,8 @@ fn open(which: &Which, params: &mut Params, servers: bool) -> Result<Box<dyn Sys
     open(params)
 }
 
-/// The flags that select the lock, for the command that repeats a case.
-fn flags(args: &Args) -> Vec<String> {
+/// The flags that select the lock or the application, for the command that repeats a case.
+fn flags(args: &Args, application: Option<&PlannedApp>) -> Vec<String> {
     let ttl = args
         .ttl
         .map(|ttl| humantime::format_duration(ttl).to_string().replace(' ', ""));
@@ -354,7 +378,32 @@ fn flags(args: &Args) -> Vec<String> {
     );
     let flags = given.filter_map(|(flag, value)| Some([flag.to_owned(), value?.clone()]));
     let servers = args.servers.then(|| "--servers".to_owned());
-    passwords::refer_in_words(&Vec::from_iter(servers.into_iter().chain(flags.flatten())))
+
+    let mut words = Vec::from_iter(servers.into_iter().chain(flags.flatten()));
+    words.extend(application.into_iter().flat_map(PlannedApp::flags));
+    passwords::refer_in_words(&words)
+}
+
+/// Refuses the flags that are wrong for every application.
+fn check_app_flags(args: &Args) -> Result<(), Refusal> {
+    if let Some(flag) = first_given([
+        ("--servers", args.servers),
+        ("--command", args.command_lock.is_some()),
+        ("--ttl", args.ttl.is_some()),
+        ("--thorough", args.thorough),
+        ("--jobs", args.jobs.is_some()),
+        ("--seed", args.seed.is_some()),
+        (schedule::CASES_ONLY, args.cases_only),
+    ]) {
+        return Err(Refusal::OtherFlag(flag));
+    }
+    if args.system == NO_SYSTEM {
+        return Err(Refusal::NoServers(NO_SYSTEM.into()));
+    }
+    if !args.worker.is_given() {
+        return Err(CommandError::Missing.into());
+    }
+    Ok(())
 }
 
 /// Refuses the flags that are wrong for every system.
@@ -388,7 +437,13 @@ fn users_worker(options: &Options) -> Result<Vec<String>, String> {
 /// Refuses whatever can be refused before a server starts. A test, its plan and a batch that
 /// contains it all begin here, so add any such check to this function.
 fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
+    let application = args.application.settings().map_err(|e| e.to_string())?;
+    let is_app = application.is_some();
+    if is_app {
+        check_app_flags(args).map_err(|e| e.to_string())?;
+    }
     check_flags(args)?;
+
     let (mut params, worker) = (parameters(&args.service.params)?, worker(args)?);
     let which = match args.system.as_str() {
         NO_SYSTEM if args.servers => {
@@ -409,10 +464,11 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         .as_ref()
         .map(|which| open(which, &mut params, args.servers));
     let system = system.transpose()?;
+    // A worker may take any parameter, but an application gets none.
     args.service.check(
         which.as_ref().zip(system.as_deref()),
         &params,
-        !worker.is_empty(),
+        !worker.is_empty() && !is_app,
     )?;
     let host = system
         .as_deref()
@@ -422,6 +478,10 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         && system.nodes(&Site::planned(host)).is_empty()
     {
         return Err("--servers needs a system with servers".into());
+    }
+
+    if let Some(system) = system.as_deref().filter(|_| is_app) {
+        app::check_system(&args.system, system, &params, host).map_err(|e| e.to_string())?;
     }
 
     let store = args.service.store()?;
@@ -449,10 +509,13 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         jobs: args.jobs.map(NonZeroUsize::get),
         fail_fast: args.fail_fast,
         servers: args.servers,
+        app: application.clone().map(app::with_references),
         budget: args.budget,
         seed: args.seed.unwrap_or_default(),
         cases: if args.servers {
             Selection::of_servers(&args.case)?
+        } else if is_app {
+            Selection::of_app(&args.case)?
         } else {
             Selection::new(&args.case)?
         },
@@ -461,10 +524,14 @@ fn options(args: &Args) -> Result<(Options, Option<Box<dyn System>>), String> {
         known: known_file::of_options(args.known.as_deref(), args.strict_known)?,
         thorough: args.thorough,
         out: args.out.clone(),
-        flags: flags(args),
+        flags: flags(args, application.as_ref()),
     };
-    programs::check_worker(&users_worker(&options)?, system.as_deref(), host)
-        .map_err(|e| e.to_string())?;
+    if is_app {
+        app::check_words(&options.worker).map_err(|e| e.to_string())?;
+    } else {
+        programs::check_worker(&users_worker(&options)?, system.as_deref(), host)
+            .map_err(|e| e.to_string())?;
+    }
     Ok((options, system))
 }
 

@@ -163,7 +163,9 @@ pub(super) mod tests {
     /// If a check stopped reporting violations, some case would fail.
     #[test]
     fn every_check_has_a_bug() {
-        for check in result_names().filter(|c| ![checks::COVERAGE, checks::DOUBLE_HOLDER].contains(c)) {
+        for check in
+            result_names().filter(|c| ![checks::COVERAGE, checks::DOUBLE_HOLDER].contains(c))
+        {
             let is_required = cases().any(|case| case.flagged.iter().any(|name| name == check));
             assert!(is_required, "no bug must violate {check}");
         }

@@ -6,7 +6,7 @@
 //! | part | job |
 //! |---|---|
 //! | [`dispatch`] | Knows every subject, and chooses between them. |
-//! | [`client`], [`store`], [`servers`] | One subject each: its cases, driver, schedule and findings. |
+//! | [`client`], [`store`], [`servers`], [`app`] | One subject each: its cases, driver, schedule and findings. |
 //! | [`engine`] | Runs the cases of any subject, and derives their results through a ledger. |
 //! | [`workers`] | Runs servers and worker processes, and records the history. |
 //! | [`options`], [`selection`] | What the user asked for. |
@@ -24,6 +24,7 @@
 #[macro_use]
 extern crate fencepost_secrets;
 
+mod app;
 mod client;
 mod dispatch;
 mod engine;
@@ -45,6 +46,7 @@ use fencepost_testbed::record::{FolderError, LogLimiter, RunFolder};
 use fencepost_testbed::{RunError, Testbed};
 use indicatif::ProgressBar;
 
+pub use self::app::schedule::{CommandError, check_command};
 pub use self::dispatch::known_file;
 pub use self::dispatch::saved::{check_again, failure_of_attempt, salvage};
 pub use self::engine::folder::SURVEY;
@@ -52,12 +54,15 @@ use self::engine::gaps;
 pub use self::engine::salvage::begun;
 pub use self::engine::verdict::ExamineError;
 pub use self::lock::NO_SYSTEM;
-pub use self::options::Options;
+pub use self::options::{App, Options};
 pub use self::selection::Selection;
 pub use self::workers::overload::probe_overload;
 
-/// Runs the server cases or the client cases in a new folder, and returns it with the results. They
-/// include what the user asked for but the test did not cover. The caller must save them.
+/// Runs the cases of the subject that `options` choose in a new folder, and returns it with the
+/// results. They include what the user asked for but the test did not cover. The caller must save
+/// them.
+///
+/// The test of an application must run on a runtime with one thread.
 ///
 /// # Errors
 /// If the service or the worker does not start. Everything that was started is stopped.
@@ -76,7 +81,7 @@ pub async fn run(
     let results = if options.servers {
         servers::schedule::test(options, client::schedule::survey_lock, &folder.dir, bar).await
     } else {
-        test_client(options, system, &run_id, &folder, bar).await
+        test_on_one_testbed(options, system, &run_id, &folder, bar).await
     };
 
     // The reports quote the logs.
@@ -110,9 +115,9 @@ pub fn check_empty(dir: &Path) -> Result<(), FolderError> {
     RunFolder::check(dir)
 }
 
-/// Opens the host for the servers, runs the client cases, and stops the servers again, even after
+/// Opens the host for the servers, runs the cases on them, and stops the servers again, even after
 /// an error. If the servers cannot be stopped, the results record that as a failure of the test.
-async fn test_client(
+async fn test_on_one_testbed(
     options: Options,
     system: Option<&Arc<dyn System>>,
     run_id: &str,
@@ -131,8 +136,13 @@ async fn test_client(
     let mut testbed = Testbed::open(options.host, host_options).await?;
     let logs = LogLimiter::start(folder.file("logs"));
 
-    let results =
-        dispatch::session::test(options, system, &mut testbed, run_id, &folder.dir, bar).await;
+    let dir = &folder.dir;
+    let results = match options.app.as_ref().zip(system) {
+        Some((app, system)) => {
+            app::schedule::test(&options, app, system, &mut testbed, dir, bar).await
+        }
+        None => dispatch::session::test(options, system, &mut testbed, run_id, dir, bar).await,
+    };
 
     let stopped = testbed.stop().await;
     for warning in logs.stop().await {

@@ -35,6 +35,8 @@ pub struct Options {
     pub fail_fast: bool,
     /// Test the service instead of the client.
     pub servers: bool,
+    /// Present if `worker` is an application, which is tested as it is.
+    pub app: Option<App>,
     /// How long `--servers` keeps searching for failures.
     pub budget: Option<Duration>,
     /// The seed for the random choices of `--servers`.
@@ -53,6 +55,21 @@ pub struct Options {
     pub out: Option<PathBuf>,
     /// The words between `fencepost test` and `--` that select the lock.
     pub flags: Vec<String>,
+}
+
+/// The settings that only the test of an application has.
+#[derive(Clone, Debug, Default)]
+pub struct App {
+    /// The shell command that prepares the data.
+    pub setup: Option<String>,
+    /// The shell command that fails if the data is wrong.
+    pub check: Option<String>,
+    /// The `host:port` of a server that responds to the outside calls.
+    pub mock: Option<String>,
+    /// The program never ends by itself.
+    pub is_daemon: bool,
+    /// The one step that a copy completes after it has lost its lock must change nothing.
+    pub is_fenced: bool,
 }
 
 impl Options {

@@ -65,9 +65,10 @@ fn crates_depend_only_in_the_allowed_direction() {
                 "history checker findings reports nemesis workloads raftlock-client secrets"
             }
             "proxy" => "secrets systems",
+            "sandbox" => "nemesis systems",
             "testbed" => &format!("{below_drivers} worker"),
             "run" => below_drivers,
-            "suite" => &format!("{below_drivers} proxy"),
+            "suite" => &format!("{below_drivers} proxy sandbox"),
             "fencepost" => &format!("{below_drivers} proxy run suite raftlock"),
             _ => panic!("say in this test what {package} may depend on"),
         };
@@ -121,7 +122,7 @@ fn rust_files(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-pub(crate) const CRATES: [&str; 16] = [
+pub(crate) const CRATES: [&str; 17] = [
     "workloads/kits/rust",
     "checker/findings",
     "checker/history",
@@ -132,6 +133,7 @@ pub(crate) const CRATES: [&str; 16] = [
     "harness/secrets",
     "harness/systems",
     "harness/proxy",
+    "harness/sandbox",
     "harness/testbed",
     "harness/run",
     "harness/suite",
@@ -224,7 +226,7 @@ fn the_workers_of_system_files_form_no_cycles() {
 }
 
 /// The folders of `harness/suite` that each hold one subject of `fencepost test`.
-const SUBJECTS: [&str; 3] = ["client", "servers", "store"];
+const SUBJECTS: [&str; 4] = ["app", "client", "servers", "store"];
 
 /// The top-level modules of `harness/suite`, from the bottom up. A module may import only those of
 /// lower layers, so the engine imports no subject, and no subject imports another.

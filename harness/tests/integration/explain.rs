@@ -62,6 +62,8 @@ fn the_names_that_a_test_prints_are_explained() {
         ("skipped_larger", "skipped"),
         ("kill-before", "A is killed"),
         ("store/write/1/after-read", "B gets only as far"),
+        ("crash/4/kill", "A fault strikes A"),
+        ("wrong-outcome", "Work was repeated or lost."),
         ("two-holders", "Two clients held the lock at once."),
         ("late-timeout", "longer than its timeout"),
         ("client-crash", "The client's process crashed."),

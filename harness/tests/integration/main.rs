@@ -43,6 +43,7 @@ mod setup;
 mod situations;
 mod swarm;
 mod systems;
+mod test_app;
 mod test_attempts;
 mod test_command;
 mod test_diagnosis;

@@ -165,6 +165,7 @@ fn init_points_editors_to_the_schemas() {
     for (options, written) in [
         ("--system redis --store postgres", &both[..1]),
         ("--system redlock --store redis", &both[..1]),
+        ("--app --system redis --daemon --env A=1 -- job", &both[..1]),
         ("--compose-file compose.yaml --lang go", &both[..]),
         (
             "--compose-file compose.yaml --lang go --system etcd",

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use procfs::FromRead;
-use procfs::process::{MMapPath, MemoryMaps};
+use procfs::process::{MMapPath, MemoryMaps, Process};
 
 use crate::receipt::Reason;
 
@@ -29,6 +29,15 @@ pub fn memory(pid: i32, write: bool) -> Result<File, Reason> {
         .write(write)
         .open(format!("/proc/{pid}/mem"))
         .map_err(|e| Reason(format!("cannot open the memory of process {pid}: {e}")))
+}
+
+/// The address at which the kernel has put the vDSO of a process when it was started.
+pub(crate) fn address(pid: i32) -> Result<u64, Reason> {
+    let vector = Process::new(pid).and_then(|process| process.auxv());
+    let address = vector
+        .ok()
+        .and_then(|entries| entries.get(&libc::AT_SYSINFO_EHDR).copied());
+    address.ok_or_else(|| Reason(format!("process {pid} has no vDSO")))
 }
 
 impl Image {

@@ -4,6 +4,8 @@
 
 use std::fs;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
@@ -11,7 +13,7 @@ use nix::unistd::Pid;
 
 use super::bend::Bends;
 use super::code;
-use super::image::Image;
+use super::image::{self, Image};
 use super::processor::{HEAD, MARK};
 use crate::process::{Stat, thread_states};
 use crate::receipt::Reason;
@@ -136,6 +138,53 @@ pub fn install(pid: i32, bends: &Bends) -> Result<Patched, Reason> {
         }
     }
     Ok(patched)
+}
+
+/// Whether a process that has no patch yet might be executing the bytes that [`set`] changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Running,
+    /// It is not, for example because it stands at its exec.
+    Stopped,
+}
+
+/// Gives a process these skews for the rest of its life, or until the next call. Unlike
+/// [`install`], this is quick enough to be called hundreds of times.
+///
+/// # Errors
+/// As for [`install`].
+pub fn set(pid: i32, bends: &Bends, state: State) -> Result<(), Reason> {
+    // The kernel gives every process the same vDSO, so the patch always goes to the same place.
+    static LAYOUT: LazyLock<Result<Patched, Reason>> = LazyLock::new(|| {
+        let own = std::process::id().cast_signed();
+        Patched::planned(own, Image::of(own)?)
+    });
+    const ELF_HEADER: usize = 64;
+
+    let layout = LAYOUT.as_ref().map_err(Reason::clone)?;
+    let (base, memory) = (image::address(pid)?, image::memory(pid, true)?);
+    let has = |offset: usize, wanted: &[u8]| {
+        let mut found = vec![0; wanted.len()];
+        memory
+            .read_exact_at(&mut found, base + offset as u64)
+            .is_ok()
+            && found == wanted
+    };
+    let write = |offset: usize, bytes: &[u8]| {
+        let written = memory.write_all_at(bytes, base + offset as u64);
+        written.map_err(|e| Reason(format!("cannot write the vDSO of process {pid}: {e}")))
+    };
+
+    if has(layout.code.start, MARK) {
+        write(layout.code.start + MARK.len(), &bends.bytes())
+    } else if state == State::Running {
+        install(pid, bends).map(drop)
+    } else if has(0, &layout.original.bytes[..ELF_HEADER]) {
+        write(layout.code.start, &code::native()?.assembled(bends))?;
+        (layout.jumps.iter()).try_for_each(|(from, jump)| write(*from, jump))
+    } else {
+        Err(Reason(format!("process {pid} is for another architecture")))
+    }
 }
 
 fn is_ours(image: &Image) -> bool {

@@ -5,6 +5,7 @@ use fencepost_findings::Results;
 use fencepost_findings::gaps::some_of;
 
 use super::suite::aliases::with_lock_alias;
+use super::suite::app::{coverage, limits};
 use super::suite::findings::notes;
 use super::{passed, run_findings};
 use crate::read::batch::row::{Came, Planned, Row};
@@ -13,7 +14,9 @@ use crate::read::batch::row::{Came, Planned, Row};
 pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile>) -> Row {
     let reason = with_lock_alias(&results.reason());
     let mut row = Row::new(planned, Came::Judged(results.outcome()), reason);
-    row.promises = Some(results.lock.clone());
+    // The service's promises say nothing about the lock that an application builds on it.
+    row.is_app = results.app.is_some();
+    row.promises = (!row.is_app).then(|| results.lock.clone());
     row.own_store.clone_from(&results.store);
     row.figures.version = Some(results.lock.version.clone());
 
@@ -34,6 +37,7 @@ pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile
         let selection = results.selection.join(", ");
         (row.undemanded).push(format!("only the cases that match {selection} ran"));
     }
+    row.undemanded.extend(notes_of_app(results));
 
     let has_violations = row.checks.values().any(|v| *v == Verdict::Violated);
     if let Some(verdict) = verdict.filter(|_| results.run.is_some())
@@ -43,6 +47,22 @@ pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile
         (_, row.tolerated) = passed::last_line(verdict, run_findings::tally(results));
     }
     row
+}
+
+/// What limits the meaning of an application's result.
+fn notes_of_app(results: &Results) -> Vec<String> {
+    let Some(app) = &results.app else {
+        return Vec::new();
+    };
+
+    let sentences = [
+        limits::occurred(results),
+        coverage::unread(app),
+        coverage::refused(app),
+        results.skipped_larger.then(|| coverage::SKIPPED.into()),
+        (results.outcome() == Outcome::AsExpected).then(|| coverage::ONE_INPUT.into()),
+    ];
+    sentences.into_iter().flatten().collect()
 }
 
 #[cfg(test)]

@@ -23,10 +23,10 @@ pub(crate) fn of_run(store: &StoreFacts) -> Option<String> {
     (store.kind != StoreFacts::NONE).then(|| of_test(store.own.as_ref()))
 }
 
-/// The same for the runs of a gate or a matrix, unless none of them has a result.
+/// The same for the runs of a gate or a matrix, unless none of them has a result and a store.
 pub fn of_batch(rows: &[Row]) -> Option<String> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for row in rows.iter().filter(|row| row.is_measured()) {
+    for row in rows.iter().filter(|row| row.is_measured() && !row.is_app) {
         *counts.entry(or_ours(row.own_store.as_ref())).or_default() += 1;
     }
     if rows.iter().all(|row| row.own_store.is_none()) {

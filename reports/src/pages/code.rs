@@ -7,9 +7,12 @@
 use crate::draw::svg::esc;
 
 /// The first words of the commands and settings that Fencepost's sentences mention.
-const TERMS: [&str; 16] = [
+const TERMS: [&str; 19] = [
     "--case",
+    "--check",
+    "--env",
     "--faults",
+    "--fenced",
     "--thorough",
     "asynchronous",
     "before-store-write",

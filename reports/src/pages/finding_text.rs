@@ -149,6 +149,7 @@ fn parts_of_test(test: &Path, finding: &Finding<'_>) -> Vec<Part> {
     }
     parts.push(block(finding.trace(test, TRACE_WIDTH)));
     parts.push(Part::Prose("", finding.explanation()));
+    parts.extend(listings(finding));
     parts.extend(
         finding
             .triggers()
@@ -159,11 +160,21 @@ fn parts_of_test(test: &Path, finding: &Finding<'_>) -> Vec<Part> {
     for (introduction, variant) in finding.variants() {
         parts.push(Part::Prose("", introduction));
         parts.push(block(variant.trace(test, TRACE_WIDTH)));
+        parts.extend(listings(&variant));
     }
     let notes = finding.case.notes.iter();
     parts.extend(notes.map(|note| Part::Prose("Note: ", note.clone())));
     if !finding.other_ids().is_empty() {
         parts.push(Part::Prose("Also fails: ", some_of(&finding.other_ids())));
+    }
+    parts
+}
+
+fn listings(finding: &Finding<'_>) -> Vec<Part> {
+    let mut parts = Vec::new();
+    for listing in finding.listings(TRACE_WIDTH) {
+        parts.push(Part::Prose("", listing.introduction.into()));
+        parts.push(block(listing.lines));
     }
     parts
 }

@@ -1,6 +1,7 @@
 //! The integration tests of the reports.
 #![allow(clippy::unwrap_used)]
 
+mod app_report;
 mod browser;
 mod chromium;
 mod custom_model;

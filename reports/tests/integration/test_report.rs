@@ -186,6 +186,24 @@ fn the_terminal_text_fits_80_by_24() {
 }
 
 #[test]
+fn only_the_pass_of_a_worker_names_the_test_of_applications() {
+    let dir = tempfile::tempdir().unwrap();
+    let reminders = |results: &Results| {
+        let text = suite::text(dir.path(), results);
+        let is_reminder =
+            |line: &&str| line.contains("not tested") && line.contains("fencepost test --app");
+        text.lines().filter(is_reminder).count()
+    };
+    let mut results = passing();
+    results.cases.truncate(1);
+
+    assert_eq!(reminders(&results), 1);
+    assert_eq!(reminders(&failing(dir.path(), "DEL orders")), 0);
+    results.command = words("fencepost test");
+    assert_eq!(reminders(&results), 0);
+}
+
+#[test]
 fn a_lock_that_never_excludes_anyone_has_one_finding() {
     let dir = tempfile::tempdir().unwrap();
     let findings = |first: &str| {

@@ -37,11 +37,12 @@ use bursts::Bursts;
 pub(crate) use error_reply::Substitute;
 use input::{Input, Partial, Stop};
 use message::Response;
-pub(crate) use message::{Decoder, Dialogue, Redirect, Request};
-pub use message::{Purpose, UNDECODED};
+pub(crate) use message::{Decoder, Dialogue, Redirect};
+pub use message::{Purpose, Request, UNDECODED};
 use protocol::{Output, Protocol};
-pub(crate) use reads::is_read;
+pub use reads::is_read;
 use sniff::Sniffed;
+pub(crate) use sql::is_failed_unlock;
 
 pub(crate) fn new() -> Box<dyn Decoder> {
     Box::new(Detecting {

@@ -11,7 +11,7 @@ const ETCD: [&str; 2] = ["KV/Range", "POST /v3/kv/range"];
 const CONSUL_KEY: &str = "GET /v1/kv/";
 
 /// Whether a request with this command is known to be read-only.
-pub(crate) fn is_read(command: &str) -> bool {
+pub fn is_read(command: &str) -> bool {
     let mut reads = REDIS.iter().chain(&ZOOKEEPER).chain(&ETCD);
     reads.any(|read| *read == command) || command.starts_with(CONSUL_KEY)
 }

@@ -69,6 +69,19 @@ impl Statement {
     }
 }
 
+/// Whether a statement releases an advisory lock, and its row says that the session did not hold
+/// it.
+pub(crate) fn is_failed_unlock(command: &str, response: &str) -> bool {
+    let command = command.to_ascii_lowercase();
+    let functions = [
+        "pg_advisory_unlock(",
+        "pg_advisory_unlock_shared(",
+        "release_lock(",
+    ];
+    functions.iter().any(|function| command.contains(function))
+        && ["(f)", "(0)", "(NULL)"].contains(&response)
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Token {
     /// White space or a comment.

@@ -25,7 +25,17 @@ const BEQUEST: &str = "FENCEPOST_MASKED";
 const SHORTEST_WORD: usize = 4;
 
 /// The options and keys whose value is a whole command line.
-const COMMAND_LINES: [&str; 4] = ["--worker", "--command", "worker", "workers"];
+const COMMAND_LINES: [&str; 9] = [
+    "--worker",
+    "--command",
+    "--setup",
+    "--check",
+    "worker",
+    "workers",
+    "app",
+    "setup",
+    "check",
+];
 
 /// The options and keys whose values have names that the user chooses.
 const USER_NAMED: [&str; 4] = ["--env", "--param", "env", "params"];

@@ -2,6 +2,7 @@
 //! linearizability against a model, such as a mutex or a register.
 
 mod answer;
+mod app_case;
 mod job;
 mod logs;
 mod mapping;
@@ -34,6 +35,7 @@ use fencepost_systems::scenario::absolute_time;
 use self::job::{Job, LeaseFrom, Trouble};
 use self::mapping::Mapping;
 use self::origin::Origin;
+use super::app::CaseFolder;
 use super::process::fail;
 use super::show;
 
@@ -145,6 +147,9 @@ pub(crate) fn main(args: &Args) -> ExitCode {
     }
     if let Some(results) = fencepost_suite::salvage(path) {
         return super::test::check_again(path, args.json, || Ok(results));
+    }
+    if let Some(case) = CaseFolder::recognize(path) {
+        return app_case::check(&case, args.json);
     }
     let ours = path.join("history.jsonl");
     if ours.exists() || path.join("run.json").exists() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use fencepost_history::units::DurationText;
 use fencepost_nemesis::schedule::Span;
 use fencepost_reports::limits::Limit;
+use fencepost_reports::row::PlannedApp;
 use fencepost_suite::Selection;
 use fencepost_systems::scenario::{self, HostKind};
 use fencepost_testbed::worker::launch;
@@ -17,6 +18,7 @@ use serde_json::Value;
 
 use crate::batch::variables::with_variables;
 use crate::batch::{self, Planned, named, test};
+use crate::cli::app::first_given;
 use crate::cli::arguments;
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -56,12 +58,16 @@ pub(crate) struct Runs {
     scenarios: Option<Vec<String>>,
     /// The faults to inject, as with `run --faults`, such as `["partition", "pause"]`.
     faults: Option<Vec<String>>,
+    /// The command line of a program to test as it is, as with `test --app`. Such a table needs
+    /// `systems`, and has no `scenarios`, `faults` or `workers`.
+    app: Option<String>,
     /// The lock services. Each entry is a name from `fencepost list systems`, or the path of a
     /// system file. In a test, `none` means that Fencepost starts no server. Default: the
     /// scenario's system; `raftlock` for a test.
     #[serde(default)]
     systems: Vec<String>,
-    /// The service of the workers' own store, as with `--store`. Default: the lock's service.
+    /// The service of the workers' own store or of the data of `app`, as with `--store`. Default:
+    /// the lock's service.
     store: Option<String>,
     /// The command lines of your workers, which must speak the worker protocol. Default: the
     /// built-in client.
@@ -81,7 +87,7 @@ pub(crate) struct Runs {
     /// Parameters of the system, such as `{ aof = "always" }`.
     #[serde(default)]
     params: BTreeMap<String, Value>,
-    /// Environment variables for the workers, such as `{ REDIS_URL = "redis://{addr}" }`.
+    /// Environment variables for the workers or `app`, such as `{ REDIS_URL = "redis://{addr}" }`.
     #[serde(default)]
     env: BTreeMap<String, String>,
     /// Scenarios only: the number of lock cycles per second. Default: as in the scenario.
@@ -95,10 +101,22 @@ pub(crate) struct Runs {
     /// Tests only: the length of the lease that clients request, such as `"2s"`. Default: as in
     /// `fencepost test`.
     ttl: Option<String>,
-    /// `test` and `test-servers` only: the cases to run. Each entry is a value of `--case`.
+    /// `test`, `test-servers` and `app` only: the cases to run. Each entry is a value of `--case`.
     /// Default: all.
     #[serde(default)]
     cases: Vec<String>,
+    /// `app` only: a shell command that prepares the data from which every case starts.
+    setup: Option<String>,
+    /// `app` only: a shell command that runs after each case, and fails if the data is wrong.
+    check: Option<String>,
+    /// `app` only: the `host:port` of a server that responds to the program's outside calls.
+    mock: Option<String>,
+    /// `app` only: `true` if the program never ends by itself.
+    #[serde(default)]
+    daemon: bool,
+    /// `app` only: if `true`, no step may take effect after a copy has lost its lock.
+    #[serde(default)]
+    fenced: bool,
 }
 
 fn budget<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
@@ -149,8 +167,12 @@ impl Gate {
         }
         if all.is_empty() {
             return Err(
-                "the gate has no runs; add a [[runs]] table with `scenarios` or `faults`".into(),
+                "the gate has no runs; add a [[runs]] table with `scenarios`, `faults` or `app`"
+                    .into(),
             );
+        }
+        if !workers.is_empty() && self.runs.iter().all(|runs| runs.app.is_some()) {
+            return Err("the gate tests only `app`, which has no worker; remove --worker".into());
         }
         Ok(named(all))
     }
@@ -158,11 +180,6 @@ impl Gate {
 
 impl Runs {
     fn plan(&self, workers: &[String], all: &mut Vec<Planned>) -> Result<(), String> {
-        let workers = if workers.is_empty() {
-            &self.workers
-        } else {
-            workers
-        };
         let env = self
             .env
             .iter()
@@ -170,6 +187,19 @@ impl Runs {
         let env: Vec<String> = env
             .collect::<Result<_, _>>()
             .map_err(|e| format!("`env` has an invalid name: {e}"))?;
+
+        if let Some(program) = &self.app {
+            let planned = self.application(&with_variables(&env, program))?;
+            self.add_for_each_system(vec![planned], all);
+            return Ok(());
+        }
+        self.refuse_keys_of_app()?;
+
+        let workers = if workers.is_empty() {
+            &self.workers
+        } else {
+            workers
+        };
         let workers: Vec<String> = workers
             .iter()
             .map(|line| with_variables(&env, line))
@@ -195,22 +225,82 @@ impl Runs {
                     runs.extend(self.scenario(word, *worker)?);
                 }
             }
-            for run in &mut runs {
-                run.host = self.on.map(|host| host.name().to_owned());
-                run.store.clone_from(&self.store);
-                run.params = self.params.iter().map(param).collect();
-            }
-            for system in &self.systems {
-                all.extend(runs.iter().map(|run| Planned {
-                    system: system.clone(),
-                    ..run.clone()
-                }));
-            }
-            if self.systems.is_empty() {
-                all.append(&mut runs);
-            }
+            self.add_for_each_system(runs, all);
         }
         Ok(())
+    }
+
+    /// Gives the runs the table's services, and appends them to `all`.
+    fn add_for_each_system(&self, mut runs: Vec<Planned>, all: &mut Vec<Planned>) {
+        for run in &mut runs {
+            run.host = self.on.map(|host| host.name().to_owned());
+            run.store.clone_from(&self.store);
+            run.params = self.params.iter().map(param).collect();
+        }
+
+        for system in &self.systems {
+            all.extend(runs.iter().map(|run| Planned {
+                system: system.clone(),
+                ..run.clone()
+            }));
+        }
+        if self.systems.is_empty() {
+            all.append(&mut runs);
+        }
+    }
+
+    /// Plans the test of `app`, whose command line with its variables is `line`.
+    fn application(&self, line: &str) -> Result<Planned, String> {
+        if let Some(key) = first_given([
+            ("scenarios", self.scenarios.is_some()),
+            ("faults", self.faults.is_some()),
+            ("workers", !self.workers.is_empty()),
+            ("seeds", self.seeds.is_some()),
+            ("seed", self.seed.is_some()),
+            ("budget", self.budget.is_some()),
+            ("rate", self.rate.is_some()),
+            ("duration", self.duration.is_some()),
+            ("limits", !self.limits.is_empty()),
+            ("ttl", self.ttl.is_some()),
+        ]) {
+            return Err(format!(
+                "`{key}` does not apply to `app`; put `app` in its own [[runs]] without `{key}`"
+            ));
+        }
+        if self.systems.is_empty() {
+            return Err("`app` needs `systems`, which names the service of its lock".into());
+        }
+        if shlex::split(line).is_none_or(|words| words.is_empty()) {
+            return Err("`app` is empty or has an unclosed quote; give a command line".into());
+        }
+        Selection::of_app(&self.cases).map_err(|e| format!("`cases` has an invalid entry: {e}"))?;
+
+        let mut planned = test::planned(test::APP, "", Some(line), None)?;
+        let settings = planned.test.get_or_insert_default();
+        settings.case = (!self.cases.is_empty()).then(|| self.cases.join(","));
+        settings.app = Some(PlannedApp {
+            setup: self.setup.clone(),
+            check: self.check.clone(),
+            mock: self.mock.clone(),
+            daemon: self.daemon,
+            fenced: self.fenced,
+        });
+        Ok(planned)
+    }
+
+    fn refuse_keys_of_app(&self) -> Result<(), String> {
+        let given = first_given([
+            ("setup", self.setup.is_some()),
+            ("check", self.check.is_some()),
+            ("mock", self.mock.is_some()),
+            ("daemon", self.daemon),
+            ("fenced", self.fenced),
+        ]);
+        given.map_or(Ok(()), |key| {
+            Err(format!(
+                "`{key}` applies only to a [[runs]] table with `app`; add `app`, or remove `{key}`"
+            ))
+        })
     }
 
     /// The table's scenarios and its list of faults, as the words that select them.
@@ -225,7 +315,8 @@ impl Runs {
             }
             None if self.scenarios.is_none() => {
                 return Err(
-                    "a [[runs]] table has nothing to run; add `scenarios` or `faults`".into(),
+                    "a [[runs]] table has nothing to run; add `scenarios`, `faults` or `app`"
+                        .into(),
                 );
             }
             None => {}
@@ -450,6 +541,25 @@ mod tests {
         );
         for scenario in ["healthy", "test-thorough"] {
             assert!(with(scenario, "['renew']").unwrap_err().contains("`cases`"));
+        }
+    }
+
+    #[test]
+    fn a_gate_tests_an_application() {
+        let gate = "[[runs]]\napp = './job now'\nsystems = ['redis']\ndaemon = true\n\
+            cases = ['race/*']\nenv = { A = '1' }\n";
+        let all = planned(gate).unwrap();
+        let wanted = "test --system redis --case race/* --app --daemon -- A=1 ./job now";
+        assert_eq!(all[0].command().join(" "), wanted);
+
+        for (old, new, wanted) in [
+            ("daemon = true", "ttl = '2s'", "`ttl` does not apply"),
+            ("systems = ['redis']", "", "needs `systems`"),
+            ("app = './job now'", "", "`daemon` applies only"),
+            ("./job now", "./job \"now", "unclosed quote"),
+        ] {
+            let error = planned(&gate.replace(old, new)).unwrap_err();
+            assert!(error.contains(wanted), "{error}");
         }
     }
 

@@ -77,6 +77,9 @@ pub(super) fn fields(name: &str, format: Format) -> Vec<Field> {
         "incident::Incident" => of::<findings::incident::Incident>,
         "incident::Suspect" => of::<findings::incident::Suspect>,
         "source::Hang" => of::<findings::Hang>,
+        "app::AppFailure" => of::<findings::app::AppFailure>,
+        "app::AppRequest" => of::<findings::app::AppRequest>,
+        "app::AppSummary" => of::<findings::app::AppSummary>,
         "known::Entry" => of::<findings::known::Entry>,
 
         "evidence::Evidence" => of::<findings::Evidence>,

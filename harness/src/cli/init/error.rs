@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use super::templates::GATE;
+use crate::cli::app::NeedsApp;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InitError {
@@ -33,6 +34,19 @@ pub(super) enum InitError {
         "--system none has no servers, but --compose-file tests servers; leave out one of them"
     )]
     NoneWithCompose,
+    #[error(transparent)]
+    NeedsApp(#[from] NeedsApp),
+    #[error("--env and the words after -- describe an application; add --app, or remove them")]
+    ProgramWithoutApp,
+    #[error("--app needs your program's command line after --")]
+    AppWithoutProgram,
+    #[error("--app needs --system, which names the service that holds the program's lock")]
+    AppWithoutSystem,
+    #[error("--app tests a program, but --compose-file tests servers; leave out one of them")]
+    AppWithCompose,
+    /// The message with which `fencepost ci` would refuse the gate.
+    #[error("{0}")]
+    Gate(String),
     #[error(
         "{} already exists and is in the way, so nothing was written; move it away, or run this in another folder",
         .0.display()

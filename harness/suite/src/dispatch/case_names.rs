@@ -36,7 +36,19 @@ impl Selection {
         Ok(Selection(words.into()))
     }
 
-    /// The selection of `fencepost test` without `--servers`.
+    /// The selection of `fencepost test --app`.
+    ///
+    /// # Errors
+    /// If a word is not a valid pattern.
+    pub fn of_app(words: &[String]) -> Result<Selection, String> {
+        check_patterns(words)?;
+        // A file of known findings writes `N` for any request.
+        Ok(Selection(Vec::from_iter(
+            words.iter().map(|word| word.replace("/N", "/*")),
+        )))
+    }
+
+    /// The selection of `fencepost test` for a worker's lock and store.
     ///
     /// # Errors
     /// If a word is not a valid pattern or list.

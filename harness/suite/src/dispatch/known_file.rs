@@ -112,6 +112,7 @@ fn is_case_word(word: &str) -> bool {
     ["N", RUN, SEARCH, REMAINING, "shared", "semaphore"]
         .into_iter()
         .chain(plan::words())
+        .chain(crate::app::cases::plan::words())
         .any(|own| own == word)
         || word.parse::<u32>().is_ok()
         || is_pattern(word)

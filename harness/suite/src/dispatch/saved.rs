@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use fencepost_findings::app::APP;
 use fencepost_reports::suite::{CaseResult, EVIDENCE_FILE, Results, SERVICE, STORE};
 
 use super::upgrade;
 use crate::engine::ledger::Attempt;
 use crate::engine::verdict::{self, ExamineError, Findings};
-use crate::{client, engine, servers, store};
+use crate::{app, client, engine, servers, store};
 
 /// Checks every case of a saved test again.
 ///
@@ -47,6 +48,7 @@ pub fn failure_of_attempt(dir: &Path) -> Result<Option<CaseResult>, ExamineError
 /// The findings of the saved attempt in `dir`. The case's `method` identifies its subject.
 fn examine(dir: &Path, planned: CaseResult) -> Result<Attempt, ExamineError> {
     let findings: Findings = match planned.method.as_str() {
+        APP => return app::findings::examine(dir, planned),
         STORE => store::findings::examine,
         SERVICE => servers::findings::examine,
         _ => client::findings::examine,

@@ -340,6 +340,25 @@ impl<C: Case> Queue<C> {
         subject.learn(self, turn.entry);
     }
 
+    /// Replaces a case's attempts by the same ones, checked again with what is known now.
+    pub(crate) fn replace_attempts<'a>(
+        &mut self,
+        subject: &mut impl Subject<'a, Case = C>,
+        entry: usize,
+        attempts: Vec<Attempt>,
+    ) {
+        if attempts.is_empty() {
+            return;
+        }
+
+        self.entries[entry].attempts = self.blank.clone();
+        for attempt in attempts {
+            self.withdraw(entry);
+            let setting = attempt.setting;
+            self.append(subject, Turn { entry, setting }, attempt);
+        }
+    }
+
     pub(crate) fn show_progress(&mut self) {
         let results = self.entries.iter().flat_map(|entry| &entry.result);
         let has_run = results.clone().filter(|result| result.folder.is_some());

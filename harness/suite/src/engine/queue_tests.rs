@@ -8,10 +8,10 @@ use fencepost_reports::suite::{CaseResult, CaseStatus, Failure};
 use indicatif::ProgressBar;
 use tokio_util::sync::CancellationToken;
 
+use super::case::{Case, Job, Running};
 use super::ledger::{Attempt, Ledger, Setting, Violation};
 use super::progress::Progress;
 use super::queue::{Queue, Subject, Turn};
-use super::case::{Case, Job, Running};
 
 #[derive(Clone, Copy)]
 enum Behaviour {

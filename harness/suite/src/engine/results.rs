@@ -1,7 +1,7 @@
 //! Builds the results with which every test begins, whatever its subject.
 
 use fencepost_reports::suite::Results;
-use fencepost_systems::system::{Which, provenance};
+use fencepost_systems::system::{Facts, Which, provenance};
 use indicatif::ProgressBar;
 
 use crate::lock::Lock;
@@ -19,7 +19,15 @@ pub(crate) fn empty_results(options: &Options, lock: &Lock, bar: &ProgressBar) -
             eprintln!("warning: --ttl has no effect, because the lock has no lease. {NO_LEASE}.")
         });
     }
-    let mut results = Results::new(options.command(&options.cases.0), lock.facts.clone());
+    let mut results = of_command(options, lock.facts.clone());
+    results.renews = lock.renews;
+    results.lease_ms = lock.facts.lease.then_some(lock.lease.as_millis() as u64);
+    results
+}
+
+/// The results of a test on the service `facts`, which describe only the command.
+pub(crate) fn of_command(options: &Options, facts: Facts) -> Results {
+    let mut results = Results::new(options.command(&options.cases.0), facts);
     if let Some(file) = &options.known.file {
         // The option goes after the first two words, which are `fencepost test`.
         results
@@ -32,7 +40,5 @@ pub(crate) fn empty_results(options: &Options, lock: &Lock, bar: &ProgressBar) -
     {
         results.provenance = provenance(&*system, options.host, options.image.as_deref());
     }
-    results.renews = lock.renews;
-    results.lease_ms = lock.facts.lease.then_some(lock.lease.as_millis() as u64);
     results
 }

@@ -323,7 +323,7 @@ fn behind_proxy(real: &SystemConf, addresses: &[SocketAddr]) -> SystemConf {
 /// The servers for which a worker's proxy listens. The client's endpoints come first, in their
 /// order. They are followed by the other nodes that are not internal, because a server may send a
 /// client to one of those.
-fn servers(
+pub(crate) fn servers(
     client: &SystemConf,
     nodes: &[Arc<Unit>],
     system: &dyn System,

@@ -24,7 +24,7 @@ pub(crate) mod stacks;
 pub(crate) mod trace;
 mod worker;
 
-pub(crate) use self::cluster::{Cluster, WorkerSpec};
+pub(crate) use self::cluster::{Cluster, WorkerSpec, servers};
 pub(crate) use self::process::{
     Call, Envelope, Process, Report, Subscriber, describe_processes, now,
 };

@@ -124,7 +124,7 @@ fn use_capabilities() -> Result<(), Refusal> {
     unshare(CloneFlags::CLONE_NEWNET).map_err(at(Step::UnitNamespace))
 }
 
-fn loopback_up() -> nix::Result<()> {
+pub(super) fn loopback_up() -> nix::Result<()> {
     let flags = SockFlag::SOCK_CLOEXEC;
     let socket = socket(AddressFamily::Inet, SockType::Datagram, flags, None)?;
     // SAFETY: all zeros is a valid `ifreq`.

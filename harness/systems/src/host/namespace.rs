@@ -125,6 +125,17 @@ impl NetNs {
         Ok(Self { file })
     }
 
+    /// Creates a network namespace in which nothing but loopback works.
+    ///
+    /// # Errors
+    /// As for [`NetNs::create`].
+    pub fn with_loopback() -> Result<Self, HostError> {
+        let namespace = NetNs::create()?;
+        let configured = namespace.run(|| Ok(isolate::loopback_up()?));
+        configured.map_err(HostError::io("a loopback interface"))?;
+        Ok(namespace)
+    }
+
     /// Opens an existing namespace, such as a container's.
     ///
     /// # Errors

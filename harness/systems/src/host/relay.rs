@@ -94,7 +94,10 @@ fn ask(task: &Task, with: RawFd) -> io::Result<()> {
 }
 
 /// Forwards the connections of `listener` to the server `to`, given as `host:port`.
-pub(super) fn carry(listener: TcpListener, to: &str) -> io::Result<()> {
+///
+/// # Errors
+/// If no relay has been started.
+pub fn carry(listener: TcpListener, to: &str) -> io::Result<()> {
     ask(&Task::Carry { to: to.into() }, listener.as_raw_fd())
 }
 

@@ -16,6 +16,16 @@ pub(super) fn cause(e: impl Into<anyhow::Error>) -> String {
     e.into().root_cause().to_string()
 }
 
+/// A client for plain HTTP, which uses no proxy, follows no redirect and never retries.
+///
+/// # Errors
+/// If the client cannot be built.
+pub fn client() -> std::io::Result<reqwest::Client> {
+    Security::default()
+        .http(None)
+        .map_err(std::io::Error::other)
+}
+
 /// Sends a request, and returns the body of a 2xx response. HTTPS trusts the run's authority.
 pub(crate) async fn request(
     method: &str,
@@ -46,7 +56,7 @@ pub(crate) async fn json(
     body: Option<&Value>,
 ) -> Result<Value, String> {
     let url = format!("http://{addr}{path}");
-    let client = Security::default().http(None).map_err(cause)?;
+    let client = client().map_err(cause)?;
     let request = match body {
         None => client.get(url),
         Some(body) => client.post(url).json(body),

@@ -45,6 +45,7 @@ pub use self::described::{
 };
 pub use self::effect::{Usage, misspelt_parameter};
 pub use self::files::names as defined_in_files;
+pub use self::http::client as http_client;
 pub use self::installation::{Requirement, provenance, requirements};
 pub use self::operator::{Intervention, Operator, Protocol};
 pub use self::registry::{DEFAULT, SYSTEMS, all, canonical, open, usual_name};

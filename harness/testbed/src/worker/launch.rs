@@ -32,7 +32,7 @@ pub fn assignment(word: &str) -> Result<String, String> {
 }
 
 /// Splits the words into the leading assignments and the command.
-fn split(words: &[String]) -> (&[String], &[String]) {
+pub fn split(words: &[String]) -> (&[String], &[String]) {
     words.split_at(words.iter().take_while(|word| is_assignment(word)).count())
 }
 
@@ -146,7 +146,7 @@ pub fn require_files(words: &[String]) -> Result<(), String> {
     match command.get(1).filter(|word| !word.starts_with('-')) {
         Some(script) if is_interpreter && script.contains('.') && !Path::new(script).exists() => {
             Err(format!(
-                "the worker's file {script:?} does not exist; correct its path, which is relative to the current folder"
+                "the file {script:?} does not exist; correct its path, which is relative to the current folder"
             ))
         }
         _ => Ok(()),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::model::{Sequence, Tone, What};
-use super::{requests, servers};
+use super::{app, requests, servers};
 use crate::explain::headline::sentence;
 use crate::explain::suite::aliases::with_lock_alias;
 use crate::explain::suite::findings::Finding;
@@ -46,9 +46,27 @@ pub(crate) fn finding(dir: &Path, results: &Results, finding: &Finding<'_>, run:
     if let Some(last) = diagram.rows.iter_mut().rfind(|r| r.at.time == failure.time) {
         last.tone = Tone::Bad;
     }
-    // The first clause says what was seen. The page has the rest, such as the dump of a crash.
-    let seen = failure.explanation.split([';', '\n']).next();
-    let seen = sentence(&clip(&with_lock_alias(seen.unwrap_or_default()), 300));
-    diagram.violation = Some(format!("{}\n{seen}", finding.headline()));
+    diagram.violation = Some(statement(finding));
     diagram
+}
+
+/// The same for an application, whose cases have no history. A limit is not drawn as a violation.
+pub(crate) fn of_app(dir: &Path, finding: &Finding<'_>) -> Sequence {
+    let rows = finding.app_rows(dir).unwrap_or_default();
+    if finding.is_limit {
+        return app::app(&rows, Tone::Limit);
+    }
+
+    Sequence {
+        violation: Some(statement(finding)),
+        ..app::app(&rows, Tone::Bad)
+    }
+}
+
+/// The text of the box below the last row.
+fn statement(finding: &Finding<'_>) -> String {
+    // The first clause says what was seen. The page has the rest, such as the dump of a crash.
+    let seen = finding.failure.explanation.split([';', '\n']).next();
+    let seen = sentence(&clip(&with_lock_alias(seen.unwrap_or_default()), 300));
+    format!("{}\n{seen}", finding.headline())
 }

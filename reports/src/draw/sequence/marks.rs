@@ -11,7 +11,9 @@ pub(super) const CHAR: f64 = 6.7;
 /// The mark of a row with this tone, centred on a point. Most tones have none.
 pub(super) fn of_tone(tone: Tone, x: f64, y: f64) -> String {
     let shape = match tone {
-        Tone::Bad => "<circle class=\"tip\" r=\"7\"/><text class=\"n\" y=\"4\">!</text>",
+        Tone::Bad | Tone::Limit => {
+            "<circle class=\"tip\" r=\"7\"/><text class=\"n\" y=\"4\">!</text>"
+        }
         Tone::Rejected => "<path class=\"tip\" d=\"M-2-7h5v16h-5z\"/>",
         Tone::Lost => "<path class=\"arrow\" d=\"M-5-5l10 10m0-10l-10 10\"/>",
         _ => return String::new(),

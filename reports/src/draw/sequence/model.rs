@@ -13,6 +13,8 @@ pub(crate) enum Place {
     /// One of the servers that have a lane, by its number.
     Server(usize),
     Store,
+    /// One of an application's services, by its position in [`Sequence::services`].
+    Named(usize),
 }
 
 /// The importance of a row. If there are too many rows, the least important are dropped.
@@ -33,6 +35,8 @@ pub(crate) enum Tone {
     Good,
     /// It caused or completed the violation.
     Bad,
+    /// It shows a limit of every lock, which is no violation.
+    Limit,
     /// A write that did not change the store.
     Rejected,
     /// The proxy dropped or refused it, or dropped its response.
@@ -49,6 +53,7 @@ impl Tone {
             Tone::Plain => "plain",
             Tone::Good => "good",
             Tone::Bad => "bad",
+            Tone::Limit => "limit",
             Tone::Rejected => "rejected",
             Tone::Lost => "injected",
             Tone::Late => "injected late",
@@ -148,8 +153,10 @@ pub(crate) struct Sequence {
     pub service: String,
     /// The servers that get a lane.
     pub servers: Vec<usize>,
-    /// Whether it is known which server answered each request, so that the service as a whole
-    /// needs no lane.
+    /// The names of an application's services, which get a lane each.
+    pub services: Vec<String>,
+    /// Whether it is known which server or service answered each request, so that the lock service
+    /// as a whole needs no lane.
     pub has_only_servers: bool,
     pub store: Option<String>,
     pub rows: Vec<Row>,

@@ -82,9 +82,11 @@ pub(crate) fn draw(
         height += more;
     }
     let id = if narrow { "narrow" } else { "wide" };
+    let is_limit = it.rows.iter().any(|row| row.tone == Tone::Limit);
+    let subject = if is_limit { "late step" } else { "violation" };
     format!(
         "<svg class=\"sq {id}\" xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"group\" \
-         aria-label=\"Sequence diagram of the violation\"><style>{STYLE}</style>\
+         aria-label=\"Sequence diagram of the {subject}\"><style>{STYLE}</style>\
          <rect class=\"bg\" width=\"{width}\" height=\"{height}\"/>{}</svg>",
         pen.out
     )
@@ -93,7 +95,7 @@ pub(crate) fn draw(
 /// The number of lanes.
 fn columns(it: &Sequence) -> usize {
     let others = usize::from(!it.has_only_servers) + usize::from(it.store.is_some());
-    (it.clients.len() + it.servers.len() + others).max(1)
+    (it.clients.len() + it.servers.len() + it.services.len() + others).max(1)
 }
 
 /// Breaks each line of `text` so that it has at most `room` characters.
@@ -111,12 +113,12 @@ impl Pen<'_> {
             .expect("invariant: writing to a string cannot fail");
     }
 
-    /// The x coordinate of a lane. The order is client A, the service, its servers, the other
-    /// clients and the store.
+    /// The x coordinate of a lane. The order is client A, the service, its servers, the
+    /// services of an application, the other clients and the store.
     fn x(&self, place: Place) -> f64 {
         let clients = self.it.clients.len();
         let service = usize::from(!self.it.has_only_servers);
-        let servers = service + self.it.servers.len();
+        let servers = service + self.it.servers.len() + self.it.services.len();
         let at = match place {
             Place::Client(0) => 0,
             Place::Client(n) => n + servers,
@@ -124,6 +126,7 @@ impl Pen<'_> {
             Place::Server(n) => {
                 1.min(clients) + service + self.it.servers.partition_point(|other| *other < n)
             }
+            Place::Named(n) => 1.min(clients) + service + self.it.servers.len() + n,
             Place::Store => clients + servers,
         };
         self.gutter + self.lane_width() * (at as f64 + 0.5)
@@ -144,7 +147,7 @@ impl Pen<'_> {
     /// The lines of a row's label, if labels are set beside the lanes.
     fn side_label(&self, row: &Row) -> Vec<String> {
         // Requests have more capitals and digits than prose, and those are wider.
-        let character = if row.tone == Tone::Bad {
+        let character = if matches!(row.tone, Tone::Bad | Tone::Limit) {
             BOLD_CHAR
         } else {
             1.15 * CHAR
@@ -223,6 +226,16 @@ impl Pen<'_> {
         for &n in &self.it.servers {
             let title = format!("{}{n}", if is_tight { "S" } else { "Server " });
             heads.push((Place::Server(n), title, String::new()));
+        }
+        for (n, name) in self.it.services.iter().enumerate() {
+            // A name with a hyphen takes both lines. The label of each request has the whole name.
+            let (first, rest) = name.split_once('-').unwrap_or((name.as_str(), ""));
+            let room = (self.lane_width() / BOLD_CHAR) as usize;
+            heads.push((
+                Place::Named(n),
+                first.chars().take(room).collect(),
+                rest.into(),
+            ));
         }
         if let Some(store) = &self.it.store {
             let title = if is_tight { "St" } else { "Store" };

@@ -6,7 +6,7 @@ use fencepost_checker::fold::{Grant, Stamp};
 use super::model::{Bar, Client, Place, Row, Sequence, Tone, Weight, What};
 use crate::explain::suite::excerpt;
 use crate::read::scan::holds::Hold;
-use crate::read::suite::Effect;
+use crate::read::suite::{Effect, TraceLine};
 use crate::words::of;
 
 /// One lane for each process that appears in `rows`, and one for the servers of `service`.
@@ -68,13 +68,8 @@ fn process(actor: &str) -> char {
 fn draw(row: &excerpt::Row, lane: usize) -> Row {
     let line = &row.line;
     if !row.is_request() {
-        let what = match line.effect {
-            Some(Effect::Stops) => What::Stops(lane),
-            Some(Effect::Resumes) => What::GoesOn(lane),
-            _ => What::Note(Place::Client(lane)),
-        };
         let text = format!("{} {}", line.actor, line.text);
-        return at(row.end, what, text, Tone::Plain);
+        return at(row.end, event(line, lane), text, Tone::Plain);
     }
     let what = What::Request {
         from: Place::Client(lane),
@@ -82,12 +77,25 @@ fn draw(row: &excerpt::Row, lane: usize) -> Row {
         answered: line.response.is_some() && line.disturbed.is_none(),
         outcome: row.outcome("→"),
     };
-    let tone = match (&line.disturbed, line.effect) {
+    at(row.end, what, line.text.clone(), disturbance(line))
+}
+
+/// How a line that is no request is drawn in the lane of its client.
+pub(super) fn event(line: &TraceLine, lane: usize) -> What {
+    match line.effect {
+        Some(Effect::Stops) => What::Stops(lane),
+        Some(Effect::Resumes) => What::GoesOn(lane),
+        _ => What::Note(Place::Client(lane)),
+    }
+}
+
+/// The tone that shows what the proxy did to a request.
+pub(super) fn disturbance(line: &TraceLine) -> Tone {
+    match (&line.disturbed, line.effect) {
         (None, _) => Tone::Plain,
         (Some(_), Some(Effect::Delays)) => Tone::Late,
         (Some(_), _) => Tone::Lost,
-    };
-    at(row.end, what, line.text.clone(), tone)
+    }
 }
 
 pub(super) fn at(time: i64, what: What, text: String, tone: Tone) -> Row {

@@ -9,6 +9,8 @@ use fencepost_checker::exit;
 pub(crate) use fencepost_findings::gaps::{group, some_of};
 
 use super::aliases::with_lock_alias;
+use super::app::listings::{self, Listing};
+use super::app::{self, coverage, limits};
 use super::excerpt::{self, Row, excerpt};
 use super::{crash, gaps, server_logs, server_story, servers};
 use crate::explain::whose_store;
@@ -28,6 +30,8 @@ pub(crate) struct Finding<'a> {
     pub case: &'a CaseResult,
     pub failure: &'a Failure,
     pub others: Vec<&'a CaseResult>,
+    /// Whether `failure` is the late step of an application, which does not fail its case.
+    pub is_limit: bool,
 }
 
 impl<'a> Finding<'a> {
@@ -38,6 +42,18 @@ impl<'a> Finding<'a> {
             case,
             failure,
             others: Vec::new(),
+            is_limit: false,
+        })
+    }
+
+    /// The Kleppmann pause in an application, if it occurred and was let pass.
+    pub(crate) fn late_step(results: &'a Results) -> Option<Finding<'a>> {
+        let case = limits::late_step(results)?;
+        Some(Finding {
+            case,
+            failure: case.limit.as_deref()?,
+            others: Vec::new(),
+            is_limit: true,
         })
     }
 
@@ -145,14 +161,16 @@ impl<'a> Finding<'a> {
                 let text = format!("With {}, in {id}: {description}", phrase(trigger));
                 variants.push((text, other));
             } else if symptoms.insert(other.failure.key().kind) {
-                variants.push((
-                    format!(
-                        "{} That probably has the same cause, and occurred in {}:",
-                        other.headline(),
-                        other.case.id
-                    ),
-                    other,
-                ));
+                let mut text = format!(
+                    "{} That probably has the same cause, and occurred in {}:",
+                    other.headline(),
+                    other.case.id
+                );
+                // The name of an application's case has only the numbers of its requests.
+                if other.failure.app.is_some() {
+                    text += &format!(" {}", other.case.description);
+                }
+                variants.push((text, other));
             }
         }
         variants
@@ -179,9 +197,15 @@ impl<'a> Finding<'a> {
             let table = server_story::table(&server_story::story(&trace, self.failure), width);
             return [table, server_logs::logs(test, &trace, self.failure, width)].concat();
         }
-        let mut lines = match self.rows(test) {
-            Ok(rows) if rows.is_empty() => vec!["The trace is empty.".into()],
-            Ok(rows) => excerpt::text(&rows, width),
+        let text = if self.failure.app.is_some() {
+            self.app_rows(test)
+                .map(|rows| app::rows::text(&rows, width))
+        } else {
+            self.rows(test).map(|rows| excerpt::text(&rows, width))
+        };
+        let mut lines = match text {
+            Ok(lines) if lines.is_empty() => vec!["The trace is empty.".into()],
+            Ok(lines) => lines,
             Err(why) => vec![format!("The trace is not available: {why}")],
         };
 
@@ -197,7 +221,36 @@ impl<'a> Finding<'a> {
     }
 
     pub(crate) fn headline(&self) -> &'static str {
+        if self.is_limit {
+            return limits::LATE_STEP;
+        }
         self.failure.headline()
+    }
+
+    /// For an application, the rows and calls that differ, and the output of what failed.
+    pub(crate) fn listings(&self, width: usize) -> Vec<Listing> {
+        let evidence = self.failure.app.as_deref();
+        evidence.map_or_else(Vec::new, |evidence| listings::listings(evidence, width))
+    }
+
+    /// The excerpt of an application's trace, or why there is none.
+    pub(crate) fn app_rows(&self, test: &Path) -> Result<Vec<app::rows::Row>, String> {
+        let marks = self
+            .failure
+            .app
+            .as_ref()
+            .map(|evidence| evidence.marks.as_slice());
+        Ok(app::excerpt::excerpt(
+            &self.whole_trace(test)?,
+            marks.unwrap_or_default(),
+        ))
+    }
+
+    /// For an application whose trace can be read, all of that trace as lines of text.
+    pub(crate) fn whole_app_trace(&self, test: &Path, width: usize) -> Option<Vec<String>> {
+        let marks = &self.failure.app.as_ref()?.marks;
+        let rows = app::excerpt::whole(&self.whole_trace(test).ok()?, marks);
+        Some(app::rows::text(&rows, width))
     }
 
     pub(crate) fn whole_trace(&self, test: &Path) -> Result<Vec<TraceLine>, String> {
@@ -323,8 +376,13 @@ pub(crate) fn notes(results: &Results) -> Vec<(&str, Vec<&str>)> {
     group(cases.flat_map(|case| case.notes.iter().map(|note| (&**note, &*case.id))))
 }
 
-/// Describes the lock's lease and fencing token as the test observed them, and names the store.
-pub(crate) fn lock(results: &Results) -> String {
+/// Describes the lock's lease and fencing token as the test observed them, and names the store. Of
+/// an application, only its command is known.
+pub(crate) fn subject(results: &Results) -> String {
+    if let Some(summary) = &results.app {
+        return coverage::program(summary);
+    }
+
     let store = whose_store::of_test(results.store.as_ref());
     if results.store.as_ref().is_some_and(|own| own.without_lock) {
         return format!("{store} The worker has no lock, so Fencepost chose the tokens.");
@@ -371,6 +429,9 @@ pub(crate) fn verdict(results: &Results) -> String {
         (exit::OK, _) => format!("No bug was found in {}.", count(CaseStatus::Passed)),
         (exit::VIOLATED, [only]) => only.headline().into(),
         (exit::VIOLATED, []) => format!("The lock failed {}.", count(CaseStatus::Failed)),
+        (exit::VIOLATED, all) if results.app.is_some() => {
+            format!("The program failed in {} different ways.", all.len())
+        }
         (exit::VIOLATED, all) if all.iter().all(|finding| finding.failure.method == STORE) => {
             format!("The store failed in {} different ways.", all.len())
         }
@@ -435,6 +496,11 @@ pub(crate) fn basis(results: &Results) -> Option<String> {
     Some(text)
 }
 
+/// What the test of an application has covered. It is empty for any other test.
+pub(crate) fn app_coverage(results: &Results) -> Vec<String> {
+    results.app.iter().flat_map(coverage::sentences).collect()
+}
+
 /// How many lists of actions ran, if any did.
 pub(crate) fn lists(results: &Results) -> Option<String> {
     let ran = results.cases.iter().filter(|case| case.folder.is_some());
@@ -460,7 +526,7 @@ pub(crate) fn listed(results: &Results) -> Vec<&CaseResult> {
         .collect()
 }
 
-/// How many cases ended in each way.
+/// How many cases ended in each way, and which limits of locks an application has met.
 pub(crate) fn counts(results: &Results) -> String {
     let known = results.with_status(CaseStatus::Failed).count() - results.new_failures().count();
     let counts = CaseStatus::ALL.iter().filter_map(|status| {
@@ -477,15 +543,18 @@ pub(crate) fn counts(results: &Results) -> String {
         (count > 0 || *status == CaseStatus::Passed).then(|| format!("{count} {name}"))
     });
     let cases = plural(results.cases.len() as u64, "case");
-    let fencing = if results.lock.fence || results.exit_code() != exit::OK {
+    let fencing = if results.lock.fence || results.app.is_some() || results.exit_code() != exit::OK
+    {
         ""
     } else {
         " on a lock without fencing tokens"
     };
+    let occurred = limits::occurred(results).map(|sentence| format!(" {sentence}"));
     format!(
-        "{cases} in {:.0} s{fencing}: {}.",
+        "{cases} in {:.0} s{fencing}: {}.{}",
         results.seconds,
-        counts.collect::<Vec<_>>().join(", ")
+        counts.collect::<Vec<_>>().join(", "),
+        occurred.unwrap_or_default()
     )
 }
 

@@ -13,6 +13,9 @@ pub(super) fn remedies(results: &Results) -> String {
             .count();
         let remedy = match cause {
             _ if count == 0 => continue,
+            GapCause::Machine | GapCause::NotReached if results.app.is_some() => {
+                "did not take place, for the reason that is listed."
+            }
             GapCause::Machine => {
                 "cannot run on this machine. `fencepost doctor` says how to get what it lacks."
             }

@@ -1,6 +1,7 @@
 //! Explains the results of `fencepost test`.
 
 pub(crate) mod aliases;
+pub(crate) mod app;
 mod crash;
 pub(crate) mod excerpt;
 pub(crate) mod findings;

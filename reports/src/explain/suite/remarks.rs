@@ -3,9 +3,12 @@
 
 use std::path::Path;
 
+use fencepost_checker::exit;
+
+use super::app::coverage;
 use super::findings::{Finding, group, known_findings, some_of};
 use super::servers;
-use crate::read::metadata::shell_line;
+use crate::read::metadata::{shell_line, worker_command};
 use crate::read::suite::{GapCause, Results};
 use crate::words::of;
 
@@ -16,6 +19,7 @@ pub(crate) fn like_known(
     results: &Results,
     new: &Finding<'_>,
 ) -> Option<(String, String)> {
+    let cause = |finding: &Finding<'_>| finding.failure.app.as_ref().map(|app| app.cause);
     let known = known_findings(results).into_iter().find(|known| {
         known
             .case
@@ -23,6 +27,7 @@ pub(crate) fn like_known(
             .as_ref()
             .is_some_and(|known| !known.by_chance)
             && known.failure.key() == new.failure.key()
+            && cause(known) == cause(new)
     })?;
     let mut accept = vec![
         "fencepost".into(),
@@ -36,9 +41,13 @@ pub(crate) fn like_known(
             .take(2)
             .cloned(),
     );
+    let likeness = match cause(new) {
+        Some(_) => "and cause".to_owned(),
+        None => format!("in {}()", new.failure.method),
+    };
     let hint = format!(
-        "The known finding {} has the same symptom in {}(), so this may be the same bug.",
-        known.case.id, new.failure.method
+        "The known finding {} has the same symptom {likeness}, so this may be the same bug.",
+        known.case.id
     );
     Some((hint, shell_line(&accept)))
 }
@@ -69,16 +78,32 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
             )
         });
     let partial = (!selection.is_empty()).then_some(partial);
-    let skipped = "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed. Accepting a finding lets the cases of a lock run too, but not those of a store.";
+    let skipped = if results.app.is_some() {
+        coverage::SKIPPED
+    } else {
+        "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed. Accepting a finding lets the cases of a lock run too, but not those of a store."
+    };
     partial
         .into_iter()
         .chain(results.skipped_larger.then(|| skipped.into()))
+        .chain(results.app.as_ref().and_then(coverage::refused))
         .chain(servers::reached(results))
         .chain(suspect)
         .chain(repeated)
         .chain(of_known_file(results))
         .chain(servers::untested(results))
+        .chain(untested_application(results))
         .collect()
+}
+
+/// If a worker's lock client has passed, a reminder of the code that the worker leaves out.
+fn untested_application(results: &Results) -> Option<String> {
+    let has_lock = results.store.as_ref().is_none_or(|own| !own.without_lock);
+    let is_client_test = has_lock && results.servers.is_none() && results.app.is_none();
+    let has_worker = worker_command(&results.command).is_some();
+
+    let reminder = "The application's use of the lock was not tested. Run `fencepost test --app`.";
+    (is_client_test && has_worker && results.exit_code() == exit::OK).then(|| reminder.into())
 }
 
 /// The entries of the file of known findings that no longer occur, or cannot apply.

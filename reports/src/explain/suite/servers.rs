@@ -156,7 +156,12 @@ pub(super) fn untested(results: &Results) -> Option<String> {
         .clone()
         .skip_while(|word| *word != "--system")
         .nth(1)?;
-    if !is_plain || !has_run || system == "none" || options.any(|word| word == "--thorough") {
+    if !is_plain
+        || results.app.is_some()
+        || !has_run
+        || system == "none"
+        || options.any(|word| word == "--thorough")
+    {
         return None;
     }
     let command = ["fencepost", "test", "--servers", "--system", system].map(String::from);

@@ -8,6 +8,7 @@ use quick_junit::{TestCase, TestCaseStatus};
 use super::elements::{case, error, failure, safe, skipped, suite, text, xml};
 use crate::ReportError;
 use crate::explain::suite::findings::{self, Finding};
+use crate::explain::suite::remarks::remarks;
 use crate::pages::finding_text::FindingText;
 use crate::read::metadata::shell_line;
 use crate::read::suite::{CaseResult, CaseStatus, Results};
@@ -21,6 +22,10 @@ pub(in crate::pages) fn of_test(dir: &Path, results: &Results) -> Result<String,
     ];
     let mut suite = suite("fencepost test", time, &properties);
     suite.add_test_cases(results.cases.iter().map(|result| of_result(dir, result)));
+    if results.app.is_some() {
+        let lines = [findings::app_coverage(results), remarks(results)].concat();
+        suite.set_system_out(text(&lines));
+    }
     // Even beside a failure, a CI system must show that further cases have not run.
     if let Some(why) = findings::why_no_verdict(results) {
         suite.add_test_case(case("test", "test", error(&why)));
@@ -54,8 +59,16 @@ fn status(dir: &Path, result: &CaseResult) -> TestCaseStatus {
 fn of_result(dir: &Path, result: &CaseResult) -> TestCase {
     let group = format!("test.{}", result.method);
     let mut case = case(&result.id, &group, status(dir, result));
-    if !result.notes.is_empty() {
-        case.set_system_out(safe(&result.notes.join(" ")));
+
+    let mut notes = result.notes.clone();
+    if let Some(limit) = &result.limit {
+        notes.push(format!(
+            "A limit of any lock, and no failure: {}.",
+            limit.explanation
+        ));
+    }
+    if !notes.is_empty() {
+        case.set_system_out(safe(&notes.join(" ")));
     }
     case
 }

@@ -8,6 +8,7 @@ use crate::ReportError;
 use crate::draw::sequence;
 use crate::explain::likely_fix::likely_fix;
 use crate::explain::suite::aliases::with_lock_alias;
+use crate::explain::suite::app::coverage;
 use crate::explain::suite::findings::{self, Finding};
 use crate::explain::suite::grid::{Grid, grid};
 use crate::explain::suite::{remarks, server_logs};
@@ -35,14 +36,20 @@ struct Page<'a> {
 
 struct Section<'a> {
     finding: Finding<'a>,
+    /// The id of its element, and its name in headings and links.
+    anchor: String,
+    label: String,
     /// The diagram for wide and for narrow screens. It is empty if there is nothing to draw.
     diagrams: String,
     trace: String,
+    /// For an application, the trace from which `trace` is an excerpt.
+    whole_trace: String,
     /// What the servers logged, in a server case.
     logs: String,
     remedy: Option<&'a str>,
-    /// The link to the report of the case, or why there is none.
-    report: Result<String, String>,
+    /// The link to the report of the case, or why there is none. The cases of an application have
+    /// no history, and so no report.
+    report: Option<Result<String, String>>,
 }
 
 /// Also writes the report of each finding's case, to which the page links.
@@ -50,6 +57,8 @@ pub(super) fn page(dir: &Path, results: &Results) -> Result<String, ReportError>
     let (status, tone) = findings::status(results);
     let findings =
         (findings::findings(results).into_iter()).chain(findings::known_findings(results));
+    let shown_cases = findings.chain(Finding::late_step(results)).zip(1..);
+    let sections = shown_cases.map(|(finding, number)| section(dir, results, finding, number));
     let page = Page {
         js: COPY_AND_SAVE_JS,
         dir,
@@ -59,29 +68,42 @@ pub(super) fn page(dir: &Path, results: &Results) -> Result<String, ReportError>
         status,
         tone,
         grid: grid(results),
-        sections: findings.map(|f| section(dir, results, f)).collect(),
+        sections: sections.collect(),
     };
     Ok(shown(page.render()?))
 }
 
-fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>) -> Section<'a> {
-    let run = write_case_report(dir, &finding);
-    let diagram = sequence::finding(
-        dir,
-        results,
-        &finding,
-        run.as_ref().unwrap_or(&Run::default()),
-    );
+fn section<'a>(dir: &Path, results: &Results, finding: Finding<'a>, number: usize) -> Section<'a> {
+    let (diagram, report) = if finding.failure.app.is_some() {
+        (sequence::of_app(dir, &finding), None)
+    } else {
+        let (run, empty) = (write_case_report(dir, &finding), Run::default());
+        let diagram = sequence::finding(dir, results, &finding, run.as_ref().unwrap_or(&empty));
+        let folder = finding.case.folder.as_deref().unwrap_or_default();
+        (diagram, Some(run.map(|_| link::report(folder))))
+    };
+    let (anchor, label) = if finding.is_limit {
+        ("late-step".to_owned(), "The Kleppmann pause".to_owned())
+    } else {
+        (format!("finding-{number}"), format!("Finding {number}"))
+    };
+
     let draw = |narrow| sequence::draw(&diagram, narrow, &|_| None, &|_| false);
     let diagrams = (!diagram.rows.is_empty()).then(|| draw(false) + &draw(true));
     let trace = results.servers.and_then(|_| finding.whole_trace(dir).ok());
     let logs = trace.map(|trace| server_logs::logs(dir, &trace, finding.failure, 120));
     Section {
+        anchor,
+        label,
+        whole_trace: finding
+            .whole_app_trace(dir, 120)
+            .unwrap_or_default()
+            .join("\n"),
         logs: logs.unwrap_or_default().join("\n"),
         diagrams: diagrams.unwrap_or_default(),
         trace: finding.trace(dir, 120).join("\n"),
         remedy: likely_fix(&finding, dir),
-        report: run.map(|_| link::report(finding.case.folder.as_deref().unwrap_or_default())),
+        report,
         finding,
     }
 }
@@ -97,15 +119,15 @@ fn seconds(nanos: &i64) -> f64 {
     *nanos as f64 / 1e9
 }
 
-impl Page<'_> {
+impl<'a> Page<'a> {
     fn evidence(&self, case: &CaseResult) -> Option<Evidence> {
         Evidence::read(&case.dir(self.dir)?).ok()
     }
 
-    /// The number of the finding that a case belongs to.
-    fn finding_of(&self, id: &str) -> Option<usize> {
-        let has = |s: &Section<'_>| s.finding.case.id == id || s.finding.other_ids().contains(&id);
-        self.sections.iter().position(has).map(|n| n + 1)
+    /// The section of the finding that a case belongs to.
+    fn section_of(&self, id: &str) -> Option<&Section<'a>> {
+        let mut sections = self.sections.iter();
+        sections.find(|s| s.finding.case.id == id || s.finding.other_ids().contains(&id))
     }
 }
 

@@ -20,7 +20,7 @@ pub fn write(dir: &Path, results: &Results) -> Result<(), ReportError> {
 }
 
 /// Writes `summary.md`, `junit.xml` and `report.html` into the folder of a test, and the report of
-/// a run into the case folder of each finding.
+/// a run into the case folder of each finding that has a history.
 ///
 /// # Errors
 /// If a file of the test's own folder cannot be written.

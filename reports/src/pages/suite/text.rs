@@ -4,6 +4,7 @@ use std::path::Path;
 
 use fencepost_history::printable;
 
+use crate::explain::suite::app::limits;
 use crate::explain::suite::findings::{self, some_of};
 use crate::explain::suite::remarks;
 use crate::pages::finding_text::{FindingText, case_title};
@@ -14,7 +15,7 @@ use crate::read::suite::{CaseStatus, Results};
 /// folder.
 pub fn text(dir: &Path, results: &Results) -> String {
     let findings = findings::findings(results);
-    let mut lines = wrap("", &findings::lock(results));
+    let mut lines = wrap("", &findings::subject(results));
     lines.extend(
         results
             .provenance
@@ -87,6 +88,9 @@ fn coverage(results: &Results) -> Vec<String> {
         .filter(|op| !op.requests.is_empty())
         .map(|op| format!("{} {}", op.operation, op.requests.len()));
     let mut lines = wrap_list("Requests: ", recorded.collect());
+    let of_app = findings::app_coverage(results).into_iter();
+    let of_app = of_app.chain(limits::late_step_hint(results));
+    lines.extend(of_app.flat_map(|sentence| wrap("", &sentence)));
     lines.extend(findings::lists(results));
     for (note, ids) in findings::notes(results) {
         lines.extend(wrap("Note: ", &format!("{note} ({})", some_of(&ids))));

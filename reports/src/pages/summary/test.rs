@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
+use fencepost_findings::app::AppSummary;
+
 use super::opening::Opening;
+use crate::explain::suite::app::{coverage, limits};
 use crate::explain::suite::findings::{self, some_of};
 use crate::explain::suite::remarks::remarks;
 use crate::pages::finding_text::FindingText;
@@ -13,8 +16,9 @@ use crate::read::suite::Results;
 /// `dir` is the folder of the test.
 pub(in crate::pages) fn of_test(dir: &Path, results: &Results) -> String {
     let (status, tone) = findings::status(results);
-    let about = [findings::lock(results), findings::versions(results)].into_iter();
+    let about = [findings::subject(results), findings::versions(results)].into_iter();
     let about = about.chain(findings::basis(results));
+    let about = about.chain(limits::late_step_hint(results));
     let new = findings::findings(results).into_iter();
     let opening = Opening {
         headline: findings::verdict(results),
@@ -44,7 +48,13 @@ pub(in crate::pages) fn of_test(dir: &Path, results: &Results) -> String {
 
 fn add_coverage(document: &mut Markdown, results: &Results) {
     document.heading(3, "Coverage");
-    document.paragraph(findings::lists(results).unwrap_or_else(|| findings::counts(results)));
+    match &results.app {
+        Some(app) => add_requests(document, app),
+        None => {
+            document
+                .paragraph(findings::lists(results).unwrap_or_else(|| findings::counts(results)));
+        }
+    }
 
     let operations = results.operations.iter();
     let rows = operations.map(|op| vec![(&op.operation).into(), findings::requests(op).into()]);
@@ -58,4 +68,21 @@ fn add_coverage(document: &mut Markdown, results: &Results) {
             some_of(&cases)
         )
     }));
+}
+
+/// A program may send thousands of requests, so only those that were tried are listed.
+fn add_requests(document: &mut Markdown, app: &AppSummary) {
+    document.paragraph(coverage::sentences(app).join(" "));
+
+    let requests = app.requests.iter().enumerate();
+    let tried = requests.filter(|(_, request)| request.is_guarded.is_some());
+    let rows = tried.map(|(position, request)| {
+        vec![
+            (position + 1).to_string().into(),
+            (&request.service).into(),
+            (&request.command).into(),
+            coverage::guard_label(request).into(),
+        ]
+    });
+    document.table(&["Request", "Service", "Command", "Guarded"], rows);
 }

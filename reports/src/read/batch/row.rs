@@ -85,6 +85,43 @@ pub struct PlannedTest {
     /// [`Planned::worker`], split into words.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub worker: Vec<String>,
+    /// Present if `worker` is an application, which is tested as it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub app: Option<PlannedApp>,
+}
+
+/// The arguments that only `fencepost test --app` has. Each field holds the flag of its name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlannedApp {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub setup: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mock: Option<String>,
+    pub daemon: bool,
+    pub fenced: bool,
+}
+
+impl PlannedApp {
+    /// `--app`, and the flags that have been set.
+    pub fn flags(&self) -> Vec<String> {
+        let mut words = vec!["--app".to_owned()];
+        for (flag, value) in [
+            ("--setup", &self.setup),
+            ("--check", &self.check),
+            ("--mock", &self.mock),
+        ] {
+            if let Some(value) = value {
+                words.extend([flag.to_owned(), value.clone()]);
+            }
+        }
+
+        words.extend(self.daemon.then(|| "--daemon".to_owned()));
+        words.extend(self.fenced.then(|| "--fenced".to_owned()));
+        words
+    }
 }
 
 impl Planned {
@@ -140,6 +177,7 @@ impl Planned {
             if let Some(case) = &test.case {
                 say("--case", case);
             }
+            all.extend(test.app.iter().flat_map(PlannedApp::flags));
             all.extend(test.thorough.then(|| "--thorough".to_owned()));
             all.extend((!test.worker.is_empty()).then(|| "--".to_owned()));
             all.extend(test.worker.iter().cloned());
@@ -162,6 +200,7 @@ impl Planned {
     pub fn kind(&self) -> [String; 3] {
         let host = self.host.iter().filter(|host| *host != "local");
         let ttl = self.test.iter().flat_map(|test| &test.ttl);
+        let app = self.test.iter().flat_map(|test| &test.app);
         let settings = host
             .map(|host| format!("on {host}"))
             .chain(self.store.iter().map(|store| format!("store {store}")))
@@ -169,6 +208,7 @@ impl Planned {
             .chain(self.rate.map(|rate| format!("{rate}/s")))
             .chain(self.duration.iter().map(|time| format!("for {time}")))
             .chain(ttl.map(|ttl| format!("ttl {ttl}")))
+            .chain(app.map(|app| app.flags().join(" ")))
             .chain(self.worker.iter().cloned());
         [
             self.scenario.clone(),
@@ -239,6 +279,9 @@ pub struct Row {
     /// The worker's own store, if the run used it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_store: Option<OwnStore>,
+    /// Whether it is the test of an application, which uses no store of Fencepost's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_app: bool,
     #[serde(default)]
     pub checks: BTreeMap<String, Verdict>,
     /// Whether the run showed a violation that its scenario expects.
@@ -297,6 +340,7 @@ impl Row {
             promises: None,
             servers: None,
             own_store: None,
+            is_app: false,
             checks: BTreeMap::new(),
             reproduced: false,
             tolerated: String::new(),

@@ -11,4 +11,4 @@ pub use fencepost_findings::{
     STORE, STRAY_REQUESTS, ServerSummary, Source, Step, Tally, Trigger, name_servers,
 };
 
-pub use self::trace::{Effect, LineKind, TRACE_FILE, TraceLine, read_trace};
+pub use self::trace::{CALLS, Effect, LineKind, TRACE_FILE, TraceLine, read_trace};

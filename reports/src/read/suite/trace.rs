@@ -12,6 +12,9 @@ use crate::ReportError;
 
 pub const TRACE_FILE: &str = "trace.jsonl";
 
+/// The [`TraceLine::service`] of an application's outside calls.
+pub const CALLS: &str = "calls";
+
 words! {
     /// What an event does to the process of its actor, or what the proxy did to a request.
     Effect { Stops = "stops", Resumes = "resumes", Delays = "delays" }
@@ -87,6 +90,9 @@ pub struct TraceLine {
     /// Whether the line is the result of a call that returned an error.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_error: bool,
+    /// In the test of an application, the service that got the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
 }
 
 impl TraceLine {
@@ -116,6 +122,7 @@ impl TraceLine {
             leader: None,
             hang: None,
             is_error: false,
+            service: None,
         }
     }
 }

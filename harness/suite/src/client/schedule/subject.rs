@@ -21,9 +21,9 @@ use super::recordings::{Recording, Recordings};
 use super::scheduled::Scheduled;
 use crate::client::cases::{Case, plan};
 use crate::engine::capacity::{Capacity, MIN_JOBS};
+use crate::engine::case::{Job, Running, as_task};
 use crate::engine::ledger::Setting;
 use crate::engine::queue::{Queue, Subject, Turn};
-use crate::engine::case::{Job, Running, as_task};
 use crate::lock::{List, Need};
 use crate::workers::proof::Round;
 

@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 use super::deployment::{Deployment, Site};
 use super::settings;
 use super::survey::Survey;
+use crate::engine::case::{Case, Job};
 use crate::engine::folder;
 use crate::engine::ledger::{Attempt, Setting};
-use crate::engine::case::{Case, Job};
 use crate::servers::cases::ServerList;
 use crate::servers::driver::ServerCase;
 

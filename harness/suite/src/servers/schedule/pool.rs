@@ -8,9 +8,9 @@ use tokio_util::sync::CancellationToken;
 use super::attempt::{self, Context, Order, Purpose};
 use super::chains::{self, FailedChain};
 use super::idle::IdleMeter;
+use crate::engine::case::{Job, Running, as_task};
 use crate::engine::ledger::{Attempt, Ledger, Setting};
 use crate::engine::queue::{Queue, Subject, Turn};
-use crate::engine::case::{Job, Running, as_task};
 use crate::servers::cases::ServerList;
 
 /// The server cases of one test, which run in several batches.

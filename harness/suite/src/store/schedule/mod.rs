@@ -18,11 +18,11 @@ use indicatif::ProgressBar;
 
 pub(crate) use self::bench::Bench;
 use super::cases::{Kind, StoreCase, generate};
+use crate::engine::case::{Case, Job, Running};
 use crate::engine::interrupt::Interrupt;
 use crate::engine::ledger::Ledger;
 use crate::engine::progress::Progress;
 use crate::engine::queue::{Queue, Subject, Turn};
-use crate::engine::case::{Case, Job, Running};
 
 /// How many cases run at once. Each has two processes. With a real lock, they mostly wait for
 /// leases.

@@ -1,0 +1,3 @@
+      - name: Allow the namespaces that isolate the program
+        run: |
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
