@@ -6,7 +6,8 @@ use fencepost_nemesis::vdso::bend::Bends;
 use fencepost_nemesis::vdso::patch::{self, State};
 use nix::time::{ClockId, clock_gettime};
 
-use crate::{SandboxError, threads};
+use crate::error::SandboxError;
+use crate::threads;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Clock {

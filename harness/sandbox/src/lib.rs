@@ -15,6 +15,7 @@
 
 mod clocks;
 mod connections;
+mod error;
 mod machine;
 mod mounts;
 mod program;
@@ -27,20 +28,8 @@ mod waits;
 
 pub use self::clocks::Offsets;
 pub use self::connections::Destination;
+pub use self::error::SandboxError;
 pub use self::machine::{Machine, Site};
 pub use self::program::{Activity, Exit, Launch, Program, Timer};
 pub use self::threads::are_asleep;
 pub use self::waits::has_monotonic_deadline;
-
-#[derive(Debug, thiserror::Error)]
-pub enum SandboxError {
-    #[error("a copy cannot be isolated: {0}")]
-    Isolation(#[source] std::io::Error),
-    #[error("{program} cannot be started: {source}")]
-    Start {
-        program: String,
-        source: std::io::Error,
-    },
-    #[error("a clock cannot be moved: {0}")]
-    Clock(String),
-}

@@ -9,7 +9,7 @@ use fencepost_systems::host::namespace::NetNs;
 use nix::sched::{CloneFlags, setns, unshare};
 use tempfile::TempDir;
 
-use crate::SandboxError;
+use crate::error::SandboxError;
 use crate::mounts::{self, Bind};
 use crate::resolver::Resolver;
 

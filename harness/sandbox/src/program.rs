@@ -14,9 +14,9 @@ use fencepost_systems::host::caller::Caller;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::SandboxError;
 use crate::clocks::{Clock, Offsets};
 use crate::connections::{self, Destination};
+use crate::error::SandboxError;
 use crate::machine::Machine;
 use crate::threads::{Status, SystemCall};
 use crate::tracer::{Shared, Tracer, signal_thread};

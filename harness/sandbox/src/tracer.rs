@@ -20,8 +20,9 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::clocks::Offsets;
 use crate::connections::{self, Destination};
+use crate::error::SandboxError;
 use crate::threads::SystemCall;
-use crate::{SandboxError, resolver, waits};
+use crate::{resolver, waits};
 
 /// With the last option, the kernel kills every tracee if the controller dies.
 const OPTIONS: i32 = libc::PTRACE_O_TRACEFORK

@@ -331,7 +331,7 @@ fn whatever_is_registered_has_its_row_in_the_docs() {
 fn naming(crates: &[&str], name: &str) -> Vec<String> {
     let names = |file: &PathBuf| {
         let text = std::fs::read_to_string(file).unwrap();
-        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let code = text.split("mod tests {").next().unwrap();
         let mut lines = code.lines().filter(|l| !l.trim_start().starts_with("//"));
         lines.any(|line| line.contains(&format!("\"{name}\"")))
     };

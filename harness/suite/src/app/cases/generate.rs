@@ -203,11 +203,11 @@ fn sample<'a>(points: &[&'a Point], count: usize) -> Vec<&'a Point> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::app::cases::fixtures;
+    use crate::app::cases::testing;
 
     #[test]
     fn a_loop_gets_races_in_its_first_two_rounds() {
-        let ids = Vec::from_iter(races(&fixtures::serial_reference(10)).iter().map(Plan::id));
+        let ids = Vec::from_iter(races(&testing::serial_reference(10)).iter().map(Plan::id));
 
         let wanted = [1, 2, 3, 4, 5, 6, 23].map(|number| format!("race/{number}"));
         assert_eq!(ids, wanted);
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_sample_keeps_the_only_outside_call() {
-        let mut points = fixtures::serial_reference(50).requests;
+        let mut points = testing::serial_reference(50).requests;
         points.retain(|point| point.service != CALLS || point.occurrence == 1);
 
         let chosen = sample(&Vec::from_iter(&points), 2);

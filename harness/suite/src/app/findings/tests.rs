@@ -3,14 +3,14 @@
 use fencepost_findings::app::{Cause, Harm};
 
 use super::judge::judge;
-use crate::app::cases::fixtures::{
-    self, LOCK, MARK, PAY, READ, UNLOCK, copy, paid, point, recording, run,
-};
 use crate::app::cases::generate;
 use crate::app::cases::plan::{Fault, Plan};
 use crate::app::cases::recording::Name::{A, B, C, D};
 use crate::app::cases::recording::{Recording, Standing};
 use crate::app::cases::reference::{Reference, Rules};
+use crate::app::cases::testing::{
+    self, LOCK, MARK, PAY, READ, UNLOCK, copy, paid, point, recording, run,
+};
 
 /// The harm, its cause, and whether it is only a limit.
 fn verdict(case: &Recording, reference: &Reference) -> Option<(Harm, Cause, bool)> {
@@ -31,7 +31,7 @@ fn race(reference: &Reference, command: &str) -> Plan {
 
 #[test]
 fn a_race_that_pays_twice_fails() {
-    let reference = fixtures::reference();
+    let reference = testing::reference();
     let copies = vec![copy(A, &run(3)), copy(B, &run(3))];
     let case = recording(race(&reference, LOCK), copies, vec![paid([0, 0, 1, 2])]);
 
@@ -90,7 +90,7 @@ fn a_lock_that_is_taken_only_for_work_is_recognised() {
 
 #[test]
 fn only_the_usual_refusal_may_fail() {
-    let reference = fixtures::reference();
+    let reference = testing::reference();
     let failing_after = |requests: &[&str]| {
         let mut rival = copy(B, requests);
         rival.exit = Some(75);
@@ -110,7 +110,7 @@ fn only_the_usual_refusal_may_fail() {
 
 #[test]
 fn a_holder_may_finish_one_step_after_its_loss() {
-    let reference = fixtures::reference();
+    let reference = testing::reference();
     let waking_to = |late: &[&str], payouts: &[usize]| {
         let mut holder = copy(A, &[&[LOCK, READ, PAY], late].concat());
         (holder.trapped, holder.before_wake) = (Some(2), Some(3));
@@ -142,7 +142,7 @@ fn a_holder_may_finish_one_step_after_its_loss() {
 
 #[test]
 fn a_third_copy_must_not_join_the_second() {
-    let reference = fixtures::reference();
+    let reference = testing::reference();
     let with_third = |requests: &[&str]| {
         let mut second = copy(B, &run(3));
         (second.standing, second.in_turn) = (Standing::Held, 3);
@@ -163,7 +163,7 @@ fn a_third_copy_must_not_join_the_second() {
 
 #[test]
 fn a_lock_may_stay_until_it_expires_unless_the_work_failed() {
-    let reference = fixtures::reference();
+    let reference = testing::reference();
     let after = |command, fault, next_day: &[&str]| {
         let plan = Plan::Crash {
             at: point(&reference, command),
@@ -187,7 +187,7 @@ fn a_lock_may_stay_until_it_expires_unless_the_work_failed() {
 
 #[test]
 fn what_a_crash_repeats_is_a_limit() {
-    let reference = fixtures::reference();
+    let reference = testing::reference();
     let plan = Plan::Crash {
         at: point(&reference, MARK),
         fault: Fault::Kill,
