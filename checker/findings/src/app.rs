@@ -13,13 +13,13 @@ words! {
         /// The outcome matches no serial run, or the user's check has failed.
         WrongOutcome = "wrong-outcome",
         /// A third copy got in while the second, to which nothing was done, stood at its work.
-        TwoInside = "two-inside",
+        TwoHolders = "two-holders",
         /// A fresh copy was turned away although no other was running.
         StaysTaken = "stays-taken",
         /// A copy failed in a plain race, and not in the way that means "busy".
         FailedInRace = "failed-in-race",
         /// The server reported that a copy did not hold the lock which it released.
-        FailedUnlock = "failed-unlock",
+        NotOwner = "not-owner",
     }
 }
 
@@ -103,10 +103,10 @@ impl Harm {
     pub fn headline(self) -> &'static str {
         match self {
             Harm::WrongOutcome => "Work was repeated or lost.",
-            Harm::TwoInside => "Two copies were inside the lock at once.",
+            Harm::TwoHolders => "Two copies were inside the lock at once.",
             Harm::StaysTaken => "The lock stayed taken although no copy was running.",
             Harm::FailedInRace => "A copy failed only because another ran at the same time.",
-            Harm::FailedUnlock => "The program released a lock that it did not hold.",
+            Harm::NotOwner => "The program released a lock that it did not hold.",
         }
     }
 }

@@ -162,10 +162,10 @@ pub fn symptom(symptom: Symptom) -> &'static str {
 fn of_harm(harm: Harm) -> Kind<'static> {
     match harm {
         Harm::WrongOutcome => Kind::WrongOutcome,
-        Harm::TwoInside => Kind::TwoHolders,
+        Harm::TwoHolders => Kind::TwoHolders,
         Harm::StaysTaken => Kind::StaysTaken,
         Harm::FailedInRace => Kind::FailedInRace,
-        Harm::FailedUnlock => Kind::NotOwner,
+        Harm::NotOwner => Kind::NotOwner,
     }
 }
 

@@ -149,6 +149,17 @@ fn crashes(reference: &Reference, struck: &[&Point], work: &[&Point]) -> Vec<Pla
             }));
         }
     }
+
+    // A finding is told by its first case, and a kill is the simplest story.
+    plans.sort_by_key(|plan| {
+        !matches!(
+            plan,
+            Plan::Crash {
+                fault: Fault::Kill,
+                ..
+            }
+        )
+    });
     plans
 }
 

@@ -140,7 +140,7 @@ impl Judge<'_> {
         let unlock = requests.find(|sent| sent.is_failed_unlock)?;
 
         let explanation = "the server responded that this connection did not hold the lock".into();
-        let verdict = Verdict::new(Harm::FailedUnlock, Cause::NoRival, explanation);
+        let verdict = Verdict::new(Harm::NotOwner, Cause::NoRival, explanation);
         Some(
             verdict
                 .marking([unlock.line])
@@ -330,7 +330,7 @@ impl Judge<'_> {
             .find(|sent| self.reference.shape(sent) == attempt.shape);
 
         let explanation = "after A had woken, C got in while B stood at its work".into();
-        let verdict = Verdict::new(Harm::TwoInside, Cause::LateRelease, explanation);
+        let verdict = Verdict::new(Harm::TwoHolders, Cause::LateRelease, explanation);
         let verdict = verdict.advising(late_writes.last().map(|_| advice::RELEASE_ONLY_OWN));
         let stops = self.case.copies.iter().filter_map(CopyRecord::trapped_line);
         Some(verdict.marking(stops.chain(lines(late_writes)).chain(lines(entry))))

@@ -157,7 +157,7 @@ fn a_third_copy_must_not_join_the_second() {
     assert_eq!(with_third(&[LOCK]), None);
     assert_eq!(
         with_third(&run(0)),
-        Some((Harm::TwoInside, Cause::LateRelease, false))
+        Some((Harm::TwoHolders, Cause::LateRelease, false))
     );
 }
 

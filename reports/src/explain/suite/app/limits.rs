@@ -27,7 +27,10 @@ pub(crate) fn occurred(results: &Results) -> Option<String> {
 
     let mut limits = Vec::new();
     for (what, cases) in [
-        ("a crash repeats or loses work without any rival", crashes),
+        (
+            "a crash or a timeout repeats or loses work without any rival",
+            crashes,
+        ),
         (
             "a copy that has lost its lock completes one late step",
             late_steps,
