@@ -280,3 +280,24 @@ fn a_listener_outside_is_not_reached() {
     assert_eq!(results["app"]["refused"], serde_json::json!([address]));
     assert!(stdout(&out).contains(&address), "{}", told(&out));
 }
+
+/// MariaDB greets its client, so a copy waits for it before any request. If the clocks moved
+/// during that wait, the copy would seem never to end.
+#[test]
+#[ignore = "needs mariadbd and mariadb"]
+fn a_server_that_speaks_first_is_awaited() {
+    require(&["mariadbd", "mariadb"]);
+    let dir = tempfile::tempdir().unwrap();
+    let client = "mariadb --skip-ssl -u$MYSQL_USER $MYSQL_DATABASE -e";
+    let line = format!(
+        "test --app --system mariadb --case serial/now --out out \
+         --setup '{client} \"create table runs (n int)\"' \
+         -- sh -c '{client} \"insert into runs values (1)\"'"
+    );
+
+    let out = quoted(dir.path(), &line);
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let trace = fs::read_to_string(dir.path().join("out/cases/serial-now/trace.jsonl")).unwrap();
+    assert!(!trace.contains("have passed"), "{trace}");
+}

@@ -237,6 +237,19 @@ impl Copy {
         last_requests.filter(is_open).cloned().collect()
     }
 
+    /// Whether one of its connections has not got past the handshake. Some servers speak first, so
+    /// the copy may then be waiting for one without any unanswered request.
+    pub(super) fn is_connecting(&self) -> bool {
+        let capture = self.proxy.capture();
+        let is_established = |connection: &u64| {
+            let mut exchanges = capture.exchanges.iter().rev();
+            exchanges.any(|exchange| {
+                exchange.connection == *connection && request_of(exchange).is_some()
+            })
+        };
+        !capture.open.keys().all(is_established)
+    }
+
     /// Its exit code as a shell reports it.
     pub(super) fn exit_code(&self) -> Option<i32> {
         Some(match self.program.exit()? {

@@ -198,7 +198,7 @@ impl<'a> Stage<'a> {
                 .iter()
                 .filter_map(|exchange| exchange.forwarded)
                 .chain(closing);
-            awaits_server |= waits.clone().next().is_some();
+            awaits_server |= waits.clone().next().is_some() || copy.is_connecting();
             if waits.any(|since| since.elapsed() < RESPONSE_DELAY)
                 || unanswered
                     .iter()
