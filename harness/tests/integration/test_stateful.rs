@@ -93,9 +93,11 @@ fn a_release_that_goes_on_in_the_background_is_disturbed() {
 #[ignore = "needs python3 and redis-server"]
 fn an_expired_lease_is_not_ordinary_use_and_each_trigger_has_a_trace() {
     let cases = "B.acquire+A.wait+A2.timeout release-twice --ttl 1s";
+    // Either case may lead the finding. Each description is printed only above its trace.
     let phrases = [
         "Trigger: an expired lease",
-        ", in B.acquire+A.wait+A2.timeout: ",
+        "A2 waits for the lock",
+        "A releases the lock a second time",
     ];
     assert_finds("DeletesSlowly", cases, &phrases);
 }
