@@ -85,6 +85,9 @@ pub(super) struct Copy {
     pub has_request_under_way: bool,
     /// How many exchanges there were when it was allowed to go on.
     pub before_wake: Option<usize>,
+    /// How many connections it had opened when it was last observed, and when the last appeared.
+    connections: u64,
+    last_connected: Instant,
     stop_at: StopAt,
     log: PathBuf,
 }
@@ -146,15 +149,22 @@ impl Copy {
             is_paused: false,
             has_request_under_way: false,
             before_wake: None,
+            connections: 0,
+            last_connected: now.real,
             stop_at,
             log,
         })
     }
 
-    /// Takes note if the copy has ended, has reached its trap, or has given its held request up.
+    /// Takes note if the copy has ended, connected, reached its trap, or given its held request up.
     pub(super) fn observe(&mut self, now: Moment) {
         if self.ended.is_none() && self.program.exit().is_some() {
             self.ended = Some(now);
+        }
+
+        let connections = self.proxy.capture().accepted;
+        if connections != self.connections {
+            (self.connections, self.last_connected) = (connections, now.real);
         }
 
         // The trap has stopped all traffic, but only one connection is to wait.
@@ -237,17 +247,19 @@ impl Copy {
         last_requests.filter(is_open).cloned().collect()
     }
 
-    /// Whether one of its connections has not got past the handshake. Some servers speak first, so
-    /// the copy may then be waiting for one without any unanswered request.
-    pub(super) fn is_connecting(&self) -> bool {
+    /// When it last connected, if a connection has carried nothing yet. Some servers speak first,
+    /// so the copy may then be waiting for one without any unanswered request.
+    pub(super) fn awaits_greeting_since(&self) -> Option<Instant> {
         let capture = self.proxy.capture();
-        let is_established = |connection: &u64| {
+        let is_silent = |connection: &u64| {
             let mut exchanges = capture.exchanges.iter().rev();
-            exchanges.any(|exchange| {
-                exchange.connection == *connection && request_of(exchange).is_some()
-            })
+            exchanges.all(|exchange| exchange.connection != *connection)
         };
-        !capture.open.keys().all(is_established)
+        capture
+            .open
+            .keys()
+            .any(is_silent)
+            .then_some(self.last_connected)
     }
 
     /// Its exit code as a shell reports it.

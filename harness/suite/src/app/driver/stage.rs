@@ -23,6 +23,8 @@ const LONGEST_POLL: Duration = Duration::from_millis(8);
 
 /// A server may sleep for this long before it responds, for example to batch its writes.
 const RESPONSE_DELAY: Duration = Duration::from_millis(120);
+/// It may sleep for longer before it greets a client, for example to look up the client's name.
+const GREETING_DELAY: Duration = Duration::from_secs(2);
 
 /// Something that happened to a copy, or to all of them.
 pub(super) struct Event {
@@ -192,14 +194,15 @@ impl<'a> Stage<'a> {
                 .filter(|_| has_connection)
                 .map(|ended| ended.real);
 
-            let unanswered = copy.unanswered();
+            let (unanswered, greeting) = (copy.unanswered(), copy.awaits_greeting_since());
             let is_outside = |server: usize| &*self.world.doors[server].service == CALLS;
             let mut waits = unanswered
                 .iter()
                 .filter_map(|exchange| exchange.forwarded)
                 .chain(closing);
-            awaits_server |= waits.clone().next().is_some() || copy.is_connecting();
+            awaits_server |= waits.clone().next().is_some() || greeting.is_some();
             if waits.any(|since| since.elapsed() < RESPONSE_DELAY)
+                || greeting.is_some_and(|since| since.elapsed() < GREETING_DELAY)
                 || unanswered
                     .iter()
                     .any(|exchange| is_outside(exchange.server))
