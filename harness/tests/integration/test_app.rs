@@ -301,3 +301,19 @@ fn a_server_that_speaks_first_is_awaited() {
     let trace = fs::read_to_string(dir.path().join("out/cases/serial-now/trace.jsonl")).unwrap();
     assert!(!trace.contains("have passed"), "{trace}");
 }
+
+/// The script waits for one second, and its rival computes for longer than that.
+#[test]
+#[ignore = "needs redis-server"]
+fn a_race_that_timed_out_does_not_pass() {
+    require(&["redis-server", "redis-cli"]);
+    let dir = tempfile::tempdir().unwrap();
+    let script = "timeout 1 redis-cli -u $REDIS_URL incr runs; \
+                  end=$(($(date +%s) + 3)); while [ $(date +%s) -lt $end ]; do :; done";
+
+    let line = "test --app --system redis --out out --case race/1 -- sh -c";
+    let out = command(dir.path(), line).arg(script).output().unwrap();
+
+    assert_ne!(code(&out), 0, "{}", told(&out));
+    assert!(stdout(&out).contains("Not reached"), "{}", told(&out));
+}

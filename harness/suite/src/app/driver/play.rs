@@ -260,7 +260,28 @@ impl Player<'_> {
             self.release(first);
             self.let_run(first).await?;
         }
-        Ok(())
+
+        self.require_patience(first)?;
+        self.require_patience(rival)
+    }
+
+    /// A race has not taken place if a held copy timed out only because the other was slow.
+    fn require_patience(&mut self, position: usize) -> Result<(), Halt> {
+        let skipped = self.stage.now().skipped;
+        let copy = self.copy(position);
+        let Some((trapped, waited)) = copy.trapped.and_then(|own| Some((own, own.gave_up?))) else {
+            return Ok(());
+        };
+
+        // The timeout is part of the case if it came from the steps of the clocks.
+        if skipped - trapped.since.skipped > waited / 2 {
+            return Ok(());
+        }
+        Err(Halt::missing(format!(
+            "{} gave its request up after {:.1} s, before the other copy had finished; use a less busy machine or a longer timeout",
+            copy.name,
+            waited.as_secs_f64()
+        )))
     }
 
     async fn slow(
