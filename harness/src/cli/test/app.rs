@@ -9,6 +9,7 @@ use fencepost_systems::host::{HostKind, Running, Site};
 use fencepost_systems::quoting::shell;
 use fencepost_systems::system::{Params, System};
 use fencepost_testbed::network;
+use fencepost_testbed::worker::launch::ENV_PARAM;
 
 use crate::doctor;
 
@@ -71,7 +72,7 @@ pub(super) fn check_system(
     if system.nodes(&Site::planned(host)).is_empty() {
         return Err(Refusal::NoServers(name.into()));
     }
-    if let Some(param) = params.keys().find(|param| param.starts_with("env.")) {
+    if let Some(param) = params.keys().find(|param| param.starts_with(ENV_PARAM)) {
         return Err(Refusal::VariableAsParameter(param.clone()));
     }
     Ok(())

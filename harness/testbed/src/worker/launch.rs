@@ -13,7 +13,7 @@ const SERVERS: [&str; 4] = ["addr", "addrs", "host", "port"];
 /// The additional placeholders for a command-line lock tool.
 const OF_COMMAND: [&str; 5] = ["lock", "hold", "ttl", "ttl_ms", "dir"];
 /// A system's parameter named `env.NAME` sets the worker's environment variable `NAME`.
-const ENV_PARAM: &str = "env.";
+pub const ENV_PARAM: &str = "env.";
 /// The programs whose first argument is a script, without the numbers of their versions.
 const INTERPRETERS: [&str; 7] = ["python", "node", "ruby", "perl", "php", "sh", "bash"];
 

@@ -150,7 +150,7 @@ fn crashes(reference: &Reference, struck: &[&Point], work: &[&Point]) -> Vec<Pla
         }
     }
 
-    // A finding is told by its first case, and a kill is the simplest story.
+    // A finding shows the trace of its first case, and a kill is the easiest fault to understand.
     plans.sort_by_key(|plan| {
         !matches!(
             plan,

@@ -8,6 +8,7 @@ use fencepost_proxy::{Server, replace_address};
 use fencepost_systems::host::Unit;
 use fencepost_systems::system::{Params, System};
 use fencepost_testbed::Testbed;
+use fencepost_testbed::worker::launch::ENV_PARAM;
 use tempfile::TempDir;
 
 use super::data::{Access, Data, Kind, Login, param_text};
@@ -29,8 +30,6 @@ const KINDS: [&Kind; 5] = [
 /// How long saving, restoring or reading the data may take.
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// A parameter named `env.NAME` sets the variable `NAME`.
-const ENV_PARAM: &str = "env.";
 const KUBECONFIG_PARAM: &str = "kubeconfig";
 
 pub(crate) struct Service {
