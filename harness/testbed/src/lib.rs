@@ -113,6 +113,12 @@ impl Testbed {
         Ok(())
     }
 
+    /// Creates a folder that does not outlast the testbed, even if the controller is killed.
+    pub fn temporary_folder(&self, prefix: &str) -> std::io::Result<tempfile::TempDir> {
+        let scratch = host::register::scratch_folder(&self.options.run_id);
+        tempfile::TempDir::with_prefix_in(prefix, scratch)
+    }
+
     /// Stops the servers of the lock and of the store, and removes their networks.
     pub async fn stop(&self) -> Result<(), HostError> {
         let stopped = self.host.stop().await;

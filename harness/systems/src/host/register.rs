@@ -97,7 +97,7 @@ impl Registration {
     /// If the register's directory does not belong to the user, or cannot be written.
     pub fn create(run_id: &str, kind: HostKind) -> Result<Self, HostError> {
         let dir = directory()?;
-        let scratch = std::env::temp_dir().join(format!("{SCRATCH}{run_id}"));
+        let scratch = scratch_folder(run_id);
         let controller = Born::of(std::process::id() as i32).ok_or_else(|| HostError::Io {
             what: "/proc/self".into(),
             source: io::ErrorKind::NotFound.into(),
@@ -186,9 +186,16 @@ impl Registration {
     }
 }
 
+/// The folder for a run's temporary files. It is removed with the run, even if the controller is
+/// killed.
+#[must_use]
+pub fn scratch_folder(run_id: &str) -> PathBuf {
+    std::env::temp_dir().join(format!("{SCRATCH}{run_id}"))
+}
+
 /// If this file of a run's scratch folder exists, its workers see it as `/etc/hosts`.
 pub(super) fn hosts_file(run_id: &str) -> PathBuf {
-    std::env::temp_dir().join(format!("{SCRATCH}{run_id}/hosts"))
+    scratch_folder(run_id).join("hosts")
 }
 
 /// Returns the register's directory: `$XDG_RUNTIME_DIR/fencepost`, or `fencepost-UID` in the

@@ -260,10 +260,16 @@ pub(super) fn password(client: &mut Params) -> Option<String> {
     text_param(client, "password")
 }
 
-/// Returns a parameter that is text. `--param` parses digits as a number, so this converts it back.
+/// The text of a parameter. `--param` parses digits as a number, so this converts it back.
+#[must_use]
+pub fn param_text(value: &serde_json::Value) -> String {
+    value.as_str().map_or(value.to_string(), Into::into)
+}
+
+/// Turns a parameter into text, and returns it.
 pub(super) fn text_param(client: &mut Params, name: &str) -> Option<String> {
     let value = client.get_mut(name).filter(|v| !v.is_null())?;
-    let text = value.as_str().map_or(value.to_string(), Into::into);
+    let text = param_text(value);
     *value = text.clone().into();
     Some(text).filter(|text| !text.is_empty())
 }

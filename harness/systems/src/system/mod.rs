@@ -34,7 +34,7 @@ mod zookeeper;
 use self::api::voting;
 pub use self::api::{
     Endpoint, Facts, LeaderAccess, Params, SNAPSHOT_WRITES, START_PROGRESS, ServerInfo, Service,
-    System, SystemConf, SystemEntry, SystemError, USUAL_SNAPSHOT_WRITES,
+    System, SystemConf, SystemEntry, SystemError, USUAL_SNAPSHOT_WRITES, param_text,
 };
 pub(crate) use self::api::{addr, client_params, odd, params, servers, until_ready};
 pub use self::common::is_of_disk;

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use fencepost_systems::host::spawn::find_program;
-use fencepost_systems::system::{fill, placeholders};
+use fencepost_systems::system::{fill, param_text, placeholders};
 use fencepost_workloads::protocol::SystemConf;
 
 /// The placeholders that stand for the servers.
@@ -169,8 +169,7 @@ pub(crate) fn command_line(
     let mut line = Vec::new();
     system.params.retain(|name, value| {
         let variable = name.strip_prefix(ENV_PARAM);
-        let value = value.as_str().map_or(value.to_string(), Into::into);
-        line.extend(variable.map(|name| format!("{name}={value}")));
+        line.extend(variable.map(|name| format!("{name}={}", param_text(value))));
         variable.is_none()
     });
     if is_command_lock(words) {

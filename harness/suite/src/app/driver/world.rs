@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,13 +55,13 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// `assignments` are the values of `--env`, and `test` is the folder of the test.
+    /// `assignments` are the values of `--env`. The copies keep their own files in `scratch`.
     pub(crate) fn new(
         app: &App,
         (assignments, command): (&[String], &[String]),
         services: Vec<Service>,
         busy_limit: Duration,
-        test: &Path,
+        scratch: TempDir,
     ) -> Result<World, Halt> {
         let calls = Calls::start(app.mock.as_deref())?;
         let doors = doors(&services, calls.address());
@@ -76,7 +75,6 @@ impl World {
         let mut texts = Vec::from_iter(inherited.chain(variables.values().cloned()));
         texts.extend(command.iter().chain(&app.setup).chain(&app.check).cloned());
         texts.extend(program.map(|path| path.display().to_string()));
-        let scratch = TempDir::with_prefix_in("machines-", std::path::absolute(test)?)?;
 
         let is_skippable = |service: &Service| {
             service.uses_wall_clock() || !has_monotonic_deadline(&service.pids())

@@ -130,8 +130,9 @@ async fn start_world(
     }
 
     let busy_limit = BUSY_LIMIT.max(options.start_timeout);
-    let mut world =
-        World::new(&app, launch::split(&words), services, busy_limit, dir).map_err(setup_error)?;
+    let scratch = testbed.temporary_folder("machines-").map_err(setup_error)?;
+    let mut world = World::new(&app, launch::split(&words), services, busy_limit, scratch)
+        .map_err(setup_error)?;
     if let Some(failed) = set_up(&mut world, &dir.join("logs"))
         .await
         .map_err(setup_error)?

@@ -1,14 +1,14 @@
 //! What each kind of data provides, and what it is given to reach its servers.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use fencepost_systems::host::Host;
-use fencepost_systems::system::Params;
+use fencepost_systems::system::{Params, param_text};
 use futures_util::future::LocalBoxFuture;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
 
 use super::error::DataError;
 use super::rows::Changes;
@@ -60,6 +60,8 @@ pub(super) struct Access {
     /// The index of the first server's node.
     pub node: usize,
     pub login: Login,
+    /// A folder for temporary files.
+    pub folder: PathBuf,
 }
 
 impl Access {
@@ -85,6 +87,7 @@ impl Login {
         let param = |name: &str| {
             params
                 .get(name)
+                .filter(|value| !value.is_null())
                 .map(param_text)
                 .filter(|text| !text.is_empty())
         };
@@ -116,17 +119,10 @@ impl Login {
     }
 }
 
-/// The text of a parameter. `--param` parses digits as a number.
-pub(super) fn param_text(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
     #[test]

@@ -1,17 +1,18 @@
 //! One running service of a test: where a program finds it, and which kind of data it holds.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_proxy::{Server, replace_address};
 use fencepost_systems::host::Unit;
-use fencepost_systems::system::{Params, System};
+use fencepost_systems::system::{Params, System, param_text};
 use fencepost_testbed::Testbed;
 use fencepost_testbed::worker::launch::ENV_PARAM;
 use tempfile::TempDir;
 
-use super::data::{Access, Data, Kind, Login, param_text};
+use super::data::{Access, Data, Kind, Login};
 use super::error::DataError;
 use super::processes::Processes;
 use super::restarted::Restarted;
@@ -48,8 +49,7 @@ pub(crate) struct Service {
     params: Params,
     nodes: Vec<Arc<Unit>>,
     processes: Processes,
-    /// The folder of the files that the variables name.
-    files: TempDir,
+    _files: TempDir,
 }
 
 impl Service {
@@ -70,7 +70,15 @@ impl Service {
         let kind = endpoints
             .first()
             .and_then(|first| recognize(first.address.port(), &client.name));
-        let access = access(&**system, testbed, endpoints, kind, &client.params);
+        let files = testbed.temporary_folder("service-")?;
+        let access = access(
+            &**system,
+            testbed,
+            endpoints,
+            kind,
+            &client.params,
+            files.path(),
+        );
 
         let readable = match kind.filter(|_| endpoints.iter().all(|server| !server.tls)) {
             Some(kind) => within_limit(&name, (kind.open)(&access)).await?,
@@ -98,7 +106,7 @@ impl Service {
             params: client.params,
             nodes: testbed.nodes.clone(),
             processes: Processes::find(&testbed.nodes),
-            files: TempDir::with_prefix("fencepost-service-")?,
+            _files: files,
         })
     }
 
@@ -141,7 +149,7 @@ impl Service {
             if let Some(variable) = name.strip_prefix(ENV_PARAM) {
                 variables.push((variable.to_owned(), text));
             } else if name == KUBECONFIG_PARAM {
-                let path = self.files.path().join(KUBECONFIG_PARAM);
+                let path = self.access.folder.join(KUBECONFIG_PARAM);
                 std::fs::write(&path, text)?;
                 variables.push(("KUBECONFIG".to_owned(), path.display().to_string()));
             }
@@ -201,6 +209,7 @@ fn access(
     endpoints: &[Server],
     kind: Option<&Kind>,
     params: &Params,
+    folder: &Path,
 ) -> Access {
     let nodes = &testbed.nodes;
     let mut servers = Vec::from_iter(endpoints.iter().map(|server| server.address));
@@ -224,6 +233,7 @@ fn access(
         servers,
         node,
         login: Login::new(params, user),
+        folder: folder.into(),
     }
 }
 

@@ -2,12 +2,12 @@
 //! servers.
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_systems::host::spawn::find_program;
 use fencepost_systems::host::{Host, Ran};
-use tempfile::TempDir;
 
 use crate::app::services::data::Access;
 use crate::app::services::error::DataError;
@@ -56,7 +56,7 @@ const WITHIN: Duration = Duration::from_secs(240);
 
 enum Place {
     /// On this machine. The statements and the output go through files in this folder.
-    Here(TempDir),
+    Here(PathBuf),
     /// In the container of this node.
     Beside(usize),
 }
@@ -142,15 +142,15 @@ impl Client {
         }
     }
 
-    async fn run_here(&self, folder: &TempDir, script: String) -> Result<String, DataError> {
-        tokio::fs::write(folder.path().join("script"), script).await?;
+    async fn run_here(&self, folder: &Path, script: String) -> Result<String, DataError> {
+        tokio::fs::write(folder.join("script"), script).await?;
         let mut command =
             Vec::from(["sh", "-c", r#"exec "$@" <"$0/script" >"$0/output""#].map(String::from));
-        command.push(folder.path().display().to_string());
+        command.push(folder.display().to_string());
         command.extend_from_slice(&self.command);
 
         succeeded(self.host.run_here(&command, WITHIN).await?)?;
-        let output = tokio::fs::read(folder.path().join("output")).await?;
+        let output = tokio::fs::read(folder.join("output")).await?;
         Ok(String::from_utf8_lossy(&output).into_owned())
     }
 
@@ -175,7 +175,7 @@ async fn locate(access: &Access) -> Result<(Program, Place), DataError> {
         .into_iter()
         .find(|program| find_program(program.name).is_some())
     {
-        return Ok((found, Place::Here(TempDir::with_prefix("fencepost-sql-")?)));
+        return Ok((found, Place::Here(access.folder.clone())));
     }
 
     for program in PROGRAMS {
