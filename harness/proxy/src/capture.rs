@@ -146,6 +146,7 @@ pub struct Capture {
     pub has_rewritten_address: bool,
     /// The number of connections that the proxy has accepted, including the closed ones.
     pub accepted: u64,
+    pub last_accepted: Option<Instant>,
     pub closed: u64,
     /// The server's index for each open connection. Connections are numbered as they are accepted.
     pub open: BTreeMap<u64, usize>,
@@ -188,6 +189,7 @@ impl Capture {
     pub(super) fn connect(&mut self, server: usize) -> u64 {
         self.open.insert(self.accepted, server);
         self.most_open = self.most_open.max(self.open.len());
+        self.last_accepted = Some(Instant::now());
         self.accepted += 1;
         self.accepted - 1
     }

@@ -85,9 +85,6 @@ pub(super) struct Copy {
     pub has_request_under_way: bool,
     /// How many exchanges there were when it was allowed to go on.
     pub before_wake: Option<usize>,
-    /// How many connections it had opened when it was last observed, and when the last appeared.
-    connections: u64,
-    last_connected: Instant,
     stop_at: StopAt,
     log: PathBuf,
 }
@@ -149,22 +146,15 @@ impl Copy {
             is_paused: false,
             has_request_under_way: false,
             before_wake: None,
-            connections: 0,
-            last_connected: now.real,
             stop_at,
             log,
         })
     }
 
-    /// Takes note if the copy has ended, connected, reached its trap, or given its held request up.
+    /// Takes note if the copy has ended, reached its trap, or given its held request up.
     pub(super) fn observe(&mut self, now: Moment) {
         if self.ended.is_none() && self.program.exit().is_some() {
             self.ended = Some(now);
-        }
-
-        let connections = self.proxy.capture().accepted;
-        if connections != self.connections {
-            (self.connections, self.last_connected) = (connections, now.real);
         }
 
         // The trap has stopped all traffic, but only one connection is to wait.
@@ -255,11 +245,7 @@ impl Copy {
             let mut exchanges = capture.exchanges.iter().rev();
             exchanges.all(|exchange| exchange.connection != *connection)
         };
-        capture
-            .open
-            .keys()
-            .any(is_silent)
-            .then_some(self.last_connected)
+        (capture.last_accepted).filter(|_| capture.open.keys().any(is_silent))
     }
 
     /// Its exit code as a shell reports it.
