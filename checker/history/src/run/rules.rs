@@ -54,6 +54,10 @@ pub struct Rules {
     /// the lock has tokens.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tolerates_late_writes: bool,
+    /// A holder without a lease need not notice in any given time that a fault has ended its hold.
+    /// It sends nothing while it holds, and the test decides how long that lasts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tolerates_silent_holders: bool,
     /// `lost-early` and `herd` may be violated, because they find only wasted time.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tolerates_wasted_work: bool,

@@ -35,6 +35,7 @@ pub(super) struct LeaseLimits {
     /// `allow.recovery`, in nanoseconds.
     recovery: i64,
     ignores_deadlines: bool,
+    tolerates_silent_holders: bool,
 }
 
 impl LeaseLimits {
@@ -42,6 +43,7 @@ impl LeaseLimits {
         LeaseLimits {
             recovery: millis(run.allow.recovery_ms),
             ignores_deadlines: run.rules.ignores_deadlines,
+            tolerates_silent_holders: run.rules.tolerates_silent_holders,
         }
     }
 
@@ -85,7 +87,11 @@ impl LeaseLimits {
         }
 
         let deadline = grant.ttl.filter(|_| !self.ignores_deadlines);
-        let from = (believed.time).saturating_sub(deadline.unwrap_or(self.recovery));
+        let from = if grant.ttl.is_none() && self.tolerates_silent_holders {
+            grant.asked.time
+        } else {
+            (believed.time).saturating_sub(deadline.unwrap_or(self.recovery))
+        };
         let mut recent = (fold.faults).affecting(Scope::Worker(grant.worker?), from, believed.time);
         recent.find(|fault| match deadline {
             Some(_) => {

@@ -44,6 +44,32 @@ fn anothers_fault_or_one_that_is_over_excuses_nothing() {
 }
 
 #[test]
+fn a_slow_test_case_does_not_blame_a_silent_holder() {
+    let claims_late = |rules: &str| {
+        with(&format!(
+            r#"{{"system":{{"ends_with_connection":true}},"allow":{{"recovery_ms":2000}},"rules":{rules}}}"#
+        ))
+        .invoke(0, "acquire", r#"{"worker":0,"ttl_ms":null}"#)
+        .done(0, EventType::Ok, r#"{"owner":"a","fence":1}"#, None)
+        .t(20)
+        .fault_on("cut", "worker:0")
+        .t(50)
+        .invoke(1, "acquire", r#"{"worker":1,"ttl_ms":null}"#)
+        .done(1, EventType::Ok, r#"{"owner":"b","fence":2}"#, None)
+        .fault_off("cut", "worker:0")
+        .t(5000)
+        .claims(0, "a", 1, 4990)
+    };
+    let is_blamed = |rules| {
+        let results = claims_late(rules).judge();
+        results["double-holder.client"].verdict == Verdict::Violated
+    };
+
+    assert!(is_blamed(r#"{"waives_load_checks":true}"#));
+    assert!(!is_blamed(r#"{"tolerates_silent_holders":true}"#));
+}
+
+#[test]
 fn a_dead_holders_lock_is_due_within_the_allowed_recovery() {
     const FREED: &str = "freed-in-time";
     let take = |s: Script, p: u64| {

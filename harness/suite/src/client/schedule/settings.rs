@@ -83,6 +83,7 @@ pub(crate) fn folder_of_probe<'a>(
 fn add_rules(rules: &mut Rules) {
     rules.set_case(CaseKind::Client);
     rules.tolerates_late_writes = true;
+    rules.tolerates_silent_holders = true;
     rules.tolerates_wasted_work = true;
     rules.tolerates_early_revocations = true;
     rules.waives_load_checks = true;
