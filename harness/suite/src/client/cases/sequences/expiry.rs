@@ -109,9 +109,13 @@ pub(super) const ALL: &[Sequence] = &[
                 Wait(vec![A], LOCK, wait),
                 Pause,
                 Outlast,
-                // If B does not renew, its own lease has expired too, so it acquires the lock
-                // again.
-                TakeOver(B),
+                // B must still be ahead of A in the queue. If it does not renew, its own lease has
+                // expired too, so it can only acquire the lock again.
+                if lock.can_hold() {
+                    Holds(B, Name::Lock)
+                } else {
+                    TakeOver(B)
+                },
                 Resume,
                 // If A relies on its expired place in the queue, both A and C get the lock.
                 Wait(vec![C], LOCK, wait),
