@@ -114,7 +114,10 @@ impl Stage<'_> {
             let before = self.traffic();
             let timers = Vec::from_iter(self.awake().flat_map(|copy| copy.program.timers()));
             match self.unreachable_timers() {
-                None => self.step(next_step(&timers, now.since(last_request), remaining))?,
+                None => {
+                    let step = next_step(&timers, now.since(last_request), remaining);
+                    self.step(step).await?;
+                }
                 Some(what) if self.waited > LONGEST_REAL_WAIT => return Err(out_of_reach(what)),
                 Some(_) => {
                     self.waited += REAL_STEP;
@@ -150,10 +153,10 @@ impl Stage<'_> {
             .services()
             .all(|service| service.uses_wall_clock())
         {
-            self.step(time)?;
+            self.step(time).await?;
         } else {
             for _ in 0..2 {
-                self.step(time / 2)?;
+                self.step(time / 2).await?;
                 tokio::time::sleep(EXPIRY_DELAY).await;
             }
         }
@@ -161,9 +164,9 @@ impl Stage<'_> {
         self.settle().await
     }
 
-    fn step(&mut self, time: Duration) -> Result<(), Halt> {
+    async fn step(&mut self, time: Duration) -> Result<(), Halt> {
         let skipped = self.now().skipped + time;
-        self.world.advance(time)?;
+        self.world.advance(time).await?;
         for copy in self.copies.iter_mut().filter(|copy| copy.ended.is_none()) {
             copy.program.advance(time)?;
         }

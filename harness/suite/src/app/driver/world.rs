@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fencepost_proxy::Server;
 use fencepost_sandbox::{Offsets, Site, has_monotonic_deadline};
@@ -134,7 +134,7 @@ impl World {
         if std::mem::take(&mut self.wall_offset).is_zero() {
             return Ok(());
         }
-        self.advance(Duration::ZERO)
+        self.shift_clocks(Duration::ZERO)
     }
 
     /// A service whose data cannot be read is saved and restored by restarting its servers.
@@ -156,8 +156,17 @@ impl World {
         Ok(outcome)
     }
 
-    /// Moves the services' clocks forward.
-    pub(super) fn advance(&mut self, time: Duration) -> Result<(), Halt> {
+    /// Moves the services' clocks forward, and lets their data expire.
+    pub(super) async fn advance(&mut self, time: Duration) -> Result<(), Halt> {
+        self.shift_clocks(time)?;
+        for clocked in &mut self.services {
+            let now = SystemTime::now() + self.wall_offset;
+            clocked.service.expire(now).await?;
+        }
+        Ok(())
+    }
+
+    fn shift_clocks(&mut self, time: Duration) -> Result<(), Halt> {
         self.wall_offset += time;
         for clocked in &mut self.services {
             if !clocked.service.uses_wall_clock() {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use async_trait::async_trait;
 use fencepost_systems::host::Host;
@@ -30,6 +31,11 @@ pub(super) trait Data {
 
     /// Compares the data with the saved state. This never waits long for a lock.
     async fn changes(&mut self) -> Result<Changes, DataError>;
+
+    /// Removes what has expired by `now`, if the server would do that only in a later sweep.
+    async fn expire(&mut self, _now: SystemTime) -> Result<(), DataError> {
+        Ok(())
+    }
 }
 
 /// Holds `None` if servers that are set up in this way cannot be read.

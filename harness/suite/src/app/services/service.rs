@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fencepost_proxy::{Server, replace_address};
 use fencepost_systems::host::Unit;
@@ -117,7 +117,9 @@ impl Service {
 
     /// Whether moving the wall clock is enough to let its leases expire.
     pub(crate) fn uses_wall_clock(&self) -> bool {
+        // Kubernetes leaves the expiry of a Lease to its clients.
         self.kind.is_some_and(|kind| kind.uses_wall_clock)
+            || self.params.contains_key(KUBECONFIG_PARAM)
     }
 
     pub(crate) fn pids(&self) -> Vec<i32> {
@@ -181,6 +183,11 @@ impl Service {
             self.processes = Processes::find(&self.nodes);
         }
         Ok(())
+    }
+
+    /// Lets the data catch up with the servers' wall clock, which has been moved to `now`.
+    pub(crate) async fn expire(&mut self, now: SystemTime) -> Result<(), DataError> {
+        within_limit(&self.name, self.data.expire(now)).await
     }
 
     /// How the data differs from the saved state. This fails if a session has locked a table.

@@ -1,8 +1,9 @@
 //! One collection or view of MongoDB: reads it, compares it, and writes it back.
 
 use std::collections::HashSet;
+use std::time::{Duration, SystemTime};
 
-use bson::{Bson, Document, RawDocument, RawDocumentBuf, doc};
+use bson::{Bson, DateTime, Document, RawDocument, RawDocumentBuf, doc};
 use serde_json::Value;
 
 use super::connection::{Connection, failed, parse};
@@ -23,8 +24,9 @@ pub(super) struct Collection {
 }
 
 impl Collection {
-    /// `listed` is the collection's entry in the response to `listCollections`.
-    pub(super) async fn read(
+    /// A collection without its documents. `listed` is its entry in the response to
+    /// `listCollections`.
+    pub(super) async fn describe(
         connection: &mut Connection,
         database: &str,
         listed: &RawDocument,
@@ -37,7 +39,7 @@ impl Collection {
             indexes: Vec::new(),
             documents: Vec::new(),
         };
-        if listed.get_str("type").is_ok_and(|kind| kind == "view") {
+        if collection.is_view() {
             return Ok(collection);
         }
 
@@ -51,8 +53,37 @@ impl Collection {
                 collection.indexes.push(parse(&index)?);
             }
         }
-        collection.documents = connection.all(database, doc! { "find": name }).await?;
         Ok(collection)
+    }
+
+    fn is_view(&self) -> bool {
+        self.options.contains_key("viewOn")
+    }
+
+    pub(super) async fn read_documents(
+        &mut self,
+        connection: &mut Connection,
+    ) -> Result<(), DataError> {
+        if !self.is_view() {
+            let find = doc! { "find": &self.name };
+            self.documents = connection.all(&self.database, find).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the documents that its TTL indexes let expire by `now`.
+    pub(super) async fn expire(
+        &self,
+        connection: &mut Connection,
+        now: SystemTime,
+    ) -> Result<(), DataError> {
+        let filters = (self.indexes.iter()).filter_map(|index| expired_filter(index, now));
+        for filter in filters {
+            let deletions = [doc! { "q": filter, "limit": 0 }];
+            let command = doc! { "delete": &self.name, "deletes": deletions.as_slice() };
+            connection.run(&self.database, command).await?;
+        }
+        Ok(())
     }
 
     pub(super) fn has_same_schema(&self, other: &Collection) -> bool {
@@ -154,6 +185,22 @@ impl Collection {
             .await
             .is_ok())
     }
+}
+
+/// The filter for the documents that have expired by `now`, if this is a TTL index.
+fn expired_filter(index: &Document, now: SystemTime) -> Option<Document> {
+    let seconds = match *index.get("expireAfterSeconds")? {
+        Bson::Int32(number) => f64::from(number),
+        Bson::Int64(number) => number as f64,
+        Bson::Double(number) => number,
+        _ => return None,
+    };
+    let latest = now.checked_sub(Duration::try_from_secs_f64(seconds).ok()?)?;
+    let field = index.get_document("key").ok()?.keys().next()?;
+
+    let is_old = doc! { field: { "$lte": DateTime::from_system_time(latest) } };
+    let is_indexed = index.get_document("partialFilterExpression").cloned();
+    Some(doc! { "$and": [is_old, is_indexed.unwrap_or_default()] })
 }
 
 fn id(document: &Document) -> Bson {

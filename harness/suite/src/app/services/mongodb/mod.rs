@@ -6,6 +6,7 @@ mod connection;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::time::SystemTime;
 
 use async_trait::async_trait;
 use bson::doc;
@@ -88,19 +89,10 @@ struct State {
 impl State {
     async fn read(connection: &mut Connection) -> Result<State, DataError> {
         let mut state = State::default();
-        for database in databases(connection).await? {
-            for listed in connection
-                .all(&database, doc! { "listCollections": 1 })
-                .await?
-            {
-                let name = listed.get_str("name").map_err(failed)?;
-                if !name.starts_with("system.") {
-                    let collection = Collection::read(connection, &database, &listed).await?;
-                    state
-                        .collections
-                        .insert(format!("{database}.{name}"), collection);
-                }
-            }
+        for mut collection in collections(connection).await? {
+            collection.read_documents(connection).await?;
+            let full_name = format!("{}.{}", collection.database, collection.name);
+            state.collections.insert(full_name, collection);
         }
 
         for (kind, drop_command) in [("user", "dropUser"), ("role", "dropRole")] {
@@ -116,6 +108,24 @@ impl State {
         }
         Ok(state)
     }
+}
+
+/// The user's collections, without their documents.
+async fn collections(connection: &mut Connection) -> Result<Vec<Collection>, DataError> {
+    let mut collections = Vec::new();
+    for database in databases(connection).await? {
+        let listing = doc! { "listCollections": 1 };
+        for listed in connection.all(&database, listing).await? {
+            if !listed
+                .get_str("name")
+                .map_err(failed)?
+                .starts_with("system.")
+            {
+                collections.push(Collection::describe(connection, &database, &listed).await?);
+            }
+        }
+    }
+    Ok(collections)
 }
 
 /// The names of the user's databases.
@@ -237,5 +247,14 @@ impl Data for MongoDb {
             }
         }
         Ok(changes)
+    }
+
+    /// The server sweeps its TTL indexes only once a minute, in real time.
+    async fn expire(&mut self, now: SystemTime) -> Result<(), DataError> {
+        let mut connection = Connection::open(self.address).await?;
+        for collection in collections(&mut connection).await? {
+            collection.expire(&mut connection, now).await?;
+        }
+        Ok(())
     }
 }
