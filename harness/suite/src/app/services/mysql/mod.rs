@@ -36,8 +36,9 @@ fn user(login: &Login) -> &str {
     login.user.as_deref().unwrap_or("root")
 }
 
+/// The default is a new database, because that of the built-in clients already has a table.
 fn database(login: &Login) -> &str {
-    login.database.as_deref().unwrap_or("fencepost")
+    login.database.as_deref().unwrap_or("app")
 }
 
 fn variables(access: &Access, addresses: &[SocketAddr]) -> Variables {
