@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fencepost_proxy::{Exchange, HeldClient, Proxy, Purpose, Request, StopAt};
+use fencepost_reports::words::clip;
 use fencepost_sandbox::{Exit, Launch, Machine, Program};
 use fencepost_systems::host::log_pipe;
 
@@ -19,7 +20,8 @@ use crate::app::cases::request::{Shape, Shapes};
 
 /// How many of a program's last lines are kept, and from how many bytes they are taken.
 const OUTPUT_LINES: usize = 4;
-const OUTPUT_BYTES: u64 = 1200;
+const OUTPUT_BYTES: u64 = 16_000;
+const LONGEST_LINE: usize = 300;
 
 /// The request at which a copy is stopped.
 pub(super) struct Trap<'a> {
@@ -267,14 +269,19 @@ impl Copy {
             file.read_to_end(&mut bytes)
         });
 
-        let text = String::from_utf8_lossy(&bytes);
-        let lines = Vec::from_iter(text.lines().map(str::trim).filter(|line| !line.is_empty()));
-        Vec::from_iter(
-            lines[lines.len().saturating_sub(OUTPUT_LINES)..]
-                .iter()
-                .map(|line| (*line).into()),
-        )
+        last_lines(&String::from_utf8_lossy(&bytes))
     }
+}
+
+/// Indented lines are left out, because a stack trace would otherwise hide its message.
+fn last_lines(output: &str) -> Vec<String> {
+    let output = console::strip_ansi_codes(output);
+    let lines = Vec::from_iter(
+        (output.lines()).filter(|line| line.starts_with(|first: char| !first.is_whitespace())),
+    );
+
+    let last = &lines[lines.len().saturating_sub(OUTPUT_LINES)..];
+    Vec::from_iter(last.iter().map(|line| clip(line.trim_end(), LONGEST_LINE)))
 }
 
 fn set_trap(proxy: &Proxy, world: &World, trap: &Trap<'_>) {
@@ -291,4 +298,17 @@ fn set_trap(proxy: &Proxy, world: &World, trap: &Trap<'_>) {
         remaining == 0
     };
     proxy.trap_if(is_awaited, trap.stop_at);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_output_keeps_a_message_without_colours_and_frames() {
+        let frames = "\tat Job.run(Job.java:7)\n".repeat(20);
+        let output = format!("\x1b[31mno such table\x1b[0m\n{frames}\n");
+
+        assert_eq!(last_lines(&output), ["no such table"]);
+    }
 }
