@@ -240,6 +240,42 @@ fn a_job_that_never_renews_fails() {
     assert!(cases.any(|case| case["failure"]["app"]["cause"] == "slow-work"));
 }
 
+#[test]
+#[ignore = "needs redis-server"]
+fn an_accepted_race_does_not_hide_a_second_bug() {
+    require(&["redis-server", "redis-cli"]);
+    let dir = tempfile::tempdir().unwrap();
+    // The script reads before it locks, and releases a lock that may no longer be its own.
+    let script = "n=$(redis-cli get count); [ $(redis-cli set lock a nx ex 60) ] || exit 0; \
+                  redis-cli set count $((n + 1)); redis-cli del lock";
+    let test = |options: &str| {
+        let line = format!("test --app --system redis --case race/*,pause/* {options} -- sh -c");
+        command(dir.path(), &line).arg(script).output().unwrap()
+    };
+
+    let first = test("--out first");
+    assert_eq!(code(&first), 1, "{}", told(&first));
+    assert_eq!(code(&fencepost(dir.path(), "accept first")), 0);
+    let second = test("--out second --known known-findings.toml");
+
+    assert_eq!(code(&second), 1, "{}", told(&second));
+    assert!(stdout(&second).contains("Two copies were inside"));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_script_that_ignores_its_lock_does_not_pass() {
+    require(&["redis-server", "redis-cli"]);
+    let dir = tempfile::tempdir().unwrap();
+    let script = "redis-cli set lock a nx ex 60; redis-cli set report sent; redis-cli del lock";
+
+    let line = "test --app --system redis --out out -- sh -c";
+    let out = command(dir.path(), line).arg(script).output().unwrap();
+
+    assert_eq!(code(&out), 4, "{}", told(&out));
+    assert!(stdout(&out).contains("no lock ever"), "{}", told(&out));
+}
+
 /// Tests a shell script on Redis.
 fn test_script(dir: &Path, script: &str) -> Output {
     require(&["redis-server", "redis-cli"]);
@@ -300,6 +336,27 @@ fn a_server_that_speaks_first_is_awaited() {
     assert_eq!(code(&out), 0, "{}", told(&out));
     let trace = fs::read_to_string(dir.path().join("out/cases/serial-now/trace.jsonl")).unwrap();
     assert!(!trace.contains("have passed"), "{trace}");
+}
+
+/// MongoDB removes the lock of a killed copy only in its next sweep, up to a minute later.
+#[test]
+#[ignore = "needs mongod, and python3 with pymongo"]
+fn a_ttl_index_frees_a_dead_holders_lock() {
+    require(&["mongod", "python3"]);
+    let dir = tempfile::tempdir().unwrap();
+    let job = "import datetime, os, pymongo
+db = pymongo.MongoClient(os.environ['MONGODB_URI']).app
+db.locks.create_index('taken', expireAfterSeconds=600)
+db.locks.insert_one({'_id': 'job', 'taken': datetime.datetime.now(datetime.UTC)})
+db.reports.replace_one({'_id': 'daily'}, {}, upsert=True)
+db.locks.delete_one({'_id': 'job'})";
+
+    let line = "test --app --system mongodb --out out --case crash/4/kill -- python3 -c";
+    let out = command(dir.path(), line).arg(job).output().unwrap();
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let trace = fs::read_to_string(dir.path().join("out/cases/crash-4-kill/trace.jsonl")).unwrap();
+    assert!(trace.contains("24 h have passed"), "{trace}");
 }
 
 /// The script waits for one second, and its rival computes for longer than that.

@@ -73,7 +73,19 @@ pub(crate) fn examine(
 ) -> Result<Attempt, ExamineError> {
     let evidence = Evidence::read(dir)?;
     planned.evidence = Some(evidence.tally_of(&planned.id));
+    apply_first_gap(&mut planned, &evidence);
 
+    let checked = check_history(dir, planned, &evidence)?;
+    let is_unfinished = matches!(checked.run.status, Status::Running | Status::Interrupted);
+    let mut attempt = findings(checked);
+    if is_unfinished {
+        attempt.cut_short();
+    }
+    Ok(attempt)
+}
+
+/// Sets the status that an attempt has if it shows no violation.
+pub(crate) fn apply_first_gap(planned: &mut CaseResult, evidence: &Evidence) {
     // The first gap decides why the case left something untested. A cause that is already recorded
     // stays, unless this machine cannot inject the fault.
     planned.gap_cause = match evidence.first_gap().map(|gap| gap.kind) {
@@ -83,7 +95,6 @@ pub(crate) fn examine(
         _ => planned.gap_cause,
     };
 
-    // The first gap also decides the status that the attempt has if it shows no violation.
     (planned.status, planned.reason) = match evidence.first_gap() {
         None => (CaseStatus::Passed, String::new()),
         Some(gap) => match gap.kind {
@@ -94,14 +105,6 @@ pub(crate) fn examine(
             _ => (CaseStatus::NotReached, gap.reason),
         },
     };
-
-    let checked = check_history(dir, planned, &evidence)?;
-    let is_unfinished = matches!(checked.run.status, Status::Running | Status::Interrupted);
-    let mut attempt = findings(checked);
-    if is_unfinished {
-        attempt.cut_short();
-    }
-    Ok(attempt)
 }
 
 /// Runs the checker, and writes `verdict.json`. `outcome` is the attempt's result if violations are

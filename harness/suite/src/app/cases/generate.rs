@@ -43,6 +43,10 @@ pub(crate) fn races(reference: &Reference) -> Vec<Plan> {
 
 /// The cases that follow from the races.
 pub(crate) fn after_races(reference: &Reference, guard: &Guard) -> Vec<Plan> {
+    if reference.is_blind() {
+        return Vec::new();
+    }
+
     let tried = reference.requests.iter();
     let tried = Vec::from_iter(tried.filter(|point| guard.is_guarded.contains_key(&point.number)));
     let first_guarded = guard.guarded().next();

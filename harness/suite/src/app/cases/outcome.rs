@@ -130,6 +130,11 @@ impl Comparable {
         Comparable(counts.collect())
     }
 
+    /// Whether both have the same rows, however often.
+    pub(crate) fn has_same_rows(&self, other: &Comparable) -> bool {
+        self.0.keys().eq(other.0.keys())
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.values().sum()
     }

@@ -82,6 +82,14 @@ impl CopyRecord {
         self.requests.get(..self.in_turn).unwrap_or_default()
     }
 
+    /// What it sent after it was allowed to go on.
+    pub(crate) fn after_wake(&self) -> &[Sent] {
+        let late = self
+            .before_wake
+            .and_then(|start| self.requests.get(start..));
+        late.unwrap_or_default()
+    }
+
     pub(crate) fn trapped_line(&self) -> Option<usize> {
         Some(self.requests.get(self.trapped?)?.line)
     }

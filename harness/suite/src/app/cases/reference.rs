@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::outcome::{Difference, Ignored, Outcome};
 use super::plan::{Plan, Point, Timing};
 use super::recording::{CopyRecord, Name, Recording, Sent, Standing};
-use super::request::{Role, Shape};
+use super::request::{Role, Shape, without_ids};
 
 pub(crate) const REFERENCE_FILE: &str = "reference.json";
 
@@ -22,6 +22,8 @@ pub(crate) struct Rules {
     pub is_daemon: bool,
     /// The one step that a copy completes after it has lost its lock must change nothing.
     pub is_fenced: bool,
+    /// The user has given an invariant with `--check`.
+    pub has_check: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -48,6 +50,8 @@ pub(crate) struct Reference {
     pub ignored: Ignored,
     /// Whether the lock outlasts a successful run, as that of a scheduler may.
     pub outlasts_run: bool,
+    /// Whether a run makes the same changes, whatever has run before it.
+    pub ignores_state: bool,
     /// How long an undisturbed run sleeps in all.
     pub sleeps_ms: u64,
     /// Present once the plain races have run.
@@ -61,8 +65,26 @@ pub(crate) struct Guard {
     pub is_guarded: BTreeMap<usize, bool>,
     /// The reads and writes of a rival that is turned away. The last one is the refused attempt.
     pub refusal: Vec<Point>,
+    /// How such a rival fails, if it does.
+    pub complaint: Option<Complaint>,
     /// Whether such a rival waits, instead of ending.
     pub rivals_wait: bool,
+}
+
+/// The exit code and the last lines of a copy that has failed, without the ids in those lines.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Complaint {
+    code: i32,
+    output: Vec<String>,
+}
+
+impl Complaint {
+    /// A copy that has printed nothing has none.
+    pub(crate) fn of(copy: &CopyRecord) -> Option<Complaint> {
+        let code = copy.exit.filter(|code| *code != 0)?;
+        let output = Vec::from_iter(copy.output.iter().map(|line| without_ids(line)));
+        (!output.is_empty()).then_some(Complaint { code, output })
+    }
 }
 
 impl Guard {
@@ -138,7 +160,24 @@ impl Reference {
             .max()
             .unwrap_or_default();
         reference.learn_outcomes(cases);
+        reference.ignores_state = reference.work.is_empty() && reference.repeats_its_rows();
         reference
+    }
+
+    /// Whether two runs leave the rows of one, each once or twice.
+    fn repeats_its_rows(&self) -> bool {
+        let [one, two] = [1, 2].map(|runs| {
+            let serial = self.serial.iter().find(|serial| serial.runs == runs)?;
+            Some(self.ignored.apply(&serial.outcome))
+        });
+        (one.zip(two)).is_some_and(|(one, two)| one.has_same_rows(&two))
+    }
+
+    /// Whether every case would pass even without a lock. No rival was turned away, and runs that
+    /// overlap cannot differ from runs in a row.
+    pub(crate) fn is_blind(&self) -> bool {
+        let guards_nothing = (self.guard.iter()).any(|guard| guard.guarded().next().is_none());
+        guards_nothing && self.ignores_state && !self.rules.has_check
     }
 
     fn learn_outcomes(&mut self, cases: &[&Recording]) {
@@ -168,7 +207,8 @@ impl Reference {
             let Some((point, rival)) = race.plan.point().zip(race.copy(Name::B)) else {
                 continue;
             };
-            let is_guarded = self.is_turned_away(rival) && !self.has_worked(rival);
+            let is_guarded = self.is_turned_away(rival)
+                && (!self.has_worked(rival) || self.has_only_prepared(race, point, rival));
             guard.is_guarded.insert(point.number, is_guarded);
             refusals.extend(is_guarded.then_some((*race, point, rival)));
         }
@@ -208,6 +248,7 @@ impl Reference {
         if let Some(((.., rival), _)) = usual {
             guard.refusal = self.points(rival.turn());
             guard.refusal.retain(|point| point.role.is_telling());
+            guard.complaint = Complaint::of(rival).filter(|_| rival.standing == Standing::Ended);
         }
         guard.rivals_wait = refusals
             .iter()
@@ -230,6 +271,15 @@ impl Reference {
             .reduce(|all, tables| &all & &tables)
             .unwrap_or_default();
         self.guard = Some(guard);
+    }
+
+    /// A first run may have writes of its own before it locks, as when a daemon registers itself.
+    /// They look like work, but A was past them all, and the rival has repeated them without harm.
+    fn has_only_prepared(&self, race: &Recording, at: &Point, rival: &CopyRecord) -> bool {
+        let ahead = self.requests.iter().skip(at.number - 1);
+        let ahead = BTreeSet::from_iter(ahead.map(|point| point.shape));
+        let mut work = self.work_in(rival.turn()).into_iter();
+        work.all(|sent| !ahead.contains(&self.shape(sent))) && self.difference(race).is_none()
     }
 
     /// If a program locks only when there is work, its attempt looks like work in the serial runs.
@@ -305,6 +355,15 @@ impl Reference {
     pub(crate) fn ends_as_busy(&self, requests: &[Sent]) -> bool {
         let attempt = self.guard.as_ref().and_then(Guard::attempt);
         attempt.is_some_and(|attempt| self.last_shape(requests) == Some(attempt.shape))
+    }
+
+    /// The last guarded write to the lock's service.
+    pub(crate) fn release(&self) -> Option<&Point> {
+        let guard = self.guard.as_ref()?;
+        let service = &guard.attempt()?.service;
+        (self.requests.iter()).rfind(|point| {
+            guard.guards(point) && point.role == Role::Write && point.service == *service
+        })
     }
 
     /// The requests among these that are work, and have reached their service.

@@ -1,9 +1,10 @@
 //! The steps of each kind of case.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use fencepost_findings::{Evidence, ProofKind, Step};
+use fencepost_findings::{Evidence, Gap, GapKind, ProofKind, Step};
 use fencepost_proxy::{Refused, StopAt};
 use fencepost_reports::suite::{Effect, TraceLine};
 
@@ -18,6 +19,7 @@ use crate::app::cases::plan::{Fault, Plan, Point, Timing};
 use crate::app::cases::recording::Name::{self, A, B, C, D};
 use crate::app::cases::recording::{Observation, Recording, Standing, Wait};
 use crate::app::cases::reference::Reference;
+use crate::app::cases::request::Role;
 
 /// The time that a copy gets to reach a request, or to end.
 const TO_GET_THROUGH: Span = Span {
@@ -206,6 +208,7 @@ impl Player<'_> {
     async fn watch_daemon(&mut self, copy: usize) -> Result<(), Halt> {
         struct Round {
             outcome: Outcome,
+            progress: usize,
             turn: Turn,
         }
         let one_round = Span {
@@ -217,15 +220,13 @@ impl Player<'_> {
         self.stage.settle().await?;
         for _ in 0..TO_GET_THROUGH.rounds {
             let outcome = self.stage.world.outcome().await?;
+            let progress = outcome::size(&outcome) + self.kinds_of_unread_writes(copy);
             quiet += 1;
-            if outcome::size(&outcome)
-                != growth
-                    .last()
-                    .map_or(0, |round| outcome::size(&round.outcome))
-            {
+            if progress != growth.last().map_or(0, |round| round.progress) {
                 quiet = 0;
                 growth.push(Round {
                     outcome,
+                    progress,
                     turn: self.turn_so_far(copy),
                 });
             }
@@ -250,6 +251,18 @@ impl Player<'_> {
             });
         }
         self.observe().await
+    }
+
+    /// How many different writes a copy has sent to the services whose data cannot be read. For
+    /// those, only a new kind of write shows progress.
+    fn kinds_of_unread_writes(&self, position: usize) -> usize {
+        let unread = self.stage.world.services().filter(|own| !own.is_readable());
+        let unread = Vec::from_iter(unread.map(|service| &service.name));
+
+        let requests = record::copy(&self.stage, position).requests.into_iter();
+        let writes =
+            requests.filter(|sent| sent.role == Role::Write && unread.contains(&&sent.service));
+        BTreeSet::from_iter(writes.map(|sent| sent.shapes.command)).len()
     }
 
     async fn race(&mut self, at: &Point, rival_at: Option<&Point>) -> Result<(), Halt> {
@@ -506,10 +519,14 @@ impl Player<'_> {
             .await?;
         self.end_turn(position);
 
-        if self.copy(position).held().is_none() {
+        if self.copy(position).trapped.is_none() {
             return Err(Halt::missing(format!(
                 "{name} did not send its request again"
             )));
+        }
+        if self.copy(position).held().is_none() {
+            let reason = format!("{name} does not wait for the response to that request");
+            return Err(Halt::Gap(Gap::new(GapKind::Impossible, reason)));
         }
         self.note_hold(position, at, stop_at);
         Ok(position)

@@ -12,7 +12,7 @@ use fencepost_findings::app::{AppFailure, Cause, Harm};
 use crate::app::cases::plan::{Fault, Plan, Point};
 use crate::app::cases::recording::Name::{A, B, C, D};
 use crate::app::cases::recording::{CopyRecord, Recording, Sent, Standing};
-use crate::app::cases::reference::{Guard, Reference};
+use crate::app::cases::reference::{Complaint, Guard, Reference};
 use crate::app::cases::request::Role;
 
 /// A waiter whose clocks were moved further than this may have reached its own timeout.
@@ -188,10 +188,12 @@ impl Judge<'_> {
     fn failed_copy(&self) -> Option<Verdict> {
         let guard = self.guard()?;
 
-        // If rivals normally wait, only a wait that was long enough to time out may end as busy.
+        // A program may find its lock busy by several paths, but reports that in one way. If rivals
+        // normally wait, only a wait that was long enough to time out may end as busy.
         let is_busy = |copy: &CopyRecord| {
-            self.reference.ends_as_busy(&copy.requests)
-                && (!guard.rivals_wait || copy.skipped_ms > SHORTEST_WAIT_MS)
+            let is_as_usual = self.reference.ends_as_busy(&copy.requests)
+                || (guard.complaint.is_some() && Complaint::of(copy) == guard.complaint);
+            is_as_usual && (!guard.rivals_wait || copy.skipped_ms > SHORTEST_WAIT_MS)
         };
         let mut copies = self.case.copies.iter();
         let (copy, code) = copies.find_map(|copy| {
@@ -245,13 +247,7 @@ impl Judge<'_> {
 
     /// What A sent after it went on, up to its next attempt to lock.
     fn late_requests(&self) -> &[Sent] {
-        let Some(holder) = self.case.copy(A) else {
-            return &[];
-        };
-        let late = holder
-            .before_wake
-            .and_then(|start| holder.requests.get(start..));
-        let late = late.unwrap_or_default();
+        let late = self.case.copy(A).map_or(&[][..], CopyRecord::after_wake);
 
         let refusal = self.guard().map_or(&[][..], |guard| &guard.refusal);
         let is_attempt = |sent: &Sent| {
@@ -318,12 +314,11 @@ impl Judge<'_> {
             return None;
         }
 
-        // A's writes to the lock's service, after it had lost the lock, are what let C in.
+        // A's release, after it had lost the lock, is what let C in.
         let attempt = self.guard().and_then(Guard::attempt)?;
-        let late_writes = Vec::from_iter(self.late_requests().iter().filter(|sent| {
-            let is_work = self.reference.work.contains(&self.reference.shape(sent));
-            sent.service == attempt.service && sent.role == Role::Write && !is_work
-        }));
+        let release = self.reference.release().map(|point| point.shape);
+        let mut late_requests = self.case.copy(A)?.after_wake().iter();
+        let late_release = late_requests.find(|sent| Some(self.reference.shape(sent)) == release);
         let entry = third
             .requests
             .iter()
@@ -331,9 +326,9 @@ impl Judge<'_> {
 
         let explanation = "after A had woken, C got in while B stood at its work".into();
         let verdict = Verdict::new(Harm::TwoHolders, Cause::LateRelease, explanation);
-        let verdict = verdict.advising(late_writes.last().map(|_| advice::RELEASE_ONLY_OWN));
+        let verdict = verdict.advising(late_release.map(|_| advice::RELEASE_ONLY_OWN));
         let stops = self.case.copies.iter().filter_map(CopyRecord::trapped_line);
-        Some(verdict.marking(stops.chain(lines(late_writes)).chain(lines(entry))))
+        Some(verdict.marking(stops.chain(lines(late_release)).chain(lines(entry))))
     }
 
     fn lock_left(&self, at: &Point, fault: Fault) -> Option<Verdict> {

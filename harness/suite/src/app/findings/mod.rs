@@ -9,13 +9,17 @@ pub(crate) mod unusable;
 use std::path::Path;
 
 use fencepost_findings::app::{APP, Cause};
-use fencepost_findings::{CaseResult, CaseStatus, Evidence, Failure, GapCause, GapKind, json};
+use fencepost_findings::{CaseResult, CaseStatus, Evidence, Failure, json};
 
 use self::judge::Verdict;
 use super::cases::recording::{RECORDING_FILE, Recording};
 use super::cases::reference::{REFERENCE_FILE, Reference};
 use crate::engine::ledger::{Attempt, Violation};
-use crate::engine::verdict::ExamineError;
+use crate::engine::verdict::{ExamineError, apply_first_gap};
+
+const BLIND: &str = "no lock ever turned a rival away, and the program makes the same changes in \
+    every run, so no outcome could be wrong. Check that it obeys its lock, or state with --check \
+    what must hold";
 
 /// Checks the attempt in `dir` against the reference of its test.
 pub(crate) fn examine(dir: &Path, planned: CaseResult) -> Result<Attempt, ExamineError> {
@@ -37,17 +41,15 @@ pub(super) fn attempt(
     reference: &Reference,
 ) -> Attempt {
     (outcome.evidence, outcome.limit) = (Some(evidence.tally()), None);
-    if let Some(gap) = evidence.first_gap() {
-        outcome.reason = gap.reason;
-        (outcome.status, outcome.gap_cause) = match gap.kind {
-            GapKind::Unsupported => (CaseStatus::NotApplicable, Some(GapCause::Machine)),
-            _ => (CaseStatus::NotReached, None),
-        };
+    apply_first_gap(&mut outcome, evidence);
+    if outcome.status != CaseStatus::Passed {
         return Attempt::of(outcome);
     }
 
-    outcome.status = CaseStatus::Passed;
     let Some(verdict) = judge::judge(recording, reference) else {
+        if reference.is_blind() && recording.plan.point().is_some() {
+            (outcome.status, outcome.reason) = (CaseStatus::NotReached, BLIND.into());
+        }
         return Attempt::of(outcome);
     };
     let failure = failure(&verdict, recording);

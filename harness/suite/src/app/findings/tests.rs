@@ -89,6 +89,24 @@ fn a_lock_that_is_taken_only_for_work_is_recognised() {
 }
 
 #[test]
+fn a_first_runs_registration_is_not_work() {
+    const REGISTER: &str = "insert into workers values (?)";
+    let first = [&[REGISTER], &run(1)[..]].concat();
+    let serial = Vec::from_iter(generate::serial().map(|plan| {
+        let copies = vec![copy(A, &first), copy(B, &run(0)), copy(C, &run(0))];
+        recording(plan, copies, vec![paid(0..1); 3])
+    }));
+    let mut reference = Reference::of_serial(Rules::default(), &Vec::from_iter(&serial));
+    let copies = vec![copy(A, &first), copy(B, &[REGISTER, LOCK])];
+
+    reference.learn_guard(&[&recording(race(&reference, PAY), copies, vec![paid(0..1)])]);
+
+    let guard = reference.guard.clone().unwrap_or_default();
+    assert!(guard.guards(&point(&reference, PAY)));
+    assert!(!reference.work.contains(&point(&reference, REGISTER).shape));
+}
+
+#[test]
 fn only_the_usual_refusal_may_fail() {
     let reference = testing::reference();
     let failing_after = |requests: &[&str]| {
@@ -106,6 +124,23 @@ fn only_the_usual_refusal_may_fail() {
         failing_after(&[LOCK, READ]),
         Some((Harm::FailedInRace, Cause::Race, false))
     );
+}
+
+#[test]
+fn the_usual_complaint_means_busy_on_any_path() {
+    let refused = |requests: &[&str], message: &str| {
+        let mut rival = copy(B, requests);
+        (rival.exit, rival.output) = (Some(1), vec![message.into()]);
+        let plan = race(&testing::reference(), PAY);
+        recording(plan, vec![copy(A, &run(3)), rival], vec![paid(0..3)])
+    };
+    let mut reference = testing::serial_reference(3);
+    reference.learn_guard(&[&refused(&[LOCK], "locked by host7")]);
+
+    let on_other_path = |message| verdict(&refused(&[LOCK, READ], message), &reference);
+
+    assert_eq!(on_other_path("locked by host8"), None);
+    assert!(on_other_path("deadlock detected").is_some());
 }
 
 #[test]
@@ -159,6 +194,32 @@ fn a_third_copy_must_not_join_the_second() {
         with_third(&run(0)),
         Some((Harm::TwoHolders, Cause::LateRelease, false))
     );
+}
+
+#[test]
+fn a_late_release_is_marked_even_after_a_heartbeat() {
+    const HEARTBEAT: &str = "update workers set seen = ?";
+    let mut reference = testing::reference();
+    let mut heartbeat = point(&reference, MARK);
+    heartbeat.shape = reference.shape(&copy(A, &[HEARTBEAT]).requests[0]);
+    (reference.guard.iter_mut()).for_each(|guard| guard.refusal.insert(0, heartbeat.clone()));
+
+    let mut holder = copy(A, &[LOCK, READ, PAY, HEARTBEAT, UNLOCK]);
+    holder.before_wake = Some(3);
+    let mut second = copy(B, &run(3));
+    (second.standing, second.in_turn) = (Standing::Held, 3);
+    let plan = Plan::Pause {
+        at: point(&reference, PAY),
+        rival_at: Some(point(&reference, PAY)),
+    };
+    let case = recording(
+        plan,
+        vec![holder, second, copy(C, &run(0))],
+        vec![paid(0..3)],
+    );
+
+    let marks = judge(&case, &reference).map(|verdict| verdict.evidence.marks);
+    assert_eq!(marks, Some(vec![0, 4]));
 }
 
 #[test]

@@ -158,6 +158,7 @@ async fn run_serially(
     let rules = Rules {
         is_daemon: app.is_daemon,
         is_fenced: app.is_fenced,
+        has_check: app.check.is_some(),
     };
     let unlearned = Reference {
         rules,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 
-use fencepost_findings::{CaseResult, CaseStatus, Evidence};
+use fencepost_findings::{CaseResult, Evidence};
 use tokio::sync::Mutex;
 
 use super::attempt;
@@ -44,7 +44,7 @@ impl Saved {
     pub(super) fn attempt(&self, reference: &Reference) -> Attempt {
         Attempt {
             setting: Setting::Alone,
-            can_retry: self.can_retry,
+            can_retry: self.can_retry && self.evidence.first_gap().is_some(),
             ..findings::attempt(
                 self.planned.clone(),
                 &self.recording,
@@ -164,10 +164,7 @@ impl<'a> Subject<'a> for Application<'a> {
 
     fn learn(&mut self, queue: &mut Queue<AppCase>, position: usize) {
         let entry = &queue.entries[position];
-        let has_failed = entry
-            .result
-            .iter()
-            .any(|result| result.status == CaseStatus::Failed);
+        let has_failed = entry.result.iter().any(CaseResult::is_new_failure);
         let is_first = entry.case.attempts.len() == 1;
 
         if let Some(plan) = entry
@@ -178,7 +175,6 @@ impl<'a> Subject<'a> for Application<'a> {
         {
             self.add(queue, plan);
         }
-        // An accepted bug would fail the harsher cases too, each time as a new finding.
         if has_failed {
             queue.skip_larger_than(position);
         }

@@ -11,7 +11,7 @@ use crate::words::{clip, list, of};
 const MOST_NAMES: usize = 20;
 
 pub(crate) const SKIPPED: &str = "The harsher cases were left out, because they would repeat the \
-    failure. They run once it is fixed. Accepting the finding does not let them run.";
+    failure. They run once the finding is fixed or accepted.";
 
 pub(crate) const ONE_INPUT: &str = "The result holds for this input only.";
 
