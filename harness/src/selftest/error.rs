@@ -13,6 +13,8 @@ pub(crate) enum SelftestError {
     UnknownCase(String),
     #[error("`{name}` has no case in the selected parts; add --part {parts}")]
     OtherPart { name: String, parts: String },
+    #[error("the selected cases have no run that --quick, --bugs-only or --correct-only allows")]
+    NothingLeft,
     #[error("--only {pattern}: {cause}")]
     Pattern {
         pattern: String,

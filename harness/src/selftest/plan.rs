@@ -187,6 +187,10 @@ pub(crate) fn plan<'a>(
         }
         plan.cases.push(case);
     }
+
+    if plan.cases.is_empty() {
+        return Err(SelftestError::NothingLeft);
+    }
     Ok(plan)
 }
 

@@ -95,3 +95,14 @@ fn an_unknown_control_is_refused() {
     assert_eq!(code(&out), 2, "{}", told(&out));
     assert!(stderr(&out).contains("there is no self-test case `A999`"));
 }
+
+#[test]
+fn a_selection_without_a_run_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+
+    let line = "selftest --part clients --only redis/correct --bugs-only";
+    let out = fencepost(dir.path(), line);
+
+    assert_eq!(code(&out), 2, "{}", told(&out));
+    assert!(told(&out).contains("have no run"), "{}", told(&out));
+}
