@@ -338,6 +338,26 @@ fn a_server_that_speaks_first_is_awaited() {
     assert!(!trace.contains("have passed"), "{trace}");
 }
 
+/// B waits for the lock while A stands, so its grant must come after A's release.
+#[test]
+#[ignore = "needs psql"]
+fn a_blocked_request_stands_where_it_was_answered() {
+    require(&["psql"]);
+    let dir = tempfile::tempdir().unwrap();
+    let line = "test --app --system postgres --case race/2 --out out \
+                --setup 'psql -c \"create table runs (n int)\"' \
+                -- psql -c 'select pg_advisory_lock(1)' -c 'insert into runs values (1)' \
+                -c 'select pg_advisory_unlock(1)'";
+
+    let out = quoted(dir.path(), line);
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+    let trace = fs::read_to_string(dir.path().join("out/cases/race-2/trace.jsonl")).unwrap();
+    assert!(trace.contains("waits for the response"), "{trace}");
+    let (release, last_grant) = (trace.find("advisory_unlock"), trace.rfind("advisory_lock"));
+    assert!(release < last_grant, "{trace}");
+}
+
 /// MongoDB removes the lock of a killed copy only in its next sweep, up to a minute later.
 #[test]
 #[ignore = "needs mongod, and python3 with pymongo"]

@@ -154,7 +154,7 @@ fn a_finding_tells_its_story_in_every_output() {
         assert_has(&output, &story);
         assert_has(
             &output,
-            &["bank.example", "--env NAME=VALUE", "does not let them run"],
+            &["bank.example", "--env NAME=VALUE", "fixed or accepted"],
         );
     }
 }
@@ -209,7 +209,7 @@ fn a_pass_says_what_it_covered() {
     for output in outputs(dir.path(), &passing(dir.path())) {
         let coverage = [
             "sent 3 requests: 2 to redis and 1 outside call.",
-            "tried at 2 of them, and the lock guards 1: request 2.",
+            "tried at 2 of them. The lock guards request 2, but not request 1.",
             "the data in redis, the outside calls and",
             "The data in consul did not take part.",
             "ignored ledger.id.",

@@ -87,10 +87,7 @@ pub(crate) fn after_races(reference: &Reference, guard: &Guard) -> Vec<Plan> {
                 }),
         );
     }
-    plans.extend(pauses(
-        &within,
-        work.first().copied().filter(|at| guard.guards(at)),
-    ));
+    plans.extend(pauses(&within, &work, guard));
     plans.extend(
         work.first()
             .into_iter()
@@ -106,16 +103,24 @@ pub(crate) fn after_races(reference: &Reference, guard: &Guard) -> Vec<Plan> {
     plans
 }
 
-/// B may stand at `first_work` only if that is inside the lock.
-fn pauses(within: &[&Point], first_work: Option<&Point>) -> Vec<Plan> {
-    let alone = sample(within, MOST_OF_A_KIND)
-        .into_iter()
-        .map(|at| (at, None));
-    let beside_rival = first_work.map(|at| (at, Some(at.clone())));
-    Vec::from_iter(alone.chain(beside_rival).map(|(at, rival_at)| Plan::Pause {
+/// How A goes on after its pause depends on the request: its timeout may fire, or close the
+/// connection that the release needs. So A wakes beside B at each kind of work.
+fn pauses(within: &[&Point], work: &[&Point], guard: &Guard) -> Vec<Plan> {
+    let alone = sample(within, MOST_OF_A_KIND).into_iter();
+    let mut plans = Vec::from_iter(alone.map(|at| Plan::Pause {
         at: at.clone(),
-        rival_at,
-    }))
+        rival_at: None,
+    }));
+
+    // B may stand at its first work only if that is inside the lock.
+    if let Some(first_work) = work.first().filter(|at| guard.guards(at)) {
+        let beside_rival = sample(work, MOST_OF_A_KIND).into_iter();
+        plans.extend(beside_rival.map(|at| Plan::Pause {
+            at: at.clone(),
+            rival_at: Some((*first_work).clone()),
+        }));
+    }
+    plans
 }
 
 fn rival_errors(at: &Point, guard: &Guard) -> Vec<Plan> {
@@ -226,6 +231,16 @@ mod tests {
 
         let wanted = [1, 2, 3, 4, 5, 6, 23].map(|number| format!("race/{number}"));
         assert_eq!(ids, wanted);
+    }
+
+    #[test]
+    fn a_holder_wakes_beside_its_rival_at_each_kind_of_work() {
+        let reference = testing::reference();
+        let plans = after_races(&reference, &reference.guard.clone().unwrap_or_default());
+
+        let mut ids = Vec::from_iter(plans.iter().map(Plan::id));
+        ids.retain(|id| id.starts_with("pause/") && id.contains("/inside/"));
+        assert_eq!(ids, ["pause/3/inside/3", "pause/4/inside/3"]);
     }
 
     #[test]

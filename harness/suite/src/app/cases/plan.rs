@@ -23,6 +23,13 @@ pub(crate) struct Point {
     pub can_be_refused: bool,
 }
 
+impl Point {
+    /// Whether it takes a lock that ends with its connection, as `GET_LOCK` does.
+    pub(crate) fn is_session_lock(&self) -> bool {
+        self.command.to_lowercase().contains("lock(")
+    }
+}
+
 words! {
     /// What happens to a copy at a request.
     Fault {

@@ -357,13 +357,23 @@ impl Reference {
         attempt.is_some_and(|attempt| self.last_shape(requests) == Some(attempt.shape))
     }
 
-    /// The last guarded write to the lock's service.
-    pub(crate) fn release(&self) -> Option<&Point> {
+    /// The first of these requests that releases the lock. The release is taken to be the last
+    /// guarded write to the lock's service.
+    pub(crate) fn release_in<'a>(
+        &self,
+        requests: impl IntoIterator<Item = &'a Sent>,
+    ) -> Option<&'a Sent> {
         let guard = self.guard.as_ref()?;
         let service = &guard.attempt()?.service;
-        (self.requests.iter()).rfind(|point| {
+        let release = self.requests.iter().rfind(|point| {
             guard.guards(point) && point.role == Role::Write && point.service == *service
-        })
+        })?;
+        (requests.into_iter()).find(|sent| self.shape(sent) == release.shape)
+    }
+
+    /// Whether a copy has sent, in its turn or later, all that a run with the lock sends.
+    pub(crate) fn has_passed_lock(&self, copy: &CopyRecord) -> bool {
+        self.common.is_subset(&self.shapes(&copy.requests))
     }
 
     /// The requests among these that are work, and have reached their service.

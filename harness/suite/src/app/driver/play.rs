@@ -8,7 +8,7 @@ use fencepost_findings::{Evidence, Gap, GapKind, ProofKind, Step};
 use fencepost_proxy::{Refused, StopAt};
 use fencepost_reports::suite::{Effect, TraceLine};
 
-use super::copy::{Copy, Trap, Turn};
+use super::copy::{Copy, Trap, Turn, request_of};
 use super::halt::Halt;
 use super::record;
 use super::stage::Stage;
@@ -549,8 +549,21 @@ impl Player<'_> {
 
         if let Some(at) = at.filter(|_| self.copy(position).held().is_some()) {
             self.note_hold(position, at, StopAt::Request);
+        } else {
+            self.note_blocked(position);
         }
         Ok(position)
+    }
+
+    /// Notes if a server keeps the last request of a copy waiting.
+    fn note_blocked(&mut self, position: usize) {
+        let copy = &self.stage.copies[position];
+        let unanswered = copy.unanswered();
+        let last = unanswered.iter().max_by_key(|exchange| exchange.seen);
+        if let Some(request) = last.and_then(request_of).filter(|_| copy.is_awake()) {
+            let text = format!("waits for the response to {}", request.command);
+            (self.stage).note(ProofKind::Waiting, Some(copy.name), text, None);
+        }
     }
 
     /// Lets as much time pass as an undisturbed run needs for its own sleeps, and little more.

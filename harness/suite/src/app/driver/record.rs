@@ -1,5 +1,7 @@
 //! Turns the stage of a finished case into its recording and its trace.
 
+use std::time::Instant;
+
 use fencepost_proxy::Exchange;
 use fencepost_reports::suite::{Effect, LineKind, TraceLine};
 
@@ -110,7 +112,18 @@ pub(super) fn copy(stage: &Stage<'_>, position: usize) -> CopyRecord {
     }
 }
 
-/// A request stands in the trace where its service got it. `index` is its exchange's position.
+/// When a request stands in the trace. That is when its service got it, unless the service kept
+/// it waiting while the case went on. A lock that is granted late would otherwise seem to have two
+/// holders.
+fn took_effect(stage: &Stage<'_>, exchange: &Exchange) -> Instant {
+    let arrived = exchange.forwarded.unwrap_or(exchange.seen);
+    let has_waited = |responded: &Instant| {
+        (stage.events.iter()).any(|event| (arrived..*responded).contains(&event.moment.real))
+    };
+    exchange.responded.filter(has_waited).unwrap_or(arrived)
+}
+
+/// `index` is the position of the request's exchange.
 fn request_line(
     stage: &Stage<'_>,
     copy: &Copy,
@@ -126,7 +139,7 @@ fn request_line(
     };
 
     let mut line = TraceLine::new(
-        stage.nanos(arrived),
+        stage.nanos(stage.moment_at(took_effect(stage, exchange))),
         copy.name.to_string(),
         kind,
         request.text.clone(),

@@ -109,11 +109,14 @@ impl Judge<'_> {
         verdict.evidence.missing = difference.missing.lines();
         verdict.evidence.output = failed_check.unwrap_or_default();
 
-        // The story is where each copy was stopped, and where each first did some work.
-        let copies = self.case.copies.iter();
-        let first_work = copies
-            .clone()
-            .filter_map(|copy| self.reference.work_in(&copy.requests).first().copied());
+        // The story is where each copy was stopped, and where each first did some work. An outside
+        // call that was repeated tells more than other work.
+        let (copies, repeated) = (self.case.copies.iter(), difference.extra.tables());
+        let first_work = copies.clone().filter_map(|copy| {
+            let work = self.reference.work_in(&copy.requests);
+            let call = work.iter().find(|sent| repeated.contains(&sent.command));
+            call.or(work.first()).copied()
+        });
         Some(
             verdict.marking(
                 copies
@@ -124,6 +127,10 @@ impl Judge<'_> {
     }
 
     fn crash_limit(&self) -> Option<Verdict> {
+        // Until a later copy has had the lock, the work is only unfinished.
+        let mut later = self.case.copies.iter().skip(1);
+        later.find(|copy| self.reference.has_passed_lock(copy))?;
+
         let verdict = self.wrong_outcome(
             Cause::Crash,
             "A did not complete the step that it had begun",
@@ -155,7 +162,13 @@ impl Judge<'_> {
             return None;
         }
 
-        let verdict = self.wrong_outcome(Cause::Race, "B ran while A stood still")?;
+        // If A has released its lock before it stood still, that is part of the story.
+        let holder = self.case.copy(A)?;
+        let before_stop = holder.requests.iter().take(holder.trapped.unwrap_or(0));
+        let release = self.reference.release_in(before_stop);
+        let verdict = self
+            .wrong_outcome(Cause::Race, "B ran while A stood still")?
+            .marking(lines(release));
         Some(
             verdict.advising(
                 self.guard()
@@ -225,13 +238,15 @@ impl Judge<'_> {
             self.wrong_outcome(Cause::SlowWork, "B got in while A waited for its request")?;
 
         let wait = self.case.wait;
-        Some(
-            verdict.advising(match (wait.has_sent, wait.has_closed_connection) {
-                (true, _) => None,
-                (false, true) => Some(advice::KEEP_LOCK_CONNECTION),
-                (false, false) => Some(advice::KEEP_LOCK_DURING_WORK),
-            }),
-        )
+        let attempt = self.guard().and_then(Guard::attempt);
+        let fix = if wait.has_sent {
+            None
+        } else if attempt.is_some_and(Point::is_session_lock) {
+            (wait.has_closed_connection).then_some(advice::KEEP_LOCK_CONNECTION)
+        } else {
+            Some(advice::KEEP_LOCK_DURING_WORK)
+        };
+        Some(verdict.advising(fix))
     }
 
     fn rival_error(&self) -> Option<Verdict> {
@@ -316,9 +331,7 @@ impl Judge<'_> {
 
         // A's release, after it had lost the lock, is what let C in.
         let attempt = self.guard().and_then(Guard::attempt)?;
-        let release = self.reference.release().map(|point| point.shape);
-        let mut late_requests = self.case.copy(A)?.after_wake().iter();
-        let late_release = late_requests.find(|sent| Some(self.reference.shape(sent)) == release);
+        let late_release = self.reference.release_in(self.case.copy(A)?.after_wake());
         let entry = third
             .requests
             .iter()

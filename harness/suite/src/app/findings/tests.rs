@@ -1,5 +1,6 @@
 //! Checks the verdicts on recordings of a payout job.
 
+use fencepost_findings::advice;
 use fencepost_findings::app::{Cause, Harm};
 
 use super::judge::judge;
@@ -244,6 +245,39 @@ fn a_lock_may_stay_until_it_expires_unless_the_work_failed() {
         after(PAY, Fault::Kill, &[LOCK]),
         Some((Harm::StaysTaken, Cause::Crash, false))
     );
+}
+
+#[test]
+fn unfinished_work_is_not_lost() {
+    let reference = testing::reference();
+    let plan = Plan::Slow {
+        at: point(&reference, READ),
+        is_cut: false,
+        limit_ms: None,
+    };
+    let mut holder = copy(A, &[LOCK, READ]);
+    holder.gave_up_ms = Some(10_000);
+
+    let case = recording(plan, vec![holder], vec![paid([])]);
+
+    assert_eq!(verdict(&case, &reference), None);
+}
+
+#[test]
+fn a_closed_connection_is_not_blamed_for_an_expired_lease() {
+    let reference = testing::reference();
+    let plan = Plan::Slow {
+        at: point(&reference, PAY),
+        is_cut: false,
+        limit_ms: None,
+    };
+    let copies = vec![copy(A, &run(3)), copy(B, &run(3))];
+    let mut case = recording(plan, copies, vec![paid([0, 0, 1, 2])]);
+    case.wait.has_closed_connection = true;
+
+    let fix = judge(&case, &reference).and_then(|verdict| verdict.advice);
+
+    assert_eq!(fix, Some(advice::KEEP_LOCK_DURING_WORK));
 }
 
 #[test]

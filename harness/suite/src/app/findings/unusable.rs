@@ -25,7 +25,7 @@ pub(crate) enum Unusable {
     #[error("--check fails after an undisturbed run{output}")]
     CheckFails { output: String },
     #[error(
-        "the program changed no data that Fencepost can read, and made no outside call, so no case could show a bug. Give it work with --setup, or add --check"
+        "the program changed no data that Fencepost can read, and made no outside call, so no case could show a bug. Give it work with --setup, whose output is in logs/setup.log, or add --check"
     )]
     DoesNoWork,
     #[error(

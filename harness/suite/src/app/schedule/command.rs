@@ -1,6 +1,9 @@
 //! Validates the command line of an application, before anything starts.
 
+use std::path::Path;
+
 use fencepost_secrets::passwords;
+use fencepost_systems::host::spawn::find_program;
 use fencepost_systems::system::placeholders;
 use fencepost_testbed::worker::launch;
 
@@ -16,6 +19,8 @@ pub enum CommandError {
         PLACEHOLDERS.join(", ")
     )]
     UnknownPlaceholder { word: String, name: String },
+    #[error("the program {0:?} is not on PATH; write ./{0} for the file in this folder")]
+    NotOnPath(String),
     /// A secret's variable is not set, or a file does not exist.
     #[error("{0}")]
     Incomplete(String),
@@ -30,8 +35,9 @@ pub fn check_command(words: &[String]) -> Result<Vec<String>, CommandError> {
     let resolved = Result::<Vec<_>, _>::from_iter(resolved).map_err(CommandError::Incomplete)?;
 
     let (assignments, command) = launch::split(&resolved);
-    if command.is_empty() {
-        return Err(CommandError::Missing);
+    let program = command.first().ok_or(CommandError::Missing)?;
+    if !program.contains('/') && Path::new(program).is_file() && find_program(program).is_none() {
+        return Err(CommandError::NotOnPath(program.clone()));
     }
     for word in assignments {
         if let Some(name) = placeholders(word).find(|name| !PLACEHOLDERS.contains(name)) {

@@ -252,7 +252,7 @@ async fn run_cases(
 }
 
 /// The results of the selected cases and of the failed ones. A finding begins with the case whose
-/// harm tells most.
+/// harm tells most, and among those with one that points to a fix.
 fn selected_results(
     options: &Options,
     queue: &Queue<AppCase>,
@@ -280,9 +280,8 @@ fn selected_results(
     }
 
     cases.sort_by_key(|case| {
-        case.failure
-            .as_ref()
-            .and_then(|failure| Some(failure.app.as_ref()?.harm))
+        let harm = case.failure.as_ref()?.app.as_ref()?.harm;
+        Some((harm, case.fix.is_none()))
     });
     Ok(cases)
 }

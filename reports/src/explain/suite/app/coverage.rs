@@ -58,31 +58,35 @@ fn sent(app: &AppSummary) -> String {
 }
 
 fn guarded(app: &AppSummary) -> String {
-    let tried = app
-        .requests
-        .iter()
-        .filter(|request| request.is_guarded.is_some())
-        .count();
-    let numbered = (1..).zip(&app.requests);
-    let guarded = numbered.filter(|(_, request)| request.is_guarded == Some(true));
-    let numbers: Vec<usize> = guarded.map(|(number, _)| number).collect();
+    let [guarded, unguarded] = [true, false].map(|is_guarded| {
+        let numbered = (1..).zip(&app.requests);
+        let chosen = numbered.filter(|(_, request)| request.is_guarded == Some(is_guarded));
+        Vec::from_iter(chosen.map(|(number, _)| number))
+    });
+    let tried = guarded.len() + unguarded.len();
 
     if tried == 0 {
         return "The test did not learn which of them the lock guards.".into();
     }
-    if numbers.is_empty() {
+    if guarded.is_empty() {
         return format!("A rival was tried at {tried} of them, and none was guarded by a lock.");
     }
-    let noun = if numbers.len() == 1 {
-        "request"
-    } else {
-        "requests"
-    };
-    format!(
-        "A rival was tried at {tried} of them, and the lock guards {}: {noun} {}.",
-        numbers.len(),
-        ranges(&numbers)
-    )
+
+    let mut sentence = format!(
+        "A rival was tried at {tried} of them. The lock guards {}",
+        requests(&guarded)
+    );
+    if !unguarded.is_empty() {
+        sentence += &format!(", but not {}", requests(&unguarded));
+    }
+    sentence + "."
+}
+
+fn requests(numbers: &[usize]) -> String {
+    match numbers {
+        [number] => format!("request {number}"),
+        _ => format!("requests {}", ranges(numbers)),
+    }
 }
 
 /// Ascending numbers as in `2 to 5, 7 and 9`.
@@ -178,6 +182,9 @@ mod tests {
 
         assert!(sentence(&[None]).contains("did not learn"));
         assert!(sentence(&[Some(false), None]).contains("at 1 of them, and none was guarded"));
-        assert!(sentence(&[Some(false), None, Some(true)]).ends_with("guards 1: request 3."));
+        assert!(
+            sentence(&[Some(false), None, Some(true)])
+                .ends_with("guards request 3, but not request 1.")
+        );
     }
 }
