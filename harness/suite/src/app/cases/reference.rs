@@ -246,8 +246,14 @@ impl Reference {
             .rev()
             .max_by_key(|(_, shape)| votes(shape));
         if let Some(((.., rival), _)) = usual {
+            // A request with a random name in it, such as that of a temporary table, never recurs.
+            let turns = Vec::from_iter(refusals.iter().map(|(.., own)| self.shapes(own.turn())));
+            let recurs = |point: &Point| {
+                let with_it = turns.iter().filter(|turn| turn.contains(&point.shape));
+                with_it.count() >= turns.len().min(2)
+            };
             guard.refusal = self.points(rival.turn());
-            guard.refusal.retain(|point| point.role.is_telling());
+            (guard.refusal).retain(|point| point.role.is_telling() && recurs(point));
             guard.complaint = Complaint::of(rival).filter(|_| rival.standing == Standing::Ended);
         }
         guard.rivals_wait = refusals
@@ -351,10 +357,20 @@ impl Reference {
         }
     }
 
-    /// Whether the last of these requests is the one with which a rival finds the lock busy.
+    /// The attempt to lock at which these requests end, if they do. A copy that gives up may still
+    /// send requests that no undisturbed run sends, for example to name the holder.
+    pub(crate) fn refused_attempt<'a>(&self, requests: &'a [Sent]) -> Option<&'a Sent> {
+        let attempt = self.guard.as_ref()?.attempt()?;
+        let known = self.requests.iter().chain([attempt]);
+        let known = BTreeSet::from_iter(known.map(|point| point.shape));
+
+        let last = (requests.iter())
+            .rfind(|sent| sent.role.is_telling() && known.contains(&self.shape(sent)));
+        last.filter(|sent| self.shape(sent) == attempt.shape)
+    }
+
     pub(crate) fn ends_as_busy(&self, requests: &[Sent]) -> bool {
-        let attempt = self.guard.as_ref().and_then(Guard::attempt);
-        attempt.is_some_and(|attempt| self.last_shape(requests) == Some(attempt.shape))
+        self.refused_attempt(requests).is_some()
     }
 
     /// The first of these requests that releases the lock. The release is taken to be the last

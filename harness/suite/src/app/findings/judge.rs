@@ -348,8 +348,7 @@ impl Judge<'_> {
         let (reference, holder) = (self.reference, self.case.copy(A)?);
         let shut_out = |name| {
             let copy = self.case.copy(name)?;
-            let is_busy = reference.is_turned_away(copy) && reference.ends_as_busy(copy.turn());
-            last_telling(copy.turn()).filter(|_| is_busy)
+            (reference.refused_attempt(copy.turn())).filter(|_| reference.is_turned_away(copy))
         };
 
         // After an error in the release itself, the lock can only expire.

@@ -108,6 +108,23 @@ fn a_first_runs_registration_is_not_work() {
 }
 
 #[test]
+fn a_request_with_a_random_name_is_no_part_of_the_refusal() {
+    let mut reference = testing::serial_reference(3);
+    let races = [(PAY, "create table tmp_a"), (MARK, "create table tmp_b")].map(|(at, probe)| {
+        let copies = vec![copy(A, &run(3)), copy(B, &[probe, LOCK])];
+        recording(race(&reference, at), copies, vec![paid(0..3)])
+    });
+
+    reference.learn_guard(&races.each_ref());
+
+    let refusal = reference.guard.unwrap_or_default().refusal;
+    assert_eq!(
+        Vec::from_iter(refusal.iter().map(|own| &*own.command)),
+        [LOCK]
+    );
+}
+
+#[test]
 fn only_the_usual_refusal_may_fail() {
     let reference = testing::reference();
     let failing_after = |requests: &[&str]| {
@@ -243,6 +260,10 @@ fn a_lock_may_stay_until_it_expires_unless_the_work_failed() {
     );
     assert_eq!(
         after(PAY, Fault::Kill, &[LOCK]),
+        Some((Harm::StaysTaken, Cause::Crash, false))
+    );
+    assert_eq!(
+        after(PAY, Fault::Kill, &[LOCK, "select holder from locks"]),
         Some((Harm::StaysTaken, Cause::Crash, false))
     );
 }
