@@ -28,6 +28,7 @@ from runner.processor import with_own_share
 from runner.timed_run import FINDING, PASSED, TimedRun, timed_run
 
 TRACK_RECORD = REPOSITORY / "workloads/track_record"
+PAYOUTS = REPOSITORY / "examples/payouts"
 EVENTS = 10_000_000
 FAULTS = ["--faults", "partition,pause,clock,failover", "--seed", "1"]
 # A single Redis server has no failover.
@@ -119,6 +120,32 @@ class Bench:
             "s to a finding": max(bugs),
         }
 
+    def payouts(self, *, is_fixed: bool = True, lease: int = 30, due: int = 2, paid: int = 0) -> float:
+        """The example's job, with this many payouts that are due and that were paid earlier."""
+        folder = self.new_folder("payouts")
+        job = (PAYOUTS / "job.py").read_text().replace("LEASE_SECONDS = 30", f"LEASE_SECONDS = {lease}")
+        if is_fixed:
+            job = job.replace("for payout in due:", "for payout in due_payouts(db):")
+        (folder / "job.py").write_text(job)
+
+        # The schema has the first two payouts.
+        rows = f"INSERT INTO payouts SELECT n, 100, n > {due} FROM generate_series(3, {due + paid}) AS n"
+        setup = shlex.join(["psql", "-qf", str(PAYOUTS / "schema.sql"), "-c", rows])
+        options = ["--app", "--store", "postgres", "--setup", setup, "--env", "BANK_URL=http://{calls_addr}"]
+        command = [*options, "--fail-fast", "--", sys.executable, str(folder / "job.py")]
+        return self.test("redis", command, (PASSED if is_fixed else FINDING,))
+
+    def application(self, name: str) -> float:
+        """A published program with a bug. Printing its plan installs it."""
+        script, folder = str(GALLERY / "upstream/applications/run.sh"), self.new_folder(name)
+        call(script, name, "--plan", FENCEPOST=str(self.build.program))
+
+        command = ["env", f"FENCEPOST={self.build.program}", script, name, "--out", str(folder / "test")]
+        timed = timed_run(command, folder / "output")
+        if timed.exit_code != FINDING:
+            raise WrongVerdict(f"{self.build.name} exited with {timed.exit_code}, see {folder / 'output'}")
+        return timed.seconds
+
     def overhead(self) -> Figures:
         folder = self.new_folder("overhead")
         command = ["run", "overhead", "--rate", "100000", "--json", "--out", str(folder / "run")]
@@ -188,6 +215,12 @@ WORKLOADS: dict[str, Callable[[Bench], float | Figures]] = {
     "consul-lock": lambda bench: bench.library("consul"),
     "fail-fast": Bench.time_to_finding,
     "store": Bench.store,
+    "app": Bench.payouts,
+    "app-long-lease": lambda bench: bench.payouts(lease=600),
+    "app-race": lambda bench: bench.payouts(is_fixed=False),
+    "app-many-rows": lambda bench: bench.payouts(paid=100_000),
+    "app-many-requests": lambda bench: bench.payouts(due=35),
+    "app-knex": lambda bench: bench.application("knex"),
     "raftlock-servers": lambda bench: bench.servers("raftlock"),
     "etcd-servers": lambda bench: bench.servers("etcd"),
     "crash-points": Bench.search,
