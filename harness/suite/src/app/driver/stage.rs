@@ -141,7 +141,7 @@ impl<'a> Stage<'a> {
         let mut last = None;
         loop {
             let poll = (began.elapsed() / 16).clamp(FIRST_POLL, LONGEST_POLL);
-            tokio::time::sleep(if last.is_some() { FIRST_POLL } else { poll }).await;
+            let_proxies_work(if last.is_some() { FIRST_POLL } else { poll }).await;
 
             // Two equal readings prove that nothing has run between them.
             let reading = self.read_activity(&exchanges);
@@ -217,5 +217,37 @@ impl<'a> Stage<'a> {
                 .all(|service| are_asleep(&service.pids()))
         };
         (!awaits_server || are_servers_asleep()).then_some(sum)
+    }
+}
+
+/// Waits for `time`, and until the proxies have handled what had reached them before the call.
+///
+/// If this thread is kept from running, the timer and a proxy's socket become ready together, and
+/// the runtime wakes the caller first. A copy whose request is still unread would then look idle,
+/// and a step of the clocks would fire its timeout.
+async fn let_proxies_work(time: Duration) {
+    tokio::time::sleep(time).await;
+    tokio::task::yield_now().await;
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stall_does_not_hide_a_connection() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let proxy = tokio::spawn(async move { listener.accept().await });
+        let _client = tokio::spawn(async move {
+            let connection = std::net::TcpStream::connect(address);
+            std::thread::sleep(FIRST_POLL * 10);
+            connection
+        });
+
+        let_proxies_work(FIRST_POLL).await;
+
+        assert!(proxy.is_finished());
     }
 }
