@@ -123,12 +123,15 @@ fn a_crash_in_the_evidence_fails_a_test_and_its_case() {
     let dir = folder.path();
     assert_cases_agree(dir, "--case release", 0);
 
-    let file = dir.join("out/cases/release/evidence.json");
+    // On a busy machine, the result can come from a second attempt.
+    let results = json(&dir.join("out/test.json"));
+    let case = format!("out/{}", results["cases"][0]["folder"].as_str().unwrap());
+    let file = dir.join(&case).join("evidence.json");
     let mut evidence = json(&file);
     evidence["crash"] = serde_json::json!({"kind": "fault", "time": 1, "text": "A panicked"});
     std::fs::write(file, evidence.to_string()).unwrap();
 
-    for saved in ["out", "out/cases/release"] {
+    for saved in ["out", &case] {
         let checked = fencepost(dir, &format!("check {saved}"));
         assert_eq!(code(&checked), 1, "{}", told(&checked));
         assert!(told(&checked).contains("A panicked"), "{}", told(&checked));
