@@ -6,7 +6,7 @@ use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io;
 use std::net::IpAddr;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, OnceLock, mpsc};
@@ -61,8 +61,13 @@ pub(super) async fn launch(id: UnitId, l: Launch<'_>) -> Result<Child, HostError
     if let Some(cwd) = l.cwd {
         command.current_dir(cwd);
     }
+
+    // The command owns its descriptors, because it may be spawned after this call is cancelled.
+    let netns = l.netns.map(|netns| netns.as_fd().try_clone_to_owned());
     let inside = Inside {
-        netns: l.netns.map(|n| std::os::fd::AsFd::as_fd(n).as_raw_fd()),
+        netns: netns
+            .transpose()
+            .map_err(HostError::io("a network namespace"))?,
         drop_to: match l.run_as {
             RunAs::Same => None,
             RunAs::Unprivileged => super::unprivileged::how(),
@@ -141,7 +146,7 @@ pub(super) fn open_log(path: &Path) -> Result<File, HostError> {
 
 /// The setup that a child performs between fork and exec.
 struct Inside {
-    netns: Option<RawFd>,
+    netns: Option<OwnedFd>,
     drop_to: Option<super::unprivileged::Drop>,
     hosts: Option<CString>,
     caller: Option<&'static Caller>,
@@ -154,11 +159,8 @@ impl Inside {
     fn enter(&self) -> io::Result<()> {
         nix::unistd::setsid()?;
         nix::sys::prctl::set_child_subreaper(self.adopts_orphans)?;
-        if let Some(fd) = self.netns {
-            // SAFETY: a plain system call on a descriptor that the parent keeps open.
-            if unsafe { libc::setns(fd, CloneFlags::CLONE_NEWNET.bits()) } != 0 {
-                return Err(io::Error::last_os_error());
-            }
+        if let Some(netns) = &self.netns {
+            nix::sched::setns(netns, CloneFlags::CLONE_NEWNET)?;
         }
         if let Some(hosts) = &self.hosts {
             const NONE: Option<&CStr> = None;
