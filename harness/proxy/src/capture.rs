@@ -271,8 +271,18 @@ impl Capture {
 
     /// Lists the distinct requests in `exchanges[from..]` that are in the [`Scope`], in order.
     pub fn requests(&self, from: usize, with_keepalives: bool) -> Vec<RequestId> {
+        let answered = self.answered_requests(from, with_keepalives);
+        Vec::from_iter(answered.into_iter().map(|(request, _)| request))
+    }
+
+    /// Like [`Capture::requests`], but each request comes with its response, if it has one.
+    pub fn answered_requests(
+        &self,
+        from: usize,
+        with_keepalives: bool,
+    ) -> Vec<(RequestId, Option<&str>)> {
         let mut counter = Counter::default();
-        let mut distinct = Vec::new();
+        let mut distinct: Vec<(RequestId, Option<&str>)> = Vec::new();
         for exchange in &self.exchanges[from..] {
             let wanted = |request: &&Request| {
                 !exchange.is_background
@@ -283,8 +293,8 @@ impl Capture {
                 let id = counter.next(exchange.server, request);
                 // The number of keepalives and of connections is a matter of chance.
                 let repeated = request.purpose != Purpose::Operation && id.occurrence > 1;
-                if !repeated && !distinct.contains(&id) {
-                    distinct.push(id);
+                if !repeated && distinct.iter().all(|(known, _)| *known != id) {
+                    distinct.push((id, exchange.response.as_deref()));
                 }
             }
         }

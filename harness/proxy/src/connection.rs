@@ -15,8 +15,8 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::alias::Aliases;
-use super::capture::{Capture, StopAt};
-use super::decode::{self, Decoder, Dialogue, Redirect, Substitute};
+use super::capture::{Capture, Exchange, StopAt};
+use super::decode::{self, Decoder, Dialogue, Redirect, Substitute, looks_like_write};
 use super::tls::Terminator;
 
 const BUFFER: usize = 16 << 10;
@@ -61,7 +61,25 @@ pub(super) struct Gate {
 pub enum Refused {
     /// The exchange at this position of the capture.
     One(usize),
+    /// Every request with the signature of the exchange at this position.
+    Alike(usize),
+    /// Every request that does not look like a read.
+    Writes,
     All,
+}
+
+impl Refused {
+    /// Whether the exchange at `position` is one of the refused ones.
+    fn includes(self, position: usize, exchanges: &[Exchange]) -> bool {
+        let request = |position: usize| exchanges[position].request.as_ref();
+        let signature = |position| request(position).map(|request| &request.signature);
+        match self {
+            Refused::One(chosen) => position == chosen,
+            Refused::Alike(chosen) => signature(position) == signature(chosen),
+            Refused::Writes => request(position).is_some_and(|own| looks_like_write(&own.command)),
+            Refused::All => true,
+        }
+    }
 }
 
 /// The state that the connections of one proxy share.
@@ -261,12 +279,14 @@ impl Connection<'_> {
         inject: &mpsc::UnboundedSender<Substitute>,
     ) -> Substitute {
         let (refused, mut rest) = (self.shared.gate.borrow().refused, Substitute::default());
-        let lasting = refused == Some(Refused::All);
+        let lasting = !matches!(refused, Some(Refused::One(_)));
         for &(position, offset) in requests {
             if refused.is_none() && !self.has_refused.load(Ordering::Relaxed) {
                 break;
             }
-            let exchange = &mut self.shared.capture.lock().exchanges[position];
+            let exchanges = &mut self.shared.capture.lock().exchanges;
+            let is_chosen = refused.is_some_and(|refused| refused.includes(position, exchanges));
+            let exchange = &mut exchanges[position];
             let request = exchange.request.as_ref().filter(|_| offset >= start);
             let Some((reply, end)) = request.and_then(|r| Some((r.error_reply.clone(), r.end?)))
             else {
@@ -274,7 +294,6 @@ impl Connection<'_> {
             };
             rest.to_server.extend(&bytes[start..offset]);
             start = end;
-            let is_chosen = lasting || refused == Some(Refused::One(position));
             let Some(reply) = reply.filter(|_| is_chosen) else {
                 rest.to_server.extend(self.complete(&bytes[offset..end]));
                 continue;

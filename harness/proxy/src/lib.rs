@@ -35,7 +35,7 @@ pub(crate) use self::capture::Capture;
 pub use self::capture::{Exchange, RequestId, Scope, StopAt};
 pub use self::connection::Refused;
 use self::connection::{Gate, Route, Shared};
-pub use self::decode::{Purpose, Request, UNDECODED, is_read};
+pub use self::decode::{Purpose, Request, UNDECODED, is_framing, is_read, looks_like_write};
 use self::tls::Terminator;
 
 #[derive(Clone, Copy)]
@@ -250,6 +250,11 @@ impl Proxy {
     /// Delivers the responses, and holds the requests.
     pub fn hold_requests(&self) {
         self.open_gate(|gate| gate.hold_requests = true);
+    }
+
+    /// Forwards the requests, and holds the responses.
+    pub fn hold_responses(&self) {
+        self.open_gate(|gate| gate.hold_responses = true);
     }
 
     fn open_gate(&self, except: impl FnOnce(&mut Gate)) {

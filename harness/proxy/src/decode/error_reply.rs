@@ -33,6 +33,10 @@ pub enum ErrorReply {
         label: Option<&'static str>,
     },
     Http,
+    /// A NATS request, whose response goes to the subject `reply_to`.
+    Nats {
+        reply_to: String,
+    },
     Grpc {
         stream: u32,
         has_headers: bool,
@@ -94,6 +98,12 @@ impl ErrorReply {
                 let head =
                     format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
                 (vec![], head.into_bytes())
+            }
+            // Nobody subscribes to this subject, so the server responds with "no responders", as it
+            // does while a stream has no leader.
+            Self::Nats { ref reply_to } => {
+                let publish = format!("PUB {REFUSED} {reply_to} 0\r\n\r\n");
+                (publish.into_bytes(), vec![])
             }
             Self::Grpc {
                 stream,

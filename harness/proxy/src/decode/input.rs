@@ -47,6 +47,11 @@ impl<'a> Input<'a> {
         self.partial.start
     }
 
+    /// The next byte of this read, which is not consumed.
+    pub(super) fn peek(&self) -> Option<u8> {
+        self.rest.first().copied()
+    }
+
     /// Consumes `length` bytes, and returns the first [`KEPT`] of them.
     pub(super) fn block(&mut self, length: usize) -> Result<Vec<u8>, Stop> {
         let missing = length.saturating_sub(self.partial.length);

@@ -17,6 +17,7 @@ mod lua;
 mod message;
 mod mongodb;
 mod mysql;
+mod nats;
 mod postgres;
 mod postgres_types;
 mod protobuf;
@@ -40,7 +41,7 @@ use message::Response;
 pub(crate) use message::{Decoder, Dialogue, Redirect};
 pub use message::{Purpose, Request, UNDECODED};
 use protocol::{Output, Protocol};
-pub use reads::is_read;
+pub use reads::{is_framing, is_read, looks_like_write};
 use sniff::Sniffed;
 pub(crate) use sql::is_failed_unlock;
 

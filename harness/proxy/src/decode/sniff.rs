@@ -2,7 +2,7 @@
 
 use super::input::KEPT;
 use super::protocol::Protocol;
-use super::{grpc, http, mongodb, mysql, postgres, resp, zookeeper};
+use super::{grpc, http, mongodb, mysql, nats, postgres, resp, zookeeper};
 
 pub(super) enum Sniffed {
     Undecided,
@@ -29,12 +29,13 @@ pub(super) fn sniff(bytes: &[u8]) -> Sniffed {
     }
 }
 
-/// Detects the protocol from the server's first bytes. A MySQL server always speaks first, and an
-/// HTTP/2 server may do so.
+/// Detects the protocol from the server's first bytes. A MySQL or NATS server always speaks first,
+/// and an HTTP/2 server may do so.
 pub(super) fn sniff_server(bytes: &[u8]) -> Option<Box<dyn Protocol>> {
     match bytes {
         [0, 0, _, 4, 0, 0, 0, 0, 0, ..] => Some(Box::<grpc::Grpc>::default()),
         [_, 0 | 1, 0, 0, 10, b'1'..=b'9', ..] => Some(Box::<mysql::MySql>::default()),
+        _ if bytes.starts_with(b"INFO {") => Some(Box::<nats::Nats>::default()),
         _ => None,
     }
 }

@@ -7,6 +7,7 @@ mod grpc;
 mod http;
 mod mongodb;
 mod mysql;
+mod nats;
 mod postgres;
 mod redis_error;
 mod resp;
