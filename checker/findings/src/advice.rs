@@ -13,6 +13,16 @@ pub struct Advice {
     pub scenario: Option<&'static str>,
     /// What that scenario shows, as the end of the words "To see".
     pub shows: &'static str,
+    /// Whether it makes sense only for a lock with fencing tokens, or with a lease.
+    pub needs_tokens: bool,
+    pub needs_lease: bool,
+}
+
+/// The features that a lock does not have, and that no advice may assume.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lacking {
+    pub tokens: bool,
+    pub lease: bool,
 }
 
 impl Advice {
@@ -22,6 +32,27 @@ impl Advice {
             text,
             scenario: None,
             shows: "the fix work",
+            needs_tokens: false,
+            needs_lease: false,
+        }
+    }
+
+    /// Whether it can apply to a lock that lacks these features.
+    pub fn suits(&self, lacking: Lacking) -> bool {
+        !(self.needs_tokens && lacking.tokens || self.needs_lease && lacking.lease)
+    }
+
+    const fn about_tokens(self) -> Advice {
+        Advice {
+            needs_tokens: true,
+            ..self
+        }
+    }
+
+    const fn about_lease(self) -> Advice {
+        Advice {
+            needs_lease: true,
+            ..self
         }
     }
 
@@ -43,7 +74,8 @@ pub const ATOMIC_RENEWAL: Advice = Advice::new(
     "atomic-renewal",
     "Check that this client still holds the lock and extend the lease in one atomic step, and \
      report success only if the server confirms both.",
-);
+)
+.about_lease();
 pub const PROMISE_ENDS_WITH_CONNECTION: Advice = Advice::new(
     "promise-ends-with-connection",
     "If the lock is meant to end with its holder's process or connection, promise \
@@ -81,12 +113,14 @@ pub const KEEP_LONGER_LEASE: Advice = Advice::new(
     "keep-longer-lease",
     "When a lock that is held is acquired again or shared, keep the later of the two expiries. A \
      renewal must do the same.",
-);
+)
+.about_lease();
 pub const KEEP_COUNTER: Advice = Advice::new(
     "keep-counter",
     "Never let the counter of fencing tokens expire. Your store remembers the last token for \
      longer than any lease.",
-);
+)
+.about_tokens();
 pub const KEEP_SESSION: Advice = Advice::new(
     "keep-session",
     "The lock ends with its connection, so keep that connection out of any pool that replaces old \
@@ -96,12 +130,14 @@ pub const TOKEN_WITH_GRANT: Advice = Advice::new(
     "token-with-grant",
     "Keep one counter for each lock, and increment it in the same atomic step that grants the \
      lock.",
-);
+)
+.about_tokens();
 pub const SERVER_CLOCK: Advice = Advice::new(
     "server-clock",
     "Let the server decide when a lease has expired, and keep the client's deadline on a \
      monotonic clock. If your clocks are synchronised, promise `synchronised_clocks`.",
-);
+)
+.about_lease();
 pub const MAJORITY_OF_ALL: Advice = Advice::new(
     "majority-of-all",
     "Require a majority of all servers, including those that cannot be reached.",
@@ -130,21 +166,25 @@ pub const COUNT_FROM_REQUEST: Advice = Advice::new(
     "count-from-request",
     "Count the lease from when the first request was sent, not from the response. Fail an \
      operation that ends after that lease, and tell the holder when it ends without a renewal.",
-);
+)
+.about_lease();
 pub const OWN_DEADLINE: Advice = Advice::new(
     "own-deadline",
     "Keep a deadline in the client, one lease after the last successful acquire or renewal was \
      sent. When it passes, tell the holder, without waiting for any response.",
-);
+)
+.about_lease();
 pub const RENEW_EVERY_HOLD: Advice = Advice::new(
     "renew-every-hold",
     "After the fault, the client no longer renewed a new grant. Start a renewal for every grant, \
      whatever became of the last one.",
-);
+)
+.about_lease();
 pub const RETRY_RENEWAL: Advice = Advice::new(
     "retry-renewal",
     "If a renewal fails, try again while the lease lasts, or tell the holder at once.",
-);
+)
+.about_lease();
 pub const ERROR_IS_NO_RENEWAL: Advice = Advice::new(
     "error-is-no-renewal",
     "Report a renewal as successful only if the server has confirmed it. An error extends \
@@ -180,7 +220,8 @@ pub const EXPIRE_OR_PROMISE_DELAY: Advice = Advice::new(
     "expire-or-promise-delay",
     "The acquire was complete, but the lock outlasted its lease. Give it an expiry. If the server \
      removes it later, for example in a periodic sweep, promise that time as `lock_delay`.",
-);
+)
+.about_lease();
 pub const FIND_OWN_WRITE: Advice = Advice::new(
     "find-own-write",
     "A request without a response may have been applied. Mark the entry with an ID of this \
@@ -212,6 +253,17 @@ pub const LOOK_AGAIN: Advice = Advice::new(
     "Check the lock again after subscribing to its release or setting a watch, so that a release \
      in between is not missed.",
 );
+pub const STOP_OLD_RENEWALS: Advice = Advice::new(
+    "stop-old-renewals",
+    "A client that no longer held the lock kept extending it. Stop the renewals of a grant when it \
+     ends, and make each renewal check the owner.",
+)
+.about_lease();
+pub const ASK_THE_SERVER: Advice = Advice::new(
+    "ask-the-server",
+    "The acquire succeeded without sending a request. What a client remembers of its hold can \
+     outlive that hold, so let the server confirm every acquire.",
+);
 pub const RENEW_IN_FULL: Advice = Advice::new(
     "renew-in-full",
     "Report a renewal as successful only if the server has extended the lease by the full TTL. \
@@ -239,6 +291,26 @@ pub const COMPARE_TOKENS: Advice = Advice::new(
     "compare-tokens",
     "Keep the highest token in the store beside the data, and never lower it. Make every write \
      compare its token with that one, and save its own.",
+)
+.about_tokens();
+pub const CHECK_HOLDER: Advice = Advice::new(
+    "check-holder",
+    "Make every write check that its caller still holds the lock, in the same atomic step or on \
+     the connection that holds the lock. Or let the lock issue fencing tokens, and check those.",
+);
+pub const UNKNOWN_AFTER_ERROR: Advice = Advice::new(
+    "unknown-after-error",
+    "The write had taken effect, and only its response was lost. After a connection error, report \
+     an unknown outcome, unless a retry can recognise that the first attempt was applied.",
+);
+pub const PASS_ERRORS_ON: Advice = Advice::new(
+    "pass-errors-on",
+    "A request failed, but its call reported a result. Pass the error on to the caller.",
+);
+pub const COUNT_MATCHED_ROWS: Advice = Advice::new(
+    "count-matched-rows",
+    "The holder was rejected only when its call changed nothing. Count the rows that match the \
+     condition, and not those that changed.",
 );
 pub const REPORT_REJECTION: Advice = Advice::new(
     "report-rejection",
@@ -250,15 +322,17 @@ pub const FENCE_THE_READ: Advice = Advice::new(
     "fence-the-read",
     "Make the read save its token too, so that an older holder cannot write between a new \
      holder's read and its write. If your writes do not depend on a read, declare blind writes.",
-);
+)
+.about_tokens();
 pub const FENCE_LATE_READ: Advice = Advice::new(
     "fence-late-read",
     "The same write is safe if its holder has read in time. A read with an old token must neither \
      lower the saved token nor make a later write valid.",
-);
+)
+.about_tokens();
 pub const ATOMIC_CHECK: Advice = Advice::new(
     "atomic-check",
-    "Another holder got in between two requests. Check the token and change the data in one \
+    "Another holder got in between two requests. Check the holder and change the data in one \
      atomic step, or keep what you checked locked or watched until the change is committed. A \
      retry must check again.",
 );
@@ -266,16 +340,19 @@ pub const ALLOW_EQUAL_TOKEN: Advice = Advice::new(
     "allow-equal-token",
     "Reject only a token that is lower than the highest one. A holder uses its token more than \
      once.",
-);
+)
+.about_tokens();
 pub const FENCE_PER_LOCK: Advice = Advice::new(
     "fence-per-lock",
     "Keep the highest token and the value separately for each lock.",
-);
+)
+.about_tokens();
 pub const INTEGER_TOKENS: Advice = Advice::new(
     "integer-tokens",
     "The same steps pass with other tokens. Store and compare tokens as 64-bit integers, and not \
      as text, floats or shorter integers.",
-);
+)
+.about_tokens();
 pub const KEEP_THE_FENCE: Advice = Advice::new(
     "keep-the-fence",
     "The same write is safe if it comes at once. A paused holder can return at any time, so \
@@ -283,12 +360,12 @@ pub const KEEP_THE_FENCE: Advice = Advice::new(
 );
 pub const FENCE_AFTER_ERROR: Advice = Advice::new(
     "fence-after-error",
-    "The same write is safe without the error. If the token cannot be checked, fail the write. A \
-     retry must check the token again.",
+    "The same write is safe without the error. If the holder cannot be checked, fail the write. A \
+     retry must check again.",
 );
 pub const UNDO_REJECTED_WRITE: Advice = Advice::new(
     "undo-rejected-write",
-    "Check the token before you change any data, or roll the change back when you reject it.",
+    "Check the holder before you change any data, or roll the change back when you reject it.",
 );
 pub const CHECK_TOKENS: Advice = Advice::new(
     "check-tokens",

@@ -80,6 +80,10 @@ pub struct Failure {
     /// True if the earlier of two holders had been killed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holder_was_killed: bool,
+    /// True if the lock has no lease, so that the trigger `expired-lease` stands for the end of
+    /// its holder's session.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_lease: bool,
     /// True if the lock was held as a semaphore, which may have several holders.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_semaphore: bool,

@@ -48,8 +48,8 @@ pub use self::kind::Kind;
 pub use self::noise::{ClockStep, Delay, Noise};
 pub use self::outcome::no_longer_occurs;
 pub use self::results::{
-    CaseResult, CaseStatus, FINDINGS_FILE, Known, RESULTS_FILE, RUN, Recorded, Repeats, Results,
-    RunSummary, ServerSummary,
+    CaseResult, CaseStatus, FINDINGS_FILE, Known, Paths, RESULTS_FILE, RUN, Recorded, Repeats,
+    Results, RunSummary, ServerSummary,
 };
 pub use self::same_bug::Key;
 pub use self::source::{Frame, Hang, Source};

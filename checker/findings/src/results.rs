@@ -181,6 +181,10 @@ pub struct Results {
     /// sent when undisturbed (`requests`).
     #[schemars(with = "serde_json::Value")]
     pub operations: Vec<Recorded>,
+    /// How many different paths the lock's operations took (`seen`), and whether the test ended
+    /// because it found no further one (`has_run_dry`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paths: Option<Paths>,
     /// The result of each case, from the simplest to the most complex.
     pub cases: Vec<CaseResult>,
     /// The test's duration.
@@ -212,6 +216,13 @@ pub struct Results {
     /// Present if these are the findings of a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<RunSummary>,
+}
+
+/// What the search for the paths of a lock client has found.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct Paths {
+    pub seen: usize,
+    pub has_run_dry: bool,
 }
 
 /// What decides the result of a run, apart from its violations.

@@ -6,9 +6,9 @@ use fencepost_history::{FaultKind, RunFile};
 
 use crate::checks::{
     AVAILABLE, COVERAGE, DEADLOCK, DOUBLE_HOLDER_CLIENT, DOUBLE_HOLDER_SERVICE, FENCE_MONOTONIC,
-    FREED_IN_TIME, FREED_IN_TIME_LEAK, FREED_IN_TIME_ORPHAN, HERD, LINEARIZABLE, LOST_EARLY,
-    LOST_UPDATE, OF_THE_STORE, OWNER_ONLY, RETURNS_IN_TIME, REVOKED_EARLY, STALE_FENCE_ACCEPTED,
-    USABLE,
+    FREED_IN_TIME, FREED_IN_TIME_LEAK, FREED_IN_TIME_ORPHAN, HERD, HOLDER_REJECTED, LINEARIZABLE,
+    LOST_EARLY, LOST_UPDATE, OF_THE_STORE, OWNER_ONLY, RETURNS_IN_TIME, REVOKED_EARLY,
+    STALE_FENCE_ACCEPTED, USABLE,
 };
 use crate::verdict::{Details, GrantRecord};
 
@@ -68,6 +68,7 @@ pub fn waived_checks(waiver: Waiver) -> &'static [&'static str] {
             FREED_IN_TIME_LEAK,
             USABLE,
         ],
+        Waiver::FailedRequest => &[HOLDER_REJECTED],
     }
 }
 

@@ -57,12 +57,12 @@ pub(crate) struct Args {
     /// are partitioned, paused, killed and restarted
     #[arg(long)]
     servers: bool,
-    /// After the fixed server cases, search with further ones until this time has passed since the
-    /// start, such as 30m
-    #[arg(long, value_name = "TIME", requires = "servers", conflicts_with_all = ["case", "list_cases"], value_parser = arguments::time)]
+    /// After the usual cases, search with random ones until the test has taken this long, such as
+    /// 30m
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["case", "list_cases"], value_parser = arguments::time)]
     budget: Option<Duration>,
-    /// With --servers, choose the crash points, the clients' sequences and the cases of a search
-    /// [default: 0]
+    /// Choose the order of the cases, the cases of a search, and with --servers the crash points
+    /// and the clients' sequences [default: 0]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
     #[command(flatten)]
@@ -393,6 +393,7 @@ fn check_app_flags(args: &Args) -> Result<(), Refusal> {
         ("--thorough", args.thorough),
         ("--jobs", args.jobs.is_some()),
         ("--seed", args.seed.is_some()),
+        ("--budget", args.budget.is_some()),
         (schedule::CASES_ONLY, args.cases_only),
     ]) {
         return Err(Refusal::OtherFlag(flag));
@@ -415,9 +416,6 @@ fn check_flags(args: &Args) -> Result<(), String> {
         return Err(
             "the server cases write to Fencepost's store; remove --store or --servers".into(),
         );
-    }
-    if args.seed.is_some() && !args.servers {
-        return Err("the client cases take no seed; remove --seed, or add --servers".into());
     }
     if let Some(name) = (args.case.iter()).find_map(|id| id.strip_prefix(runs_as_cases::PREFIX)) {
         let name = name.replace("all-faults", "--faults all");

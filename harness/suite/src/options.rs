@@ -37,9 +37,9 @@ pub struct Options {
     pub servers: bool,
     /// Present if `worker` is an application, which is tested as it is.
     pub app: Option<App>,
-    /// How long `--servers` keeps searching for failures.
+    /// How long the test keeps searching for failures.
     pub budget: Option<Duration>,
-    /// The seed for the random choices of `--servers`.
+    /// The seed for the test's random choices.
     pub seed: u64,
     pub cases: Selection,
     /// How many times each selected case runs alone, to measure how often it fails.

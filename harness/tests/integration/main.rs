@@ -51,6 +51,7 @@ mod test_evidence;
 mod test_findings;
 mod test_gate;
 mod test_holders;
+mod test_paths;
 mod test_servers;
 mod test_stateful;
 mod tidy;

@@ -68,6 +68,38 @@ fn each_bug_is_one_finding_with_its_fix() {
     }
 }
 
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn result_of_a_write_must_be_true() {
+    require(&["python3", "redis-server"]);
+    for (store, fix) in [
+        ("DoubleToken", "integer-tokens"),
+        ("LostResponseIsNoEffect", "unknown-after-error"),
+        ("SwallowsError", "pass-errors-on"),
+        ("UnchangedIsRejected", "count-matched-rows"),
+    ] {
+        test("--system redis", &on_redis(store), Some(fix));
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn store_can_begin_and_end_a_hold_and_have_other_writes() {
+    require(&["python3", "redis-server"]);
+    test("--system redis", &on_redis("OkOwnEpoch"), None);
+    test("--system redis", &on_redis("OkFinalWrite"), None);
+    finds_racy_other_write(&on_redis("RacyOtherWrite"));
+}
+
+#[track_caller]
+fn finds_racy_other_write(worker: &str) {
+    let cases = test("--system redis", worker, Some("atomic-check"));
+    for failed in cases.iter().filter(|case| case["status"] == "failed") {
+        let id = failed["id"].as_str().unwrap();
+        assert!(id.starts_with("store/by-racy/"), "{id}");
+    }
+}
+
 /// The new holder waits for the old one's row lock, and reaches the place where it stops only
 /// later. Each call also closes its connection, which is no request to stop at.
 #[test]
@@ -287,6 +319,8 @@ fn tests_a_kit(worker: &str) {
     test("--system redis --case store*", &with_lock, None);
     let racy = format!("{worker} check-then-write");
     test("--system redis --fail-fast", &racy, Some("atomic-check"));
+    // This store also fails every read that `begin` has not come before.
+    finds_racy_other_write(&format!("{worker} other-write"));
 }
 
 fn build(command: &mut Command) {

@@ -33,8 +33,6 @@ fn a_wrong_command_line_is_refused_before_any_server_starts() {
             "--servers --system raftlock --case kill.leader+wait",
             r#"action 2, "wait", is unknown"#,
         ),
-        ("--system raftlock --budget 1m", "--servers"),
-        ("--system raftlock --seed 1", "take no seed"),
         ("--system raftlock --case restart.all", "add --servers"),
         (
             "--servers --system none -- true",

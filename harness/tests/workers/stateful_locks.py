@@ -343,4 +343,5 @@ class ConfirmsOverdueRenewal(ConfirmsLateRenewal):
         return time.monotonic() > held.handle + 0.3 * held.ttl
 
 
-run(globals()[sys.argv[1]])
+if __name__ == "__main__":
+    run(globals()[sys.argv[1]])

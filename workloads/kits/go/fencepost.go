@@ -68,16 +68,32 @@ type Store interface {
 	Write(held *Held, value int64) error
 }
 
+// A Beginner is a Store that acts on each grant, for example by taking an epoch of its own.
+type Beginner interface {
+	// Begin runs once for each grant, before its first read or write.
+	Begin(held *Held) error
+}
+
+// An OtherWriter is a Store that has the OtherWrites of its StoreSpec.
+type OtherWriter interface {
+	// WriteAs is like Write, but uses the write with this name.
+	WriteAs(name string, held *Held, value int64) error
+}
+
 // ErrRejected means that a Store has refused the holder, and that nothing was changed. It may be wrapped.
 var ErrRejected = errors.New("the store has rejected the holder")
 
 // A StoreSpec describes a worker's Store.
 type StoreSpec struct {
 	Name string
-	// Open creates the Store of one client, at that client's first read or write.
+	// Open creates the Store of one client, when that client first needs it.
 	Open func(Setup) (Store, error)
 	// BlindWrites declares that no write depends on what its holder has read. Read then need not save its token.
 	BlindWrites bool
+	// OtherWrites names further ways to change the value, each of which is tried as the late write. The Store must be an OtherWriter.
+	OtherWrites []string
+	// FinalWrites names the writes that also end the hold, such as one that completes a job. It may include "write".
+	FinalWrites []string
 }
 
 // NoEffect is an error after which there surely was no effect and never will be. After any other the outcome is unknown.
@@ -158,7 +174,7 @@ type request struct {
 	ID, Go, Client, Permits     int
 	Cancel                      int
 	context                     context.Context // of an acquire
-	Op, Key, Owner, Mode        string
+	Op, Key, Owner, Mode, Name  string
 	Fence, Value, Prev, Element any    // as they came: exact
 	StopAt                      string `json:"stop_at"`
 	TTL                         int    `json:"ttl_ms"`
@@ -309,7 +325,10 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 		err := w.init(r, open)
 		hello := object{"protocol": 1, "name": name, "clients": 256, "points": []string{point, "stack", "client-stacks", "unattended"}, "deadline": w.checksDeadline()}
 		if store := w.storeSpec; store != nil {
-			hello["store"] = object{"name": store.Name, "blind_writes": store.BlindWrites, "without_lock": open == nil}
+			hello["store"] = object{
+				"name": store.Name, "blind_writes": store.BlindWrites, "without_lock": open == nil, "begins": true,
+				"other_writes": append([]string{}, store.OtherWrites...), "final_writes": append([]string{}, store.FinalWrites...),
+			}
 		}
 		if len(w.clients) > 0 {
 			if lock, ok := w.clients[0].lock.(Promiser); ok {
@@ -324,7 +343,7 @@ func (w *worker) handle(r *request, name string, open func(Setup) (Lock, error))
 		go w.close(r.ID)
 	case r.Client >= len(w.clients):
 		w.answer(r.ID, nil, NoEffect(fmt.Sprintf("there is no client %d", r.Client)))
-	case w.clients[r.Client].own != nil && (r.Op == "read" || r.Op == "write"):
+	case w.clients[r.Client].own != nil && (r.Op == "begin" || r.Op == "read" || r.Op == "write"):
 		w.clients[r.Client].own.todo <- r
 	default:
 		w.clients[r.Client].todo <- r
@@ -478,7 +497,7 @@ func (w *worker) init(r *request, open func(Setup) (Lock, error)) error {
 		}
 		w.clients = append(w.clients, c)
 		if usesOwnStore {
-			c.own = &ownStore{w: w, setup: own, todo: make(chan *request, 64)}
+			c.own = &ownStore{w: w, setup: own, begun: map[string]begunGrant{}, todo: make(chan *request, 64)}
 			go c.run(c.own.todo)
 		}
 		go c.run(c.todo)
@@ -767,6 +786,9 @@ func (c *client) operation(r *request) (any, error) {
 		return c.renew(r)
 	case "release":
 		return c.release(r)
+	case "begin":
+		_, err := c.ask(r, "begin", object{})
+		return nil, err
 	case "read":
 		told, err := c.ask(r, "read", object{})
 		return object{"value": told["value"]}, err
@@ -1000,6 +1022,14 @@ type ownStore struct {
 	setup Setup
 	store Store         // nil until it is needed
 	todo  chan *request // separate from the client's queue, so that a call that waits delays no renew or release
+
+	begun map[string]begunGrant // by key
+}
+
+// A begunGrant is the last grant of a key for which Begin has run.
+type begunGrant struct {
+	owner string
+	fence uint64
 }
 
 func (s *ownStore) open() error {
@@ -1021,6 +1051,17 @@ func (s *ownStore) open() error {
 }
 
 func (s *ownStore) ask(r *request, held *Held) (object, error) {
+	grant := begunGrant{r.Owner, held.Fence}
+	if store, ok := s.store.(Beginner); ok && (r.Op == "begin" || s.begun[r.Key] != grant) {
+		if err := store.Begin(held); err != nil {
+			return nil, translateRejection(err)
+		}
+		s.begun[r.Key] = grant
+	}
+
+	if r.Op == "begin" {
+		return nil, nil
+	}
 	if r.Op == "read" {
 		value, found, err := s.store.Read(held)
 		if err != nil || !found {
@@ -1034,7 +1075,14 @@ func (s *ownStore) ask(r *request, held *Held) (object, error) {
 	if err != nil {
 		return nil, NoEffect(fmt.Sprintf("this store keeps only integers, not %v", r.Value))
 	}
-	return nil, translateRejection(s.store.Write(held, value))
+	if r.Name == "" {
+		return nil, translateRejection(s.store.Write(held, value))
+	}
+	store, ok := s.store.(OtherWriter)
+	if !ok {
+		return nil, NoEffect("a Store with OtherWrites needs the method WriteAs")
+	}
+	return nil, translateRejection(store.WriteAs(r.Name, held, value))
 }
 
 // translateRejection gives ErrRejected its name in the protocol, and keeps the text of an error that wraps it.

@@ -82,6 +82,14 @@ public final class Fencepost {
 
         /** Returns if the write was accepted, and throws Rejected if it was not. */
         void write(Held held, long value) throws Exception;
+
+        /** Is like write, but uses one of the {@link StoreSpec#withOtherWrites other writes}. */
+        default void writeAs(String name, Held held, long value) throws Exception {
+            throw new NoEffect("a store with other writes needs the method writeAs");
+        }
+
+        /** Runs once for each grant, before its first read or write. A store that takes its own epoch does that here. */
+        default void begin(Held held) throws Exception {}
     }
 
     /** The store has refused the holder, and nothing was changed. It is unchecked, so that a transaction's callback can throw it. */
@@ -95,26 +103,37 @@ public final class Fencepost {
         }
     }
 
-    /** Creates the store of one client, at that client's first read or write. */
+    /** Creates the store of one client, when that client first needs it. */
     @FunctionalInterface
     public interface StoreFactory {
         Store open(Setup setup) throws Exception;
     }
 
     /** Describes a worker's store. */
-    public record StoreSpec(String name, StoreFactory factory, boolean blindWrites) {
+    public record StoreSpec(String name, StoreFactory factory, boolean blindWrites, List<String> otherWrites,
+            List<String> finalWrites) {
         public StoreSpec {
             Objects.requireNonNull(name, "a store needs a name");
             Objects.requireNonNull(factory, "a store needs a factory");
         }
 
         public StoreSpec(String name, StoreFactory factory) {
-            this(name, factory, false);
+            this(name, factory, false, List.of(), List.of());
         }
 
         /** Declares that no write depends on what its holder has read. The read then need not save its token. */
         public StoreSpec withBlindWrites() {
-            return new StoreSpec(name, factory, true);
+            return new StoreSpec(name, factory, true, otherWrites, finalWrites);
+        }
+
+        /** Names further ways to change the value, each of which is tried as the late write. */
+        public StoreSpec withOtherWrites(String... names) {
+            return new StoreSpec(name, factory, blindWrites, List.of(names), finalWrites);
+        }
+
+        /** Names the writes that also end the hold, such as one that completes a job. They may include "write". */
+        public StoreSpec withFinalWrites(String... names) {
+            return new StoreSpec(name, factory, blindWrites, otherWrites, List.of(names));
         }
     }
 
@@ -488,7 +507,7 @@ public final class Fencepost {
                     client.cancelled.put(id, false);
                 }
                 // A write that waits must not keep the holder's thread from renewing.
-                boolean usesStore = List.of("read", "write", "add").contains(r.get("op"));
+                boolean usesStore = List.of("begin", "read", "write", "add").contains(r.get("op"));
                 var storeCalls = client.own == null ? renewals : client.own.calls;
                 (usesStore ? storeCalls : client.calls).execute(() -> client.answer(id, r));
             }
@@ -661,7 +680,8 @@ public final class Fencepost {
         var hello = Json.map("protocol", 1, "name", name, "clients", 256, "points", points,
                 "deadline", checksDeadline(), "promises", promises);
         if (storeSpec != null) {
-            hello.put("store", Json.map("name", storeSpec.name(), "blind_writes", storeSpec.blindWrites(), "without_lock", make == null));
+            hello.put("store", Json.map("name", storeSpec.name(), "blind_writes", storeSpec.blindWrites(), "without_lock", make == null,
+                    "begins", true, "other_writes", storeSpec.otherWrites(), "final_writes", storeSpec.finalWrites()));
         }
         // The first calls load many classes, and a test waits only a fifth of a lease for the stacks.
         stacks(false);
@@ -1045,13 +1065,14 @@ public final class Fencepost {
                     case "acquire" -> cancellableAcquire(id, r);
                     case "renew" -> renew(r);
                     case "release" -> release(r);
+                    case "begin" -> ask(id, r, "begin");
                     case "read" -> Json.map("value", ask(id, r, "read").get("value"));
                     case "write" -> ask(id, r, "write", "value", r.get("value"), "prev", r.get("prev"));
                     case "add" -> add(id, r);
                     default -> throw new NoEffect(r.get("op") + " is not known to this worker");
                 };
                 if (!(value instanceof Grant)) { // which was told as it began
-                    say("id", id, "type", "ok", "value", List.of("write", "add").contains(r.get("op")) ? null : value);
+                    say("id", id, "type", "ok", "value", List.of("begin", "write", "add").contains(r.get("op")) ? null : value);
                 }
             } catch (NoEffect e) {
                 say("id", id, "type", "fail", "error", e.getMessage());
@@ -1249,6 +1270,7 @@ public final class Fencepost {
         final ExecutorService calls = Executors.newSingleThreadExecutor(task -> thread = Executors.defaultThreadFactory().newThread(task));
         final Setup setup;
         Store store; // null until it is needed
+        final Map<String, List<Object>> begun = new HashMap<>(); // the owner and the token for which each key has begun
 
         OwnStore(Setup setup) {
             this.setup = setup;
@@ -1270,13 +1292,27 @@ public final class Fencepost {
 
         Map<String, Object> ask(Map<String, Object> r, Held held) throws Exception {
             try {
+                boolean onlyBegins = r.get("op").equals("begin");
+                List<Object> grant = Arrays.asList(r.get("owner"), r.get("fence"));
+                if (onlyBegins || !grant.equals(begun.get(held.key()))) {
+                    store.begin(held);
+                    begun.put(held.key(), grant);
+                }
+
+                if (onlyBegins) {
+                    return Map.of();
+                }
                 if (r.get("op").equals("read")) {
                     return Json.map("value", store.read(held));
                 }
                 if (!(r.get("value") instanceof Long value)) {
                     throw new NoEffect("this store keeps only integers, not " + r.get("value"));
                 }
-                store.write(held, value);
+                if (r.get("name") instanceof String name) {
+                    store.writeAs(name, held, value);
+                } else {
+                    store.write(held, value);
+                }
                 return Map.of();
             } catch (Rejected e) {
                 throw new NoEffect(e.getMessage() == null ? "stale-fence" : "stale-fence: " + e.getMessage());

@@ -124,6 +124,8 @@ function asInteger(value) {
 class OwnStore {
   /** @type {import("./fencepost.cjs").Store<Json> | undefined} */
   store;
+  /** @type {Map<string, string>} The owner and the token for which each key has begun. */
+  begun = new Map();
 
   /** @param {StoreSpec} spec @param {Setup} setup @param {boolean} hasChosenTokens */
   constructor(spec, setup, hasChosenTokens) {
@@ -146,15 +148,24 @@ class OwnStore {
   }
 
   /** @param {Held} held @param {Json} operation @returns {Promise<Json>} */
-  async send(held, { op, value }) {
+  async send(held, { op, value, name = "write" }) {
     const store = await this.open();
     try {
+      const grant = `${held.owner} ${held.fence}`;
+      if (store.begin && (op === "begin" || this.begun.get(held.key) !== grant)) {
+        await store.begin(held);
+        this.begun.set(held.key, grant);
+      }
+
+      if (op === "begin") return {};
       if (op === "read") return { value: asInteger(await store.read(held)) };
       if (op !== "write" || typeof value !== "number") throw new NoEffect("this store keeps only integers");
 
+      const write = Reflect.get(store, name);
+      if (typeof write !== "function") throw new NoEffect(`the store has no method ${name}`);
       /** @type {unknown} */
-      const result = await store.write(held, value);
-      if (result === false) throw new TypeError("write() returned false; throw Rejected if the store has refused the write");
+      const result = await write.call(store, held, value);
+      if (result === false) throw new TypeError(`${name}() returned false; throw Rejected if the store has refused the write`);
       return {};
     } catch (error) {
       if (!(error instanceof Rejected)) throw error;
@@ -302,13 +313,19 @@ class Client {
   }
 
   /** @param {Json} request */
+  async begin(request) {
+    await this.useStore(request, { op: "begin" });
+    return null;
+  }
+
+  /** @param {Json} request */
   async read(request) {
     return { value: (await this.useStore(request, { op: "read" })).value };
   }
 
   /** @param {Json} request */
   async write(request) {
-    await this.useStore(request, { op: "write", value: request.value, prev: request.prev });
+    await this.useStore(request, { op: "write", value: request.value, prev: request.prev, name: request.name });
     return null;
   }
 
@@ -435,7 +452,8 @@ async function init(request, { openLock, store: spec }) {
   const hello = { protocol: 1, name, clients: 256, points, deadline: checksDeadline, promises: lock.promises ?? {} };
   if (!spec) return hello;
 
-  const declared = { name: spec.name, blind_writes: Boolean(spec.blindWrites), without_lock: !openLock };
+  const writes = { other_writes: spec.otherWrites ?? [], final_writes: spec.finalWrites ?? [] };
+  const declared = { name: spec.name, blind_writes: Boolean(spec.blindWrites), without_lock: !openLock, begins: true, ...writes };
   return { ...hello, name: openLock ? name : spec.name, store: declared };
 }
 
@@ -455,7 +473,7 @@ async function perform(request, subject) {
     const releases = [...live.values()].map((hold) => hold.client.release(claim(hold)));
     return Promise.race([Promise.allSettled(releases), sleep(CLOSING)]).then(() => null);
   }
-  const known = /** @type {const} */ (["acquire", "renew", "release", "read", "write", "add"]).find((name) => name === op);
+  const known = /** @type {const} */ (["acquire", "renew", "release", "begin", "read", "write", "add"]).find((name) => name === op);
   if (!known || !client) throw new NoEffect(`this worker cannot ${op} for client ${request.client}`);
   return client[known](request);
 }

@@ -141,6 +141,8 @@ export interface Store<G extends object = object> {
   read(held: Holder<G>): Awaitable<number | bigint | string | null | undefined>;
   /** Returns if the write was accepted, and throws `Rejected` if it was not. */
   write(held: Holder<G>, value: number): Awaitable<void>;
+  /** Runs once for each grant, before its first read or write. A store that takes its own epoch does that here. */
+  begin?(held: Holder<G>): Awaitable<void>;
 }
 
 /** Describes a worker's own store. */
@@ -149,7 +151,11 @@ export interface StoreSpec<G extends object = object> {
   name: string;
   /** Set this if no write depends on what its holder has read. `read` then need not save its token. */
   blindWrites?: boolean;
-  /** Creates the store of one client, at that client's first read or write. */
+  /** The names of further methods that change the value. Each is like `write`, and is tried as the late write. */
+  otherWrites?: string[];
+  /** The names of the writes that also end the hold, such as one that completes a job. They may include "write". */
+  finalWrites?: string[];
+  /** Creates the store of one client, when that client first needs it. */
   open(setup: Setup): Awaitable<Store<G>>;
 }
 

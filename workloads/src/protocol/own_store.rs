@@ -20,6 +20,15 @@ pub struct DeclaredStore {
     /// The worker has only this store, and no lock.
     #[serde(default)]
     pub without_lock: bool,
+    /// It wants to be told of each grant, with the request `begin`.
+    #[serde(default)]
+    pub begins: bool,
+    /// The names of the ways to change its data, besides `write`.
+    #[serde(default)]
+    pub other_writes: Vec<String>,
+    /// The names of the writes that end their holder's hold. They may include `write`.
+    #[serde(default)]
+    pub final_writes: Vec<String>,
 }
 
 impl DeclaredStore {

@@ -164,7 +164,7 @@ impl Reply {
             OpName::Ping => read(line, |v: Option<Claims>| {
                 v.map(|v| Answer::Claims(v.claims))
             }),
-            OpName::Write | OpName::Add | OpName::Close => {
+            OpName::Begin | OpName::Write | OpName::Add | OpName::Close => {
                 read(line, |_: Option<Nothing>| Some(Answer::Done))
             }
         };

@@ -21,6 +21,7 @@ words! {
         Acquire = "acquire",
         Renew = "renew",
         Release = "release",
+        Begin = "begin",
         Read = "read",
         Write = "write",
         Add = "add",
@@ -103,7 +104,7 @@ pub struct Acquire {
     pub unattended: bool,
 }
 
-/// Identifies a grant in a request. These are all the fields of `release` and `read`.
+/// Identifies a grant in a request. These are all the fields of `release`, `begin` and `read`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hold {
@@ -128,6 +129,9 @@ pub struct Write {
     pub hold: Hold,
     pub value: Item,
     pub prev: Option<Item>,
+    /// One of the `other_writes` of the worker's own store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_at: Option<Arc<str>>,
 }
@@ -152,6 +156,8 @@ pub enum Op {
     Acquire(Acquire),
     Renew(Renew),
     Release(Hold),
+    /// Only a worker whose own store has declared `begins` gets this.
+    Begin(Hold),
     Read(Hold),
     Write(Write),
     Add(Add),
@@ -176,6 +182,7 @@ impl Op {
             Op::Acquire(_) => OpName::Acquire,
             Op::Renew(_) => OpName::Renew,
             Op::Release(_) => OpName::Release,
+            Op::Begin(_) => OpName::Begin,
             Op::Read(_) => OpName::Read,
             Op::Write(_) => OpName::Write,
             Op::Add(_) => OpName::Add,

@@ -20,7 +20,7 @@ const WORKS_ON: Duration = Duration::from_millis(50);
 pub(crate) fn client_of(op: &Op) -> u32 {
     match op {
         Op::Acquire(a) => a.client,
-        Op::Release(h) | Op::Read(h) => h.client,
+        Op::Release(h) | Op::Begin(h) | Op::Read(h) => h.client,
         Op::Renew(r) => r.hold.client,
         Op::Write(w) => w.hold.client,
         Op::Add(a) => a.hold.client,
@@ -34,6 +34,7 @@ pub(crate) async fn run(state: Arc<State>, client: Arc<Client>, number: u32, id:
         Op::Acquire(a) => return acquire(state, client, number, id, a).await,
         Op::Renew(r) => renew(&state, &client, r).await,
         Op::Release(h) => release(&state, &client, h).await,
+        Op::Begin(_) => Ok(Answer::Fail("this worker has no store of its own".into())),
         Op::Read(h) => read(&state, &client, &h).await,
         Op::Write(w) => write(&state, &client, id, w).await,
         Op::Add(a) => add(&state, &client, id, a).await,

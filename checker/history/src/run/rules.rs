@@ -136,6 +136,8 @@ words! {
         NoRenewal = "no-renewal",
         /// An operator must guess which keys to delete, and those that remain may block the lock.
         GuessedKeys = "guessed-keys",
+        /// A request of a store's holder fails. The store may then refuse that holder to be safe.
+        FailedRequest = "failed-request",
     }
 }
 

@@ -1,5 +1,6 @@
-//! The `rejected-write` check: a write that a user's store has rejected must have no effect. Every
-//! written value is unique, so the check is violated if any read returns the value of such a write.
+//! The `rejected-write` check: a write must have no effect if a user's store has rejected it, or
+//! has reported that it had none. The check is violated if any read returns the value of such a
+//! write, which relies on a value being written only once.
 
 use fencepost_history::body::Body;
 use fencepost_history::{EventType, Refusal, RunFile};
@@ -23,6 +24,8 @@ struct Write {
     grant: Option<GrantId>,
     invoke: Stamp,
     rejected: Option<Stamp>,
+    /// Whether the store failed it for another reason than its token.
+    is_error: bool,
     read: Option<Stamp>,
 }
 
@@ -41,6 +44,7 @@ impl RejectedWrite {
             grant: op.grant,
             invoke: op.invoke,
             rejected: None,
+            is_error: false,
             read: None,
         };
         self.writes.insert((op.key, value_hash(&op.value)), write);
@@ -59,9 +63,10 @@ impl RejectedWrite {
 
         if op.f == F::Read {
             write.read.get_or_insert(now);
-        } else if kind == EventType::Fail && cx.event.says(Refusal::StaleFence) {
+        } else if kind == EventType::Fail {
             write.rejected = Some(now);
-            self.rejections += 1;
+            write.is_error = !cx.event.says(Refusal::StaleFence);
+            self.rejections += u64::from(!write.is_error);
         } else {
             self.writes.remove(&id);
             return;
@@ -69,16 +74,22 @@ impl RejectedWrite {
 
         if let Some((rejected, read)) = write.rejected.zip(write.read) {
             let token = with_token(write.fence);
-            let mut finding = Finding::new(format!(
-                "the store rejected a write{token} under lock {:?}, but a read returned its value",
-                op.name
-            ));
+            let subject = format!("a write{token} under lock {:?}", op.name);
+            let (claim, step) = if write.is_error {
+                let claim = format!("reported that {subject} had no effect");
+                (claim, "the store reports that the write had no effect")
+            } else {
+                (format!("rejected {subject}"), "the store rejects the write")
+            };
+
+            let mut finding =
+                Finding::new(format!("the store {claim}, but a read returned its value"));
             if let Some(grant) = write.grant.and_then(|id| cx.fold.any_grant(id)) {
                 finding = finding.granted(&grant);
             }
             finding = finding
                 .tell(write.invoke, format!("a write{token} is sent"))
-                .tell(rejected, "the store rejects the write")
+                .tell(rejected, step)
                 .tell(read, "a read returns the value of that write");
             self.findings.add(finding.at(now, &cx.fold.faults));
             self.writes.remove(&id);

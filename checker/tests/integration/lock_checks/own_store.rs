@@ -45,6 +45,20 @@ fn rejected_write_must_have_no_effect() {
 }
 
 #[test]
+fn write_that_is_said_to_have_no_effect_must_have_none() {
+    let sent = || held().wr(0, "a", 1, "v", "null");
+
+    sent()
+        .fail(0, "connection reset")
+        .reads(0, 1, "v")
+        .violates("rejected-write");
+    sent()
+        .fail(0, "connection reset")
+        .reads(0, 1, "null")
+        .unknown("rejected-write");
+}
+
+#[test]
 fn read_must_show_the_acknowledged_write() {
     let s = || held().writes(0, 1, "v").t(1100).grant(1, "b", 2);
     s().reads(1, 2, "v").holds("lost-update");

@@ -319,6 +319,6 @@ fn cue_kind(op: OpName, answer: &Answer) -> Option<CueKind> {
         OpName::Read => CueKind::Read,
         OpName::Write | OpName::Add => CueKind::Write,
         OpName::Release => CueKind::Release,
-        OpName::Init | OpName::Ping | OpName::Close => return None,
+        OpName::Init | OpName::Begin | OpName::Ping | OpName::Close => return None,
     })
 }

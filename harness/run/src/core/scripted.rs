@@ -237,6 +237,7 @@ impl Scripted {
                 hold: hold.clone(),
                 value: Item::Int(fresh),
                 prev: actor.last_read.replace(Item::Int(fresh)),
+                name: None,
                 stop_at: stop_at.map(Into::into),
             };
             (hold.key, Op::Write(write))

@@ -350,6 +350,7 @@ impl Slot {
             hold,
             value: Item::Int(fresh),
             prev: self.read.replace(Item::Int(fresh)),
+            name: None,
             stop_at: None,
         }))
     }

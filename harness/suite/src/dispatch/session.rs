@@ -65,6 +65,10 @@ pub(crate) async fn test(
         return Err(RunError::Wrong(NO_OWN_STORE.into()));
     }
     let has_lock = own_store.as_ref().is_none_or(|store| !store.without_lock);
+    if !has_lock && options.budget.is_some() {
+        let why = "--budget searches with the cases of a lock, but the worker has only a store; remove --budget";
+        return Err(RunError::Wrong(why.into()));
+    }
     if !has_lock {
         (results.lock.fence, results.lease_ms) = (true, None);
     }
@@ -77,9 +81,11 @@ pub(crate) async fn test(
     let selection = &cx.options.cases;
 
     let mut store_test = None;
-    if let Some(store) = own_store.filter(|_| selection.may_have_store() || !has_lock) {
+    if let Some((store, declared)) = own_store.zip(probe.hello.store.as_ref())
+        && (selection.may_have_store() || !has_lock)
+    {
         let bench = Bench::new(&cx.options, &cx.cluster, cx.lock.clone(), store, dir);
-        let prepared = store_test.insert(StoreTest::prepare(bench, bar).await?);
+        let prepared = store_test.insert(StoreTest::prepare(bench, declared, bar).await?);
         results.store = Some(prepared.store().clone());
     } else if let Some(gap) = missing_store(selection) {
         results.cases.push(gap);

@@ -37,10 +37,10 @@ pub(crate) fn add(results: &mut Results, request: &Request) {
     }
 
     // An empty search is a gap only if all cases were selected and the test reached its end.
-    let has_searched = results
-        .reached
-        .iter()
-        .any(|reached| !reached.searched.is_empty());
+    let has_searched = match &results.reached {
+        Some(reached) => !reached.searched.is_empty(),
+        None => results.cases.iter().any(|case| case.is_searched),
+    };
     if request.has_search && !has_searched && results.is_whole() {
         let reason = "the fixed cases used up the budget, so no case was searched; raise it";
         results.cases.push(not_reached(

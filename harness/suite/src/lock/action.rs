@@ -148,10 +148,8 @@ pub(crate) enum Action {
     Deliver,
     /// The proxy discards the traffic that it held back, and resets client A's connections.
     Discard,
-    /// The held request gets an error reply. With `is_lasting`, so does every later request.
-    ReplyWithError {
-        is_lasting: bool,
-    },
+    /// The held request gets an error reply, and so may later ones.
+    ReplyWithError(Errors),
     /// The held request gets an error reply, or a reset if its protocol has none. A held response
     /// is lost in a reset.
     Fail,
@@ -234,7 +232,7 @@ impl Action {
 }
 
 /// One of the locks of a case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Name {
     /// The main lock, which every case uses.
     Lock,
@@ -249,12 +247,15 @@ pub(crate) struct Terms {
     pub mode: Option<Mode>,
     /// Whether to request a lease that is `LONG_LEASE` times as long as usual.
     pub is_long: bool,
+    /// Whether a client that has lost this lock requests it without releasing its old grant.
+    pub skips_release: bool,
 }
 
 impl Terms {
     pub(crate) const USUAL: Terms = Terms {
         mode: None,
         is_long: false,
+        skips_release: false,
     };
 }
 
@@ -305,6 +306,17 @@ pub(crate) enum Passage {
     Responses,
     /// All traffic passes, but each response is delayed by this time.
     Slowly(Duration),
+}
+
+/// Which of client A's requests get an error reply. All but the first last until a `Heal`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Errors {
+    /// Only the request that the proxy holds.
+    Once,
+    /// Every request of the same kind as the held one.
+    OfKind,
+    OfWrites,
+    OfAll,
 }
 
 /// How many of the servers client A can reach.

@@ -23,6 +23,7 @@ const LONGEST: usize = 100;
 
 const OTHER: &str = "other";
 const LONG: &str = "long";
+const UNRELEASED: &str = "unreleased";
 
 words! {
     /// What a client does in a move, or what happens to it. `Move::describe` explains each verb.
@@ -31,7 +32,9 @@ words! {
         Try = "try",
         Wait = "wait",
         Timeout = "timeout",
+        Renew = "renew",
         Release = "release",
+        Takeover = "takeover",
         Kill = "kill",
         Pause = "pause",
         Outage = "outage",
@@ -47,9 +50,11 @@ impl Verb {
     }
 
     pub(crate) fn is_fault(self) -> bool {
-        matches!(self, Verb::Kill | Verb::Pause)
-            || self.is_interruption()
-            || self.intervention().is_some()
+        use Verb::*;
+        matches!(
+            self,
+            Takeover | Kill | Pause | Outage | Restart | Delete | Revoke
+        )
     }
 
     /// What an operator does to the client's hold, if this is an operator's move.
@@ -60,15 +65,10 @@ impl Verb {
             _ => None,
         }
     }
-
-    /// Whether this is an outage or a restart, whose effect shows only in the client's next move.
-    pub(crate) fn is_interruption(self) -> bool {
-        matches!(self, Verb::Outage | Verb::Restart)
-    }
 }
 
 /// One step of one client, such as `A.acquire.shared`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Move {
     pub who: Actor,
     pub verb: Verb,
@@ -77,6 +77,8 @@ pub(crate) struct Move {
     pub mode: Mode,
     /// Whether the move requests a long lease, as the option `.long` does.
     pub is_long: bool,
+    /// Whether the client has lost a grant and does not release it first, as with `.unreleased`.
+    pub skips_release: bool,
 }
 
 impl Move {
@@ -88,6 +90,7 @@ impl Move {
             name: Name::Lock,
             mode: Mode::Exclusive,
             is_long: false,
+            skips_release: false,
         }
     }
 
@@ -96,6 +99,7 @@ impl Move {
         let terms = Terms {
             mode: Some(self.mode),
             is_long: self.is_long,
+            skips_release: self.skips_release,
         };
         Target {
             name: self.name,
@@ -111,7 +115,9 @@ impl Move {
             Verb::Try => format!("{who} tries {target}"),
             Verb::Wait => format!("{who} waits for {target}"),
             Verb::Timeout => format!("{who} waits for {target} until its timeout"),
+            Verb::Renew => format!("{who} renews its lease"),
             Verb::Release => format!("{who} releases {}", self.name),
+            Verb::Takeover => format!("{who} takes the lock over while A is paused past its lease"),
             Verb::Kill => format!("{who} is killed"),
             Verb::Pause => format!("{who} is paused past its lease"),
             Verb::Outage => format!("{who} loses its connections for a while"),
@@ -129,6 +135,7 @@ impl fmt::Display for Move {
             (self.name == Name::Other, OTHER),
             (self.mode != Mode::Exclusive, self.mode.name()),
             (self.is_long, LONG),
+            (self.skips_release, UNRELEASED),
         ];
         for (_, option) in options.iter().filter(|(is_set, _)| *is_set) {
             write!(f, ".{option}")?;
@@ -153,7 +160,10 @@ impl FromStr for Move {
         let mut parsed = Move::plain(who, verb);
         for option in words {
             match (option, Mode::of(option)) {
-                (OTHER, _) if !verb.is_fault() => parsed.name = Name::Other,
+                (OTHER, _) if verb.requests_lock() || verb == Verb::Release => {
+                    parsed.name = Name::Other;
+                }
+                (UNRELEASED, _) if verb == Verb::Try => parsed.skips_release = true,
                 (LONG, _) if verb.requests_lock() => parsed.is_long = true,
                 (_, Some(mode)) if verb.requests_lock() && parsed.mode == Mode::Exclusive => {
                     parsed.mode = mode;
@@ -161,7 +171,8 @@ impl FromStr for Move {
                 _ => {
                     return Err(format!(
                         "{verb} does not take the option {option:?}; a request for the lock takes \
-                         `.other`, `.long` and either `.shared` or `.semaphore`, and a release `.other`"
+                         `.other`, `.long` and either `.shared` or `.semaphore`, a try also \
+                         `.unreleased`, and a release `.other`"
                     ));
                 }
             }
@@ -201,6 +212,11 @@ impl List {
 
     pub(crate) fn has(&self, is_wanted: impl Fn(&Move) -> bool) -> bool {
         self.0.iter().any(is_wanted)
+    }
+
+    /// This list followed by `moves`.
+    pub(crate) fn then(&self, moves: &[Move]) -> List {
+        List([&self.0, moves].concat())
     }
 
     pub(crate) fn describe(&self) -> String {

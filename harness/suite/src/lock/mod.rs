@@ -13,7 +13,7 @@ mod model;
 mod operation;
 
 pub(crate) use self::action::{
-    Action, INTERVENTION, Name, Passage, Race, Reach, Target, Terms, Trap,
+    Action, Errors, INTERVENTION, Name, Passage, Race, Reach, Target, Terms, Trap,
 };
 pub(crate) use self::actor::Actor;
 pub use self::description::NO_SYSTEM;

@@ -11,7 +11,7 @@ use fencepost_systems::system::Intervention;
 
 use super::action::Action::{self, *};
 use super::action::{Name, Reach, Target};
-use super::actor::Actor::{self, A, C, C2};
+use super::actor::Actor::{self, A, B, C, C2};
 use super::description::{Lock, Need, PERMITS};
 use super::list::{InvalidMove, List, Move, Verb};
 
@@ -22,10 +22,11 @@ pub(crate) const NO_TAKEOVER_IN_PROCESS: &str =
 
 const STILL_TAKEN: &str = "the operator's action does not free the lock; if the lock has several \
     keys, a `delete` hook can remove them all";
-const ONLY_A: &str = "faults can only hit A; swap the roles of the clients";
+const ONLY_A: &str = "only A can make this move; swap the roles of the clients";
+const NO_EXPIRY: &str = "the lock does not expire during its holder's fault";
 
 /// The simulated holders and waiters of a case's locks after some moves.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Model {
     /// The move with which each hold began. A re-entry is a hold of its own.
     holds: Vec<Move>,
@@ -35,6 +36,8 @@ pub(crate) struct Model {
     waiter: Option<Move>,
     /// Whether A's process has been killed and not restarted.
     is_dead: bool,
+    /// Whether B has been killed.
+    is_rival_dead: bool,
     /// If set, the reason why no further move is valid.
     closed_because: Option<&'static str>,
     /// Whether some lease has expired while another hold continued.
@@ -51,6 +54,16 @@ impl Model {
 
     pub(crate) fn holds(&self, who: Actor, name: Name) -> bool {
         self.holds.iter().any(|h| h.who == who && h.name == name)
+    }
+
+    /// Whether the client has lost the main lock, and has not released it yet.
+    pub(crate) fn has_lost(&self, who: Actor) -> bool {
+        (self.lost.iter()).any(|hold| hold.who == who && hold.name == Name::Lock)
+    }
+
+    /// The move with which each hold began, and that of the waiter.
+    pub(crate) fn stakes(&self) -> impl Iterator<Item = &Move> + Clone {
+        self.holds.iter().chain(&self.waiter)
     }
 
     /// The other clients whose holds prevent `request` from being granted.
@@ -79,9 +92,15 @@ impl Model {
         let needs = [
             (true, Need::Mode(next.mode)),
             (next.who == Actor::A2, Need::TwoClients),
+            // The ending needs two rivals, which are then C and C2.
+            (next.who == B && next.verb == Verb::Kill, Need::TwoClients),
+            (next.verb == Verb::Renew, Need::Renewal),
             (reenters, Need::Reentrant),
             (next.is_long, Need::LeasePerRequest),
-            (next.verb == Verb::Pause, Need::Lease),
+            (
+                matches!(next.verb, Verb::Pause | Verb::Takeover),
+                Need::Lease,
+            ),
             (is_outage, Need::Server),
             (is_outage && has_holds, Need::Lease),
             (
@@ -114,6 +133,9 @@ impl Model {
         if self.is_dead && who.is_under_test() {
             return Err("A's process has been killed".into());
         }
+        if self.is_rival_dead && who == B {
+            return Err("B has been killed".into());
+        }
         if self.waiter.is_some_and(|waiter| waiter.who == who) && !next.verb.is_fault() {
             return Err(format!("{who} is still waiting"));
         }
@@ -131,7 +153,10 @@ impl Model {
         match next.verb {
             Verb::Acquire => self.acquire(next, lock),
             Verb::Try | Verb::Wait | Verb::Timeout => self.request_held(next, lock),
+            Verb::Renew => self.renew(who),
             Verb::Release => self.release(next),
+            Verb::Takeover => self.take_over(who),
+            Verb::Kill if who == B => self.kill_rival(),
             Verb::Kill | Verb::Pause | Verb::Outage | Verb::Restart => self.disturb(next),
             Verb::Delete => self.intervene(next, Intervention::Delete),
             Verb::Revoke => self.intervene(next, Intervention::Revoke),
@@ -144,6 +169,22 @@ impl Model {
         if next.who != A {
             return Err(ONLY_A.into());
         }
+        self.end_sole_hold()?;
+
+        let mut actions = vec![Intervene(intervention), AwaitRenewal, TakeOver(C)];
+        if intervention == Intervention::Delete {
+            actions.push(DeleteAgain);
+        }
+        actions.extend([
+            SkipUnlessHolds(C, STILL_TAKEN),
+            Notice,
+            Release(C, Name::Lock),
+        ]);
+        Ok(actions)
+    }
+
+    /// Makes A lose the lock, which nobody else may hold or wait for.
+    fn end_sole_hold(&mut self) -> Result<(), String> {
         let is_plain_hold = |hold: &Move| *hold == Move::plain(A, Verb::Acquire);
         if self.holds.is_empty() || !self.holds.iter().all(is_plain_hold) {
             return Err("A must be the only holder, after an `acquire` without options".into());
@@ -156,15 +197,64 @@ impl Model {
         }
 
         self.lost.append(&mut self.holds);
-        let mut actions = vec![Intervene(intervention), AwaitRenewal, TakeOver(C)];
-        if intervention == Intervention::Delete {
-            actions.push(DeleteAgain);
+        Ok(())
+    }
+
+    /// B acquires the lock while A is paused, and still holds it when A goes on.
+    fn take_over(&mut self, who: Actor) -> Result<Vec<Action>, String> {
+        if who != B {
+            return Err("only B can take the lock over".into());
         }
-        actions.extend([
-            SkipUnlessHolds(C, STILL_TAKEN),
+        self.end_sole_hold()?;
+
+        self.holds.push(Move::plain(B, Verb::Acquire));
+        Ok(vec![
+            Pause,
+            TakeOver(B),
+            SkipUnlessHolds(B, NO_EXPIRY),
+            Resume,
             Notice,
-            Release(C, Name::Lock),
-        ]);
+        ])
+    }
+
+    /// A holder renews when its timer fires. A client that has lost the lock is told to renew.
+    fn renew(&self, who: Actor) -> Result<Vec<Action>, String> {
+        if who != A {
+            return Err(ONLY_A.into());
+        }
+
+        if self.holds.iter().any(|hold| hold.who == A && hold.is_long) {
+            Err("a long lease is not renewed in time; remove `.long`".into())
+        } else if self.holds(A, Name::Lock) {
+            Ok(vec![Renews])
+        } else if !self.has_lost(A) {
+            Err("A has no grant to renew".into())
+        } else if self.holds.is_empty() {
+            Ok(vec![Renew])
+        } else {
+            Ok(vec![Renew, Probe])
+        }
+    }
+
+    /// Kills B. If that leaves nobody with the lock, it must become free while A's process is in
+    /// whatever state the earlier moves have left it.
+    fn kill_rival(&mut self) -> Result<Vec<Action>, String> {
+        if self.is_semaphore == Some(true) {
+            return Err("with a semaphore, only A can be killed".into());
+        }
+        if self.stakes().all(|stake| stake.who != B) {
+            return Err("B neither holds a lock nor waits for one".into());
+        }
+
+        self.is_rival_dead = true;
+        self.holds.retain(|hold| hold.who != B);
+        self.waiter.take_if(|waiter| waiter.who == B);
+        self.has_aged |= !self.holds.is_empty();
+
+        let mut actions = vec![Kill(B), self.serve().unwrap_or(Expire)];
+        if self.holds.is_empty() {
+            actions.extend([Obtain(C), Release(C, Name::Lock)]);
+        }
         Ok(actions)
     }
 
@@ -226,8 +316,13 @@ impl Model {
         if blockers.is_empty() {
             return Err("no holder blocks this request; use acquire".into());
         }
-        self.lost
-            .retain(|hold| hold.who != who || hold.name != next.name);
+
+        let is_own = |hold: &Move| hold.who == who && hold.name == next.name;
+        if !next.skips_release {
+            self.lost.retain(|hold| !is_own(hold));
+        } else if !self.lost.iter().any(is_own) {
+            return Err(format!("{who} has lost no grant; remove `.unreleased`"));
+        }
 
         let mut actions = match (next.verb, self.waiter) {
             (Verb::Try, _) => vec![Try(who, target)],
@@ -331,7 +426,7 @@ impl Model {
             // Some locks expire only when a rival takes them over.
             None if can_be_taken_over => vec![
                 TakeOver(C),
-                SkipUnlessHolds(C, "the lock does not expire during its holder's fault"),
+                SkipUnlessHolds(C, NO_EXPIRY),
                 Release(C, Name::Lock),
             ],
             None => vec![Outlast],
@@ -350,8 +445,8 @@ impl Model {
         if self.holds.iter().any(|hold| hold.is_long) {
             // A long lease must still keep the rivals out after more than a usual lease.
             actions.extend([Probe, Sleep(lock.leases(1.3)), Probe]);
-        } else if self.is_dead && self.has_aged && lock.renews {
-            // Another client has kept its hold since A was killed. The probe comes late, because
+        } else if (self.is_dead || self.is_rival_dead) && self.has_aged && lock.renews {
+            // A client has kept its hold since another was killed. The probe comes late, because
             // the checks excuse a taken lock for two leases after a crash.
             actions.extend([Sleep(lock.expiry().mul_f64(1.2)), Probe]);
         }
@@ -406,9 +501,20 @@ impl List {
 
     /// Whether the list ends with client A holding the exclusive lock and no client waiting.
     pub(crate) fn leaves_holder(&self) -> bool {
+        let is_holder = |model: Model| model.holds(A, Name::Lock) && model.waiter.is_none();
+        self.mode() == Mode::Exclusive && self.outcome().is_some_and(is_holder)
+    }
+
+    /// Whether the list uses the exclusive lock without any fault, and leaves it free.
+    pub(crate) fn leaves_lock_free(&self) -> bool {
+        let is_plain = self.mode() == Mode::Exclusive && !self.has(|step| step.verb.is_fault());
+        is_plain && self.outcome().is_some_and(|model| model.is_idle())
+    }
+
+    /// The state after the list, or `None` if the list is not valid.
+    fn outcome(&self) -> Option<Model> {
         let (mut model, any) = (Model::default(), Lock::default());
         let is_valid = self.0.iter().all(|next| model.apply(*next, &any).is_ok());
-        let is_exclusive = self.mode() == Mode::Exclusive;
-        is_valid && is_exclusive && model.holds(A, Name::Lock) && model.waiter.is_none()
+        is_valid.then_some(model)
     }
 }

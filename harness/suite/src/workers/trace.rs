@@ -96,7 +96,7 @@ pub(crate) fn of_exchange(
 }
 
 /// Formats a duration, as in "250 ms" or "1.5 s".
-fn span(nanos: i64) -> String {
+pub(crate) fn span(nanos: i64) -> String {
     match nanos / 1_000_000 {
         ms @ ..1000 => format!("{ms} ms"),
         ms => format!("{:.1} s", ms as f64 / 1e3),

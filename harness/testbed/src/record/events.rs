@@ -38,7 +38,7 @@ pub fn operation(op: OpName) -> Option<F> {
         OpName::Read => F::Read,
         OpName::Write => F::Write,
         OpName::Add => F::Add,
-        OpName::Init | OpName::Ping | OpName::Close => return None,
+        OpName::Init | OpName::Begin | OpName::Ping | OpName::Close => return None,
     })
 }
 
@@ -74,7 +74,7 @@ pub fn invocation(worker: usize, process: u64, op: &Op, due: Option<i64>) -> Opt
             call.value = Item::to_history(Some(&x.element));
             &x.hold
         }
-        Op::Init(_) | Op::Ping | Op::Close => return None,
+        Op::Init(_) | Op::Begin(_) | Op::Ping | Op::Close => return None,
     };
     (call.owner, call.fence) = (Value::Str(hold.owner.clone()), number(hold.fence));
     Some(invoke(&hold.key, call))
@@ -353,6 +353,7 @@ mod tests {
             hold,
             value: Item::Int(4),
             prev: None,
+            name: None,
             stop_at: None,
         });
         assert_eq!(

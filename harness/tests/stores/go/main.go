@@ -1,8 +1,8 @@
 // A worker with a fenced store on Redis, which tests the store interface of the Go kit.
 //
-// Usage: worker correct|check-then-write [--with-lock]
+// Usage: worker correct|check-then-write|other-write [--with-lock]
 //
-// The store "correct" must pass, and "check-then-write" must fail. With --with-lock, the worker also has a correct
+// The store "correct" must pass, and the others must fail. With --with-lock, the worker also has a correct
 // lock, whose tokens reach the store. To build and run it from the root of the repository:
 //
 //	(cd harness/tests/stores/go && go build -o /tmp/go-store .)
@@ -76,6 +76,28 @@ func (s checkThenWriteStore) Write(held *fencepost.Held, value int64) error {
 	}
 	_, err = s.call("MSET", "fence:"+held.Key, held.Fence, "data:"+held.Key, value)
 	return err
+}
+
+// A twoWayStore has a correct write, and another one that checks and then writes. Its read relies on Begin.
+type twoWayStore struct {
+	scriptStore
+	begun map[string]uint64
+}
+
+func (s twoWayStore) Begin(held *fencepost.Held) error {
+	s.begun[held.Key] = held.Fence
+	return nil
+}
+
+func (s twoWayStore) Read(held *fencepost.Held) (int64, bool, error) {
+	if s.begun[held.Key] != held.Fence {
+		return 0, false, fencepost.NoEffect("the grant has not begun")
+	}
+	return s.scriptStore.Read(held)
+}
+
+func (s twoWayStore) WriteAs(_ string, held *fencepost.Held, value int64) error {
+	return checkThenWriteStore{s.scriptStore}.Write(held, value)
 }
 
 type redisLock struct{ redis }
@@ -167,6 +189,10 @@ func openCheckThenWrite(setup fencepost.Setup) (fencepost.Store, error) {
 	return checkThenWriteStore{scriptStore{redis{setup.StoreAddress(), setup.Timeout}}}, nil
 }
 
+func openTwoWay(setup fencepost.Setup) (fencepost.Store, error) {
+	return twoWayStore{scriptStore{redis{setup.StoreAddress(), setup.Timeout}}, map[string]uint64{}}, nil
+}
+
 func openLock(setup fencepost.Setup) (fencepost.Lock, error) {
 	return redisLock{redis{setup.Endpoints[0], setup.Timeout}}, nil
 }
@@ -175,6 +201,7 @@ func main() {
 	stores := map[string]fencepost.StoreSpec{
 		"correct":          {Name: "ScriptStore", Open: openCorrect},
 		"check-then-write": {Name: "CheckThenWriteStore", Open: openCheckThenWrite},
+		"other-write":      {Name: "TwoWayStore", Open: openTwoWay, OtherWrites: []string{"racy"}},
 	}
 	name, option, _ := strings.Cut(strings.Join(os.Args[1:], " "), " ")
 	store, isKnown := stores[name]
@@ -185,6 +212,6 @@ func main() {
 	case isKnown && option == "--with-lock":
 		fencepost.RunWithStore("RedisLock", openLock, store)
 	default:
-		log.Fatal("usage: worker correct|check-then-write [--with-lock]")
+		log.Fatal("usage: worker correct|check-then-write|other-write [--with-lock]")
 	}
 }

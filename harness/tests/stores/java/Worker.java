@@ -1,8 +1,8 @@
 // A worker with a fenced store on Redis, which tests the store interface of the Java kit.
 //
-// Usage: Worker correct|check-then-write [--with-lock]
+// Usage: Worker correct|check-then-write|other-write [--with-lock]
 //
-// The store "correct" must pass, and "check-then-write" must fail. With --with-lock, the worker also has a correct
+// The store "correct" must pass, and the others must fail. With --with-lock, the worker also has a correct
 // lock, whose tokens reach the store. To build and run it from the root of the repository:
 //
 //     javac -d /tmp/java-store workloads/kits/java/Fencepost.java harness/tests/stores/java/Worker.java
@@ -16,6 +16,7 @@ import java.io.InputStreamReader;
 import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.URI;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.UUID;
 
@@ -68,6 +69,35 @@ final class Worker {
                 throw new Fencepost.Rejected();
             }
             redis.call("MSET", "fence:" + held.key(), held.fence(), "data:" + held.key(), value);
+        }
+    }
+
+    /** Has a correct write, and another one that checks and then writes. Its read relies on begin. */
+    static final class TwoWayStore extends ScriptStore {
+        final CheckThenWriteStore racy;
+        final Map<String, Number> begun = new HashMap<>();
+
+        TwoWayStore(Fencepost.Setup setup) {
+            super(setup);
+            racy = new CheckThenWriteStore(setup);
+        }
+
+        @Override
+        public void begin(Fencepost.Held held) {
+            begun.put(held.key(), held.fence());
+        }
+
+        @Override
+        public Long read(Fencepost.Held held) throws Exception {
+            if (!held.fence().equals(begun.get(held.key()))) {
+                throw new Fencepost.NoEffect("the grant has not begun");
+            }
+            return super.read(held);
+        }
+
+        @Override
+        public void writeAs(String name, Fencepost.Held held, long value) throws Exception {
+            racy.write(held, value);
         }
     }
 
@@ -155,7 +185,8 @@ final class Worker {
     public static void main(String[] args) {
         var stores = Map.of(
                 "correct", new Fencepost.StoreSpec("ScriptStore", ScriptStore::new),
-                "check-then-write", new Fencepost.StoreSpec("CheckThenWriteStore", CheckThenWriteStore::new));
+                "check-then-write", new Fencepost.StoreSpec("CheckThenWriteStore", CheckThenWriteStore::new),
+                "other-write", new Fencepost.StoreSpec("TwoWayStore", TwoWayStore::new).withOtherWrites("racy"));
         var store = args.length == 0 ? null : stores.get(args[0]);
 
         if (store != null && args.length == 1) {
@@ -163,7 +194,7 @@ final class Worker {
         } else if (store != null && args.length == 2 && args[1].equals("--with-lock")) {
             Fencepost.run("RedisLock", RedisLock::new, store);
         } else {
-            System.err.println("usage: Worker correct|check-then-write [--with-lock]");
+            System.err.println("usage: Worker correct|check-then-write|other-write [--with-lock]");
             System.exit(2);
         }
     }

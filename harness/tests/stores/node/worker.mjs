@@ -1,8 +1,8 @@
 // A worker with a fenced store on Redis, which tests the store interface of the Node kit.
 //
-// Usage: worker.mjs correct|check-then-write [--with-lock]
+// Usage: worker.mjs correct|check-then-write|other-write [--with-lock]
 //
-// The store "correct" must pass, and "check-then-write" must fail. With --with-lock, the worker also has a correct
+// The store "correct" must pass, and the others must fail. With --with-lock, the worker also has a correct
 // lock, whose tokens reach the store. To run it from the root of the repository:
 //
 //   fencepost test --system redis -- node harness/tests/stores/node/worker.mjs correct
@@ -85,6 +85,22 @@ function openCheckThenWriteStore(setup) {
   };
 }
 
+// This store has a correct write, and another one that checks and then writes. Its read relies on `begin`.
+/** @param {Setup} setup @returns {Store & { racy: Store["write"] }} */
+function openTwoWayStore(setup) {
+  const { read, write } = openScriptStore(setup);
+  const begun = new Map();
+  return {
+    begin: ({ key, fence }) => void begun.set(key, fence),
+    read(held) {
+      if (begun.get(held.key) !== held.fence) throw new Error("the grant has not begun");
+      return read(held);
+    },
+    write,
+    racy: openCheckThenWriteStore(setup).write,
+  };
+}
+
 /** @param {Setup} setup @returns {Lock} */
 function openLock({ endpoints, timeout }) {
   const redis = redisClient(endpoints[0], timeout);
@@ -103,10 +119,11 @@ function openLock({ endpoints, timeout }) {
 const stores = new Map([
   ["correct", { name: "ScriptStore", open: openScriptStore }],
   ["check-then-write", { name: "CheckThenWriteStore", open: openCheckThenWriteStore }],
+  ["other-write", { name: "TwoWayStore", open: openTwoWayStore, otherWrites: ["racy"] }],
 ]);
 const [name, option] = process.argv.slice(2);
 if (!stores.has(name) || (option && option !== "--with-lock")) {
-  console.error("usage: worker.mjs correct|check-then-write [--with-lock]");
+  console.error("usage: worker.mjs correct|check-then-write|other-write [--with-lock]");
   process.exit(2);
 }
 run(option ? openLock : null, stores.get(name));

@@ -5,13 +5,14 @@ A name that starts with `Ok` is correct, and each of the others has one bug.
 
 import struct
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[4]
 sys.path += [str(REPOSITORY / "workloads/kits/python"), str(REPOSITORY / "scenarios/controls")]
 
 from client import Connection, Right
-from fencepost_worker import Rejected, Store, run
+from fencepost_worker import NoEffect, Rejected, Store, run
 
 # Lua rounds large numbers, so the script compares tokens as text of equal length.
 SCRIPT = """if (redis.call('GET', KEYS[1]) or '') > ARGV[1] then return 'stale' end
@@ -113,6 +114,59 @@ class FirstReadLowersFence(Ok):
         if self.call("GET", f"value:{held.key}") is None:
             self.call("SET", self.fence(held), self.token(held))
         return self.fenced(held)
+
+
+class DoubleToken(Ok):
+    def token(self, held):
+        return f"{float(held.fence):020.0f}"
+
+
+class LostResponseIsNoEffect(Ok):
+    def write(self, held, value):
+        try:
+            self.fenced(held, value)
+        except OSError as error:
+            raise NoEffect(str(error)) from error
+
+
+class SwallowsError(Ok):
+    def write(self, held, value):
+        with suppress(RuntimeError):
+            self.fenced(held, value)
+
+
+class UnchangedIsRejected(Ok):
+    def write(self, held, value):
+        if self.fenced(held) == str(value):
+            raise Rejected
+        self.fenced(held, value)
+
+
+class RacyOtherWrite(Ok):
+    other_writes = ("racy",)
+    racy = CheckThenWrite.write
+
+
+class OkOwnEpoch(Ok):
+    """It ignores the lock's tokens, and numbers its holders in the order in which they begin."""
+
+    def begin(self, held):
+        self.epochs = {**getattr(self, "epochs", {}), held.key: self.call("INCR", f"epoch:{held.key}")}
+
+    def token(self, held):
+        return f"{self.epochs[held.key]:020}"
+
+
+class OkFinalWrite(Ok):
+    """A write raises the fence above its own token."""
+
+    final_writes = ("write",)
+
+    def write(self, held, value):
+        script = """if (redis.call('GET', KEYS[1]) or '') > ARGV[1] then return 'stale' end
+            redis.call('MSET', KEYS[1], ARGV[1] .. '+', KEYS[2], ARGV[2])"""
+        if self.call("EVAL", script, 2, self.fence(held), f"value:{held.key}", self.token(held), value) == "stale":
+            raise Rejected
 
 
 run(Right if "--with-lock" in sys.argv else None, store=globals()[sys.argv[1]])

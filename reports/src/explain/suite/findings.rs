@@ -125,6 +125,19 @@ impl<'a> Finding<'a> {
             .find(|case| case.id == MANY_CALLS)
     }
 
+    fn phrase(&self, trigger: Trigger) -> &'static str {
+        match trigger {
+            Trigger::OrdinaryUse => "ordinary use",
+            Trigger::Fault if self.failure.without_lease => "a fault",
+            Trigger::Fault => "a fault within the lease",
+            Trigger::ExpiredLease if self.failure.without_lease => "a lost session",
+            Trigger::ExpiredLease => "an expired lease",
+            Trigger::ClockOrRestart => "a skewed clock or a restart",
+            Trigger::Misuse => "misuse",
+            Trigger::Operator => "an operator's action",
+        }
+    }
+
     /// The conditions that trigger the bug, with the most serious first.
     pub(crate) fn triggers(&self) -> Option<String> {
         if let Some(fault) = &self.failure.fault {
@@ -136,11 +149,11 @@ impl<'a> Finding<'a> {
 
         let cases = self.others.iter().chain([&self.case]);
         if let Some(leak) = self.leak() {
-            return Some(format!("{}.", phrase(leak.failure.as_ref()?.trigger?)));
+            return Some(format!("{}.", self.phrase(leak.failure.as_ref()?.trigger?)));
         }
         let triggers: BTreeSet<Trigger> =
             cases.filter_map(|c| c.failure.as_ref()?.trigger).collect();
-        let phrases: Vec<&str> = triggers.into_iter().map(phrase).collect();
+        let phrases: Vec<&str> = triggers.into_iter().map(|t| self.phrase(t)).collect();
         Some(match phrases.split_first()? {
             (only, []) => format!("{only}."),
             (first, others) => format!("{first}. Also: {}.", others.join("; ")),
@@ -158,7 +171,7 @@ impl<'a> Finding<'a> {
         for other in self.others.iter().copied().filter_map(Finding::of) {
             if let Some(trigger) = other.failure.trigger.filter(|t| shown.insert(*t)) {
                 let (id, description) = (&other.case.id, &other.case.description);
-                let text = format!("With {}, in {id}: {description}", phrase(trigger));
+                let text = format!("With {}, in {id}: {description}", self.phrase(trigger));
                 variants.push((text, other));
             } else if symptoms.insert(other.failure.key().kind) {
                 let mut text = format!(
@@ -270,17 +283,6 @@ impl<'a> Finding<'a> {
         let since = self.failure.since.unwrap_or(i64::MIN);
         let start = trace.partition_point(|line| line.time < since);
         Ok(excerpt(&trace[start..], self.failure))
-    }
-}
-
-fn phrase(trigger: Trigger) -> &'static str {
-    match trigger {
-        Trigger::OrdinaryUse => "ordinary use",
-        Trigger::Fault => "a fault within the lease",
-        Trigger::ExpiredLease => "an expired lease",
-        Trigger::ClockOrRestart => "a skewed clock or a restart",
-        Trigger::Misuse => "misuse",
-        Trigger::Operator => "an operator's action",
     }
 }
 
@@ -510,6 +512,18 @@ pub(crate) fn lists(results: &Results) -> Option<String> {
         "The test also tried {} in which clients acquire, renew, wait and release, each of up to {longest}.",
         of(lengths.len(), "different order")
     ))
+}
+
+/// How many paths the lock's operations took, and whether further ones may exist.
+pub(crate) fn paths(results: &Results) -> Option<String> {
+    let paths = results.paths.filter(|_| results.selection.is_empty())?;
+    let ending = if paths.has_run_dry {
+        "and the search ran until it found no further one"
+    } else {
+        "but the search ended early"
+    };
+    let seen = of(paths.seen, "different path");
+    Some(format!("The client's operations took {seen}, {ending}."))
 }
 
 /// The cases that a report lists one by one. There are too many generated lists for that.

@@ -91,7 +91,10 @@ fn coverage(results: &Results) -> Vec<String> {
     let of_app = findings::app_coverage(results).into_iter();
     let of_app = of_app.chain(limits::late_step_hint(results));
     lines.extend(of_app.flat_map(|sentence| wrap("", &sentence)));
-    lines.extend(findings::lists(results));
+    let of_search = findings::paths(results)
+        .into_iter()
+        .chain(findings::lists(results));
+    lines.extend(of_search.flat_map(|sentence| wrap("", &sentence)));
     for (note, ids) in findings::notes(results) {
         lines.extend(wrap("Note: ", &format!("{note} ({})", some_of(&ids))));
     }

@@ -7,8 +7,9 @@ pub(crate) mod trace;
 pub use fencepost_findings::{
     ALL_FAULTS, CLIENT_CRASH, CaseResult, CaseStatus, ClockStep, CrashPoint, Delay, EVIDENCE_FILE,
     Evidence, Failure, Frame, Gap, GapCause, GapKind, Hang, Key, Known, Link, MANY_CALLS, Noise,
-    Proof, ProofKind, RESULTS_FILE, Reached, Recorded, Repeats, Results, SERVICE, STALE_RESPONSE,
-    STORE, STRAY_REQUESTS, ServerSummary, Source, Step, Tally, Trigger, name_servers,
+    Paths, Proof, ProofKind, RESULTS_FILE, Reached, Recorded, Repeats, Results, SERVICE,
+    STALE_RESPONSE, STORE, STRAY_REQUESTS, ServerSummary, Source, Step, Tally, Trigger,
+    name_servers,
 };
 
 pub use self::trace::{CALLS, Effect, LineKind, TRACE_FILE, TraceLine, read_trace};

@@ -66,6 +66,7 @@ class Client:
             "acquire": self.acquire,
             "renew": self.renew,
             "release": self.release,
+            "begin": self.begin,
             "read": self.read,
             "write": self.write,
             "add": self.add,
@@ -81,7 +82,7 @@ class Client:
     def submit(self, r: Request) -> None:
         if r["op"] == "acquire":  # its cancellation may be the next line
             self.cancellations[r["id"]] = Cancellation()
-        (self.store_calls if r["op"] in ("read", "write", "add") else self.holder.executor).submit(self.answer, r)
+        (self.store_calls if r["op"] in ("begin", "read", "write", "add") else self.holder.executor).submit(self.answer, r)
 
     def cancel(self, id: int) -> None:
         cancellation = self.cancellations.get(id)
@@ -241,6 +242,9 @@ class Client:
         if self.is_open:
             settled(self.lock.close())
 
+    def begin(self, r: Request) -> None:
+        self.ask(r, "begin")
+
     def read(self, r: Request) -> Any:
         return {"value": self.ask(r, "read").get("value")}
 
@@ -275,5 +279,5 @@ class Client:
         if r.get("stop_at") and op != "read-set":
             self.stop(r["id"])
         if isinstance(self.store, OwnStore):
-            return self.store.ask(self.held(r), op, more.get("value"))
+            return self.store.ask(self.held(r), op, more.get("value"), r.get("name"))
         return self.store.ask(id=r["id"], op=op, key=r["key"], owner=r["owner"], fence=r.get("fence"), **more)

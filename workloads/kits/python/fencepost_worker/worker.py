@@ -20,7 +20,7 @@ from .lock import AsyncLock, Lock, Setup
 from .monitor import refresh
 from .settle import settled
 from .stack import stacks
-from .store import OwnStore, Store
+from .store import OwnStore, Store, declaration
 from .witness import Witness
 
 Request = dict[str, Any]
@@ -123,9 +123,9 @@ class Worker:
             points.append("throw")
         hello = {"protocol": 1, "name": name, "clients": 256, "points": points, "deadline": rules.deadline_check}
         if self.store is not None:
-            store = getattr(self.store, "name", self.store.__name__)
-            hello["store"] = {"name": store, "blind_writes": self.store.blind_writes, "without_lock": self.make is Lock}
-            hello["name"] = store if self.make is Lock else name
+            store = declaration(self.store)
+            hello["store"] = {**store, "without_lock": self.make is Lock}
+            hello["name"] = store["name"] if self.make is Lock else name
         return {"type": "ok", "value": {**hello, "promises": dict(self.make.promises)}}
 
     def client(self, r: Request, rules: Rules, number: int) -> Client:

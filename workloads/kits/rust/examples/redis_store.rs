@@ -1,8 +1,8 @@
 //! A Fencepost worker with a fenced store on Redis or Valkey.
 //!
-//! Usage: `redis_store correct|check-then-write [--with-lock]`
+//! Usage: `redis_store correct|check-then-write [--with-lock]` or `redis_store other-write`
 //!
-//! The store `correct` must pass, and `check-then-write` must fail. With `--with-lock`, the worker
+//! The store `correct` must pass, and the others must fail. With `--with-lock`, the worker
 //! also has a correct lock, whose tokens reach the store. To build and run it:
 //!
 //! ```text
@@ -10,6 +10,7 @@
 //! fencepost test --system redis -- target/debug/examples/redis_store correct
 //! ```
 
+use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
@@ -94,6 +95,46 @@ impl Store for CheckThenWriteStore {
         let (token, value) = (holder.fence.to_string(), value.to_string());
         redis.call(&["MSET", &fence_key, &token, &data_key, &value])?;
         Ok(())
+    }
+}
+
+/// Has a correct write, and another one that checks and then writes. Its read relies on `begin`.
+struct TwoWayStore {
+    racy: CheckThenWriteStore,
+    /// The token with which each key has begun.
+    begun: HashMap<String, u64>,
+}
+
+impl TwoWayStore {
+    fn open(setup: Setup) -> Result<TwoWayStore> {
+        Ok(TwoWayStore {
+            racy: CheckThenWriteStore::open(setup)?,
+            begun: HashMap::new(),
+        })
+    }
+}
+
+impl Store for TwoWayStore {
+    const OTHER_WRITES: &[&str] = &["racy"];
+
+    fn begin(&mut self, holder: &Holder) -> Result<()> {
+        self.begun.insert(holder.key.clone(), holder.fence);
+        Ok(())
+    }
+
+    fn read(&mut self, holder: &Holder) -> Result<Option<i64>> {
+        if self.begun.get(&holder.key) != Some(&holder.fence) {
+            return Err(NoEffect("the grant has not begun".into()).into());
+        }
+        self.racy.0.read(holder)
+    }
+
+    fn write(&mut self, holder: &Holder, value: i64) -> Result<()> {
+        self.racy.0.write(holder, value)
+    }
+
+    fn write_as(&mut self, _name: &str, holder: &Holder, value: i64) -> Result<()> {
+        self.racy.write(holder, value)
     }
 }
 
@@ -184,8 +225,9 @@ fn main() {
         "check-then-write --with-lock" => {
             run_with_store(RedisLock::open, CheckThenWriteStore::open)
         }
+        "other-write" => run_store(TwoWayStore::open),
         _ => {
-            eprintln!("usage: redis_store correct|check-then-write [--with-lock]");
+            eprintln!("usage: redis_store correct|check-then-write [--with-lock] | other-write");
             std::process::exit(2);
         }
     }

@@ -11,7 +11,7 @@ use tokio::runtime::{Handle, Runtime};
 
 use crate::grants::locked;
 use crate::lock::{Acquire, Held, Lock, NO_RENEWAL, NoLock, Result, Setup, no_effect};
-use crate::store::{Holder, Store, StoreSpec, short_name};
+use crate::store::{Holder, NO_OTHER_WRITES, Store, StoreSpec, short_name};
 use crate::thread::RUNTIME;
 use crate::worker::run_worker;
 
@@ -46,10 +46,20 @@ pub trait AsyncLock: Send + Sync + 'static {
 #[allow(async_fn_in_trait)] // Each future stays on the thread that made it.
 pub trait AsyncStore: Send + 'static {
     const BLIND_WRITES: bool = false;
+    const OTHER_WRITES: &[&str] = &[];
+    const FINAL_WRITES: &[&str] = &[];
+
+    async fn begin(&mut self, _holder: &Holder) -> Result<()> {
+        Ok(())
+    }
 
     async fn read(&mut self, holder: &Holder) -> Result<Option<i64>>;
 
     async fn write(&mut self, holder: &Holder, value: i64) -> Result<()>;
+
+    async fn write_as(&mut self, _name: &str, _holder: &Holder, _value: i64) -> Result<()> {
+        no_effect(NO_OTHER_WRITES)
+    }
 }
 
 struct Blocking<T>(T, Handle);
@@ -63,6 +73,16 @@ impl<T> Blocking<T> {
 
 impl<S: AsyncStore> Store for Blocking<S> {
     const BLIND_WRITES: bool = S::BLIND_WRITES;
+    const OTHER_WRITES: &[&str] = S::OTHER_WRITES;
+    const FINAL_WRITES: &[&str] = S::FINAL_WRITES;
+
+    fn begin(&mut self, holder: &Holder) -> Result<()> {
+        self.1.block_on(self.0.begin(holder))
+    }
+
+    fn write_as(&mut self, name: &str, holder: &Holder, value: i64) -> Result<()> {
+        self.1.block_on(self.0.write_as(name, holder, value))
+    }
 
     fn read(&mut self, holder: &Holder) -> Result<Option<i64>> {
         self.1.block_on(self.0.read(holder))

@@ -136,11 +136,14 @@ impl<L: Lock> Client<L> {
             }
             "release" => json!({"held": self.release(&*self.grant_of(request)?)?}),
             "read" => json!({"value": self.use_store(request, json!({"op": "read"}))?["value"]}),
+            "begin" => self.use_store(request, json!({"op": "begin"}))?,
             "write" => {
-                self.use_store(
-                    request,
-                    json!({"op": "write", "value": request["value"], "prev": request["prev"]}),
-                )?;
+                let mut write =
+                    json!({"op": "write", "value": request["value"], "prev": request["prev"]});
+                if let Some(name) = request.get("name") {
+                    write["name"] = name.clone();
+                }
+                self.use_store(request, write)?;
                 Value::Null
             }
             "add" => {

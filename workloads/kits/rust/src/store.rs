@@ -2,6 +2,7 @@
 //! that calls it.
 
 use std::any::Any;
+use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 
@@ -19,13 +20,34 @@ pub trait Store: Send + 'static {
     /// token.
     const BLIND_WRITES: bool = false;
 
+    /// The names of further ways to change the value, which [`Store::write_as`] implements. Each is
+    /// tried as the late write.
+    const OTHER_WRITES: &[&str] = &[];
+
+    /// The names of the writes that also end the hold, such as one that completes a job. They may
+    /// include `write`.
+    const FINAL_WRITES: &[&str] = &[];
+
+    /// Runs once for each grant, before its first read or write. A store that takes its own epoch
+    /// does that here.
+    fn begin(&mut self, _holder: &Holder) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns the value, or `None` if there is none yet. It fails with [`Rejected`] if the store
     /// refuses the holder.
     fn read(&mut self, holder: &Holder) -> Result<Option<i64>>;
 
     /// Succeeds if the write was accepted, and fails with [`Rejected`] if it was not.
     fn write(&mut self, holder: &Holder, value: i64) -> Result<()>;
+
+    /// Is like `write`, but uses one of the [`Store::OTHER_WRITES`].
+    fn write_as(&mut self, _name: &str, _holder: &Holder, _value: i64) -> Result<()> {
+        no_effect(NO_OTHER_WRITES)
+    }
 }
+
+pub(crate) const NO_OTHER_WRITES: &str = "a store with `OTHER_WRITES` needs the method `write_as`";
 
 /// The error to return if a store has refused the holder, and nothing was changed. It may also be
 /// the `source` of another error.
@@ -79,9 +101,9 @@ impl Holder {
     }
 }
 
-/// A [`Store`] as a trait object, which its associated constant rules out.
+/// A [`Store`] as a trait object, which its associated constants rule out.
 trait AnyStore: Send {
-    /// Performs a read or a write of the worker protocol.
+    /// Performs an operation of the worker protocol.
     fn perform(&mut self, holder: &Holder, operation: &Value) -> Result<Value>;
 }
 
@@ -89,7 +111,11 @@ impl<S: Store> AnyStore for S {
     fn perform(&mut self, holder: &Holder, operation: &Value) -> Result<Value> {
         match (operation["op"].as_str(), operation["value"].as_i64()) {
             (Some("read"), _) => Ok(json!({"value": self.read(holder)?})),
-            (Some("write"), Some(value)) => self.write(holder, value).map(|()| Value::Null),
+            (Some("begin"), _) => self.begin(holder).map(|()| Value::Null),
+            (Some("write"), Some(value)) => match operation["name"].as_str() {
+                Some(name) => self.write_as(name, holder, value).map(|()| Value::Null),
+                None => self.write(holder, value).map(|()| Value::Null),
+            },
             _ => no_effect("this store keeps only integers"),
         }
     }
@@ -101,7 +127,8 @@ type Open = dyn Fn(Setup) -> Result<Box<dyn AnyStore>> + Send;
 #[derive(Clone)]
 pub(crate) struct StoreSpec {
     pub name: &'static str,
-    pub blind_writes: bool,
+    /// The field `store` of the response to `init`, apart from `without_lock`.
+    pub declaration: Value,
     /// The mutex ensures that stores are created one at a time.
     open: Arc<Mutex<Open>>,
 }
@@ -111,7 +138,13 @@ impl StoreSpec {
         let open = move |setup| open(setup).map(|store| Box::new(store) as Box<dyn AnyStore>);
         StoreSpec {
             name: short_name::<S>(),
-            blind_writes: S::BLIND_WRITES,
+            declaration: json!({
+                "name": short_name::<S>(),
+                "blind_writes": S::BLIND_WRITES,
+                "begins": true,
+                "other_writes": S::OTHER_WRITES,
+                "final_writes": S::FINAL_WRITES,
+            }),
             open: Arc::new(Mutex::new(open)),
         }
     }
@@ -130,6 +163,8 @@ pub(crate) struct OwnStore {
     spec: StoreSpec,
     setup: Setup,
     store: Option<Box<dyn AnyStore>>,
+    /// The owner and the token for which each key has begun.
+    begun: HashMap<String, (String, u64)>,
 }
 
 impl OwnStore {
@@ -138,6 +173,7 @@ impl OwnStore {
             spec,
             setup,
             store: None,
+            begun: HashMap::new(),
         }
     }
 
@@ -152,7 +188,21 @@ impl OwnStore {
 
     pub(crate) fn send(&mut self, holder: &Holder, operation: &Value) -> Result<Value> {
         let store = self.store.as_mut().ok_or("the store is not open")?;
-        catch_panic(|| store.perform(holder, operation)).map_err(translate_rejection)
+        let mut perform = |operation: &Value| {
+            catch_panic(|| store.perform(holder, operation)).map_err(translate_rejection)
+        };
+
+        let grant = (holder.owner.clone(), holder.fence);
+        let only_begins = operation["op"] == "begin";
+        if only_begins || self.begun.get(&holder.key) != Some(&grant) {
+            perform(&json!({"op": "begin"}))?;
+            self.begun.insert(holder.key.clone(), grant);
+        }
+
+        if only_begins {
+            return Ok(Value::Null);
+        }
+        perform(operation)
     }
 }
 

@@ -54,7 +54,7 @@ pub fn run<L: Lock>(open: impl Fn(Setup) -> Result<L>) -> ! {
 }
 
 /// Runs a worker that has only a [`Store`], as [`run`] does for a lock. Fencepost chooses the
-/// tokens. `open` creates each client's store, at that client's first read or write.
+/// tokens. `open` creates each client's store, when that client first needs it.
 pub fn run_store<S: Store>(open: impl Fn(Setup) -> Result<S> + Send + 'static) -> ! {
     run_with_store(|_| Ok(NoLock), open)
 }
@@ -206,7 +206,8 @@ impl Worker {
 
         if let Some(store) = &self.store {
             let without_lock = TypeId::of::<L>() == TypeId::of::<NoLock>();
-            hello["store"] = json!({"name": store.name, "blind_writes": store.blind_writes, "without_lock": without_lock});
+            hello["store"] = store.declaration.clone();
+            hello["store"]["without_lock"] = without_lock.into();
             if without_lock {
                 hello["name"] = store.name.into();
             }

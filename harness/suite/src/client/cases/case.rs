@@ -8,7 +8,8 @@
 //! - A list of moves, each of which is one step of one client, such as `A.acquire+B.wait`.
 //! - Sequences, which are written by hand, such as `stale-release`.
 //! - An operation, such as `release`. It runs either without a fault, to record its requests, or
-//!   with disturbances, which are faults that hit one request each.
+//!   with disturbances, which are faults that hit one request each. It may follow a *history*,
+//!   which is a list that uses the lock and leaves it free.
 //!
 //! The actions that follow every case, called its ending, use the lock again.
 
@@ -47,16 +48,22 @@ pub(crate) struct Case {
     /// The client steps of a generated case, such as `A.acquire+B.wait`, which also form its name.
     pub(super) list: Option<List>,
     pub(super) sequences: Vec<&'static Sequence>,
+    /// The moves that have used the lock before the operation. If `None`, the lock is new.
+    pub(super) history: Option<List>,
     pub(super) operation: Option<Operation>,
     /// The requests to disturb. If empty, the operation runs undisturbed to record its requests. A
     /// second injection disturbs a request with which the client reacts to the first.
     pub injections: Vec<Injection>,
     /// If set, the case is listed but never run, for this reason.
     pub omission: Option<&'static str>,
+    /// Whether its list is generated only with `--thorough`.
+    pub(super) is_extra: bool,
+    /// Whether its list comes from the search of `--budget`.
+    pub is_searched: bool,
 }
 
 impl Case {
-    pub(super) fn of_operation(
+    pub(crate) fn of_operation(
         (mode, operation): (Mode, Operation),
         injections: Vec<Injection>,
     ) -> Case {
@@ -84,10 +91,39 @@ impl Case {
         }
     }
 
-    /// The moves that the case begins with, from its list or from its first sequence.
-    fn moves(&self) -> Option<List> {
+    /// The case that records the requests of `operation` after `history`.
+    pub(super) fn after_history(history: List, operation: Operation) -> Case {
+        Case {
+            history: Some(history),
+            operation: Some(operation),
+            ..Case::default()
+        }
+    }
+
+    /// This case with one lock object for all of A's acquires.
+    pub(super) fn with_kept_object(&self) -> Case {
+        Case {
+            keeps_object: true,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn has_history(&self) -> bool {
+        self.history.is_some()
+    }
+
+    /// The moves that the case begins with, from its list, its history or its first sequence.
+    pub(crate) fn moves(&self) -> Option<List> {
         let named = || self.sequences.first()?.list();
-        self.list.clone().or_else(named)
+        (self.list.as_ref().or(self.history.as_ref()).cloned()).or_else(named)
+    }
+
+    /// Whether the ending has A keep the lock again, to show that its renewals still work. After
+    /// plain moves, the cases of the operations and the ending's first hold show that already.
+    pub(crate) fn tests_later_renewals(&self) -> bool {
+        let moves = self.list.as_ref().or(self.history.as_ref());
+        !self.injections.is_empty()
+            || moves.is_none_or(|list| list.has(|step| step.verb.is_fault()))
     }
 
     /// The number of moves, if the case consists only of a generated list.
@@ -103,7 +139,11 @@ impl Case {
             !self.is_basic()
         } else if let Some(operation) = smaller.records() {
             // For example, `wait/1/interleave` contains `wait`.
-            self.operation() == Some(operation) && !self.injections.is_empty()
+            let has_same_start =
+                self.history == smaller.history && self.keeps_object == smaller.keeps_object;
+            self.operation() == Some(operation)
+                && (has_same_start || !smaller.has_history())
+                && self.id() != smaller.id()
         } else if smaller.keeps_object {
             // No case contains one that keeps its lock objects.
             false
@@ -114,7 +154,8 @@ impl Case {
             // A case contains each plain list that its own moves begin with.
             let begins_alike = (self.moves().zip(smaller.moves()))
                 .is_some_and(|(own, other)| own.0.starts_with(&other.0));
-            begins_alike && smaller.size() == 1 && self.id() != smaller.id()
+            let is_plain_list = smaller.size() == 1 && smaller.operation.is_none();
+            begins_alike && is_plain_list && self.id() != smaller.id()
         }
     }
 
@@ -152,6 +193,15 @@ impl Case {
         // The basic cases are always kept, because even the ending of a basic case has the other
         // two operations.
         smaller.retain(|case| case.is_basic() || self.contains(case));
+
+        // A bug that a disturbance shows on a new lock usually shows on a used one too.
+        if self.has_history() && !self.injections.is_empty() {
+            smaller.push(Case {
+                history: None,
+                keeps_object: false,
+                ..self.clone()
+            });
+        }
         smaller.iter().map(Case::id).collect()
     }
 
@@ -160,7 +210,7 @@ impl Case {
         let is_method = |(mode, operation): (Mode, Operation)| {
             mode == Mode::Exclusive && operation.name() == operation.method()
         };
-        self.records().is_some_and(is_method)
+        self.records().is_some_and(is_method) && !self.has_history()
     }
 
     /// The actions of the case in order, without the ending that all cases share.
@@ -193,6 +243,7 @@ impl Case {
         let Some(operation) = self.operation else {
             return actions;
         };
+        actions.extend(self.history_actions(lock));
         if self.injections.is_empty() {
             actions.extend(operation.undisturbed());
             return actions;
@@ -217,6 +268,11 @@ impl Case {
         actions
     }
 
+    /// The actions that use the lock before the operation.
+    pub(crate) fn history_actions(&self, lock: &Lock) -> Vec<Action> {
+        (self.history.as_ref()).map_or(Vec::new(), |history| history.actions(lock))
+    }
+
     /// The case's mode, or `None` if that is the default or is implied by its list or sequence.
     fn other_mode(&self) -> Option<Mode> {
         let of_sequence = self.sequences.first().map(|sequence| sequence.mode);
@@ -229,7 +285,7 @@ impl Case {
         let names: Vec<_> = self.sequences.iter().map(|s| s.name).collect();
         let mut parts = Vec::from_iter(self.other_mode().map(|mode| mode.to_string()));
         parts.extend(self.keeps_object.then(|| KEPT.into()));
-        parts.extend(self.list.as_ref().map(List::to_string));
+        parts.extend(self.list.iter().chain(&self.history).map(List::to_string));
         parts.extend((!names.is_empty()).then(|| names.join("+")));
         parts.extend(self.operation.map(|operation| operation.to_string()));
         for injection in &self.injections {
@@ -242,7 +298,7 @@ impl Case {
     /// Describes the case in a few English sentences.
     pub(crate) fn describe(&self) -> String {
         let descriptions = self.sequences.iter().map(|s| s.description.to_owned());
-        let of_list = self.list.iter().map(List::describe);
+        let of_list = self.list.iter().chain(&self.history).map(List::describe);
         let mut sentences: Vec<String> = of_list.chain(descriptions).collect();
         sentences.extend(match (self.operation, self.other_mode()) {
             (Some(operation), None) => Some(operation.describe().into()),
@@ -318,10 +374,8 @@ impl Case {
 
     /// Whether the case needs two clients in one worker process.
     pub(crate) fn has_second_caller(&self) -> bool {
-        let is_listed = self
-            .list
-            .as_ref()
-            .is_some_and(|l| l.has(|step| step.who == A2));
+        let mut lists = self.list.iter().chain(&self.history);
+        let is_listed = lists.any(|list| list.has(|step| step.who == A2));
         is_listed || self.needs().contains(&Need::TwoClients)
     }
 
@@ -339,7 +393,7 @@ impl Case {
     /// Whether this case runs only with `--thorough`.
     pub(super) fn is_thorough(&self) -> bool {
         self.size() > 1
-            || self.list_length() > Some(LENGTH)
+            || self.is_extra
             || self.sequences.iter().any(|sequence| sequence.is_thorough)
     }
 
@@ -364,6 +418,7 @@ impl Case {
             self.list_length(),
             !self.sequences.iter().any(is_about_quorum),
             (self.mode != Mode::Exclusive, self.keeps_object),
+            self.history.as_ref().map(|history| history.0.len()),
             order,
             // Blame an acquire last. A release comes first, because it needs the fewest actions.
             Reverse(self.operation.filter(|_| self.is_basic())),
@@ -395,9 +450,10 @@ impl Case {
         match (self.operation, self.size()) {
             // Combinations and long lists, which run only with `--thorough`, come last.
             (_, 2..) => 11,
-            _ if self.list_length() > Some(LENGTH) => 11,
+            _ if self.is_extra || self.is_searched => 11,
             // This case sleeps for about half of a test, and must not be the last to end.
             _ if self.lease() == Lease::Realistic => 1,
+            (Some(_), 0) if self.has_history() => 3,
             (Some(Acquire | Renew | Release), 0) if is_exclusive => 0,
             (Some(Acquire | Renew | Release), _) if is_exclusive && is_fruitful => {
                 if self.injections.iter().any(is_later_write) {
@@ -409,7 +465,7 @@ impl Case {
             // These take the longest, and their cases can start only after their recordings.
             (Some(Reclaim | Connect), _) => 3,
             _ if ends_process => 10,
-            _ if self.list_length() == Some(LENGTH) => 9,
+            _ if self.list_length() >= Some(LENGTH) => 9,
             _ if !is_exclusive => 8,
             (None, _) if is_fruitful => 3,
             (Some(_), 0) => 4,
@@ -419,23 +475,44 @@ impl Case {
         }
     }
 
+    /// What the case makes the client do, whatever the state of the lock. Cases with the same theme
+    /// run mostly the same code, so the later ones are less likely to find something.
+    pub(crate) fn theme(&self) -> String {
+        if let Some(Injection {
+            request,
+            disturbance,
+            ..
+        }) = self.injections.last()
+        {
+            return format!("{} {}", request.signature, disturbance.about().name);
+        }
+        match (self.sequences.last(), &self.list) {
+            (Some(sequence), _) => sequence.name.into(),
+            (None, Some(List(moves))) => {
+                let verbs = moves.iter().rev().take(2).map(|step| step.verb.name());
+                Vec::from_iter(verbs).join(" after ")
+            }
+            (None, None) => self.id(),
+        }
+    }
+
     /// Whether this is the case `id`, or must run to discover it. For example, `release` records
     /// the requests from which `release/1/drop-response` is made, and that case in turn reveals
     /// `release/1/drop-response/1/interleave`.
     pub(super) fn leads_to(&self, id: &str) -> bool {
         let own = self.id();
         let records_for_it = |(mode, recorded): (Mode, Operation)| {
-            // A name has the form `[MODE/]OPERATION/…`. Its cases need the requests of that
-            // operation, and those of the simpler operation that it is compared with (its
-            // baseline).
+            // A name has the form `[MODE/][kept/][HISTORY/]OPERATION/…`. Its cases need the
+            // requests of that operation, and those of the simpler operation that it is
+            // compared with (its baseline).
             let wanted_mode = id.split('/').next().and_then(Mode::of).unwrap_or_default();
-            let wanted = id.split('/').take(2).find_map(Operation::of);
+            let wanted = id.split('/').find_map(Operation::of);
             mode == wanted_mode
                 && wanted
                     .is_some_and(|wanted| wanted == recorded || wanted.baseline() == Some(recorded))
         };
         id == own
-            || (!self.injections.is_empty() && id.starts_with(&format!("{own}/")))
-            || self.records().is_some_and(records_for_it)
+            || (self.operation.is_some() && id.starts_with(&format!("{own}/")))
+            || (!self.has_history() && self.records().is_some_and(records_for_it))
     }
 }

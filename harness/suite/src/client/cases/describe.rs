@@ -8,7 +8,7 @@ use fencepost_history::Mode;
 use fencepost_proxy::StopAt;
 use fencepost_systems::system::Intervention;
 
-use crate::lock::{Action, Name, Passage, Race, Reach, Target, Trap};
+use crate::lock::{Action, Errors, Name, Passage, Race, Reach, Target, Trap};
 
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,6 +34,9 @@ impl fmt::Display for Target {
         }
         if self.terms.is_long {
             f.write_str(" with a long lease")?;
+        }
+        if self.terms.skips_release {
+            f.write_str(" without releasing the grant that it has lost")?;
         }
         Ok(())
     }
@@ -120,8 +123,10 @@ fn of_proxy(action: &Action) -> Option<String> {
         Action::Admit(Passage::Responses) => "A gets its responses, and its requests are held",
         Action::Deliver => "The proxy delivers what it held",
         Action::Discard => "The proxy discards what it held, and resets A's connections",
-        Action::ReplyWithError { is_lasting: false } => "The request gets an error reply",
-        Action::ReplyWithError { is_lasting: true } => "Every request gets an error reply",
+        Action::ReplyWithError(Errors::Once) => "The request gets an error reply",
+        Action::ReplyWithError(Errors::OfKind) => "Every request of its kind gets an error reply",
+        Action::ReplyWithError(Errors::OfWrites) => "Every write gets an error reply",
+        Action::ReplyWithError(Errors::OfAll) => "Every request gets an error reply",
         Action::Fail => "The request fails",
         Action::Cancel => "A's acquire is cancelled",
         Action::Disconnect(Reach::Nothing) => "A can reach no server",

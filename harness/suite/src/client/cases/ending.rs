@@ -9,12 +9,15 @@
 
 use fencepost_history::Mode;
 
+use super::case::Case;
 use crate::lock::Action::*;
 use crate::lock::Actor::{A, B, C, C2};
 use crate::lock::{Action, Lock, Name, Operation, Target};
 
-/// The ending of a case whose actions were `earlier`, and in which client A uses `mode`.
-pub(crate) fn actions(lock: &Lock, mode: Mode, earlier: &[Action]) -> Vec<Action> {
+/// The ending of `case`, whose own actions were `earlier`.
+pub(crate) fn actions(lock: &Lock, case: &Case, earlier: &[Action]) -> Vec<Action> {
+    let mode = case.mode;
+
     // Prefer C2 as the rival, because a client that has not taken part yet is in a clean state.
     let rival = match mode {
         _ if lock.clients == 1 => C,
@@ -42,7 +45,7 @@ pub(crate) fn actions(lock: &Lock, mode: Mode, earlier: &[Action]) -> Vec<Action
     // A acquires the lock again. If it renews, it keeps the lock for more than a lease, to show
     // that renewal still works. `Recover` first waits until no earlier fault can excuse a loss. A
     // lock that is a command skips this, because it has a new process for each hold.
-    if lock.renews && !lock.is_command {
+    if lock.renews && !lock.is_command && case.tests_later_renewals() {
         actions.extend([Recover, Release(rival, Name::Lock), Obtain(A), Keep]);
     } else {
         actions.extend([Release(rival, Name::Lock), Obtain(A), Probe]);
@@ -82,7 +85,7 @@ mod tests {
                 is_command,
                 ..Lock::default()
             };
-            let ending = actions(&lock, Mode::Exclusive, &[]);
+            let ending = actions(&lock, &Case::default(), &[]);
             ending.iter().filter(|action| **action == Keep).count()
         };
         assert_eq!((long_holds(false), long_holds(true)), (2, 1));

@@ -16,11 +16,13 @@ pub(crate) mod catalog;
 mod describe;
 mod disturbances;
 pub(crate) mod ending;
-mod generate;
+pub(crate) mod generate;
 mod opening;
+mod path;
 pub(crate) mod plan;
 mod polling;
 mod sequences;
 
 pub(crate) use self::case::Case;
+pub(crate) use self::path::Path;
 pub(crate) use self::sequences::Lease;

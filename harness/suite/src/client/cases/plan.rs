@@ -6,22 +6,30 @@
 //! disturbance. A sequence is a hand-written case. A list is a generated case, which is named after
 //! its client moves, such as `A.acquire+B.wait`.
 //!
+//! An acquire is also recorded after each *history*, which is a list that uses the lock and leaves
+//! it free. If it then takes a new [`Path`], its new requests get cases too, and the other
+//! operations are recorded after that history.
+//!
 //! This module also builds the combinations that `--thorough` adds, finds the cases that must run
 //! for a `--case` value, and corrects misspelt names.
 
 use fencepost_history::Mode;
-use fencepost_proxy::RequestId;
+use fencepost_proxy::{RequestId, looks_like_write};
 
 use super::case::{Case, Injection, KEPT};
 use super::disturbances::{self, Position};
 use super::generate::{self, LENGTH};
+use super::path::Path;
 use super::polling::without_polls;
 use super::sequences::{self, Sequence};
-use crate::lock::{Action, List, Lock, Need, Operation};
+use crate::lock::{Action, Actor, List, Lock, Move, Need, Operation, Verb};
 use crate::selection::{Selection, is_pattern, matches};
 
 /// The maximum number of occurrences of one command that are disturbed in one operation.
 const MOST_OCCURRENCES: usize = 8;
+
+/// The most moves in a history. A client whose path is still new after that is not followed.
+const LONGEST_HISTORY: usize = 7;
 
 const ONE_TIME: &str = "the client sends the request only once";
 const TOO_OFTEN: &str = "the request has been disturbed eight times in this operation";
@@ -52,6 +60,20 @@ fn may_reveal(case: &Case, id: &str, pattern: &str) -> bool {
 
     // Only the part of the pattern before its first wildcard is compared.
     let mut fixed = pattern.split(['*', '?', '[']).next().unwrap_or_default();
+    if case.has_history() {
+        // Its path decides whether the other operations after its history are recorded.
+        let start = &id[..id.rfind('/').map_or(0, |at| at + 1)];
+        return start.starts_with(fixed) || fixed.starts_with(start);
+    }
+    // The path after a history is compared with the path on a new lock.
+    let mut parts = fixed.split('/').filter(|part| *part != KEPT);
+    if parts
+        .next()
+        .is_some_and(|part| part.starts_with(['A', 'B']))
+    {
+        return case.mode == Mode::Exclusive;
+    }
+
     // Some cases of `release` also have a version with a kept lock object.
     if case.records() == Some((Mode::Exclusive, Operation::Release)) {
         fixed = fixed.strip_prefix(&format!("{KEPT}/")).unwrap_or(fixed);
@@ -97,10 +119,7 @@ pub(crate) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
 /// The sequences that run again with one lock object for all acquires.
 pub(crate) fn with_kept_objects() -> impl Iterator<Item = Case> {
     let repeated = sequences::all().filter(|sequence| sequence.with_kept_object);
-    repeated.map(|sequence| Case {
-        keeps_object: true,
-        ..Case::of_sequences(vec![sequence])
-    })
+    repeated.map(|sequence| Case::of_sequences(vec![sequence]).with_kept_object())
 }
 
 /// The version of `case` with one lock object, if it makes an ordinary release fail. The object
@@ -111,18 +130,78 @@ pub(crate) fn failed_release_with_kept_object(case: &Case) -> Option<Case> {
     };
     let is_release = case.operation() == Some((Mode::Exclusive, Operation::Release));
 
-    (is_release && case.injections.iter().any(loses_message)).then(|| Case {
-        keeps_object: true,
-        ..case.clone()
-    })
+    let fails = case.injections.iter().any(loses_message);
+    (is_release && fails && !case.has_history()).then(|| case.with_kept_object())
 }
 
-/// The generated cases, except the lists that already exist as named sequences.
+/// The generated cases, except those that the list of a named sequence already covers.
 pub(crate) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
-    let named: Vec<List> = sequences::all().filter_map(Sequence::list).collect();
+    let named = Vec::from_iter(sequences::all().filter_map(Sequence::list));
     let mut lists = generate::lists(lock, LENGTH + usize::from(is_thorough));
     lists.retain(|list| !named.contains(list));
-    lists.into_iter().map(Case::of_list).collect()
+    let mut cases = Vec::from_iter(lists.into_iter().map(|list| Case {
+        is_extra: list.0.len() > LENGTH,
+        ..Case::of_list(list)
+    }));
+
+    let mut sequels = generate::sequels(lock);
+    sequels.retain(|list| named.iter().all(|named| !named.0.starts_with(&list.0)));
+    let histories = generate::histories(lock).into_iter();
+    let recordings = histories.map(|history| Case::after_history(history, Operation::Acquire));
+
+    // What has happened to A may also have left its mark on a lock object, which A2 does not share.
+    for case in sequels.into_iter().map(Case::of_list).chain(recordings) {
+        let can_keep_object = lock.is_reusable && !case.has_second_caller();
+        let kept = can_keep_object.then(|| case.with_kept_object());
+        cases.push(case);
+        cases.extend(kept);
+    }
+    cases
+}
+
+/// The recordings that are worth making once `recording` has taken a new path.
+pub(crate) fn extensions(recording: &Case) -> Vec<Case> {
+    use Operation::{Acquire, AcquireHeld, Release, Renew, Wait};
+    let (Some(history), Some(Acquire)) = (&recording.history, recording.operation) else {
+        return Vec::new();
+    };
+
+    let of_operation = |operation| Case {
+        operation: Some(operation),
+        ..recording.clone()
+    };
+    let mut cases = Vec::from([AcquireHeld, Wait, Renew, Release].map(of_operation));
+
+    let cycle = [Verb::Acquire, Verb::Release].map(|verb| Move::plain(Actor::A, verb));
+    cases.extend((!is_search_limit(recording)).then(|| Case {
+        history: Some(history.then(&cycle)),
+        ..recording.clone()
+    }));
+    cases
+}
+
+/// Whether the history of `recording` is too long to be extended.
+pub(crate) fn is_search_limit(recording: &Case) -> bool {
+    (recording.history.as_ref()).is_some_and(|history| history.0.len() + 2 > LONGEST_HISTORY)
+}
+
+/// The case that `name` spells with a list and further parts, or that must run to discover it. Such
+/// a name has the form `kept/LIST` or `[kept/]HISTORY/OPERATION…`.
+pub(crate) fn spelt_by(name: &str, lock: &Lock) -> Option<Case> {
+    let rest = name.strip_prefix(&format!("{KEPT}/"));
+    let mut parts = rest.unwrap_or(name).split('/');
+    let list: List = parts.next()?.parse().ok()?;
+    list.validate(Some(lock)).ok()?;
+
+    let mut case = match parts.next().map(Operation::of) {
+        None => Case::of_list(list),
+        Some(Some(operation)) if list.leaves_lock_free() && !operation.is_special() => {
+            Case::after_history(list, operation)
+        }
+        Some(_) => return None,
+    };
+    case.keeps_object = rest.is_some();
+    Some(case)
 }
 
 /// Whether `id` names a case in which clients race, so that the order of events varies.
@@ -189,30 +268,35 @@ pub(crate) struct Disturbed {
     pub omitted: Vec<Case>,
 }
 
-/// One case for each disturbance of each of the `requests` of an operation. `baseline` holds the
-/// requests of [`Operation::baseline`], a simpler operation whose cases already cover the requests
-/// that both begin with.
-pub(crate) fn disturbed(
-    (mode, operation): (Mode, Operation),
-    requests: &[RequestId],
-    baseline: &[RequestId],
-) -> Disturbed {
-    let requests = &without_polls(operation, requests)[..];
+/// One case for each disturbance of each request in `path`, which `recording` has taken. The cases
+/// of the `known` paths already cover the requests with which those begin too.
+pub(crate) fn disturbed(recording: &Case, path: &Path, known: &[&Path]) -> Disturbed {
+    let Some((_, operation)) = recording.operation() else {
+        return Disturbed::default();
+    };
+    let requests = &without_polls(operation, &path.requests())[..];
+    let overlap = path.keeping(requests).overlap(known);
 
     // A request that a client sends only once in its life, such as `SCRIPT LOAD`, keeps its number.
     // It is ignored when the position of another request is determined.
     let regular = |request: &&RequestId| !request.is_one_time;
     let numbered = (1..).zip(requests).filter(|(_, request)| regular(request));
-    let numbers: Vec<usize> = numbered.clone().map(|(number, _)| number).collect();
+    let numbers: Vec<usize> = numbered.map(|(number, _)| number).collect();
 
-    // `covered` is the number of the last request up to which this operation equals its baseline,
-    // or 0 if they have no common start.
-    let shared = (numbered.zip(baseline.iter().filter(regular))).take_while(|((_, a), b)| a == b);
-    let covered = shared.last().map_or(0, |((number, _), _)| number);
+    let is_write = |request: &RequestId| regular(&request) && looks_like_write(&request.command);
 
     let mut cases = Disturbed::default();
     for injection in injections(requests) {
         let (number, disturbance) = (injection.number, injection.disturbance);
+        let covered = if disturbance.about().depends_on_data {
+            overlap.responses
+        } else {
+            overlap.requests
+        };
+        if recording.has_history() && number <= covered {
+            continue;
+        }
+
         // A kill after a read is a duplicate of the kill before that read. That does not hold if
         // the read is left to the baseline, which runs with the lock in another state. `previous`
         // is therefore `None` if the previous request is covered.
@@ -225,6 +309,7 @@ pub(crate) fn disturbed(
             earlier_can_get_error: (requests[..number - 1].iter().filter(regular))
                 .any(|earlier| earlier.has_error_reply),
             is_read: injection.request.is_read(),
+            is_first_write: requests.iter().position(is_write) == Some(number - 1),
             follows_read: previous.filter(regular).is_some_and(RequestId::is_read),
         };
         if !disturbance.applies(&position) {
@@ -232,7 +317,10 @@ pub(crate) fn disturbed(
         }
 
         let omission = omission(&injection);
-        let case = Case::of_operation((mode, operation), vec![injection]);
+        let case = Case {
+            injections: vec![injection],
+            ..recording.clone()
+        };
         if omission.is_some() {
             cases.omitted.push(Case { omission, ..case });
         } else if disturbance.is_duplicate(&position) {
@@ -248,6 +336,7 @@ pub(crate) fn disturbed(
 /// disturbs a renewal or a release, with a new lock object for each acquire.
 pub(crate) fn after_steps(case: &Case, lock: &Lock) -> Vec<Case> {
     if case.keeps_object
+        || case.has_history()
         || !matches!(case.operation(), Some((Mode::Exclusive, op)) if !op.acquires())
     {
         return Vec::new();
@@ -275,7 +364,7 @@ pub(crate) fn pairs(case: &Case, requests: &[RequestId]) -> Vec<Case> {
         (Some((mode, operation)), [first])
             if first.disturbance.about().allows_second_fault
                 && case.sequences.is_empty()
-                && case.list.is_none()
+                && case.moves().is_none()
                 && !case.keeps_object =>
         {
             injections(&without_polls(operation, requests))

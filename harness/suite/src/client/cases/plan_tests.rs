@@ -1,29 +1,32 @@
 use super::*;
 
-fn requests(commands: &[&str]) -> Vec<RequestId> {
-    let id = |(at, command): (usize, &&str)| RequestId {
-        command: (*command).into(),
-        signature: (*command).into(),
-        occurrence: commands[..=at].iter().filter(|c| *c == command).count(),
-        has_error_reply: false,
-        is_one_time: *command == "SCRIPT LOAD",
-    };
-    commands.iter().enumerate().map(id).collect()
+fn requests(commands: &[&str]) -> Path {
+    Path::of(commands)
+}
+
+fn recording(of: (Mode, Operation)) -> Case {
+    Case::of_operation(of, Vec::new())
 }
 
 fn ids(cases: &[Case]) -> Vec<String> {
     cases.iter().map(Case::id).collect()
 }
 
-fn applicable(of: (Mode, Operation), requests: &[RequestId], baseline: &[RequestId]) -> Vec<Case> {
-    let cases = disturbed(of, requests, baseline);
+fn applicable(of: (Mode, Operation), path: &Path, known: &[&Path]) -> Vec<Case> {
+    let cases = disturbed(&recording(of), path, known);
     [cases.distinct, cases.duplicates].concat()
 }
 
 #[test]
 fn a_case_that_leaves_the_same_state_as_another_is_a_duplicate() {
     let duplicates = |operation, commands: &[&str]| {
-        ids(&disturbed((Mode::Exclusive, operation), &requests(commands), &[]).duplicates).join(" ")
+        ids(&disturbed(
+            &recording((Mode::Exclusive, operation)),
+            &requests(commands),
+            &[],
+        )
+        .duplicates)
+        .join(" ")
     };
     assert_eq!(
         duplicates(Operation::Release, &["GET", "DEL"]),
@@ -44,7 +47,12 @@ fn a_case_that_leaves_the_same_state_as_another_is_a_duplicate() {
 #[test]
 fn the_request_that_acts_on_a_check_is_disturbed_before_the_check() {
     let release = requests(&["WATCH", "GET", "DEL", "UNWATCH"]);
-    let mut cases = disturbed((Mode::Exclusive, Operation::Release), &release, &[]).distinct;
+    let mut cases = disturbed(
+        &recording((Mode::Exclusive, Operation::Release)),
+        &release,
+        &[],
+    )
+    .distinct;
     cases.retain(|case| case.id().ends_with("/delay-past-lease"));
     cases.sort_by_key(|case| case.priority(case.ends_process(&Lock::default())));
     assert_eq!(cases[0].id(), "release/3/delay-past-lease");
@@ -66,11 +74,11 @@ fn every_request_gets_every_disturbance_that_differs_from_another() {
 #[test]
 fn requests_that_a_simpler_operation_covers_are_not_disturbed_again() {
     let (set, takeover) = (requests(&["SETNX"]), requests(&["SETNX", "GETSET"]));
-    assert!(applicable((Mode::Exclusive, Operation::Takeover), &set, &set).is_empty());
+    assert!(applicable((Mode::Exclusive, Operation::Takeover), &set, &[&set]).is_empty());
     let cases = ids(&applicable(
         (Mode::Exclusive, Operation::Takeover),
         &takeover,
-        &set,
+        &[&set],
     ));
     assert!(cases.iter().all(|id| id.starts_with("takeover/2/")));
     assert!(cases.contains(&"takeover/2/interleave".into()));
@@ -167,9 +175,18 @@ fn a_pattern_selects_plain_cases_and_the_recordings_that_reveal_them() {
 
 #[test]
 fn lasting_error_replies_begin_at_the_first_request_that_can_be_refused() {
-    let mut renewal = requests(&["BEGIN", "UPDATE", "SELECT", "COMMIT"]);
-    (renewal[1].has_error_reply, renewal[2].has_error_reply) = (true, true);
-    let mut cases = disturbed((Mode::Exclusive, Operation::Renew), &renewal, &[]);
+    let renewal = requests(&[
+        "BEGIN",
+        "UPDATE -> refusable",
+        "SELECT -> refusable",
+        "COMMIT",
+    ]);
+    let mut cases = disturbed(
+        &recording((Mode::Exclusive, Operation::Renew)),
+        &renewal,
+        &[],
+    );
+    cases.omitted.retain(|case| case.id().contains("error"));
     cases.distinct.retain(|case| case.id().contains("error"));
     assert_eq!(
         ids(&cases.distinct).join(" "),
@@ -202,4 +219,61 @@ fn an_action_is_found_in_every_case_that_has_its_sequence() {
     assert!(performs("shared/long-wait+work-throws", &Action::Throw));
     assert!(performs(&format!("{KEPT}/nested-acquire"), &Action::Nest));
     assert!(!performs("release/1/outage", &Action::Throw));
+}
+
+#[test]
+fn each_write_of_a_renewal_is_refused_while_its_reads_work() {
+    let renewal = requests(&["GET /lock -> refusable", "PUT /lock -> refusable"]);
+    let mut cases = ids(&applicable(
+        (Mode::Exclusive, Operation::Renew),
+        &renewal,
+        &[],
+    ));
+    cases.retain(|id| id.ends_with("-refused"));
+
+    assert_eq!(cases, ["renew/2/kind-refused", "renew/2/writes-refused"]);
+}
+
+fn after_release() -> Case {
+    spelt_by("A.acquire+A.release/acquire/2/interleave", &Lock::default()).expect("a valid name")
+}
+
+#[test]
+fn only_the_new_requests_after_a_history_get_cases() {
+    let new_lock = requests(&["SET -> nil", "INCR"]);
+    let cases =
+        |path: &[&str]| ids(&disturbed(&after_release(), &requests(path), &[&new_lock]).distinct);
+
+    assert!(cases(&["SET -> nil", "INCR -> 7"]).is_empty());
+    assert_eq!(
+        cases(&["SET -> \"released\"", "INCR"]),
+        ["A.acquire+A.release/acquire/2/interleave"]
+    );
+
+    let second_step = cases(&["SET -> \"released\"", "SET"]);
+    assert!(second_step.contains(&"A.acquire+A.release/acquire/2/kill-before".into()));
+    assert!(second_step.iter().all(|id| id.contains("/acquire/2/")));
+}
+
+#[test]
+fn search_after_new_paths_ends() {
+    let mut recording = after_release();
+    let mut rounds = 0;
+    while let Some(longer) = extensions(&recording)
+        .pop()
+        .filter(|case| case.history != recording.history)
+    {
+        (recording, rounds) = (longer, rounds + 1);
+    }
+
+    assert!(rounds > 0 && is_search_limit(&recording));
+}
+
+#[test]
+fn recording_after_a_history_is_no_basic_case() {
+    let plain = recording((Mode::Exclusive, Operation::Acquire));
+
+    assert!(!after_release().is_basic());
+    assert!(after_release().contains(&plain) && !plain.contains(&after_release()));
+    assert!(plain.leads_to("kept/A.acquire+A.release/acquire/2/interleave"));
 }

@@ -29,7 +29,7 @@ const SPENT_BY_WAIT: &str = "The worker counts a lease from the start of its wai
     grant that came after a long one. Call `ask.stamp()` just before the request that is granted.";
 
 /// Returns the actor's pending acquire of this lock, or starts a new one. A client first
-/// releases any grant of the lock that it has lost.
+/// releases any grant of the lock that it has lost, unless `terms` say otherwise.
 pub(super) async fn acquiring(
     case: &mut ClientCase,
     actor: Actor,
@@ -45,7 +45,7 @@ pub(super) async fn acquiring(
     }
 
     let is_stale = |grant: &Grant| !grant.is_held() && grant.owes_release();
-    while case.recorder.grants.get(actor, key).is_some_and(is_stale) {
+    while !terms.skips_release && case.recorder.grants.get(actor, key).is_some_and(is_stale) {
         let release = case.recorder.send(actor, key, Request::Release)?;
         calls::response(case, release).await?;
     }

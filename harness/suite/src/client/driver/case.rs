@@ -17,11 +17,12 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::{FaultKind, Mode};
 use fencepost_nemesis::{Handle, ProcId};
-use fencepost_proxy::{Proxy, RequestId, StopAt};
+use fencepost_proxy::{Proxy, StopAt};
 use fencepost_reports::suite::{Frame, Hang, TraceLine};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::client::cases::Path;
 use crate::lock::{Actor, Lock, Name, Operation, Trap};
 use crate::workers::proof::{Round, Stop};
 use crate::workers::recorder::{Call, Recorder};
@@ -108,8 +109,8 @@ pub(super) struct Running {
 /// What the case has seen besides its history.
 #[derive(Default)]
 pub(crate) struct Seen {
-    /// The requests that the operation under test made after its last disturbance.
-    pub requests: Vec<RequestId>,
+    /// The path that the operation under test took after its last disturbance.
+    pub path: Path,
     /// Whether the operation under test succeeded without any traffic through the proxy.
     pub was_silent: bool,
     /// The stack frames that sent the last disturbed request.

@@ -9,8 +9,8 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `case` | the state of a case, and how its actions wait |
 //! |---|---|
+//! | `case` | the state of a case, and how its actions wait |
 //! | `run` | passes each action to its function, and records the evidence |
 //! | `calls` | sends a call, and finds out whether it has returned or is blocked |
 //! | `acquires`, `nested`, `releases`, `writes` | acquire, wait, release and write |
@@ -19,7 +19,7 @@
 //! | `operation`, `trap`, `traffic` | the operation under test, and what the proxy does to its requests |
 //! | `faults` | kills, pauses, clocks and restarts |
 //! | `operator` | a hold that is ended from outside, and maintenance |
-//! | `races` | loops whose order is left to chance |
+//! | `races`, `last_response` | loops whose order is left to chance |
 //! | `call_site`, `hang` | the line of the client's code that sent a request, or is stuck |
 //! | `noise`, `trace`, `sender` | what is saved with the history |
 
@@ -31,6 +31,7 @@ mod case;
 pub(crate) mod cleanup;
 mod faults;
 mod hang;
+mod last_response;
 mod leases;
 mod nested;
 pub(crate) mod noise;

@@ -17,6 +17,7 @@ use fencepost_reports::suite::ProofKind;
 use super::calls::proved;
 use super::case::{ClientCase, Running};
 use super::{acquires, calls, leases, probes, releases, traffic, trap};
+use crate::client::cases::Path;
 use crate::lock::Actor::{A, B, C};
 use crate::lock::{Operation, SLACK, Target, Terms};
 use crate::workers::now;
@@ -145,13 +146,12 @@ pub(super) async fn reconnect(case: &mut ClientCase) -> Result<Proved, Stop> {
     Ok(already(format!("A has opened {accepted} connections")))
 }
 
-/// The distinct requests of the operation since its last disturbance.
-fn requests_so_far(case: &ClientCase) -> Vec<RequestId> {
-    case.running.as_ref().map_or(Vec::new(), |running| {
+/// The path of the operation since its last disturbance.
+fn path_so_far(case: &ClientCase) -> Path {
+    case.running.as_ref().map_or(Path::default(), |running| {
         let renews = running.operation == Operation::Renew;
-        case.proxy()
-            .capture()
-            .requests(running.first_exchange, renews)
+        let capture = case.proxy().capture();
+        Path::new(capture.answered_requests(running.first_exchange, renews))
     })
 }
 
@@ -217,7 +217,7 @@ pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
 
             let is_release = trap::running(case)?.operation == Operation::Release;
             if is_release && case.recorder.faults.is_empty() && outcome.is_error() {
-                case.seen.requests = requests_so_far(case);
+                case.seen.path = path_so_far(case);
                 // Only a longer lease can show whether the failed release freed the lock.
                 let why = format!("A {outcome} in an undisturbed release");
                 case.doubt(Round::LongerLease, why)?;
@@ -229,7 +229,7 @@ pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
         None => (finish_renewal(case).await?, true),
     };
 
-    case.seen.requests = requests_so_far(case);
+    case.seen.path = path_so_far(case);
     if has_succeeded && case.recorder.faults.is_empty() && case.lock.endpoints > 0 {
         complete_recording(case).await?;
     }
@@ -240,16 +240,16 @@ pub(super) async fn finish(case: &mut ClientCase) -> Result<Proved, Stop> {
 /// the operation sent no request.
 async fn complete_recording(case: &mut ClientCase) -> Result<(), Stop> {
     let operation = trap::running(case)?.operation;
-    if case.seen.requests.is_empty() {
+    if case.seen.path.is_empty() {
         case.seen.was_silent = !has_traffic(case).await?;
     }
 
     if operation == Operation::Release {
         await_silence(case).await?;
-        case.seen.requests = requests_so_far(case);
+        case.seen.path = path_so_far(case);
     }
 
-    if case.seen.requests.is_empty() {
+    if case.seen.path.is_empty() {
         let note = format!("`{operation}` sent no request, so none could be disturbed.");
         case.recorder.notes.push(note);
     }
@@ -342,7 +342,7 @@ async fn finish_renewal(case: &mut ClientCase) -> Result<Proved, Stop> {
 async fn await_own_renewal(case: &mut ClientCase) -> Result<(), Stop> {
     if case.recorder.faults.is_empty() {
         // The wait is a little longer than a lease, within which a renewal must come.
-        let has_begun = |case: &ClientCase| !case.holds(A) || !requests_so_far(case).is_empty();
+        let has_begun = |case: &ClientCase| !case.holds(A) || !path_so_far(case).is_empty();
         case.observe(now() + case.lock.leases(1.2), has_begun)
             .await?;
     }

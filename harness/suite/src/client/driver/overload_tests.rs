@@ -64,7 +64,10 @@ fn a_late_error_reply_to_a_librarys_own_renewal_needs_another_attempt() {
             // The fake worker does not renew, so its acquire stands for the renewal.
             case.running.as_mut().unwrap().operation = Operation::Renew;
             case.lock.facts.self_renewing = true;
-            let refuse = [Sleep(millis(delay)), ReplyWithError { is_lasting: false }];
+            let refuse = [
+                Sleep(millis(delay)),
+                ReplyWithError(crate::lock::Errors::Once),
+            ];
             let result = run::run(&mut case, &refuse).await;
             let is_doubt = matches!(result, Err(Stop::Doubt(Round::Quiet, _)));
             assert_eq!(is_doubt, is_doubted, "{result:?}");

@@ -14,6 +14,7 @@ use fencepost_proxy::StopAt;
 use fencepost_reports::suite::ProofKind;
 
 use super::case::ClientCase;
+use super::last_response::LastResponse;
 use super::{acquires, calls, cleanup, operation, releases};
 use crate::lock::Actor::{A, B, C};
 use crate::lock::{Actor, Operation, Race, Target, Terms};
@@ -47,12 +48,17 @@ const ALIGNING: Duration = Duration::from_millis(20);
 /// How long a client waits in a race at a handoff.
 const WAIT: Duration = Duration::from_millis(5);
 
+/// A first guess of how long a client takes to act on a response.
+const REACTION: Duration = Duration::from_micros(200);
+
 /// Searches for the offset between two events, in seconds, at which a race can go either way. A
 /// negative offset puts the second event first. The step doubles until the outcome first changes,
 /// and then halves at every change.
 struct Aim {
     offset: f64,
     step: f64,
+    /// The smallest step.
+    finest: f64,
     /// The largest step, and the largest offset in either direction.
     limit: f64,
     /// Whether the last step increased the offset, or `None` before the first step.
@@ -62,13 +68,14 @@ struct Aim {
 }
 
 impl Aim {
-    /// The smallest step, in seconds.
+    /// The smallest step, in seconds, unless the first offset is less than ten of them.
     const FINEST: f64 = 0.0001;
 
     fn new(offset: Duration, limit: Duration) -> Aim {
         Aim {
             offset: offset.as_secs_f64(),
             step: offset.as_secs_f64() / 2.0,
+            finest: Aim::FINEST.min(offset.as_secs_f64() / 10.0),
             limit: limit.as_secs_f64(),
             rising: None,
             has_turned: false,
@@ -78,7 +85,7 @@ impl Aim {
     /// Moves the offset by one step, which is forwards if `later` is true.
     fn adjust(&mut self, later: bool) {
         if self.rising.replace(later) == Some(!later) {
-            self.step = (self.step / 2.0).max(Aim::FINEST);
+            self.step = (self.step / 2.0).max(self.finest);
             self.has_turned = true;
         } else if !self.has_turned {
             self.step = (self.step * 2.0).min(self.limit);
@@ -166,21 +173,40 @@ pub(super) async fn race(case: &mut ClientCase, race: Race) -> Result<Proved, St
 /// true, and otherwise by its timeout. A timeout cannot be moved, so the release is timed to meet
 /// it. A cancellation is timed to meet the grant, which for a polling client comes at its next
 /// attempt.
+///
+/// The time from a release to the grant varies by more than the few steps that a client takes
+/// after its last response. Every other cancellation is therefore timed to meet that response.
 async fn race_at_handoff(
     case: &mut ClientCase,
     cancels: bool,
     score: &mut Score,
 ) -> Result<(), Stop> {
-    let key = case.name.clone();
-    let mut aim = Aim::new(WAIT, case.lock.lease / 3);
+    let mut at_release = Aim::new(WAIT, case.lock.lease / 3);
+    let mut at_response = Aim::new(REACTION, ALIGNING);
+    let mut last_response = LastResponse::default();
+    let aims = if cancels && case.lock.endpoints > 0 {
+        2
+    } else {
+        1
+    };
 
     while !score.is_over(HANDOFFS, 2 * RACING) {
-        if score.rounds >= AIMING_ROUNDS && score.is_one_sided() {
+        if score.rounds >= aims * AIMING_ROUNDS && score.is_one_sided() {
             break;
         }
+        if !case.holds(B) {
+            acquires::take(case, B, Target::LOCK).await?;
+        }
 
-        acquires::take(case, B, Target::LOCK).await?;
-        let (acquire, release) = if cancels {
+        let meets_response = score.rounds % aims == 1;
+        let aim = if meets_response {
+            &mut at_response
+        } else {
+            &mut at_release
+        };
+        let (acquire, release) = if meets_response {
+            last_response.cancel_at(case, aim.offset).await?
+        } else if cancels {
             cancel_at_release(case, aim.offset).await?
         } else {
             time_out_at_release(case, aim.offset).await?
@@ -192,10 +218,29 @@ async fn race_at_handoff(
         // win.
         let is_granted = case.recorder.calls.is_granted(acquire);
         aim.adjust(is_granted != cancels);
-        releases::release_fully(case, A, &key).await?;
+        if is_granted {
+            probe_and_release(case).await?;
+        }
         score.add(if is_granted { "A won" } else { "A lost" }.into());
     }
     Ok(())
+}
+
+/// Has B try for the lock that A was granted, and A release it. A does not wait for a slow refusal,
+/// because B would have got a free lock sooner.
+async fn probe_and_release(case: &mut ClientCase) -> Result<(), Stop> {
+    let key = case.name.clone();
+    let probe = acquires::acquiring(case, B, &key, Terms::USUAL, Duration::ZERO).await?;
+    let has_returned = |case: &ClientCase| case.recorder.calls.answer(probe).is_some();
+    case.observe(now() + ALIGNING + 2 * case.lock.latency, has_returned)
+        .await?;
+
+    // The history shows two holders only if A still claims the lock after B's grant.
+    if case.recorder.calls.is_granted(probe) {
+        calls::synchronise(case, A, now()).await?;
+    }
+    releases::release_fully(case, A, &key).await?;
+    calls::response(case, probe).await.map(drop)
 }
 
 /// Has rival B release `offset` seconds after A starts a short wait. Returns both calls.

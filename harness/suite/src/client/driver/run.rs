@@ -208,7 +208,7 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::Admit(passage) => traffic::admit(case, *passage).await,
         Action::Deliver => traffic::deliver(case).await,
         Action::Discard => traffic::discard(case).await,
-        Action::ReplyWithError { is_lasting } => traffic::refuse(case, *is_lasting).await,
+        Action::ReplyWithError(errors) => traffic::refuse(case, *errors).await,
         Action::Fail => traffic::fail(case).await,
         Action::Cancel => traffic::cancel(case).await,
         Action::Disconnect(reach) => traffic::disconnect(case, *reach).await,

@@ -13,7 +13,7 @@ use fencepost_workloads::protocol::Answer;
 
 use super::case::ClientCase;
 use super::run;
-use crate::client::cases::{ending, plan};
+use crate::client::cases::{Case, Path, ending, plan};
 use crate::lock::Action::*;
 use crate::lock::Actor::{A, B, C};
 use crate::lock::{Action, Lock, Name, Operation, Target, Trap};
@@ -66,8 +66,14 @@ pub(super) fn actions_of(case: &ClientCase, id: &str) -> Vec<Action> {
         has_error_reply: true,
         is_one_time: false,
     };
-    let requests: Vec<RequestId> = commands.iter().map(request).collect();
-    let cases = plan::disturbed((Mode::Exclusive, operation), &requests, &[]);
+    let path = Path::new(
+        commands
+            .iter()
+            .map(|command| (request(command), None))
+            .collect(),
+    );
+    let recording = Case::of_operation((Mode::Exclusive, operation), Vec::new());
+    let cases = plan::disturbed(&recording, &path, &[]);
     let mut cases = cases.distinct.iter().chain(&cases.duplicates);
     let found = cases.find(|other| other.id() == id).unwrap();
     [found.actions(&case.lock), vec![Probe]].concat()
@@ -464,7 +470,7 @@ fn every_action_of_a_whole_case_gets_its_evidence() {
         with_case(Default::default(), async |mut case| {
             let actions = actions_of(&case, id);
             run::run(&mut case, &actions).await.unwrap();
-            let ending = ending::actions(&case.lock, Mode::Exclusive, &actions);
+            let ending = ending::actions(&case.lock, &Case::default(), &actions);
             run::run_ending(&mut case, &ending).await;
             assert_eq!(case.recorder.evidence.first_gap(), None, "{id}");
             assert_eq!(case.recorder.evidence.tally().faults, 1, "{id}");

@@ -7,7 +7,8 @@
 use std::collections::HashMap;
 
 use fencepost_history::body::{Action, Body, Claim, FaultStatus, worker_named};
-use fencepost_history::{Event, Process, Refusal, names};
+use fencepost_history::stamp::millis;
+use fencepost_history::{Event, F, Process, Refusal, names};
 use fencepost_proxy::{Exchange, Purpose, Scope};
 use fencepost_reports::suite::{Effect, LineKind, TraceLine};
 use fencepost_testbed::worker::source;
@@ -15,7 +16,7 @@ use fencepost_testbed::worker::source;
 use super::case::ClientCase;
 use super::sender::name_second_clients;
 use crate::lock::{Actor, Operation};
-use crate::workers::trace::{lock, of_exchange, result};
+use crate::workers::trace::{lock, of_exchange, result, span};
 
 /// The maximum number of requests per process in a trace. The history is never truncated.
 const MAX_REQUESTS: usize = 5000;
@@ -40,6 +41,7 @@ pub(crate) fn lines(case: &ClientCase) -> Vec<TraceLine> {
     );
 
     lines.extend(stale_claims(events));
+    lines.extend(shortened_leases(events));
     lines.extend(case.seen.extra_lines.iter().cloned());
 
     // Add the requests of every process, including those that A had before a restart.
@@ -254,6 +256,42 @@ fn stale_claims(events: &[Event]) -> Vec<TraceLine> {
                 }));
             }
             _ => {}
+        }
+    }
+    lines
+}
+
+/// A line for each hold with a long lease whose lock is granted again, for a shorter one, before
+/// that lease has ended. The requests alone do not show how much time has passed.
+fn shortened_leases(events: &[Event]) -> Vec<TraceLine> {
+    let mut lines = Vec::new();
+    // For each lock, the client, the time and the lease of its last grant, until that is released.
+    let mut holds: HashMap<&_, (Actor, i64, i64)> = HashMap::new();
+
+    for event in events {
+        let Process::Client(process) = event.process else {
+            continue;
+        };
+        let actor = Actor::of_process(process);
+        if F::Release.is(&event.f) {
+            holds.retain(|key, (holder, ..)| (*key, *holder) != (&event.key, actor));
+        }
+        let Body::Granted(granted) = Body::decode(event) else {
+            continue;
+        };
+
+        let lease = millis(granted.ttl_ms.flatten().unwrap_or_default() as u64);
+        if let Some((holder, since, own)) = holds.insert(&event.key, (actor, event.time, lease))
+            && (lease + 1..own).contains(&(event.time - since))
+        {
+            let (used, own) = (span(event.time - since), span(own));
+            let text = format!("has held the lock for only {used} of its lease of {own}");
+            lines.push(TraceLine::new(
+                event.time - 1,
+                holder.to_string(),
+                LineKind::Event,
+                text,
+            ));
         }
     }
     lines

@@ -19,7 +19,7 @@ use super::case::{ClientCase, Held};
 use super::noise::NOTABLE_DELAYS_PER_LEASE;
 use super::{call_site, calls, faults, leases, releases, trap};
 use crate::lock::Actor::{A, B};
-use crate::lock::{Operation, Passage, Reach, SLACK, Trap};
+use crate::lock::{Errors, Operation, Passage, Reach, SLACK, Trap};
 use crate::workers::now;
 use crate::workers::proof::{Proved, Round, Stop};
 
@@ -371,15 +371,21 @@ pub(super) fn holds_release_past_lease(case: &ClientCase) -> bool {
     case.lock.facts.lease && is_release && case.traffic.held.is_some_and(is_long)
 }
 
-/// Gives the held request an error reply. With `is_lasting`, every later request gets one too.
-pub(super) async fn refuse(case: &mut ClientCase, is_lasting: bool) -> Result<Proved, Stop> {
+/// Gives the held request an error reply, and those later ones that `errors` includes.
+pub(super) async fn refuse(case: &mut ClientCase, errors: Errors) -> Result<Proved, Stop> {
     let exchange = held_request(case)?.exchange;
-    if is_lasting {
-        case.traffic.held = None;
-        case.proxy().refuse(Refused::All);
-    } else {
+    let refused = match errors {
+        Errors::Once => Refused::One(exchange),
+        Errors::OfKind => Refused::Alike(exchange),
+        Errors::OfWrites => Refused::Writes,
+        Errors::OfAll => Refused::All,
+    };
+    if errors == Errors::Once {
         require_time_to_retry(case)?;
-        end_proxy_fault(case, |proxy| proxy.refuse(Refused::One(exchange)));
+        end_proxy_fault(case, |proxy| proxy.refuse(refused));
+    } else {
+        case.traffic.held = None;
+        case.proxy().refuse(refused);
     }
 
     let forwarded = |case: &ClientCase| captured(case, exchange).forwarded;
@@ -416,7 +422,7 @@ pub(super) async fn fail(case: &mut ClientCase) -> Result<Proved, Stop> {
     case.recorder.confirm_fault(case.traffic.fault, evidence)?;
 
     let Proved(_, text) = if has_reply {
-        refuse(case, false).await?
+        refuse(case, Errors::Once).await?
     } else {
         discard(case).await?
     };

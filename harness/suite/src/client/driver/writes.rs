@@ -16,6 +16,7 @@ fn start_write(case: &mut ClientCase, actor: Actor, is_slow: bool) -> Result<Cal
     let request = Request::Write {
         value: Item::str(&actor.to_string()),
         prev: None,
+        name: None,
         is_slow,
     };
     case.recorder.send(actor, &case.name, request)

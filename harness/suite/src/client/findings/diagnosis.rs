@@ -14,13 +14,15 @@ use std::path::Path;
 
 use fencepost_checker::checks;
 use fencepost_checker::verdict::{CheckResult, GrantRecord, Role, Symptom, VerdictFile};
+use fencepost_findings::Kind;
+use fencepost_findings::advice::Lacking;
 use fencepost_findings::incident::timer_hint;
 use fencepost_history::{EventType, F, Mode, Reader, RunFile};
 use fencepost_reports::suite::{
     CaseResult, Failure, LineKind, MANY_CALLS, TraceLine, Trigger, read_trace,
 };
 
-use super::past::Past;
+use super::past::{ERRORS, Past};
 use super::precautions::Precautions;
 use super::{foreign_write, free_lock};
 use crate::client::cases::plan;
@@ -73,6 +75,11 @@ pub(super) struct Diagnosis {
     pub has_foreign_renewal: bool,
     /// Whether the blamed call passed its owner check with the next holder's token.
     pub shares_token: bool,
+    /// Whether the server applied writes of the client under test to the lock of a dead rival.
+    pub extends_dead_holder: bool,
+    /// Whether the failure is a grant to the client under test for which it sent no request.
+    pub is_silent_grant: bool,
+    pub lacking: Lacking,
     /// What the client already does right, and must therefore not be suggested as a fix.
     pub precautions: Precautions,
 }
@@ -85,6 +92,17 @@ impl Diagnosis {
         let mut trace = read_trace(dir).unwrap_or_default();
         trace.retain(|line| line.time <= failure.time);
         self.precautions = Precautions::of(&trace, past);
+        self.is_silent_grant = foreign_write::is_silent_grant(&trace, past, failure.time);
+
+        // Only a live client can keep the lock of a dead one from expiring.
+        if failure.kind() == Kind::StaysTaken
+            && let Some(write) = foreign_write::to_dead_holder(&trace, past)
+        {
+            let command = write.text.split(' ').next().unwrap_or_default();
+            failure.method = Operation::Renew.method().into();
+            failure.explanation += &format!("; meanwhile A, which did not hold it, sent {command}");
+            self.extends_dead_holder = true;
+        }
 
         // A release that the server rejected has freed nobody's lock, so it loses the blame.
         if foreign_write::is_release_rejected(&trace, past) {
@@ -152,6 +170,10 @@ pub(super) fn diagnose(
         counts_from_response: failure.holder_was_killed
             && grant.is_some_and(|grant| past.lasts_only_from_response(grant, time)),
         is_self_renewing: run.system.self_renewing,
+        lacking: Lacking {
+            tokens: !run.system.fence,
+            lease: !run.system.lease,
+        },
         was_cut_off: case.id.ends_with("/kill-before"),
         uses_quorum: past.uses_quorum,
         failure,
@@ -277,6 +299,7 @@ fn classify(failure: &mut Failure, run: &RunFile, past: &Past, grants: &[GrantRe
     if has_expired && !past.was_cut_short(failure.time) {
         failure.trigger = Some(Trigger::ExpiredLease);
     }
+    failure.without_lease = !run.system.lease;
     failure.is_semaphore = run.mode == Mode::Semaphore;
 
     // If a library renews a semaphore's permits by itself, any of them may be the one that the
@@ -377,7 +400,12 @@ fn refine(
         _ => {}
     }
 
-    if let Some(hint) = timer_hint(&result.details) {
+    // After an error, the client may have reported a renewal that the server never made.
+    let follows_error = past
+        .faults
+        .iter()
+        .any(|(name, _)| ERRORS.contains(&&**name));
+    if let Some(hint) = timer_hint(&result.details).filter(|_| !follows_error) {
         failure.explanation += &format!(". {}", hint.trim_end_matches('.'));
     }
 

@@ -11,7 +11,7 @@ use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, Evidence, Failure, read
 
 use super::diagnosis::diagnose;
 use super::past::Past;
-use super::{fixes, stale_response, stray_requests, waste};
+use super::{fixes, idle_limit, stale_response, stray_requests, waste};
 use crate::client::cases::plan::is_race;
 use crate::engine::excuses;
 use crate::engine::ledger::{Attempt, Violation};
@@ -35,6 +35,7 @@ pub(crate) fn examine(checked: Checked<'_>) -> Attempt {
 
     if violations.is_empty() {
         notes.extend(waste::note(dir, &outcome.id));
+        notes.extend(idle_limit::note(dir, &outcome.id));
     }
     verdict::conclude(outcome, evidence, violations, notes)
 }
@@ -114,6 +115,8 @@ fn waiver_note(checked: &Checked<'_>) -> Option<&'static str> {
         }
         // The case then does not apply, and its reason explains why.
         Waiver::GuessedKeys => return None,
+        // Only the cases of a store have it.
+        Waiver::FailedRequest => return None,
     })
 }
 

@@ -81,6 +81,14 @@ const FIXES: &[Fix] = &[
         ..ATOMIC_RENEWAL
     },
     Fix {
+        advice: advice::STOP_OLD_RENEWALS,
+        fits: |d| d.extends_dead_holder,
+    },
+    Fix {
+        advice: advice::ASK_THE_SERVER,
+        fits: |d| d.is_silent_grant && d.shows(Kind::TwoHolders) && d.follows(&["pause", "outage"]),
+    },
+    Fix {
         advice: advice::KEEP_SESSION,
         fits: |d| d.shows(Kind::TwoHolders) && d.follows(&[names::AGED_CLIENT]),
     },
@@ -281,9 +289,12 @@ const FIXES: &[Fix] = &[
     },
 ];
 
-/// The first fix that fits `diagnosis`, if any.
+/// The first fix that fits `diagnosis` and its lock, if any.
 pub(super) fn choose(diagnosis: &Diagnosis) -> Option<Advice> {
-    let fix = FIXES.iter().find(|fix| (fix.fits)(diagnosis))?;
+    let mut suitable = FIXES
+        .iter()
+        .filter(|fix| fix.advice.suits(diagnosis.lacking));
+    let fix = suitable.find(|fix| (fix.fits)(diagnosis))?;
     Some(fix.advice)
 }
 

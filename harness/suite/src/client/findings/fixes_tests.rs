@@ -50,6 +50,8 @@ fn a_fix_needs_its_symptom_its_operation_and_its_fault() {
 /// Each row has a fix, the facts of a case that gets it, and one further fact that rules it out.
 const ROWS: &str = "
 atomic-renewal | granted renew stale-renewal | renews-atomically
+stop-old-renewals | taken renew extends-dead-holder | no-lease
+ask-the-server | granted silent-grant fault=pause | fault=kill
 keep-session | granted fault=aged-client | fault=pause
 promise-ends-with-connection | granted killed | counts-from-response
 refuse-or-count-nesting | granted nested | fault=kill
@@ -61,6 +63,7 @@ wait-until-timeout | early-timeout | lost
 keep-longer-lease | granted cut-short | release
 keep-counter | token-order fault=next-day | fault=restart
 token-with-grant | token-order fault=interleave | fault=restart
+token-with-grant | token-order fault=interleave | no-tokens
 server-clock | granted wall-clock | fault=pause
 majority-of-all | granted quorum fault=minority | no-quorum
 error-is-one-vote | taken quorum fault=majority | no-quorum
@@ -70,6 +73,7 @@ atomic-release | granted release stale-release | shares-token
 count-from-request | granted fault=delay-response | stale-renewal
 count-from-request | claimed fault=delay-response | self-renewing
 own-deadline | claimed fault=outage | counts-from-response
+own-deadline | claimed fault=outage | no-lease
 renew-every-hold | lost renew later-hold silent | not-silent
 retry-renewal | lost renew fault=error-reply | retries
 error-is-no-renewal | granted renew fault=error-reply | quorum
@@ -118,6 +122,10 @@ fn add_fact(d: &mut Diagnosis, fact: &str) {
         "refusal" => d.follows_refusal = true,
         "nested" => d.has_nested_acquire = true,
         "thrown" => d.has_thrown = true,
+        "extends-dead-holder" => d.extends_dead_holder = true,
+        "silent-grant" => d.is_silent_grant = true,
+        "no-lease" => d.lacking.lease = true,
+        "no-tokens" => d.lacking.tokens = true,
         "error" => d.has_error = true,
         "renews-atomically" => d.precautions.renews_atomically = true,
         "releases" => d.precautions.releases = true,

@@ -88,6 +88,32 @@ pub(super) fn renewal<'a>(trace: &'a [TraceLine], past: &Past) -> Option<&'a Tra
     (first.time < released || writes.any(|write| write.text != first.text)).then_some(first)
 }
 
+/// Finds a write to the lock that the server applied after its holder B was killed, and that A
+/// sent outside any call.
+pub(super) fn to_dead_holder<'a>(trace: &'a [TraceLine], past: &Past) -> Option<&'a TraceLine> {
+    let (_, killed) = past.faults.last().filter(|(name, _)| name == "kill")?;
+    let is_grant = |call: &&Call| call.is(F::Acquire, EventType::Ok);
+    let grant = past.calls.iter().rfind(is_grant)?;
+    if grant.actor != Actor::B || !past.dead.contains(&Actor::B.worker()) {
+        return None;
+    }
+
+    let key = grant.key.as_deref()?;
+    requests_of_a(trace).find(|line| {
+        let is_in_call = past.calls_of_a().any(|call| call.is_open_at(line.time));
+        line.time > *killed && !is_in_call && line.text.contains(key) && has_response(line, APPLIED)
+    })
+}
+
+/// Whether the call that ended at `time` granted A the lock without any request, although the trace
+/// shows other requests of A.
+pub(super) fn is_silent_grant(trace: &[TraceLine], past: &Past, time: i64) -> bool {
+    let call = past.call_ending_at(time);
+    let grant = call.filter(|call| call.actor == Actor::A && call.is(F::Acquire, EventType::Ok));
+    grant.is_some_and(|grant| requests_in(trace, grant).is_empty())
+        && requests_of_a(trace).next().is_some()
+}
+
 /// Whether client A has sent requests since it began its last release, and the server rejected all
 /// of them.
 pub(super) fn is_release_rejected(trace: &[TraceLine], past: &Past) -> bool {

@@ -23,6 +23,8 @@ pub(super) const ERRORS: &[&str] = &[
     "drop-response",
     "error-reply",
     "error-replies",
+    "kind-refused",
+    "writes-refused",
     "outage",
     "no-response",
     "silent-request",

@@ -16,15 +16,15 @@ use std::sync::atomic::Ordering;
 
 use fencepost_history::body::Phase;
 use fencepost_history::{Baseline, Mode};
-use fencepost_proxy::RequestId;
 use fencepost_reports::suite::CaseResult;
 use fencepost_testbed::record::events;
 use tokio_util::sync::CancellationToken;
 
 use super::context::Context;
+use super::recordings::Recording;
 use super::seating::{self, Demand};
 use super::settings;
-use crate::client::cases::{Case, ending};
+use crate::client::cases::{Case, Path, ending};
 use crate::client::driver::{ClientCase, noise, run, trace};
 use crate::engine::folder;
 use crate::engine::folder::Folder;
@@ -67,8 +67,8 @@ impl Round {
 /// What the schedule learns from an attempt, besides its entry in the ledger.
 #[derive(Clone, Default)]
 pub(super) struct Observed {
-    /// The requests that the client under test made after the last disturbance.
-    pub requests: Vec<RequestId>,
+    /// The path that the client under test took after the last disturbance.
+    pub path: Path,
     /// Whether every action before the case's ending provably took place.
     pub reached: bool,
     /// Whether a safety violation had occurred by the first probe of the case's ending.
@@ -193,7 +193,7 @@ async fn run_on(
         run::abort(&mut driver);
     }
 
-    observed.requests = std::mem::take(&mut driver.seen.requests);
+    observed.path = std::mem::take(&mut driver.seen.path);
     observed.was_silent = driver.seen.was_silent;
 
     // A retry skips a round that could not settle what this attempt saw. For example, if only a
@@ -245,7 +245,7 @@ async fn end(
         Err(Stop::Missing(_) | Stop::Doubt(..)) => !run::has_hung_call(driver),
         Err(_) => false,
     };
-    let ending = ending::actions(&driver.lock, case.mode, actions);
+    let ending = ending::actions(&driver.lock, case, actions);
     let (first_probe, rest) = ending.split_at(1);
     if has_ending {
         run::run_ending(driver, first_probe).await;
@@ -256,8 +256,9 @@ async fn end(
     let is_violated =
         tokio::task::block_in_place(|| folder.is_violated(&driver.recorder.snapshot()));
     let is_recorded = has_recorded(played) && !is_violated;
-    if let Some(operation) = case.records().filter(|_| is_recorded) {
-        let _ = cx.recorded.send((operation, driver.seen.requests.clone()));
+    if is_recorded && case.records().is_some() {
+        let (id, path) = (case.id(), driver.seen.path.clone());
+        let _ = cx.recorded.send(Recording { id, path });
     }
 
     if has_ending && !is_violated {
@@ -316,9 +317,9 @@ async fn play(
     if let Some((Mode::Exclusive, operation)) = case.records()
         && has_recorded(&played)
         && !operation.follows_crash()
-        && driver.seen.requests.len() > 1
+        && driver.seen.path.len() > 1
     {
-        mark_one_time_requests(driver, operation).await?;
+        mark_one_time_requests(driver, case, operation).await?;
     }
     played
 }
@@ -329,21 +330,20 @@ fn has_recorded(played: &Result<(), Stop>) -> bool {
     matches!(played, Ok(()) | Err(Stop::Doubt(..)))
 }
 
-/// Runs the operation again on a new lock, and marks the requests that do not recur. Such a
-/// request, for example one that loads a script, cannot be disturbed reliably.
-async fn mark_one_time_requests(driver: &mut ClientCase, operation: Operation) -> Result<(), Stop> {
-    let mut requests = std::mem::take(&mut driver.seen.requests);
+/// Runs the operation again on a new lock, and marks the requests that do not recur.
+async fn mark_one_time_requests(
+    driver: &mut ClientCase,
+    case: &Case,
+    operation: Operation,
+) -> Result<(), Stop> {
+    let mut path = std::mem::take(&mut driver.seen.path);
     let mut actions = vec![Action::Probe, Action::ReleaseAll, Action::Rename];
+    actions.extend(case.history_actions(&driver.lock));
     actions.extend(operation.undisturbed());
     let repeated = run::run(driver, &actions).await;
-    let again = &driver.seen.requests;
-    // If no request recurred, the repetition shows nothing, and no request is marked.
-    if requests.iter().any(|request| again.contains(request)) {
-        for request in &mut requests {
-            request.is_one_time = !again.contains(request);
-        }
-    }
-    driver.seen.requests = requests;
+
+    path.mark_one_time_requests(&driver.seen.path);
+    driver.seen.path = path;
     repeated
 }
 
@@ -352,6 +352,7 @@ pub(super) fn planned(cx: &Context, case: &Case) -> CaseResult {
     let id = case.id();
     let mut result = CaseResult::new(&id, case.describe(), case.method());
     result.list_length = case.list_length();
+    result.is_searched = case.is_searched;
     result.mode = Some(case.mode).filter(|mode| *mode != Mode::Exclusive);
     result.repeat = cx.options.command(&[id]);
     result.request = case.injections.last().map(|i| i.request.command.clone());

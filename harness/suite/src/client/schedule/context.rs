@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::time::Instant;
 
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
@@ -12,6 +13,7 @@ use super::pool::Pool;
 use super::recordings::Recording;
 use super::rivals::Rivals;
 use super::spare::SpareServers;
+use crate::client::cases::Case;
 use crate::lock::Lock;
 use crate::options::Options;
 use crate::workers::Cluster;
@@ -27,8 +29,12 @@ pub(crate) struct Context {
     pub slow_rivals: Rivals,
     /// The idle processes of A, the client under test.
     pub victims: Pool,
+    /// The idle processes of A that keep their lock objects.
+    pub keeping_victims: Pool,
     /// A second set of servers, for a case that would disturb the others.
     pub spare: SpareServers,
+    /// When the survey ended, from which `--budget` counts.
+    pub began: Instant,
     /// The test's output folder.
     pub dir: PathBuf,
     /// How many attempts have started. The count gives each attempt a lock name of its own.
@@ -59,6 +65,8 @@ impl Context {
             rivals,
             slow_rivals: Rivals::new(dir.join("logs")),
             victims: Pool::default(),
+            keeping_victims: Pool::default(),
+            began: Instant::now(),
             spare,
             dir: dir.into(),
             started: AtomicUsize::default(),
@@ -66,6 +74,21 @@ impl Context {
             stop: CancellationToken::new(),
             recorded,
         }
+    }
+
+    /// The idle processes of A that can serve `case`.
+    pub(super) fn victims_for(&self, case: &Case) -> &Pool {
+        if case.keeps_object {
+            &self.keeping_victims
+        } else {
+            &self.victims
+        }
+    }
+
+    /// Ends the idle processes of A.
+    pub(super) fn end_victims(&self) {
+        self.victims.clear();
+        self.keeping_victims.clear();
     }
 
     /// Stops reusing the current rival processes, so that the next case starts new ones.

@@ -17,6 +17,7 @@ mod recordings;
 mod reproduce;
 pub(crate) mod rivals;
 mod scheduled;
+mod search;
 mod seating;
 mod session;
 mod settings;

@@ -6,9 +6,10 @@
 
 use fencepost_reports::suite::CaseResult;
 
+use super::recordings::Recording;
 use super::scheduled::Scheduled;
 use super::subject::{Client, ClientQueue, waiting};
-use crate::client::cases::Case;
+use crate::client::cases::{Case, Path};
 use crate::engine::ledger::{Next, Setting, is_proof};
 use crate::engine::queue::{Entry, Turn};
 
@@ -69,7 +70,7 @@ pub(super) async fn run(client: &mut Client, queue: &mut ClientQueue) -> bool {
         if let Some(turns) = due(client, queue) {
             if turns.len() > 1 {
                 cx.retire_rivals().await;
-                cx.victims.clear();
+                cx.end_victims();
             }
             for turn in turns {
                 queue.run_one(client, turn).await;
@@ -80,13 +81,19 @@ pub(super) async fn run(client: &mut Client, queue: &mut ClientQueue) -> bool {
         // An operation whose case left no recording gets an empty one, because the cases of
         // another operation may be waiting for it. After that, only waiting cases are left, such
         // as those that would disturb all others.
-        let unrecorded = (queue.entries.iter())
-            .filter(|entry| entry.result.iter().any(|result| result.folder.is_some()))
-            .filter_map(|entry| entry.case.case.records())
-            .find(|operation| client.recorded.requests(*operation).is_none());
+        let is_over = |position: usize| {
+            let mut result = queue.entries[position].result.iter();
+            queue.is_finished(position) || result.any(|result| result.folder.is_some())
+        };
+        let unrecorded = (0..queue.entries.len())
+            .filter(|position| queue.entries[*position].case.case.records().is_some())
+            .filter(|position| is_over(*position))
+            .map(|position| queue.entries[position].case.case.id())
+            .find(|id| client.recorded.awaits(id));
         let next = client.most_urgent(queue).or_else(|| waiting(queue).next());
-        if let Some(operation) = unrecorded {
-            client.record(queue, (operation, Vec::new()));
+        if let Some(id) = unrecorded {
+            let path = Path::default();
+            client.record(queue, Recording { id, path });
         } else if let Some(turn) = next {
             queue.run_one(client, turn).await;
         } else {

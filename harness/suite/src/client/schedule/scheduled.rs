@@ -66,6 +66,22 @@ impl Scheduled {
         }
     }
 
+    /// Lets the case wait for those of rarer themes, if `earlier` cases have had its own. That does
+    /// not apply to the most urgent cases, and the least urgent ones still come last.
+    pub(super) fn postpone(&mut self, earlier: usize) {
+        const ORDINARY: std::ops::RangeInclusive<u8> = 4..=10;
+        const MOST_TURNS: usize = 2;
+
+        let turns = if ORDINARY.contains(&self.priority) {
+            earlier.min(MOST_TURNS)
+        } else if self.priority > *ORDINARY.end() {
+            MOST_TURNS
+        } else {
+            0
+        };
+        self.priority += (turns * ORDINARY.len()) as u8;
+    }
+
     /// The observations of the first failed attempt, or of the last attempt if none failed.
     pub(super) fn observed(&self) -> &Observed {
         self.at_violation.as_ref().unwrap_or(&self.latest)

@@ -44,7 +44,7 @@ const KEEP_OBJECTS: &str = "keep_objects";
 pub(super) struct Cast {
     victim: Victim,
     rivals: Seats,
-    /// Whether A's process was started with the usual lease and parameters.
+    /// Whether A's process was started with the usual lease.
     has_usual_init: bool,
     /// Whether the rivals are those of `Context::rivals`, and not those for a longer lease or for
     /// spare servers.
@@ -70,7 +70,7 @@ impl Cast {
         cx.rivals.vacate(self.rivals);
         if self.has_usual_init && !case.ends_process(&cx.lock) {
             self.victim.served.push(case.clone());
-            cx.victims.put(self.victim);
+            cx.victims_for(case).put(self.victim);
         }
     }
 }
@@ -136,9 +136,13 @@ pub(super) async fn open(
     }
 
     // Seat A in an idle process if that is allowed, and otherwise in a new one.
-    let has_usual_init = spec_of_a.ttl == cx.lock.ttl && !case.keeps_object;
+    let has_usual_init = spec_of_a.ttl == cx.lock.ttl;
     let may_reuse = has_usual_init && demand == Demand::Any;
-    let idle_victim = if may_reuse { cx.victims.take() } else { None };
+    let idle_victim = if may_reuse {
+        cx.victims_for(case).take()
+    } else {
+        None
+    };
     let victim = match idle_victim {
         Some(victim) => {
             driver.victim.activity = victim.activity.clone();
@@ -155,7 +159,7 @@ pub(super) async fn open(
     // A case that needs its own servers but runs on the shared ones ends the idle processes. They
     // would carry what a restart does to them into later cases.
     if demand != Demand::SpareServers && case.needs().contains(&Need::OwnServers) {
-        cx.victims.clear();
+        cx.end_victims();
     }
     driver.victim.spec = Some(spec_of_a);
 
@@ -174,8 +178,8 @@ pub(super) async fn open(
 }
 
 /// Starts the rivals that cannot share a process with other cases. B needs its own for an unusual
-/// lease or for a contention race, and D needs one because it is killed. `ttl_of_b` is the lease
-/// that the `init` of B's process must have.
+/// lease or for a contention race, and a rival that is killed needs one too. `ttl_of_b` is the
+/// lease that the `init` of B's process must have.
 async fn start_rivals(
     cluster: &Cluster,
     driver: &mut ClientCase,
@@ -190,9 +194,9 @@ async fn start_rivals(
     let is_aligned = actions.contains(&Action::Race(Race::Contention)) && driver.lock.endpoints > 0;
     for (actor, ttl, needs_process) in [
         (B, ttl_of_b, ttl_of_b != usual || is_aligned),
-        (D, usual, actions.contains(&Action::Kill(D))),
+        (D, usual, false),
     ] {
-        if needs_process {
+        if needs_process || actions.contains(&Action::Kill(actor)) {
             let log = dir.join(format!("logs/worker-{}.log", actor.worker()));
             start(cluster, driver, actor, ttl, &log).await?;
         }

@@ -86,7 +86,13 @@ pub(crate) async fn test_lock(
     results.skipped_larger = queue.has_skipped;
     results.operations = client.recorded.operations();
     (results.cases).splice(..0, reproduce::results(&client, &queue));
-    conclude(results, &ledger, cx, ended)
+    conclude(results, &ledger, cx, ended)?;
+
+    let is_whole = !results.interrupted && !results.stopped_early && !results.skipped_larger;
+    results.paths = client
+        .recorded
+        .paths(is_whole && cx.options.cases.0.is_empty());
+    Ok(())
 }
 
 /// Learns the lock's features for a test that runs no client case. The attempt is the survey, if

@@ -6,12 +6,16 @@
 //!   cases that disturb those requests, such as `release/2/delay-past-lease`.
 //! - A *basic* case is a plain `acquire`, `renew` or `release`. Every other case contains them.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use fencepost_checker::checks;
 use fencepost_history::Mode;
 use fencepost_reports::suite::{CLIENT_CRASH, CaseResult, CaseStatus};
+use rand::SeedableRng;
+use rand::seq::SliceRandom;
+use rand_chacha::ChaCha8Rng;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::attempt::{self, Order, Starting};
@@ -19,9 +23,10 @@ use super::context::Context;
 use super::diagnose;
 use super::recordings::{Recording, Recordings};
 use super::scheduled::Scheduled;
+use super::search::Search;
 use crate::client::cases::{Case, plan};
 use crate::engine::capacity::{Capacity, MIN_JOBS};
-use crate::engine::case::{Job, Running, as_task};
+use crate::engine::case::{Case as _, Job, Running, as_task};
 use crate::engine::ledger::Setting;
 use crate::engine::queue::{Queue, Subject, Turn};
 use crate::lock::{List, Need};
@@ -36,6 +41,11 @@ pub(super) struct Client {
     recordings: UnboundedReceiver<Recording>,
     /// The recordings that have been received.
     pub recorded: Recordings,
+    /// The names of all cases that have been added.
+    added: HashSet<String>,
+    /// How many cases with each [theme](Case::theme) have been queued.
+    themes: HashMap<String, usize>,
+    search: Option<Search>,
     /// Whether a case has a failure that no known finding accepts.
     has_new_failure: bool,
     /// An undisturbed operation hangs or ends its worker, so every other case would do the same.
@@ -50,6 +60,21 @@ impl Subject<'static> for Client {
     fn choose(&mut self, queue: &mut ClientQueue) -> Option<Turn> {
         while let Ok(recording) = self.recordings.try_recv() {
             self.record(queue, recording);
+        }
+
+        // The cases that must be alone wait until the search has ended.
+        let is_alone = |turn| {
+            queue
+                .case(turn)
+                .round
+                .is_alone(&queue.case(turn).case, &self.cx)
+        };
+        if !self.has_new_failure
+            && waiting(queue).all(is_alone)
+            && let Some(search) = &mut self.search
+        {
+            let random = search.next(&self.cx.lock);
+            self.add(queue, Vec::from_iter(random));
         }
         self.most_urgent(queue).filter(|_| self.has_room(queue))
     }
@@ -124,18 +149,20 @@ impl Subject<'static> for Client {
             self.has_new_failure = true;
             queue.has_skipped |= case.records().is_some();
             queue.skip_larger_than(position);
-        } else if let Some(operation) = case.records()
-            && observed.reached
-            && result.known.is_some()
-        {
+            if let Some(search) = &mut self.search {
+                let shorter = search.shrink(&case, &self.cx.lock);
+                self.add(queue, shorter);
+            }
+        } else if case.records().is_some() && observed.reached && result.known.is_some() {
             // An accepted bug must not hide what the disturbances of this operation would show.
-            self.record(queue, (operation, observed.requests.clone()));
+            let (id, path) = (case.id(), observed.path.clone());
+            self.record(queue, Recording { id, path });
         }
 
         // In a thorough test, a case's first pass adds those that follow its disturbance with a
         // second one.
         if result.status == CaseStatus::Passed && !has_passed_before && self.is_thorough() {
-            self.add(queue, plan::pairs(&case, &observed.requests));
+            self.add(queue, plan::pairs(&case, &observed.path.requests()));
         }
         self.announce(queue);
     }
@@ -152,7 +179,11 @@ impl Client {
         capacity: Capacity,
         recordings: UnboundedReceiver<Recording>,
     ) -> Client {
+        let end = cx.options.budget.map(|budget| cx.began + budget);
         Client {
+            search: end.map(|end| Search::new(cx.options.seed, end)),
+            added: HashSet::new(),
+            themes: HashMap::new(),
             cx,
             capacity,
             recordings,
@@ -165,7 +196,7 @@ impl Client {
 
     /// Queues the cases that need no recording. `own_lists` are the lists of client steps that the
     /// user has written in `--case`, such as `A.acquire+B.wait`.
-    pub(super) fn add_first_cases(&self, queue: &mut ClientQueue, own_lists: Vec<List>) {
+    pub(super) fn add_first_cases(&mut self, queue: &mut ClientQueue, own_lists: Vec<List>) {
         let (lock, options) = (&self.cx.lock, &self.cx.options);
         let mut modes = Mode::ALL.to_vec();
         modes.retain(|mode| lock.lacks(Need::Mode(*mode)).is_none());
@@ -176,22 +207,19 @@ impl Client {
         if lock.is_reusable || options.cases.has_name() {
             cases.extend(plan::with_kept_objects());
         }
-        for own in own_lists.into_iter().map(Case::of_list) {
-            if cases.iter().all(|case| case.id() != own.id()) {
-                cases.push(own);
-            }
-        }
+        cases.extend(own_lists.into_iter().map(Case::of_list));
+        cases.extend((options.cases.0.iter()).filter_map(|name| plan::spelt_by(name, lock)));
         self.add(queue, cases);
     }
 
     /// Adds the cases that disturb the requests in `recording`.
     pub(super) fn record(&mut self, queue: &mut ClientQueue, recording: Recording) {
         let (lock, options) = (&self.cx.lock, &self.cx.options);
-        let cases = self.recorded.add(recording, lock, options);
+        let mut cases = self.recorded.add(recording, lock, options);
         if self.is_thorough() {
             let combined = (cases.iter().filter(|case| case.omission.is_none()))
                 .flat_map(|case| plan::after_steps(case, lock));
-            self.add(queue, combined.collect());
+            cases.extend(Vec::from_iter(combined));
         }
         self.add(queue, cases);
     }
@@ -202,11 +230,15 @@ impl Client {
         self.cx.options.thorough || self.cx.options.cases.has_name()
     }
 
-    /// Adds the cases that the selection needs and that contain no failed case.
-    fn add(&self, queue: &mut ClientQueue, cases: Vec<Case>) {
-        let (lock, options) = (&self.cx.lock, &self.cx.options);
-        for case in cases.into_iter().filter(|case| options.cases.needs(case)) {
-            let mut result = attempt::planned(&self.cx, &case);
+    /// Adds the new cases that the selection needs and that contain no failed case.
+    fn add(&mut self, queue: &mut ClientQueue, mut cases: Vec<Case>) {
+        let cx = self.cx.clone();
+        let (lock, options) = (&cx.lock, &cx.options);
+        cases.retain(|case| options.cases.needs(case) && self.added.insert(case.id()));
+
+        let mut queued = Vec::new();
+        for case in cases {
+            let mut result = attempt::planned(&cx, &case);
             let scheduled = Scheduled::new(case, lock, options.cases.has(&result.id));
             if queue.is_superseded(&scheduled) {
                 continue;
@@ -224,8 +256,28 @@ impl Client {
                 let entry = queue.list(scheduled, Some(result));
                 queue.hurry(entry, Setting::Alone);
             } else {
-                queue.add(scheduled);
+                if !can_wait {
+                    self.recorded.expect(&scheduled.case);
+                }
+                queued.push(scheduled);
             }
+        }
+        self.enqueue(queue, queued);
+    }
+
+    /// Queues cases so that a test which is cut off has covered the most themes. A seed other than
+    /// 0 changes the order of those that are equally urgent.
+    fn enqueue(&mut self, queue: &mut ClientQueue, mut cases: Vec<Scheduled>) {
+        if self.cx.options.seed != 0 {
+            cases.shuffle(&mut ChaCha8Rng::seed_from_u64(self.cx.options.seed));
+        }
+        cases.sort_by_key(Scheduled::priority);
+
+        for mut scheduled in cases {
+            let earlier = self.themes.entry(scheduled.case.theme()).or_default();
+            scheduled.postpone(*earlier);
+            *earlier += 1;
+            queue.add(scheduled);
         }
     }
 

@@ -209,6 +209,7 @@ impl Clients {
         self.send_when_idle(held, || Request::Write {
             prev: self.values.lock().insert(held.key.clone(), value.clone()),
             value: value.clone(),
+            name: None,
             is_slow: false,
         })
         .await;
@@ -220,6 +221,7 @@ impl Clients {
         let request = Request::Write {
             value: slow_value(held.actor),
             prev: self.values.lock().get(&held.key).cloned(),
+            name: None,
             is_slow: true,
         };
         let _ = self.recorder().send(held.actor, &held.key, request);

@@ -7,6 +7,8 @@ use fencepost_proxy::RequestId;
 use fencepost_reports::suite::STORE;
 use fencepost_workloads::protocol::Tokens;
 
+use super::write::WriteKind;
+
 words! {
     /// An operation on the store, together with the state that it starts from.
     #[derive(PartialOrd, Ord)]
@@ -97,6 +99,26 @@ words! {
     }
 }
 
+words! {
+    /// What happens to a request of a holder that has no rival.
+    Mishap {
+        DropRequest = "drop-request",
+        DropResponse = "drop-response",
+        ErrorReply = "error-reply",
+    }
+}
+
+impl Mishap {
+    /// Completes the sentence "The request …".
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Mishap::DropRequest => "is dropped, and its connection is reset",
+            Mishap::DropResponse => "is applied, but its connection is reset before the response",
+            Mishap::ErrorReply => "gets an error reply, and is not applied",
+        }
+    }
+}
+
 /// One order of the steps of two holders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Interleaving {
@@ -155,8 +177,8 @@ impl Boundary {
 }
 
 /// Text puts 10 before 9, and a 32-bit float cannot count beyond 2^24. A 64-bit float has all
-/// integers up to 2^53, but may print them rounded.
-pub(super) const BOUNDARIES: [Boundary; 4] = [
+/// integers up to 2^53, but may print them rounded. Just below 2^63, it has only one in 1,024.
+pub(super) const BOUNDARIES: [Boundary; 5] = [
     Boundary {
         name: "two-digits",
         token: 9,
@@ -173,6 +195,11 @@ pub(super) const BOUNDARIES: [Boundary; 4] = [
         name: "53-bits",
         token: (1 << 53) - 1,
     },
+    // The later tokens of its case must fit a signed integer too.
+    Boundary {
+        name: "63-bits",
+        token: (1 << 63) - 6,
+    },
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,12 +208,17 @@ pub(crate) enum Kind {
     InTurns,
     /// The holders of two locks interleave.
     TwoLocks,
+    /// A holder writes one value twice, and reads it.
+    SameValue,
+    /// A request of the only holder fails.
+    Failing(Point, Mishap),
     Interleaved(Interleaving),
     /// The late write, with special tokens.
     Across(&'static Boundary),
 }
 
 const TWO_LOCKS: &str = "two-locks";
+const SAME_VALUE: &str = "same-value";
 const TOKENS: &str = "tokens-";
 const AFTER_READ: &str = "after-read";
 const DURING: &str = "during-";
@@ -202,6 +234,10 @@ impl Kind {
         } = match self {
             Kind::InTurns => return None,
             Kind::TwoLocks => return Some(TWO_LOCKS.into()),
+            Kind::SameValue => return Some(SAME_VALUE.into()),
+            Kind::Failing(Point { access, request }, mishap) => {
+                return Some(format!("{access}/{request}/{mishap}"));
+            }
             Kind::Across(boundary) => return Some(format!("{TOKENS}{}", boundary.name)),
             Kind::Interleaved(interleaving) => interleaving,
         };
@@ -223,9 +259,11 @@ impl Kind {
         };
 
         let parts = id.strip_prefix(STORE)?.split('/').skip(1);
-        let (stop, ending) = match Vec::from_iter(parts.filter(|part| *part != WITH_LOCK))[..] {
+        let is_of_kind = |part: &&str| *part != WITH_LOCK && !part.starts_with(WriteKind::PREFIX);
+        let (stop, ending) = match Vec::from_iter(parts.filter(is_of_kind))[..] {
             [] => return Some(Kind::InTurns),
             [TWO_LOCKS] => return Some(Kind::TwoLocks),
+            [SAME_VALUE] => return Some(Kind::SameValue),
             [tokens] => {
                 let name = tokens.strip_prefix(TOKENS)?;
                 return BOUNDARIES
@@ -236,6 +274,9 @@ impl Kind {
             [access, request, ending] => (point(access, request)?, ending),
             _ => return None,
         };
+        if let Some(mishap) = Mishap::of(ending) {
+            return Some(Kind::Failing(stop, mishap));
+        }
 
         let (rival, resumption) = match ending.strip_prefix(DURING) {
             Some(place) => {
@@ -254,16 +295,17 @@ impl Kind {
 
     pub(crate) fn interleaving(self) -> Option<Interleaving> {
         match self {
-            Kind::InTurns | Kind::TwoLocks => None,
+            Kind::InTurns | Kind::TwoLocks | Kind::SameValue | Kind::Failing(..) => None,
             Kind::Interleaved(interleaving) => Some(interleaving),
             Kind::Across(_) => Some(Interleaving::LATE_WRITE),
         }
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoreCase {
     pub kind: Kind,
+    pub write: WriteKind,
     pub tokens: Tokens,
     /// Whether it repeats another case, with the worker's lock instead of chosen tokens.
     pub is_repetition: bool,
@@ -272,24 +314,46 @@ pub(crate) struct StoreCase {
 impl StoreCase {
     pub(crate) fn id(&self) -> String {
         let repetition = self.is_repetition.then(|| WITH_LOCK.to_owned());
-        let parts = [Some(STORE.to_owned()), repetition, self.kind.name()];
+        let parts = [
+            Some(STORE.to_owned()),
+            repetition,
+            self.write.prefix(),
+            self.kind.name(),
+        ];
         Vec::from_iter(parts.into_iter().flatten()).join("/")
     }
 
     pub(crate) fn describe(&self) -> String {
-        let Some(Interleaving {
+        let steps = match self.kind {
+            Kind::InTurns if self.write.ends_hold => {
+                "Holders read and write one after another.".into()
+            }
+            Kind::InTurns => {
+                "Holders read and write one after another, and one of them writes twice.".into()
+            }
+            Kind::TwoLocks => "The holders of two locks read and write in turn.".into(),
+            Kind::SameValue => "A holder writes one value twice, and reads it.".into(),
+            Kind::Failing(Point { access, request }, mishap) => {
+                format!(
+                    "Request {request} of A's {access} {}. B then reads.",
+                    mishap.describe()
+                )
+            }
+            Kind::Interleaved(interleaving) => self.describe_overtaking(interleaving),
+            Kind::Across(_) => self.describe_overtaking(Interleaving::LATE_WRITE),
+        };
+        match &self.write.name {
+            Some(name) => format!("{steps} A writes with `{name}`."),
+            None => steps,
+        }
+    }
+
+    fn describe_overtaking(&self, interleaving: Interleaving) -> String {
+        let Interleaving {
             stop,
             rival,
             resumption,
-        }) = self.kind.interleaving()
-        else {
-            return if self.kind == Kind::TwoLocks {
-                "The holders of two locks read and write in turn.".into()
-            } else {
-                "Holders read and write one after another, and one of them writes twice.".into()
-            };
-        };
-
+        } = interleaving;
         let rival = match rival {
             None => "reads and writes".into(),
             Some(Point::BEFORE_WRITE) => "reads".into(),
@@ -315,10 +379,12 @@ impl StoreCase {
 
     /// Whether a bug that fails the case `simpler` would fail this one too.
     pub(crate) fn contains(&self, simpler: &StoreCase) -> bool {
-        if self == simpler || (simpler.is_repetition && !self.is_repetition) {
+        let has_other_write = !simpler.write.is_usual() && simpler.write != self.write;
+        if self == simpler || has_other_write || (simpler.is_repetition && !self.is_repetition) {
             return false;
         }
         match (self.kind, simpler.kind) {
+            (kind, other) if kind == other => true,
             (_, Kind::InTurns) => true,
             (Kind::InTurns, _) => false,
             // A store with one fence for all locks would fail every case that runs beside another.
@@ -326,7 +392,7 @@ impl StoreCase {
             (kind, Kind::Interleaved(other)) => {
                 kind.interleaving().is_some_and(|own| own.contains(other))
             }
-            (_, Kind::Across(_)) => false,
+            (_, Kind::SameValue | Kind::Failing(..) | Kind::Across(_)) => false,
         }
     }
 

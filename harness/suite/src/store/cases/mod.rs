@@ -9,7 +9,11 @@ mod generate;
 mod script;
 #[cfg(test)]
 mod tests;
+mod write;
 
-pub(crate) use self::case::{Access, Interleaving, Kind, Point, Requests, Resumption, StoreCase};
+pub(crate) use self::case::{
+    Access, Interleaving, Kind, Mishap, Point, Requests, Resumption, StoreCase,
+};
 pub(crate) use self::generate::generate;
 pub(crate) use self::script::{Move, StoreAction, rehearsal, trial};
+pub(crate) use self::write::WriteKind;

@@ -4,7 +4,8 @@ use std::fmt;
 
 use fencepost_reports::suite::Trigger;
 
-use super::case::{Access, Interleaving, Kind, Point, Resumption, StoreCase};
+use super::case::{Access, Interleaving, Kind, Mishap, Point, Resumption, StoreCase};
+use super::write::WriteKind;
 use crate::lock::Actor::{A, B};
 use crate::lock::{Actor, Name};
 
@@ -12,8 +13,12 @@ use crate::lock::{Actor, Name};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Move {
     Acquire,
+    /// Tells the store of the grant. The driver adds this after each acquire.
+    Begin,
     Read,
     Write,
+    /// Writes the holder's last value again.
+    Rewrite,
     Release,
 }
 
@@ -27,6 +32,9 @@ pub(crate) enum StoreAction {
     /// B acquires the lock, reads and writes, but stops at this point if there is one. The evidence
     /// is that it got there, or that it waits for A.
     TakeOver(Option<Point>),
+    /// A makes an access whose request at this point fails, and releases the lock. The evidence is
+    /// that the proxy has failed the request, and that both calls have returned.
+    Fail(Point, Mishap),
     /// Two leases pass.
     Wait,
     /// The wall clock of the store's servers jumps ahead, until A's calls have returned.
@@ -40,7 +48,11 @@ pub(crate) enum StoreAction {
 
 impl StoreAction {
     pub(crate) fn trigger(&self) -> Option<Trigger> {
-        matches!(self, StoreAction::Stop { .. }).then_some(Trigger::ExpiredLease)
+        match self {
+            StoreAction::Stop { .. } => Some(Trigger::ExpiredLease),
+            StoreAction::Fail(..) => Some(Trigger::Fault),
+            _ => None,
+        }
     }
 }
 
@@ -50,8 +62,10 @@ impl fmt::Display for StoreAction {
             StoreAction::Call(actor, call, name) => {
                 let verb = match call {
                     Move::Acquire => "acquires",
+                    Move::Begin => "begins to use",
                     Move::Read => "reads under",
                     Move::Write => "writes under",
+                    Move::Rewrite => "writes the same value again under",
                     Move::Release => "releases",
                 };
                 let other = if *name == Name::Other { "other " } else { "" };
@@ -65,6 +79,9 @@ impl fmt::Display for StoreAction {
                     "B takes the lock over, and stops before {}",
                     point.describe()
                 )
+            }
+            StoreAction::Fail(Point { access, request }, mishap) => {
+                write!(f, "Request {request} of A's {access} {}", mishap.describe())
             }
             StoreAction::Wait => f.write_str("Two leases pass"),
             StoreAction::Age => f.write_str("The store's clock jumps ahead by a month"),
@@ -89,12 +106,18 @@ fn turn(actor: Actor, moves: &[Move]) -> Vec<StoreAction> {
     calls(actor, Name::Lock, moves)
 }
 
-/// Makes each access once, in the order of [`Access::REHEARSED`].
-pub(crate) fn rehearsal() -> Vec<StoreAction> {
+/// Makes each access once, in the order of [`Access::REHEARSED`]. There is no second `write` if
+/// the first ends the hold.
+pub(crate) fn rehearsal(write: &WriteKind) -> Vec<StoreAction> {
     use Move::*;
+    let writes: &[Move] = if write.ends_hold {
+        &[Write]
+    } else {
+        &[Write, Write]
+    };
     [
         turn(B, &[Acquire, Read, Write, Release]),
-        turn(A, &[Acquire, Read, Write, Write, Release]),
+        turn(A, &[&[Acquire, Read], writes, &[Release]].concat()),
     ]
     .concat()
 }
@@ -110,6 +133,15 @@ pub(crate) fn trial() -> Vec<StoreAction> {
         turn(A, &[Write, Acquire, Write]),
     ]
     .concat()
+}
+
+impl Access {
+    pub(crate) fn call(self) -> Move {
+        match self.method() {
+            Access::Read => Move::Read,
+            _ => Move::Write,
+        }
+    }
 }
 
 impl Point {
@@ -137,10 +169,15 @@ impl Point {
 }
 
 impl Interleaving {
-    fn actions(self) -> Vec<StoreAction> {
+    fn actions(self, write: &WriteKind) -> Vec<StoreAction> {
         let after_error = self.resumption == Resumption::ConnectionError;
         let (mut actions, mut then) = self.stop.approach(after_error);
         actions.push(StoreAction::TakeOver(self.rival));
+
+        // A store may refuse every write while nobody holds the lock, which would hide a bug.
+        if write.usual_ends_hold && self.rival.is_none() {
+            actions.extend(turn(B, &[Move::Release, Move::Acquire]));
+        }
 
         match self.resumption {
             Resumption::AtOnce => {}
@@ -161,18 +198,35 @@ impl StoreCase {
     /// The case's actions. They end with a newest holder's read, which shows what has survived.
     pub(crate) fn actions(&self) -> Vec<StoreAction> {
         use Move::*;
-        let own = match self.kind.interleaving() {
-            Some(interleaving) => interleaving.actions(),
-            // A's token is the lower one, and B's value must survive A's write.
-            None if self.kind == Kind::TwoLocks => [
-                turn(A, &[Acquire]),
-                calls(B, Name::Other, &[Acquire, Read, Write]),
-                turn(A, &[Read, Write, Release]),
-                calls(B, Name::Other, &[Read, Release]),
-            ]
-            .concat(),
-            None => rehearsal(),
+        let own = match self.kind {
+            Kind::InTurns => rehearsal(&self.write),
+            Kind::TwoLocks => self.two_locks(),
+            Kind::SameValue => turn(A, &[Acquire, Read, Write, Rewrite, Read, Release]),
+            Kind::Failing(point, mishap) => {
+                let (mut actions, _) = point.approach(true);
+                actions.pop();
+                [actions, vec![StoreAction::Fail(point, mishap)]].concat()
+            }
+            Kind::Interleaved(interleaving) => interleaving.actions(&self.write),
+            Kind::Across(_) => Interleaving::LATE_WRITE.actions(&self.write),
         };
         [own, turn(B, &[Acquire, Read, Release])].concat()
+    }
+
+    /// A's token is the lower one, and B's value must survive A's write.
+    fn two_locks(&self) -> Vec<StoreAction> {
+        use Move::*;
+        let new_hold: &[Move] = if self.write.usual_ends_hold {
+            &[Release, Acquire]
+        } else {
+            &[]
+        };
+        [
+            turn(A, &[Acquire]),
+            calls(B, Name::Other, &[Acquire, Read, Write]),
+            turn(A, &[Read, Write, Release]),
+            calls(B, Name::Other, &[new_hold, &[Read, Release]].concat()),
+        ]
+        .concat()
     }
 }

@@ -17,9 +17,19 @@ fn requests(count: usize) -> Requests {
     Access::ALL.iter().map(of_access).collect()
 }
 
+fn writes(other: &[&str], finals: &[&str]) -> Result<Vec<WriteKind>, write::InvalidWrite> {
+    let declared = serde_json::json!({"name": "S", "other_writes": other, "final_writes": finals});
+    WriteKind::all_of(&serde_json::from_value(declared).expect("a valid declaration"))
+}
+
+fn plan(count: usize, tokens: Tokens, finals: &[&str]) -> Vec<StoreCase> {
+    let writes = writes(&["fail"], finals).expect("valid names");
+    let of_write = |write| generate(write, &requests(count), tokens, true);
+    writes.iter().flat_map(of_write).collect()
+}
+
 fn every_plan() -> impl Iterator<Item = Vec<StoreCase>> {
-    let of_size =
-        |count| [Tokens::Chosen, Tokens::Granted].map(|t| generate(&requests(count), t, true));
+    let of_size = |count| [Tokens::Chosen, Tokens::Granted].map(|t| plan(count, t, &[]));
     (0..8).flat_map(of_size)
 }
 
@@ -46,7 +56,7 @@ fn a_case_comes_after_all_that_it_contains() {
 
 #[test]
 fn both_holders_stop_at_every_request() {
-    let cases = generate(&requests(3), Tokens::Chosen, false);
+    let cases = plan(3, Tokens::Chosen, &[]);
     let names = BTreeSet::from_iter(cases.iter().map(StoreCase::id));
     for name in [
         "store/write/3/during-read-2",
@@ -55,8 +65,39 @@ fn both_holders_stop_at_every_request() {
         "store/second-write/1/overtaken",
         "store/write/2/connection-error",
         "store/write/1/next-month",
-        "store/tokens-31-bits",
+        "store/tokens-63-bits",
+        "store/same-value",
+        "store/write/3/drop-response",
+        "store/read/2/drop-request",
+        "store/by-fail/write/2/overtaken",
     ] {
         assert!(names.contains(name), "{name}");
     }
+}
+
+#[test]
+fn holder_makes_no_call_after_its_final_write() {
+    for case in plan(3, Tokens::Granted, &["write", "fail"]) {
+        let mut has_ended = [false; 2];
+        for action in case.actions() {
+            let StoreAction::Call(actor, call, _) = action else {
+                continue;
+            };
+            let has_ended = &mut has_ended[actor.worker()];
+            match call {
+                Move::Acquire | Move::Release => *has_ended = false,
+                _ => assert!(!*has_ended, "{}", case.id()),
+            }
+            *has_ended |= call == Move::Write;
+        }
+    }
+}
+
+#[test]
+fn wrong_names_of_writes_are_refused() {
+    use write::InvalidWrite::*;
+
+    assert_eq!(writes(&["a/b"], &[]), Err(Name("a/b".into())));
+    assert_eq!(writes(&["write"], &[]), Err(Repeated("write".into())));
+    assert_eq!(writes(&["fail"], &["fial"]), Err(Unknown("fial".into())));
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use fencepost_history::body::Phase;
 use fencepost_history::{FaultKind, Refusal, names};
 use fencepost_nemesis::{Env, ProcId};
+use fencepost_proxy::{RequestId, StopAt};
 use fencepost_reports::suite::{GapKind, ProofKind};
 use fencepost_reports::words::clip;
 use fencepost_testbed::record::events;
@@ -21,19 +22,11 @@ use crate::workers::{Process, describe_processes, now};
 
 const MONTH: Duration = Duration::from_secs(32 * 24 * 3600);
 /// How long a worker may take to report its stacks, and a server to respond to a late request.
-const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The most characters of an error that a note quotes.
 const ERROR_WIDTH: usize = 100;
 const ERROR_NOTE: &str = "The store responded to an old token with an error. That is safe, but its caller cannot tell that the write had no effect.";
-
-fn planned(call: Move) -> Planned {
-    Planned {
-        call,
-        name: Name::Lock,
-        trap: None,
-    }
-}
 
 /// The text of an error. A rejection is none.
 fn error_of(response: &Answer) -> Option<String> {
@@ -97,6 +90,7 @@ impl StoreDriver<'_> {
             StoreAction::Call(actor, call, name) => self.call(*actor, *call, *name).await,
             StoreAction::Stop { point, is_sent } => self.stop(*point, *is_sent).await,
             StoreAction::TakeOver(point) => self.take_over(*point).await,
+            StoreAction::Fail(point, mishap) => self.fail(*point, *mishap).await,
             StoreAction::Wait => self.wait().await,
             StoreAction::Age => self.age().await,
             StoreAction::Resume { then, after_error } => self.resume(then, *after_error).await,
@@ -108,11 +102,19 @@ impl StoreDriver<'_> {
         let holder = self.holder(actor);
         holder.planned.push_back(Planned {
             name,
-            ..planned(call)
+            ..Planned::plain(call)
         });
         holder.response = None;
 
         self.advance(actor).await?;
+
+        // A journal may well have a unique key on its values.
+        let error = self.holder(actor).response.as_ref().and_then(error_of);
+        if call == Move::Rewrite && error.is_some() {
+            let why = "the store refuses a value that it already has with an error";
+            return Err(Stop::NotApplicable(why.into()));
+        }
+
         self.require_success(actor)?;
         Ok(Proved(
             ProofKind::Response,
@@ -148,32 +150,22 @@ impl StoreDriver<'_> {
         let is_granted = self.processes.tokens == Tokens::Granted;
         let must_disconnect = is_granted && !self.lock.facts.lease;
         let trap = point
-            .id_in(self.requests)
+            .id_in(&self.surveyed.requests)
             .filter(|_| is_sent || must_disconnect);
 
-        let call = match point.access.method() {
-            Access::Read => Move::Read,
-            _ => Move::Write,
-        };
         self.holder(A).planned.push_back(Planned {
-            trap: trap.cloned(),
-            ..planned(call)
+            trap: trap.map(|request| (request.clone(), StopAt::Request)),
+            ..Planned::plain(point.access.call())
         });
 
         let mut proved = already("A has not begun its call");
         if let Some(request) = trap {
-            let Halt::Trapped(exchange) = self.advance(A).await? else {
-                // If the call is slow, the lock may have sent the request during each rehearsal.
-                let why = format!("A did not send the request {}", request.command);
-                if is_granted && self.lock.sends_in_background(request) {
-                    return Err(Stop::OtherPath(why));
-                }
-                return Err(Stop::Missing(why));
-            };
+            let exchange = self.advance_to(request).await?;
             self.ask_stack(point.access).await?;
             proved = self.record_delay(A)?;
             if must_disconnect {
                 self.processes.of(A).proxy().reset_others(exchange);
+                self.disconnected = Some(now());
             }
         } else if must_disconnect {
             let why = "the lock has no lease, and the store sends no request at which to stop";
@@ -188,6 +180,20 @@ impl StoreDriver<'_> {
             proved = self.recorder.confirm_fault(Some(fault), evidence)?;
         }
         Ok(proved)
+    }
+
+    /// Lets A go on until the proxy stops it at `request`, and returns that exchange.
+    pub(super) async fn advance_to(&mut self, request: &RequestId) -> Result<usize, Stop> {
+        if let Halt::Trapped(exchange) = self.advance(A).await? {
+            return Ok(exchange);
+        }
+
+        // If the call is slow, the lock may have sent the request during each rehearsal.
+        let why = format!("A did not send the request {}", request.command);
+        if self.processes.tokens == Tokens::Granted && self.lock.sends_in_background(request) {
+            return Err(Stop::OtherPath(why));
+        }
+        Err(Stop::Missing(why))
     }
 
     async fn ask_stack(&mut self, access: Access) -> Result<(), Stop> {
@@ -205,7 +211,7 @@ impl StoreDriver<'_> {
         Ok(())
     }
 
-    fn begin_fault(&mut self, actor: Actor, name: String, kind: FaultKind) -> usize {
+    pub(super) fn begin_fault(&mut self, actor: Actor, name: String, kind: FaultKind) -> usize {
         let target = ProcId::Worker(actor.worker() as u32);
         self.recorder.begin_fault(name, kind, vec![target])
     }
@@ -219,10 +225,11 @@ impl StoreDriver<'_> {
     }
 
     async fn take_over(&mut self, point: Option<Point>) -> Result<Proved, Stop> {
-        let mut calls = [Move::Acquire, Move::Read, Move::Write].map(planned);
+        let mut calls = [Move::Acquire, Move::Read, Move::Write].map(Planned::plain);
         if let Some(point) = point {
             let position = if point.access == Access::Read { 1 } else { 2 };
-            calls[position].trap = point.id_in(self.requests).cloned();
+            let request = point.id_in(&self.surveyed.requests).cloned();
+            calls[position].trap = request.map(|request| (request, StopAt::Request));
         }
         let [acquire, read, write] = calls;
 
@@ -236,7 +243,9 @@ impl StoreDriver<'_> {
                 self.holder(B).response,
                 Some(Answer::Fail(_) | Answer::Info(_))
             ) {
-                self.holder(B).planned.push_back(planned(Move::Write));
+                self.holder(B)
+                    .planned
+                    .push_back(Planned::plain(Move::Write));
             }
             halt
         } else {
@@ -312,7 +321,7 @@ impl StoreDriver<'_> {
     async fn resume(&mut self, then: &[Move], after_error: bool) -> Result<Proved, Stop> {
         let was_in_call = self.holder(A).open.is_some();
         let calls = then.iter().copied().chain([Move::Release]);
-        self.holder(A).planned.extend(calls.map(planned));
+        self.holder(A).planned.extend(calls.map(Planned::plain));
         self.let_go(A, after_error).await?;
         if let Halt::Blocked = self.advance(A).await? {
             return Ok(Proved(ProofKind::Waiting, "A waits for B".into()));

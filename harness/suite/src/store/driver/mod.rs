@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `state` | the state of a case, and how a holder works through its calls |
 //! | `actions` | stops a holder, lets the other overtake it, and records the evidence |
+//! | `mishap` | fails one request of a holder |
 //! | `trace` | what is saved with the history |
 
 mod actions;
+mod mishap;
 mod state;
 mod trace;
 
-pub(crate) use self::state::{Holders, StoreDriver};
+pub(crate) use self::state::{Holders, StoreDriver, Surveyed};

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_history::{F, Mode, Refusal};
 use fencepost_nemesis::Handle;
@@ -16,7 +16,7 @@ use fencepost_workloads::protocol::{Answer, Item, Tokens};
 
 use crate::lock::Actor::{A, B};
 use crate::lock::{Actor, Lock, Name};
-use crate::store::cases::{Move, Requests};
+use crate::store::cases::{Move, Requests, WriteKind};
 use crate::workers::proof::Stop;
 use crate::workers::recorder::{Call, CallRecord, Outcome, Recorder, Request};
 use crate::workers::trace::OTHER;
@@ -86,12 +86,32 @@ impl Holders {
     }
 }
 
+/// One of a store's writes, and the requests of each access while A uses it.
+pub(crate) struct Surveyed {
+    pub write: WriteKind,
+    /// It is empty until the survey has recorded them.
+    pub requests: Requests,
+    /// Whether the store must be told of each grant.
+    pub begins: bool,
+}
+
 /// A call that a holder has yet to make.
 pub(super) struct Planned {
     pub call: Move,
     pub name: Name,
     /// The request at which the proxy stops it.
-    pub trap: Option<RequestId>,
+    pub trap: Option<(RequestId, StopAt)>,
+}
+
+impl Planned {
+    /// A call on the main lock that nothing stops.
+    pub(super) fn plain(call: Move) -> Planned {
+        Planned {
+            call,
+            name: Name::Lock,
+            trap: None,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -129,9 +149,11 @@ pub(crate) struct StoreDriver<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) lock: &'a Lock,
     pub(super) processes: &'a Holders,
-    pub(super) requests: &'a Requests,
+    pub surveyed: &'a Surveyed,
     /// The jump of the store's clock, while it lasts.
     pub(super) skew: Option<Box<dyn Handle>>,
+    /// When the proxy closed all connections of A but that of its stopped request.
+    pub(super) disconnected: Option<Instant>,
     call_limit: Duration,
     holders: [Holder; 2],
     /// The tokens of the next grants, if Fencepost chooses them.
@@ -145,7 +167,7 @@ impl<'a> StoreDriver<'a> {
     pub(crate) fn new(
         (cluster, lock): (&'a Cluster, &'a Lock),
         processes: &'a Holders,
-        requests: &'a Requests,
+        surveyed: &'a Surveyed,
         prefix: &str,
         tokens: VecDeque<u64>,
     ) -> StoreDriver<'a> {
@@ -165,8 +187,9 @@ impl<'a> StoreDriver<'a> {
             cluster,
             lock,
             processes,
-            requests,
+            surveyed,
             skew: None,
+            disconnected: None,
             call_limit: CALL_LIMIT,
             holders: Default::default(),
             tokens,
@@ -188,7 +211,7 @@ impl<'a> StoreDriver<'a> {
 
     /// The responses to all reads or to all writes, in the order of their calls.
     pub(crate) fn responses(&self, f: F) -> Vec<Answer> {
-        let calls = self.recorder.calls.iter().filter(|call| call.f == f);
+        let calls = (self.recorder.calls.iter()).filter(|call| call.f == f && call.is_in_history);
         Vec::from_iter(calls.filter_map(|call| Some(call.result.as_ref()?.1.clone())))
     }
 
@@ -234,10 +257,9 @@ impl<'a> StoreDriver<'a> {
             Name::Lock => self.recorder.prefix.to_string(),
             Name::Other => format!("{}{OTHER}1", self.recorder.prefix),
         };
-        let trap = planned.trap.map(|request| (request, StopAt::Request));
         let proxy = self.processes.of(actor).proxy();
         proxy.capture().scope.background = self.background();
-        proxy.set_trap(trap);
+        proxy.set_trap(planned.trap);
 
         let request = match planned.call {
             Move::Acquire => Request::Acquire {
@@ -245,14 +267,16 @@ impl<'a> StoreDriver<'a> {
                 leases: 1,
                 wait: self.acquire_limit(),
             },
+            Move::Begin => Request::Begin,
             Move::Read => Request::Read,
-            Move::Write => {
-                self.last_value += 1;
+            Move::Write | Move::Rewrite => {
+                self.last_value += i64::from(planned.call == Move::Write);
                 let value = Item::Int(self.last_value);
                 self.holder(actor).written = Some(value.clone());
                 Request::Write {
                     value,
                     prev: self.holder(actor).value.clone(),
+                    name: self.surveyed.write.name.clone().filter(|_| actor == A),
                     is_slow: false,
                 }
             }
@@ -268,6 +292,13 @@ impl<'a> StoreDriver<'a> {
             (Tokens::Chosen, Move::Release) => self.recorder.end_grant(actor, &key),
             _ => self.recorder.send(actor, &key, request),
         }?;
+
+        if planned.call == Move::Acquire && self.surveyed.begins {
+            self.holder(actor).planned.push_front(Planned {
+                name: planned.name,
+                ..Planned::plain(Move::Begin)
+            });
+        }
         self.holder(actor).open = Some(call);
         Ok(call)
     }
@@ -276,14 +307,14 @@ impl<'a> StoreDriver<'a> {
     /// polls. The store may send the same requests as those, so the survey must record everything.
     fn background(&self) -> Background {
         let mut tasks = vec![vec![GOODBYE.to_owned()]];
-        let is_surveyed = !self.requests.is_empty();
+        let is_surveyed = !self.surveyed.requests.is_empty();
         if is_surveyed && self.processes.tokens == Tokens::Granted {
             let renewal = self.lock.renewal.iter();
             tasks.push(Vec::from_iter(renewal.map(|id| id.signature.clone())));
             tasks.push(self.lock.polls.clone());
         }
 
-        let own = self.requests.values().flatten();
+        let own = self.surveyed.requests.values().flatten();
         Background {
             tasks,
             own: Vec::from_iter(own.map(|id| id.signature.clone())),
@@ -336,25 +367,47 @@ impl<'a> StoreDriver<'a> {
             is_old && !capture.is_done(exchange)
         };
         let exchanges = &capture.exchanges[call.first_exchange..];
-        let usual = self.requests.values().map(Vec::len).max().unwrap_or(0);
+        let usual = self
+            .surveyed
+            .requests
+            .values()
+            .map(Vec::len)
+            .max()
+            .unwrap_or(0);
         let is_polling = exchanges.len() >= usual + POLLING_REQUESTS;
         waited > BLOCKED_AFTER && (is_polling || exchanges.iter().any(is_unanswered))
     }
 
     fn returned(&mut self, actor: Actor, call: Call, answer: Answer) -> Result<(), Stop> {
         let CallRecord {
-            f, first_exchange, ..
+            f,
+            first_exchange,
+            is_in_history,
+            ..
         } = self.recorder.calls[call];
         self.holder(actor).open = None;
         match (f, &answer) {
             (F::Acquire, Answer::Granted(_)) | (F::Release, _) => return Ok(()),
             (F::Acquire, _) => {
+                self.holder(actor)
+                    .planned
+                    .pop_front_if(|next| next.call == Move::Begin);
                 let outcome = Outcome::Returned(answer);
                 return Err(Stop::Missing(format!(
                     "{actor} {outcome} when it acquired the lock"
                 )));
             }
             _ => {}
+        }
+
+        // A holder that the store has not let begin makes no further call to it.
+        if !is_in_history {
+            if answer != Answer::Done {
+                let holder = self.holder(actor);
+                (holder.planned).retain(|next| !matches!(next.call, Move::Read | Move::Write));
+                holder.response = Some(answer);
+            }
+            return Ok(());
         }
 
         let proxy = self.processes.of(actor).proxy();

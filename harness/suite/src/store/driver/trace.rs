@@ -37,6 +37,16 @@ impl StoreDriver<'_> {
                 lines.push(line);
             }
         }
+        if let Some(at) = self.disconnected {
+            let text = "loses its other connections, and any lock that depends on them";
+            let time = self.recorder.history.time(at);
+            lines.push(TraceLine::new(
+                time,
+                Actor::A.to_string(),
+                LineKind::Event,
+                text.into(),
+            ));
+        }
         lines.sort_by_key(|line| line.time);
         lines
     }

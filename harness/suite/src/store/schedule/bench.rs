@@ -1,15 +1,12 @@
-//! Makes one attempt at a store case: gets two processes, performs the actions, saves the folder,
-//! and finds the line of code that a failure points to.
+//! Makes one attempt at a store case: gets two processes, performs the actions, and saves the
+//! folder.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 
-use fencepost_checker::checks;
-use fencepost_findings::advice;
 use fencepost_history::F;
-use fencepost_history::run::OwnStore;
-use fencepost_proxy::RequestId;
-use fencepost_reports::suite::{CaseResult, Frame, STORE};
+use fencepost_history::run::{OwnStore, Waiver};
+use fencepost_reports::suite::{CaseResult, STORE};
 use fencepost_workloads::protocol::{Answer, Tokens};
 
 use super::settings;
@@ -17,12 +14,9 @@ use crate::engine::folder;
 use crate::engine::ledger::{Attempt, Setting};
 use crate::lock::Lock;
 use crate::options::Options;
-use crate::store::cases::{
-    Access, Interleaving, Kind, Point, Requests, Resumption, StoreAction, StoreCase, rehearsal,
-};
-use crate::store::driver::{Holders, StoreDriver};
+use crate::store::cases::{Kind, Resumption, StoreCase, rehearsal};
+use crate::store::driver::{Holders, StoreDriver, Surveyed};
 use crate::workers::Cluster;
-use crate::workers::stacks::align_helper;
 
 /// The numbers in the names of the store's locks begin here, beyond those of the lock's cases.
 const FIRST_LOCK: u64 = 90_000;
@@ -30,17 +24,13 @@ const FIRST_LOCK: u64 = 90_000;
 /// How many pairs of processes are started for one attempt, if the release of a rehearsal fails.
 const MOST_STARTS: usize = 3;
 
-/// The first words of commands that only frame a transaction, and of those that usually only read.
-const FRAMING: [&str; 6] = ["BEGIN", "START", "COMMIT", "ROLLBACK", "EXEC", "UNWATCH"];
-const READING: [&str; 5] = ["SELECT", "GET", "HEAD", "HMGET", "FIND"];
-
 /// What all attempts at the cases of one store share.
 pub(crate) struct Bench<'a> {
     pub options: &'a Options,
     pub lock: Lock,
     pub store: OwnStore,
-    /// The requests of each access. The survey records them.
-    pub requests: Requests,
+    /// The store's writes, with the usual one first. The survey adds them.
+    pub writes: Vec<Surveyed>,
     /// The folder of the test.
     pub dir: &'a Path,
     cluster: &'a Cluster,
@@ -62,7 +52,7 @@ impl<'a> Bench<'a> {
             options,
             lock,
             store,
-            requests: Requests::new(),
+            writes: Vec::new(),
             cluster,
             dir,
             idle: RefCell::default(),
@@ -71,12 +61,21 @@ impl<'a> Bench<'a> {
         }
     }
 
+    /// The write that A makes in `case`.
+    pub(super) fn write_of(&self, case: &StoreCase) -> &Surveyed {
+        let surveyed = self.writes.iter().find(|own| own.write == case.write);
+        surveyed.expect("invariant: every case is generated for a surveyed write")
+    }
+
     /// The result of a case that has not run.
     pub(super) fn planned(&self, case: &StoreCase) -> CaseResult {
         let mut planned = CaseResult::new(&case.id(), case.describe(), STORE);
         planned.repeat = self.options.command(&[case.id()]);
-        let stop = case.kind.interleaving().map(|own| own.stop);
-        let request = stop.and_then(|stop| stop.id_in(&self.requests));
+        let stop = match case.kind {
+            Kind::Failing(point, _) => Some(point),
+            kind => kind.interleaving().map(|own| own.stop),
+        };
+        let request = stop.and_then(|stop| stop.id_in(&self.write_of(case).requests));
         planned.request = request.map(|request| request.command.clone());
         planned
     }
@@ -89,7 +88,7 @@ impl<'a> Bench<'a> {
     }
 
     /// Idle processes, or new ones that have used the store once.
-    async fn take_holders(&self, tokens: Tokens) -> Result<Holders, String> {
+    pub(super) async fn take_holders(&self, tokens: Tokens) -> Result<Holders, String> {
         let position = self
             .idle
             .borrow()
@@ -112,8 +111,9 @@ impl<'a> Bench<'a> {
 
     /// Lets both holders use the store undisturbed.
     async fn rehearse<'d>(&'d self, holders: &'d Holders) -> StoreDriver<'d> {
-        let mut driver = self.driver(holders, None);
-        driver.try_out(&rehearsal()).await;
+        let usual = &self.writes[0];
+        let mut driver = self.driver(holders, usual, None);
+        driver.try_out(&rehearsal(&usual.write)).await;
         driver
     }
 
@@ -142,39 +142,36 @@ impl<'a> Bench<'a> {
     pub(super) fn driver<'d>(
         &'d self,
         holders: &'d Holders,
+        surveyed: &'d Surveyed,
         boundary: Option<u64>,
     ) -> StoreDriver<'d> {
         let number = self.locks.replace(self.locks.get() + 1);
         let name = format!("fp{}-{}", self.cluster.run_id, FIRST_LOCK + number);
         let tokens = match boundary {
             // Beyond 2^53, a 64-bit float has only the even numbers.
-            Some(token) => [token - 1, token, token + 1, token + 3].into(),
+            Some(token) => [token - 1, token, token + 1, token + 3, token + 5].into(),
             None => (1..10).map(|nth| 100 + 10 * number + nth).collect(),
         };
-        StoreDriver::new(
-            (self.cluster, &self.lock),
-            holders,
-            &self.requests,
-            &name,
-            tokens,
-        )
+        StoreDriver::new((self.cluster, &self.lock), holders, surveyed, &name, tokens)
     }
 
-    pub(super) async fn attempt(&self, case: StoreCase) -> Attempt {
+    /// Returns the attempt, and whether the store has rejected a read.
+    pub(super) async fn attempt(&self, case: &StoreCase) -> (Attempt, bool) {
         let holders = match self.take_holders(case.tokens).await {
             Ok(holders) => holders,
-            Err(why) => return Attempt::not_started(self.planned(&case), why),
+            Err(why) => return (Attempt::not_started(self.planned(case), why), false),
         };
 
         let boundary = match case.kind {
             Kind::Across(boundary) => Some(boundary),
             _ => None,
         };
-        let mut driver = self.driver(&holders, boundary.map(|boundary| boundary.token));
+        let token = boundary.map(|boundary| boundary.token);
+        let mut driver = self.driver(&holders, self.write_of(case), token);
         driver.has_huge_tokens = boundary.is_some_and(|boundary| boundary.is_huge());
         let is_complete = driver.run(&case.actions()).await;
 
-        let mut attempt = tokio::task::block_in_place(|| self.save(&case, &mut driver));
+        let attempt = tokio::task::block_in_place(|| self.save(case, &mut driver));
         let has_rejected_read =
             (driver.responses(F::Read).iter()).any(|read| matches!(read, Answer::Fail(_)));
         let had_error = driver.first_error().is_some() || has_failed_release(&driver);
@@ -182,23 +179,15 @@ impl<'a> Bench<'a> {
 
         // After an error or a reset, a process may have broken connections or an open transaction.
         // Its next case would pass or fail for no better reason than that it cannot write at all.
-        let was_reset = (case.kind.interleaving()).is_some_and(|own| {
-            own.resumption == Resumption::ConnectionError
-                || (case.tokens == Tokens::Granted && !self.lock.facts.lease)
-        });
+        let was_reset = matches!(case.kind, Kind::Failing(..))
+            || (case.kind.interleaving()).is_some_and(|own| {
+                own.resumption == Resumption::ConnectionError
+                    || (case.tokens == Tokens::Granted && !self.lock.facts.lease)
+            });
         if is_complete && (!(had_error || was_reset) || self.still_work(&holders).await) {
             self.put_back(holders);
         }
-
-        for violation in &mut attempt.violations {
-            let result = &mut violation.result;
-            if let Some(suspect) = self.suspect(&case, result, has_rejected_read) {
-                let frames = self.call_site(suspect, case.tokens).await;
-                result.source.get_or_insert_default().frames = frames;
-                result.source.take_if(|source| source.frames.is_empty());
-            }
-        }
-        attempt
+        (attempt, has_rejected_read)
     }
 
     fn save(&self, case: &StoreCase, driver: &mut StoreDriver<'_>) -> Attempt {
@@ -209,7 +198,10 @@ impl<'a> Bench<'a> {
 
         let mut planned = self.planned(case);
         let dir = folder::assign(self.dir, &mut planned);
-        let folder = settings::folder(self.options, self.cluster, &lock, planned, &dir, store);
+        let mut folder = settings::folder(self.options, self.cluster, &lock, planned, &dir, store);
+        if matches!(case.kind, Kind::Failing(..)) {
+            folder.run.rules.waivers.push(Waiver::FailedRequest);
+        }
         folder.begin(&mut driver.recorder);
 
         // The case had its processes and its lock to itself, so repeating it alone would add
@@ -219,102 +211,6 @@ impl<'a> Bench<'a> {
             setting: Setting::Alone,
             ..folder.finish(driver.recorder.finish(), &trace, true)
         }
-    }
-
-    /// The request that a failure points to, unless the lock is to blame.
-    fn suspect(
-        &self,
-        case: &StoreCase,
-        result: &CaseResult,
-        has_rejected_read: bool,
-    ) -> Option<Point> {
-        let failure = result
-            .failure
-            .as_ref()
-            .filter(|failure| failure.method == STORE)?;
-        let is_in_read = result.fix.as_deref() == Some(advice::FENCE_THE_READ.name)
-            || (failure.check == checks::HOLDER_REJECTED && has_rejected_read);
-        if is_in_read {
-            let requests = self.requests.get(&Access::Read)?;
-            let last = requests.iter().rposition(|request| !is_framing(request))?;
-            return Some(Point {
-                access: Access::Read,
-                request: last + 1,
-            });
-        }
-
-        // Without a likely fix, nothing shows whether the write or the read is wrong.
-        if result.fix.is_none() && failure.check != checks::HOLDER_REJECTED {
-            return None;
-        }
-        let Some(Interleaving { stop, rival, .. }) = case.kind.interleaving() else {
-            return self.first_change(Point::BEFORE_WRITE);
-        };
-        let rival_in_middle = rival.filter(|rival| stop.request == 1 && rival.request > 1);
-        self.first_change(rival_in_middle.unwrap_or(stop))
-    }
-
-    /// The first request from this point on that changes something, or else the last that reads.
-    fn first_change(&self, from: Point) -> Option<Point> {
-        let numbered = (1..).zip(self.requests.get(&from.access)?);
-        let statements = Vec::from_iter(numbered.filter(|(_, request)| !is_framing(request)));
-        let change = statements.iter().find(|(number, request)| {
-            *number >= from.request && !request.is_read() && !begins_with(request, &READING)
-        });
-        let (request, _) = *change.or(statements.last())?;
-        Some(Point { request, ..from })
-    }
-
-    /// A request of the other method, with another command if there is one. What its stack shares
-    /// with that of `suspect` is then only a general helper.
-    fn contrast(&self, suspect: Point) -> Option<Point> {
-        let access = match suspect.access.method() {
-            Access::Read => Access::Write,
-            _ => Access::Read,
-        };
-        let main = self.first_change(Point { access, request: 1 })?;
-
-        let command = |point: Point| point.id_in(&self.requests).map(|id| &id.command);
-        let mut candidates = [main]
-            .into_iter()
-            .chain(Point::all_of(access, &self.requests));
-        candidates
-            .find(|point| command(*point) != command(suspect))
-            .or(Some(main))
-    }
-
-    /// The stack that sends a request, without the helpers that all requests pass through.
-    async fn call_site(&self, suspect: Point, tokens: Tokens) -> Vec<Frame> {
-        let Ok(holders) = self.take_holders(tokens).await else {
-            return Vec::new();
-        };
-        let mut frames = self.stack_at(&holders, suspect).await;
-
-        if let Some(point) = self.contrast(suspect) {
-            let other = self.stack_at(&holders, point).await;
-            align_helper(&mut frames, &other);
-            let shared = frames
-                .iter()
-                .zip(&other)
-                .take_while(|(own, other)| own == other)
-                .count();
-            frames.drain(..shared.min(frames.len().saturating_sub(1)));
-        }
-        self.put_back(holders);
-        frames
-    }
-
-    async fn stack_at(&self, holders: &Holders, point: Point) -> Vec<Frame> {
-        let (mut actions, _) = point.approach(true);
-        actions.push(StoreAction::Resume {
-            then: Vec::new(),
-            after_error: false,
-        });
-
-        let mut driver = self.driver(holders, None);
-        driver.stack = Some(Vec::new());
-        driver.try_out(&actions).await;
-        driver.stack.unwrap_or_default()
     }
 }
 
@@ -327,14 +223,4 @@ pub(super) fn has_failed_release(driver: &StoreDriver<'_>) -> bool {
 /// Whether a response is an error or a rejection.
 fn is_failure(response: &Answer) -> bool {
     matches!(response, Answer::Fail(_) | Answer::Info(_))
-}
-
-/// A pipeline such as `MULTI SET EXEC` is one request, and does more than that.
-fn is_framing(request: &RequestId) -> bool {
-    request.command == "MULTI" || begins_with(request, &FRAMING)
-}
-
-fn begins_with(request: &RequestId, words: &[&str]) -> bool {
-    let first = request.command.split(' ').next().unwrap_or_default();
-    words.iter().any(|word| word.eq_ignore_ascii_case(first))
 }

@@ -5,6 +5,7 @@
 //! it starts, which would cost a lease for each of them.
 
 mod bench;
+mod locate;
 mod settings;
 mod survey;
 
@@ -13,11 +14,12 @@ use std::rc::Rc;
 use fencepost_history::run::OwnStore;
 use fencepost_reports::suite::{CaseResult, CaseStatus, Recorded, Results, STORE};
 use fencepost_testbed::RunError;
-use fencepost_workloads::protocol::Tokens;
+use fencepost_workloads::protocol::{DeclaredStore, Tokens};
 use indicatif::ProgressBar;
 
 pub(crate) use self::bench::Bench;
-use super::cases::{Kind, StoreCase, generate};
+use super::cases::{Access, Kind, StoreCase, generate};
+use super::driver::Surveyed;
 use crate::engine::case::{Case, Job, Running};
 use crate::engine::interrupt::Interrupt;
 use crate::engine::ledger::Ledger;
@@ -72,7 +74,9 @@ impl<'a> Subject<'a> for Store<'a> {
     fn start(&mut self, job: Job<StoreCase>, _: &Queue<StoreCase>) -> Running<'a, StoreCase> {
         let bench = self.bench.clone();
         Box::pin(async move {
-            let attempt = job.stop.run_until_cancelled(bench.attempt(job.case));
+            let attempt = job
+                .stop
+                .run_until_cancelled(locate::attempt(&bench, &job.case));
             let mut attempt = attempt.await?;
             attempt.can_retry = job.earlier_attempts + 1 < ATTEMPTS;
             Some((job.case, attempt))
@@ -101,21 +105,25 @@ impl<'a> StoreTest<'a> {
     /// Tries the store out, and generates its cases.
     pub(crate) async fn prepare(
         mut bench: Bench<'a>,
+        declared: &DeclaredStore,
         bar: &ProgressBar,
     ) -> Result<StoreTest<'a>, RunError> {
         let interrupt = Interrupt::listen();
         bar.set_message("trying the store");
-        let surveyed = (interrupt.token).run_until_cancelled(survey::survey(&mut bench));
+        let surveyed = (interrupt.token).run_until_cancelled(survey::survey(&mut bench, declared));
         let tokens = surveyed.await.ok_or(RunError::Interrupted)??;
 
         let options = bench.options;
-        let cases = generate(&bench.requests, tokens, !bench.store.without_lock);
+        let has_lock = !bench.store.without_lock;
+        let writes = bench.writes.iter();
+        let cases = writes.flat_map(|own| generate(&own.write, &own.requests, tokens, has_lock));
+        let cases = Vec::from_iter(cases);
         let runs = |case: &&StoreCase| {
             options.cases.has(&case.id())
                 && !needs_other_tokens(case, tokens)
                 && !options.only_lists
         };
-        let mut selected = Vec::from_iter(cases.iter().filter(runs).copied());
+        let mut selected = Vec::from_iter(cases.iter().filter(runs).cloned());
         if !options.fail_fast {
             selected.sort_by_key(|case| !case.is_slow());
         }
@@ -168,9 +176,21 @@ impl<'a> StoreTest<'a> {
     /// Adds the store's requests and cases to the results of the test.
     pub(crate) fn add_to(&self, results: &mut Results) {
         let bench = &self.store.bench;
-        for (access, requests) in &bench.requests {
-            let commands = Vec::from_iter(requests.iter().map(|request| request.command.clone()));
-            (results.operations).push(Recorded::new(&format!("{STORE}/{access}"), commands));
+        for Surveyed {
+            write, requests, ..
+        } in &bench.writes
+        {
+            for (access, requests) in requests {
+                let name = match write.prefix() {
+                    None => format!("{STORE}/{access}"),
+                    Some(prefix) if *access == Access::Write => {
+                        format!("{STORE}/{prefix}/{access}")
+                    }
+                    Some(_) => continue,
+                };
+                let commands = requests.iter().map(|request| request.command.clone());
+                (results.operations).push(Recorded::new(&name, commands.collect()));
+            }
         }
 
         for case in &self.cases {
@@ -184,7 +204,7 @@ impl<'a> StoreTest<'a> {
             }
         }
 
-        if bench.requests.values().all(Vec::is_empty) {
+        if bench.writes[0].requests.values().all(Vec::is_empty) {
             let about = "The holders stop at each request of the store.";
             let mut gap = CaseResult::new(&format!("{STORE}/requests"), about.into(), STORE);
             gap.reason = UNSEEN.into();

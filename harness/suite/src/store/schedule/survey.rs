@@ -6,11 +6,12 @@
 
 use fencepost_history::{F, Refusal};
 use fencepost_testbed::RunError;
-use fencepost_workloads::protocol::{Answer, Tokens};
+use fencepost_workloads::protocol::{Answer, DeclaredStore, Tokens};
 
 use super::bench::{Bench, has_failed_release};
-use crate::store::cases::{Access, Requests, rehearsal, trial};
-use crate::store::driver::{Holders, StoreDriver};
+use crate::lock::Actor;
+use crate::store::cases::{Access, Requests, WriteKind, rehearsal, trial};
+use crate::store::driver::{Holders, StoreDriver, Surveyed};
 
 /// The accesses are rehearsed twice, or up to this often if they may have met requests of the lock.
 const MOST_REHEARSALS: usize = 6;
@@ -22,7 +23,17 @@ const NEEDS_TOKENS: &str = "the store checks fencing tokens, but the worker's lo
 const NEVER_WORKED: &str = "Check that the store connects to the address in its setup, and name another service with --store if it needs one. If the call hangs, check that every read and write commits its transaction";
 
 /// Records the store's requests in `bench`, and returns where the tokens of its cases come from.
-pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
+pub(super) async fn survey(
+    bench: &mut Bench<'_>,
+    declared: &DeclaredStore,
+) -> Result<Tokens, RunError> {
+    let writes = WriteKind::all_of(declared).map_err(|why| RunError::Wrong(why.to_string()))?;
+    bench.writes = Vec::from_iter(writes.into_iter().map(|write| Surveyed {
+        write,
+        requests: Requests::new(),
+        begins: declared.begins,
+    }));
+
     let mut holders = bench
         .start_holders(Tokens::Chosen)
         .await
@@ -34,7 +45,10 @@ pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
             .map_err(RunError::Setup)?;
     }
 
-    bench.requests = regular_requests(bench, &mut holders).await?;
+    for position in 0..bench.writes.len() {
+        let requests = regular_requests(bench, &bench.writes[position], &mut holders).await?;
+        bench.writes[position].requests = requests;
+    }
 
     let tokens = holders.tokens;
     bench.put_back(holders);
@@ -43,7 +57,7 @@ pub(super) async fn survey(bench: &mut Bench<'_>) -> Result<Tokens, RunError> {
 
 /// Whether the cases must use the worker's lock. It is an error if they must and there is none.
 async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunError> {
-    let mut driver = bench.driver(holders, None).undisturbed();
+    let mut driver = bench.driver(holders, &bench.writes[0], None).undisturbed();
     driver.try_out(&trial()).await;
     let writes = driver.responses(F::Write);
     if writes.is_empty() {
@@ -68,10 +82,14 @@ async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunErr
 ///
 /// That also leaves out the lock's renewals and polls, which come during an access only by chance.
 /// Their text would not do that, because the store may send the same, such as `COMMIT`.
-async fn regular_requests(bench: &Bench<'_>, holders: &mut Holders) -> Result<Requests, RunError> {
-    let mut regular = rehearse(bench, holders).await?;
+async fn regular_requests(
+    bench: &Bench<'_>,
+    surveyed: &Surveyed,
+    holders: &mut Holders,
+) -> Result<Requests, RunError> {
+    let mut regular = rehearse(bench, surveyed, holders).await?;
     for _ in 1..MOST_REHEARSALS {
-        let mut latest = rehearse(bench, holders).await?;
+        let mut latest = rehearse(bench, surveyed, holders).await?;
         for (access, sent) in &mut latest {
             let earlier = regular.remove(access).unwrap_or_default();
             sent.retain(|request| earlier.contains(request));
@@ -90,9 +108,13 @@ async fn regular_requests(bench: &Bench<'_>, holders: &mut Holders) -> Result<Re
 
 /// Records the requests of each access. It replaces processes that a failed release may have
 /// broken.
-async fn rehearse(bench: &Bench<'_>, holders: &mut Holders) -> Result<Requests, RunError> {
-    let mut driver = bench.driver(holders, None).undisturbed();
-    driver.try_out(&rehearsal()).await;
+async fn rehearse(
+    bench: &Bench<'_>,
+    surveyed: &Surveyed,
+    holders: &mut Holders,
+) -> Result<Requests, RunError> {
+    let mut driver = bench.driver(holders, surveyed, None).undisturbed();
+    driver.try_out(&rehearsal(&surveyed.write)).await;
     require_no_error(bench, &driver, holders)?;
     let is_broken = has_failed_release(&driver);
     let sent = std::mem::take(&mut driver.sent);
@@ -117,10 +139,12 @@ fn require_no_error(
     let Some((call, why)) = driver.first_error() else {
         return Ok(());
     };
-    let what = format!(
-        "got an error from {}() although nothing disturbed it: {why}",
-        call.f
-    );
+    let method = match &driver.surveyed.write.name {
+        _ if !call.is_in_history => "begin",
+        Some(name) if call.f == F::Write && call.actor == Actor::A => name,
+        _ => call.f.name(),
+    };
+    let what = format!("got an error from {method}() although nothing disturbed it: {why}");
     let mut message = holders.of(call.actor).explain(&what);
     let mut calls = driver.recorder.calls.iter();
     if call.f == F::Read && calls.all(|call| !matches!(call.result, Some((_, Answer::Value(_))))) {

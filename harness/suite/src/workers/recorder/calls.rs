@@ -28,11 +28,15 @@ pub(crate) enum Request {
         ttl: Option<Duration>,
     },
     Release,
+    /// Tells the worker's own store of the grant. The history does not show this call.
+    Begin,
     Read,
     /// Replaces `prev` by `value` in the store.
     Write {
         value: Item,
         prev: Option<Item>,
+        /// Which of the store's other writes to use, if any.
+        name: Option<Arc<str>>,
         /// Whether the worker must stop just before the store, until it is told to continue.
         is_slow: bool,
     },
@@ -41,8 +45,10 @@ pub(crate) enum Request {
 /// What is known about one call.
 pub(crate) struct CallRecord {
     pub actor: Actor,
-    /// The operation, such as an acquire.
+    /// The operation, such as an acquire. A store's `begin` counts as a read.
     pub f: F,
+    /// Whether the history shows the call, which is so for all but `begin`.
+    pub is_in_history: bool,
     /// The name of the lock.
     pub key: Arc<str>,
     /// The client's number in its worker.

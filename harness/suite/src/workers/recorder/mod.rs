@@ -289,15 +289,18 @@ impl Recorder {
                 ttl_ms: ttl.map(|ttl| ttl.as_millis() as u64),
             }),
             Request::Release => Op::Release(hold()?),
+            Request::Begin => Op::Begin(hold()?),
             Request::Read => Op::Read(hold()?),
             Request::Write {
                 value,
                 prev,
+                name,
                 is_slow,
             } => Op::Write(Write {
                 hold: hold()?,
                 value,
                 prev,
+                name,
                 stop_at: is_slow.then(|| BEFORE_STORE_WRITE.into()),
             }),
         })
@@ -307,9 +310,11 @@ impl Recorder {
     /// 0 until the caller sets them. Returns `None` if `op` is not an operation on a lock.
     pub(crate) fn invoke(&mut self, actor: Actor, client: u32, op: &Op) -> Option<Call> {
         let process_number = self.process_numbers[actor.slot()];
-        let event = events::invocation(actor.worker(), process_number, op, None)?;
-        let f = events::operation(op.name())?;
-        let key = event.key.clone()?;
+        let event = events::invocation(actor.worker(), process_number, op, None);
+        let (f, key) = match op {
+            Op::Begin(hold) => (F::Read, hold.key.clone()),
+            _ => (events::operation(op.name())?, event.as_ref()?.key.clone()?),
+        };
         let wait = match op {
             Op::Acquire(acquire) => Duration::from_millis(acquire.wait_ms),
             _ => Duration::ZERO,
@@ -318,12 +323,15 @@ impl Recorder {
         if f == F::Release {
             self.grants.begin_release(actor, &key);
         }
-        let invoked = now();
-        self.append(event, invoked);
+        let (invoked, is_in_history) = (now(), event.is_some());
+        if let Some(event) = event {
+            self.append(event, invoked);
+        }
 
         Some(self.calls.push(CallRecord {
             actor,
             f,
+            is_in_history,
             key,
             client,
             id: 0,
@@ -386,6 +394,10 @@ impl Recorder {
     ) {
         let record = &self.calls[call];
         if record.result.is_some() {
+            return;
+        }
+        if !record.is_in_history {
+            self.calls[call].result = Some((at, answer));
             return;
         }
 

@@ -176,6 +176,7 @@ fn write_of(hold: &Hold, value: Item, stop_at: Option<&str>) -> Op {
         hold: hold.clone(),
         value,
         prev: None,
+        name: None,
         stop_at: stop_at.map(Into::into),
     })
 }

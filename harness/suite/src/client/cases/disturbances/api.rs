@@ -14,7 +14,9 @@ pub(super) use fencepost_proxy::StopAt;
 pub(super) use crate::lock::Action::*;
 use crate::lock::Actor;
 pub(super) use crate::lock::Actor::{A, B, C};
-pub(super) use crate::lock::{Action, Lock, Name, Need, Operation, Passage, Reach, SLACK, Target};
+pub(super) use crate::lock::{
+    Action, Errors, Lock, Name, Need, Operation, Passage, Reach, SLACK, Target,
+};
 
 /// A fault that is applied to one request of client A, the client under test.
 pub(crate) trait Disturbance: Sync {
@@ -62,6 +64,9 @@ pub(crate) struct About {
     /// Whether `--thorough` uses this disturbance as a second fault, after one with
     /// `allows_second_fault`.
     pub can_be_second_fault: bool,
+    /// Whether a request that other cases cover gets this disturbance again if it follows another
+    /// response, because the client may then act on other data.
+    pub depends_on_data: bool,
     /// Whether this disturbance has found many real bugs, so that its cases should start early.
     pub is_fruitful: bool,
 }
@@ -82,6 +87,8 @@ pub(crate) struct Position {
     pub earlier_can_get_error: bool,
     /// Whether the request changes nothing on the server.
     pub is_read: bool,
+    /// Whether this is the operation's first request that looks like a write.
+    pub is_first_write: bool,
     /// Whether the operation's previous request changes nothing on the server. It is false if that
     /// request is left to the cases of a simpler operation.
     pub follows_read: bool,

@@ -1,23 +1,29 @@
-//! Gives a request an error reply instead of applying it. In the `error-replies` variant, the
-//! client's later requests also get errors, for the length of one lease. This exposes a client that
-//! takes the error for a success, or whose state the error corrupts.
+//! Gives a request an error reply instead of applying it. This exposes a client that takes the
+//! error for a success, or whose state the error corrupts.
+//!
+//! The errors can also last, and then hit all of the client's requests or only some. The latter
+//! exposes a holder that takes a successful read for a renewal.
 
 use super::api::*;
 
-pub(super) struct ErrorReply {
-    /// Whether later requests get errors too, as in `error-replies`.
-    pub is_lasting: bool,
-}
+pub(super) struct ErrorReply(pub Errors);
 
 impl Disturbance for ErrorReply {
     fn about(&self) -> About {
-        let (name, description) = if self.is_lasting {
-            (
+        let (name, description) = match self.0 {
+            Errors::Once => ("error-reply", "gets an error reply, and is not applied"),
+            Errors::OfAll => (
                 "error-replies",
                 "gets an error reply, and so does every request for a whole lease",
-            )
-        } else {
-            ("error-reply", "gets an error reply, and is not applied")
+            ),
+            Errors::OfKind => (
+                "kind-refused",
+                "gets an error reply, and so does every request of its kind, until an outage follows",
+            ),
+            Errors::OfWrites => (
+                "writes-refused",
+                "gets an error reply, and so does every write for a whole lease, while reads work",
+            ),
         };
         About {
             name,
@@ -25,42 +31,52 @@ impl Disturbance for ErrorReply {
             needs_error_reply: true,
             // `--thorough` also disturbs the requests with which the client reacts to a single
             // error.
-            allows_second_fault: !self.is_lasting,
+            allows_second_fault: self.0 == Errors::Once,
             ..About::default()
         }
     }
 
-    /// Applies only to requests that the cases of a simpler operation do not cover. For example, if
-    /// `takeover` begins with the same two requests as `acquire`, the cases of `acquire` cover
-    /// those two, and only the later ones need their own case.
     fn applies(&self, at: &Position) -> bool {
-        if self.is_lasting {
-            // Like an outage, lasting errors begin as early as they can. They are therefore skipped
-            // if an earlier request of the operation can get an error reply.
-            at.needs_own_case && !at.earlier_can_get_error
-        } else {
-            at.needs_own_case
-        }
+        let is_renewal = at.operation == Operation::Renew;
+        let is_worth_a_case = match self.0 {
+            Errors::Once => true,
+            // Like an outage, these errors begin as early as they can.
+            Errors::OfAll => !at.earlier_can_get_error,
+            // An acquire or a release ends at its first error. A holder has to go on for a lease.
+            Errors::OfKind => is_renewal && (at.is_first_write || at.is_last),
+            Errors::OfWrites => is_renewal && at.is_first_write,
+        };
+        at.needs_own_case && is_worth_a_case
     }
 
     /// A rival first tries for the lock, and the proxy then gives the error reply to A, the client
     /// under test. No rival tries during a renewal. It would only be refused, which could use up
     /// A's lease and hide how A reacts to the error.
     fn actions(&self, operation: Operation, lock: &Lock) -> Vec<Action> {
-        let is_lasting = self.is_lasting;
         let mut actions = rival_tries_within_lease(operation);
-        actions.push(ReplyWithError { is_lasting });
+        actions.push(ReplyWithError(self.0));
 
-        // While the errors last, wait up to a lease for A's operation to return. The rival B then
-        // tries to take the lock over, and A gets time to notice. Finally, A's requests pass again.
-        if is_lasting {
-            actions.push(FinishWithin {
-                limit: lock.lease,
-                note: None,
-            });
-            actions.extend(outlast_holder(lock));
-            actions.push(Heal);
+        match self.0 {
+            Errors::Once => return actions,
+            // A holder that reads its lock would notice the expiry, often before a rival can get
+            // in. In the outage, it has only the deadline that it has taken from this renewal.
+            Errors::OfKind => {
+                let (limit, note) = (lock.leases(0.25), None);
+                actions.extend([
+                    FinishWithin { limit, note },
+                    Heal,
+                    Disconnect(Reach::Nothing),
+                ]);
+            }
+            Errors::OfWrites | Errors::OfAll => {
+                let (limit, note) = (lock.lease, None);
+                actions.push(FinishWithin { limit, note });
+            }
         }
+
+        // The rival B tries to take the lock over, and A gets time to notice.
+        actions.extend(outlast_holder(lock));
+        actions.push(Heal);
         actions
     }
 }

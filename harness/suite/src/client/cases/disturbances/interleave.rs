@@ -15,6 +15,7 @@ impl Disturbance for Interleave {
             long_lease_in: Some(Operation::Wait),
             // `--thorough` also uses this as the second of two faults.
             can_be_second_fault: true,
+            depends_on_data: true,
             is_fruitful: true,
             ..About::default()
         }

@@ -22,6 +22,7 @@ mod slow_servers;
 use fencepost_proxy::StopAt::{Request, Response};
 
 pub(super) use self::api::{Disturbance, Position};
+use crate::lock::Errors;
 
 /// Every disturbance, ordered from the easiest to understand to the hardest.
 pub(super) const ALL: &[&dyn Disturbance] = &[
@@ -39,8 +40,10 @@ pub(super) const ALL: &[&dyn Disturbance] = &[
     &no_response::NoResponse,
     &silent_connection::SilentConnection(Request),
     &silent_connection::SilentConnection(Response),
-    &error_reply::ErrorReply { is_lasting: false },
-    &error_reply::ErrorReply { is_lasting: true },
+    &error_reply::ErrorReply(Errors::Once),
+    &error_reply::ErrorReply(Errors::OfAll),
+    &error_reply::ErrorReply(Errors::OfKind),
+    &error_reply::ErrorReply(Errors::OfWrites),
     &slow_response::SlowResponse,
     &slow_servers::SlowServers,
     &late_request::LateRequest,

@@ -9,7 +9,6 @@
 //! - `TakeOver` has a rival keep trying until it holds the lock.
 //! - `Notice` gives A half a lease to report that it has lost the lock.
 //! - `Outlast` waits until the earlier leases have expired.
-//! - `Probe` has rivals try for the lock until one is refused.
 //! - `Served` waits until one of the waiting clients is granted the lock.
 //! - `SkipUnlessHolds` skips the case, with the given reason, unless the client holds the lock.
 //! - `ExpectsHolder` does the same, but reports the skip as a gap in the test.
@@ -19,19 +18,6 @@ use crate::lock::NO_TAKEOVER_IN_PROCESS;
 
 const NO_EXPIRY: &str = "the lock does not expire while its holder is paused";
 
-/// Pauses client A until client B holds the lock, resumes A, and appends the actions `then`.
-fn expire(then: &[Action]) -> Vec<Action> {
-    let pause = [
-        Regain,
-        Pause,
-        TakeOver(B),
-        ExpectsHolder(B, NO_EXPIRY),
-        Resume,
-        Notice,
-    ];
-    [&pause, then].concat()
-}
-
 pub(super) const ALL: &[Sequence] = &[
     Sequence {
         name: "fractional-lease",
@@ -39,7 +25,16 @@ pub(super) const ALL: &[Sequence] = &[
         exposes: Some("a lease that is rounded to whole seconds"),
         needs: &[Need::Lease],
         lease: Lease::Fractional,
-        actions: |_| expire(&[]),
+        actions: |_| {
+            vec![
+                Regain,
+                Pause,
+                TakeOver(B),
+                ExpectsHolder(B, NO_EXPIRY),
+                Resume,
+                Notice,
+            ]
+        },
         ..PLAIN
     },
     Sequence {
@@ -49,7 +44,7 @@ pub(super) const ALL: &[Sequence] = &[
         method: Operation::Release,
         is_fruitful: true,
         with_kept_object: true,
-        actions: |_| expire(&[Release(A, Name::Lock)]),
+        list: Some("A.acquire+B.takeover+A.release"),
         ..PLAIN
     },
     Sequence {
@@ -59,7 +54,7 @@ pub(super) const ALL: &[Sequence] = &[
         needs: &[Need::Renewal],
         method: Operation::Renew,
         is_fruitful: true,
-        actions: |_| expire(&[Renew, Probe, Release(B, Name::Lock), Renew]),
+        list: Some("A.acquire+B.takeover+A.renew+B.release+A.renew"),
         ..PLAIN
     },
     Sequence {

@@ -9,7 +9,6 @@
 //!
 //! - `Regain` ensures that A holds the lock with most of its lease left.
 //! - `Renews` waits until A renews its lease by itself.
-//! - `Expire` waits until the killed holder's lease has expired.
 //! - `TakeOver` has a rival keep trying until it holds the lock.
 //! - `Notice` gives A half a lease to report that it has lost the lock.
 //! - `Admit` lets a part of A's traffic pass, while the proxy holds back the rest.
@@ -38,7 +37,7 @@ pub(super) const ALL: &[Sequence] = &[
         description: "A is killed after a renewal",
         needs: &[Need::Renewal],
         method: Operation::Renew,
-        actions: |_| vec![Acquire(A, LOCK), Renews, Kill(A), Expire],
+        list: Some("A.acquire+A.renew+A.kill"),
         ..PLAIN
     },
     Sequence {

@@ -1,0 +1,95 @@
+"""Redis locks whose bugs lie on a path that a first, undisturbed use does not take.
+
+Usage: path_locks.py NAME broken|fixed
+"""
+
+import secrets
+import sys
+import threading
+import time
+from contextlib import suppress
+from typing import ClassVar
+
+from fencepost_worker import Held, run
+from stateful_locks import IF_OWNER, RELEASE, Correct, Renews
+
+IS_BROKEN = sys.argv[2] == "broken"
+
+
+class TombStone(Correct):
+    """A release leaves a marker. An acquire that finds it overwrites it in a second request."""
+
+    def acquire(self, ask):
+        owner, lease = secrets.token_hex(8), round(ask.ttl * 1000)
+        found = self.call("SET", ask.key, owner, "NX", "GET", "PX", lease)
+        if found == "free" and IS_BROKEN:
+            self.call("SET", ask.key, owner, "PX", lease)
+        elif found == "free":
+            replace = IF_OWNER.format("'set',KEYS[1],ARGV[2],'PX',ARGV[3]")
+            return self.call("EVAL", replace, 1, ask.key, "free", owner, lease) and Held(owner, ttl=ask.ttl)
+        elif found:
+            return None
+        return Held(owner, ttl=ask.ttl)
+
+    def release(self, held):
+        return bool(self.call("EVAL", IF_OWNER.format("'set',KEYS[1],'free'"), 1, held.key, held.owner))
+
+
+class RemembersHold(Correct):
+    """An acquire returns the grant that its lock object has not released, without asking the server."""
+
+    promises: ClassVar = {"reusable": True}
+
+    def acquire(self, ask):
+        grants = self.setup.lock_object(ask.key, list)
+        if grants and IS_BROKEN and time.monotonic() > grants[-1][1]:
+            return Held(grants[-1][0], ttl=ask.ttl, handle=grants)
+        if held := super().acquire(ask):
+            grants.append((held.owner, time.monotonic() + ask.ttl))
+            held.handle = grants
+        return held
+
+    def release(self, held):
+        held.handle.clear()
+        return super().release(held)
+
+
+class ReadCountsAsRenewal(Renews):
+    def renew(self, held):
+        try:
+            return super().renew(held)
+        except ConnectionError:
+            if not IS_BROKEN:
+                raise
+            return self.call("GET", held.key) == held.owner
+
+
+class CheckThenExtend(Correct):
+    def renew(self, held):
+        return self.call("GET", held.key) == held.owner and bool(self.call("PEXPIRE", held.key, round(held.ttl * 1000)))
+
+
+class EndlessWatchdog(Correct):
+    """Each grant starts a thread that extends the key, whoever owns it by then."""
+
+    def acquire(self, ask):
+        if held := super().acquire(ask):
+            held.handle = threading.Event()
+            threading.Thread(target=self.extend, args=(ask.key, held), daemon=True).start()
+        return held
+
+    def extend(self, key, held):
+        for _ in range(40):
+            if held.handle.wait(held.ttl / 3):
+                return
+            with suppress(OSError):
+                if IS_BROKEN or self.call("GET", key) == held.owner:
+                    self.call("PEXPIRE", key, round(held.ttl * 1000))
+
+    def release(self, held):
+        if not IS_BROKEN:
+            held.handle.set()
+        return bool(self.call("EVAL", RELEASE, 1, held.key, held.owner))
+
+
+run(globals()[sys.argv[1]])
