@@ -44,8 +44,9 @@ class RemembersHold(Correct):
         grants = self.setup.lock_object(ask.key, list)
         if grants and IS_BROKEN and time.monotonic() > grants[-1][1]:
             return Held(grants[-1][0], ttl=ask.ttl, handle=grants)
+        expiry = time.monotonic() + ask.ttl
         if held := super().acquire(ask):
-            grants.append((held.owner, time.monotonic() + ask.ttl))
+            grants.append((held.owner, expiry))
             held.handle = grants
         return held
 

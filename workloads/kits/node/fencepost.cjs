@@ -234,7 +234,7 @@ class Client {
       const report = (/** @type {string} */ reason) => (loss.hold ? lose(loss.hold, reason) : void (loss.reason = String(reason)));
       const grant = await this.lock.acquire({ key, ttl: ttl_ms ?? 0, wait, mode, permits, signal, stamp, queued, lose: report });
       if (grant) {
-        const { held, name } = (loss.hold = this.begin(this.identify(key, grant, ttl_ms ?? 0), sent, after));
+        const { held, name } = (loss.hold = this.track(this.identify(key, grant, ttl_ms ?? 0), sent, after));
         if (unattended) live.delete(holdId(claim(loss.hold)));
         say({ id, type: "ok", value: { owner: name, fence: held.fence, ttl_ms: Math.round(held.ttl) || null, after } });
         return loss.reason === undefined ? undefined : lose(loss.hold, loss.reason, after);
@@ -248,7 +248,7 @@ class Client {
   }
 
   /** @param {Granted} grant @param {number} sent @param {number} after */
-  begin(grant, sent, after) {
+  track(grant, sent, after) {
     const [{ held }, id] = [grant, holdId(claim(grant))];
     this.granted.set(held.key, grant);
     const hold = live.get(id) ?? { ...grant, client: this, depth: 0, deadline: 0, confirmed: after, probing: false };

@@ -443,6 +443,9 @@ fn the_language_is_that_of_the_project() {
         let source = read(&format!("lock-test/{worker}"));
         assert!(source.contains("TODO") && read("gate.toml").contains(in_gate));
         assert!(names != "go.mod" || source.contains("\"example.com/app/lock-test/fencepost\""));
+        if worker == "Worker.java" {
+            assert!(read("lock-test/fencepost/Fencepost.java").starts_with("package fencepost;"));
+        }
         assert!(names.split(' ').all(|name| read(name) == text));
         assert_can_be_planned(dir.path());
         assert_eq!(
