@@ -70,6 +70,7 @@ pub mod tried;
 mod upgrade;
 pub mod verdict;
 mod vocabulary;
+mod work;
 
 pub use self::engine::{check, check_events, check_history, check_model, check_records};
 pub use self::error::CheckError;

@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::fold::{F, Fault, Fold, Grant, Seen, Stamp, What};
+use crate::fold::{F, Fault, Fold, Grant, KeyId, Seen, Stamp, What};
+
+/// The most grants that are looked at for one fault. More locks rarely show another situation.
+const GRANTS: usize = 1024;
 
 /// Whom a fault hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -110,43 +113,81 @@ fn situations(fold: &Fold, fault: &Fault, now: Stamp) -> BTreeSet<Situation> {
         true => Hit::Server,
         false => Hit::Other,
     };
-    // Before the first request, count one free lock.
-    let mut locks = vec![(nobody, Lease::Free, false); fold.keys().max(1) as usize];
-    for (key, lock) in (0..fold.keys()).zip(&mut locks) {
-        for grant in fold.live_of(key) {
+
+    let of_targets = (hit.iter()).flat_map(|worker| fold.grants_of(*worker).rev());
+    let mut locks = lock_states(fold, of_targets, nobody, is_hit, now);
+    locks.retain(|lock| lock.hit != nobody);
+    if locks.is_empty() {
+        locks = lock_states(fold, fold.all_live(), nobody, is_hit, now);
+        // Before the first request, there is one free lock.
+        if locks.len() < fold.keys().max(1) as usize && fold.all_live().nth(GRANTS).is_none() {
+            locks.push(LockState::free(nobody));
+        }
+    }
+
+    let others = fold.faults.open().filter(|f| in_force(f));
+    let mut with: Vec<String> = others.map(|f| f.fault.to_string()).collect();
+    with.sort_unstable();
+    with.dedup();
+    let met = locks.into_iter().map(|lock| Situation {
+        fault: fault.fault.to_string(),
+        hit: lock.hit,
+        lease: lock.lease,
+        waiters: lock.has_waiters,
+        with: with.clone(),
+    });
+    met.collect()
+}
+
+struct LockState {
+    hit: Hit,
+    lease: Lease,
+    has_waiters: bool,
+}
+
+impl LockState {
+    fn free(hit: Hit) -> LockState {
+        LockState {
+            hit,
+            lease: Lease::Free,
+            has_waiters: false,
+        }
+    }
+}
+
+/// The states of the locks that have one of these grants, or an open operation.
+fn lock_states<'f>(
+    fold: &'f Fold,
+    grants: impl Iterator<Item = &'f Grant>,
+    nobody: Hit,
+    is_hit: impl Fn(Option<u32>) -> bool,
+    now: Stamp,
+) -> Vec<LockState> {
+    let granted = grants.filter(|grant| grant.is_live()).take(GRANTS);
+    let keys = (granted.map(|grant| grant.key)).chain(fold.open_ops().map(|op| op.key));
+    let mut locks: BTreeMap<KeyId, _> = keys.map(|key| (key, LockState::free(nobody))).collect();
+
+    for (key, lock) in &mut locks {
+        for grant in fold.live_of(*key) {
             let Some(lease) = lease(grant, now) else {
                 continue;
             };
-            lock.1 = lock.1.max(lease);
+            lock.lease = lock.lease.max(lease);
             if is_hit(grant.worker) && grant.release.is_none() {
-                lock.0 = Hit::Holder;
+                lock.hit = Hit::Holder;
             }
         }
     }
     for op in fold.open_ops() {
-        let lock = &mut locks[op.key as usize];
+        let lock = locks.entry(op.key).or_insert(LockState::free(nobody));
         match op.f {
-            F::Acquire if is_hit(op.worker) => lock.0 = lock.0.max(Hit::Asking),
-            F::Acquire => lock.2 = true,
-            F::Release if is_hit(op.worker) => lock.0 = lock.0.max(Hit::Releasing),
+            F::Acquire if is_hit(op.worker) => lock.hit = lock.hit.max(Hit::Asking),
+            F::Acquire => lock.has_waiters = true,
+            F::Release if is_hit(op.worker) => lock.hit = lock.hit.max(Hit::Releasing),
             _ => {}
         }
     }
-    if locks.iter().any(|(hit, ..)| *hit != nobody) {
-        locks.retain(|(hit, ..)| *hit != nobody);
-    }
-    let others = fold.faults.all.iter().filter(|f| in_force(f));
-    let mut with: Vec<String> = others.map(|f| f.fault.to_string()).collect();
-    with.sort_unstable();
-    with.dedup();
-    let met = locks.into_iter().map(|(hit, lease, waiters)| Situation {
-        fault: fault.fault.to_string(),
-        hit,
-        lease,
-        waiters,
-        with: with.clone(),
-    });
-    met.collect()
+    locks.into_values().collect()
 }
 
 /// Whether a fault is active. One that affects no process, such as a snapshot, never is.

@@ -265,9 +265,11 @@ impl Check for Available {
                     _ => self.other(cx, op, *kind),
                 }
             }
-            What::Fault(_) => {
+            What::Fault(position) => {
                 self.faulted = true;
-                self.serving.fault(cx.fold, cx.seen.now);
+                if let Some(position) = position {
+                    self.serving.fault(cx.fold, *position, cx.seen.now);
+                }
             }
             What::Phase(phase) => self.phase(cx.fold, *phase, cx.seen.now),
             _ => {}

@@ -4,10 +4,12 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use fencepost_history::Mode;
 use hashbrown::HashMap;
 
 use super::grant::{Grant, GrantId};
 use crate::packed::Packed;
+use crate::work;
 
 /// The most unpacked grants that are kept for the next question.
 const UNPACKED: usize = 4096;
@@ -20,6 +22,8 @@ pub(super) struct Grants {
     archive: Packed<Grant>,
     /// The violations of a broken lock cite the same old grants again and again.
     unpacked: RefCell<HashMap<GrantId, Grant>>,
+    /// The permits of semaphores that may have changed since they were last counted.
+    pub changed_permits: Vec<GrantId>,
 }
 
 impl Grants {
@@ -29,17 +33,26 @@ impl Grants {
 
     /// Adds the grant with the id [`Grants::next_id`].
     pub(super) fn push(&mut self, grant: Box<Grant>) {
+        if grant.mode == Mode::Semaphore {
+            self.changed_permits.push(grant.id);
+        }
         self.at_hand.push(Some(grant));
         self.positions.push(0);
     }
 
     #[inline]
     pub(super) fn get(&self, id: GrantId) -> Option<&Grant> {
+        work::step();
         self.at_hand.get(id as usize)?.as_deref()
     }
 
     pub(super) fn get_mut(&mut self, id: GrantId) -> Option<&mut Grant> {
-        self.at_hand.get_mut(id as usize)?.as_deref_mut()
+        work::step();
+        let grant = self.at_hand.get_mut(id as usize)?.as_deref_mut()?;
+        if grant.mode == Mode::Semaphore {
+            self.changed_permits.push(id);
+        }
+        Some(grant)
     }
 
     pub(super) fn archive(&mut self, id: GrantId) {

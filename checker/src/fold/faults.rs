@@ -7,6 +7,7 @@ use fencepost_history::{FaultKind, Serves, Stamp};
 use smallvec::SmallVec;
 
 use super::grant::Grant;
+use crate::work;
 
 /// The life cycle of one fault, from its injection to its healing.
 #[derive(Clone, Debug)]
@@ -101,6 +102,8 @@ pub struct Faults {
     ended: Vec<(i64, usize)>,
     /// The positions of the faults that are healed, and from which the service has yet to recover.
     pub(super) settling: Vec<usize>,
+    /// Whether a fault that affected the servers has been healed.
+    were_servers_healed: bool,
 }
 
 impl Faults {
@@ -155,6 +158,7 @@ impl Faults {
 
     fn end(&mut self, i: usize, now: Stamp) {
         self.all[i].end = Some(now);
+        self.were_servers_healed |= self.all[i].nodes && !self.all[i].skipped;
         self.open.retain(|&o| o != i);
         let latest = self.ended.last().map_or(now.time, |(time, _)| *time);
         self.ended.push((latest.max(now.time), i));
@@ -163,6 +167,11 @@ impl Faults {
     /// The faults that are not yet verified to be gone.
     pub(crate) fn open(&self) -> impl Iterator<Item = &Fault> {
         self.open.iter().map(|position| &self.all[*position])
+    }
+
+    /// Whether any fault so far may have affected the servers.
+    pub(crate) fn have_hit_servers(&self) -> bool {
+        self.were_servers_healed || self.open().any(|fault| fault.nodes)
     }
 
     /// Whether the worker is provably paused now: its state T was verified, and its healing has not
@@ -186,6 +195,7 @@ impl Faults {
 
         let faults = positions.into_iter().map(|position| &self.all[position]);
         faults.filter(move |fault| {
+            work::step();
             let active = fault.start.time <= to && fault.end.is_none_or(|end| from <= end.time);
             let in_scope = || match scope {
                 Scope::Worker(w) => fault.workers.contains(&w),

@@ -5,13 +5,15 @@ use std::ops::RangeInclusive;
 
 use fencepost_history::{Mode, Stamp, Value};
 
-use super::{Fold, Grant, GrantId, KeyId};
+use super::{Fold, Grant, GrantId, KeyId, push_pruned};
+use crate::work;
 
 /// The number of ended grants that stay at hand, for all locks together. A lock's share is within
 /// `RECENT`. These limits only save memory, because every older grant can be unpacked.
 const AT_HAND: usize = 4096;
 const RECENT: RangeInclusive<usize> = 2..=64;
-/// If a lock has more live grants than this, those that have expired are treated as ended.
+/// If a lock has more live grants than this, those that have expired are treated as ended, and the
+/// others are found by their names.
 const LIVE: usize = 64;
 
 /// The client or worker that refers to a grant.
@@ -47,15 +49,52 @@ impl Fold {
 
     /// A lock's grants that have not ended. Their leases may have expired.
     pub fn live_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
-        let live = self.books[key as usize].live.iter();
+        work::step();
+        let live = self.books[key as usize].live().iter();
         live.filter_map(|id| self.grant(*id))
     }
 
-    /// A lock's live grants, and the last two that ended.
-    pub(crate) fn recent_of(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
+    /// The live grants of a lock that may conflict with a grant in this mode, and perhaps others.
+    pub(crate) fn live_rivals(&self, key: KeyId, mode: Mode) -> impl Iterator<Item = &Grant> {
+        let rivals = self.books[key as usize].live_rivals(mode).iter();
+        rivals.filter_map(|id| self.grant(*id))
+    }
+
+    /// The last two grants of a lock that have ended.
+    pub(crate) fn just_ended(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
         let ended = self.books[key as usize].recent.iter().rev();
-        let ended = ended.take(*RECENT.start()).filter_map(|id| self.grant(*id));
-        self.live_of(key).chain(ended)
+        ended.take(*RECENT.start()).filter_map(|id| self.grant(*id))
+    }
+
+    /// A worker's grants, from the oldest. They include all that are live, and may include others.
+    pub(crate) fn grants_of(&self, worker: u32) -> impl DoubleEndedIterator<Item = &Grant> {
+        let ids = self.by_worker.get(&Some(worker)).into_iter().flatten();
+        ids.filter_map(|id| self.grant(*id))
+    }
+
+    /// The live grants of all locks.
+    pub(crate) fn all_live(&self) -> impl Iterator<Item = &Grant> {
+        let ids = self.by_worker.values().flat_map(|ids| ids.iter().rev());
+        (ids.filter_map(|id| self.grant(*id))).filter(|grant| grant.is_live())
+    }
+
+    /// Whether a lock has too many live grants to look at each of them for every event.
+    pub(super) fn is_crowded(&self, key: KeyId) -> bool {
+        self.books[key as usize].live().len() > LIVE
+    }
+
+    /// The last grant of a lock with this name and the last one of this process, if they are live.
+    pub(super) fn last_live(
+        &self,
+        key: KeyId,
+        owner: &Value,
+        fence: Option<u64>,
+        process: Option<u64>,
+    ) -> impl Iterator<Item = &Grant> {
+        let of_process = process.into_iter();
+        let of_process = of_process.filter_map(move |own| self.known.last_of_process(key, own));
+        let ids = (self.known.last(key, owner, fence).into_iter()).chain(of_process);
+        (ids.filter_map(|id| self.grant(id))).filter(|grant| grant.is_live())
     }
 
     /// The grants of a lock that were live at the event `since` or later. The live ones come first,
@@ -115,13 +154,7 @@ impl Fold {
         grant: &Grant,
         until: u64,
     ) -> impl Iterator<Item = Cow<'f, Grant>> {
-        let lines = match grant.mode {
-            Mode::Semaphore => &[],
-            _ => self.books[grant.key as usize].split(grant.acquire.index).1,
-        };
-        (lines.iter())
-            .take_while(move |line| line.granted <= until)
-            .filter(|line| (grant.mode, line.mode) != (Mode::Shared, Mode::Shared))
+        (self.books[grant.key as usize].after(grant, until))
             .filter_map(|line| self.any_grant(line.id()))
             .filter(|other| grant.is_superseded_by(other))
     }
@@ -135,16 +168,29 @@ impl Fold {
     /// Files a new grant.
     pub(super) fn file(&mut self, grant: Box<Grant>) {
         let (key, now) = (grant.key, grant.ok);
-        let book = &mut self.books[key as usize];
-        book.add(&grant);
+        self.books[key as usize].add(&grant);
+        let is_in_use = |old: &Grant| old.is_live() || old.end.is_none();
+        let of_worker = self.by_worker.entry(grant.worker).or_default();
+        push_pruned(of_worker, grant.id, |id| {
+            self.grants.get(id).is_some_and(is_in_use)
+        });
         self.grants.push(grant);
 
-        if book.live.len() > LIVE {
-            let lapsed = self.live_of(key).filter(|grant| grant.over_at(now));
-            for id in Vec::from_iter(lapsed.map(|grant| grant.id)) {
-                self.retire(id, now);
-            }
+        let book = &self.books[key as usize];
+        if self.is_crowded(key) && book.all.len() >= book.next_sweep {
+            self.retire_lapsed(key, now);
         }
+    }
+
+    fn retire_lapsed(&mut self, key: KeyId, now: Stamp) {
+        let lapsed = self.live_of(key).filter(|grant| grant.over_at(now));
+        for id in Vec::from_iter(lapsed.map(|grant| grant.id)) {
+            self.retire(id, now);
+        }
+
+        // The more grants remain, the more new ones share the cost of the next search.
+        let book = &mut self.books[key as usize];
+        book.next_sweep = book.all.len() + book.live().len().saturating_sub(LIVE) / 2;
     }
 
     /// Moves a grant that has ended out of the live ones.
@@ -156,8 +202,7 @@ impl Fold {
 
         let book = &mut self.books[grant.key as usize];
         (grant.retired, grant.retired_after) = (Some(now.index), book.recent.back().copied());
-        book.live.retain(|live| *live != id);
-        book.recent.push_back(id);
+        book.retire(grant);
 
         let excess = book.recent.len().saturating_sub(share);
         for oldest in book.recent.drain(..excess) {
@@ -191,18 +236,28 @@ impl Fold {
             By::Worker(worker) => worker.is_some() && grant.worker == worker,
         };
 
+        let process = match by {
+            By::Client(process) => Some(process),
+            By::Worker(_) => None,
+        };
+        if self.is_crowded(key) {
+            // Any client may name a re-entrant grant.
+            let may_be_own = |g: &&Grant| is_own(g) || (process.is_some() && g.caller.is_none());
+            let last = self.last_live(key, owner, fence, process);
+            if let Some(grant) = last.filter(fits).find(may_be_own) {
+                return Some(grant.id);
+            }
+        }
+
         let book = &self.books[key as usize];
-        let at_hand = book.live.iter().rev().chain(book.recent.iter().rev());
+        let at_hand = book.live().iter().rev().chain(book.recent.iter().rev());
         let mut named = at_hand.filter_map(|id| self.grant(*id)).filter(fits);
         let first = named.next();
         if let Some(own) = first.filter(is_own).or_else(|| named.find(is_own)) {
             return Some(own.id);
         }
 
-        let last_of_client = match by {
-            By::Client(process) => self.known.last_of_process(key, process),
-            By::Worker(_) => None,
-        };
+        let last_of_client = process.and_then(|own| self.known.last_of_process(key, own));
         let own = last_of_client.and_then(|id| self.any_grant(id));
         let own = (own.as_deref()).filter(|grant| fits(grant) && (is_nameless || is_own(grant)));
         let id = match own.or(first) {

@@ -44,15 +44,18 @@ mod client;
 mod excuses;
 mod faults;
 mod grant;
+mod grant_ids;
 mod leaders;
 mod lease;
 mod lookup;
 mod operation;
 mod owner;
+mod permits;
 mod recovery;
 mod returned_grants;
 mod step;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_history::body::{Body, Phase};
@@ -71,11 +74,14 @@ use self::excuses::Excuses;
 pub(crate) use self::excuses::{Candidate, Harm, token_is_optional};
 pub use self::faults::{Fault, Faults, Scope};
 pub use self::grant::{End, Grant, GrantId, KeyId};
+pub(crate) use self::grant_ids::{GrantIds, push_pruned};
 use self::leaders::Leaders;
 pub use self::lease::{Basis, Bound, LeaseBounds};
 pub use self::operation::Op;
+use self::permits::Permits;
 pub use self::recovery::Recovery;
 pub use self::returned_grants::{Known, value_hash};
+use crate::work;
 
 /// The kind of an event, as the fold interpreted it.
 // Only one exists at a time, so a large variant costs nothing. A box would cost an allocation for
@@ -167,6 +173,11 @@ pub struct Fold {
     names: Vec<Arc<str>>,
     books: Vec<Book>,
     grants: Grants,
+    /// The grants that each worker may still use, and some that have ended.
+    by_worker: BTreeMap<Option<u32>, Vec<GrantId>>,
+    /// No grant with a lower id is provably held any more.
+    first_certain: GrantId,
+    permits: Permits,
     /// A token has gone backwards, so tokens no longer show the order of grants.
     pub disordered: bool,
     pairs: Pairs<Op>,
@@ -212,6 +223,9 @@ impl Fold {
             names: Vec::new(),
             books: Vec::new(),
             grants: Grants::default(),
+            by_worker: BTreeMap::new(),
+            first_certain: 0,
+            permits: Permits::default(),
             disordered: false,
             pairs: Pairs::default(),
             last_claims: HashMap::new(),
@@ -266,8 +280,12 @@ impl Fold {
     /// Whether an acquire that is open, or has an unknown outcome, may have been granted this lock
     /// without a response that shows it.
     pub fn may_have_returned(&self, key: KeyId) -> bool {
-        let acquires = |o: &Op| o.key == key && o.f == F::Acquire;
-        self.unknown.contains_key(&key) || self.open_ops().any(acquires)
+        self.unknown.contains_key(&key) || self.is_requested(key)
+    }
+
+    /// Whether an acquire of this lock is open.
+    pub(crate) fn is_requested(&self, key: KeyId) -> bool {
+        self.books[key as usize].open_acquires > 0
     }
 
     /// The client that this process belongs to. It stays the same if the client gets a new process.
@@ -283,7 +301,8 @@ impl Fold {
 
     /// Operations that have not returned.
     pub fn open_ops(&self) -> impl Iterator<Item = &Op> {
-        self.pairs.open().values().map(|o| &o.kept)
+        let open = self.pairs.open().values();
+        open.map(|o| &o.kept).inspect(|_| work::step())
     }
 
     /// The invocation of the first acquire of this lock that ended with an unknown outcome.
@@ -347,25 +366,31 @@ impl Fold {
         seen.beliefs.push(Belief { grant, at, how });
     }
 
-    /// Records that a worker has stopped using all its grants.
-    fn left(&mut self, worker: u32, how: End, now: Stamp) {
-        for id in self.books.iter().flat_map(|b| &b.live) {
-            if let Some(g) = self.grants.get_mut(*id)
-                && g.worker == Some(worker)
-            {
-                g.end.get_or_insert((how, now));
+    /// Applies `change` to each live grant of a worker.
+    fn change_live(&mut self, worker: u32, change: impl Fn(&mut Grant)) {
+        for id in self.by_worker.get(&Some(worker)).into_iter().flatten() {
+            if let Some(grant) = self.grants.get_mut(*id).filter(|grant| grant.is_live()) {
+                change(grant);
             }
         }
     }
 
-    /// From `now` on, no grant of `worker` is provably held. `None` means all workers.
-    fn end_holds(&mut self, worker: Option<u32>, now: Stamp) {
-        let ids: Vec<GrantId> = self.books.iter().flat_map(|b| b.live.clone()).collect();
-        for id in ids {
-            if let Some(g) = self.grants.get_mut(id)
-                && (worker.is_none() || g.worker == worker)
-            {
-                g.end_at(now);
+    /// Records that a worker has stopped using all its grants.
+    fn left(&mut self, worker: u32, how: End, now: Stamp) {
+        self.change_live(worker, |grant| grant.end = grant.end.or(Some((how, now))));
+    }
+
+    /// From `since` on, no grant of `worker` is provably held.
+    fn end_holds(&mut self, worker: u32, since: Stamp) {
+        self.change_live(worker, |grant| grant.end_at(since));
+    }
+
+    /// From this event on, no grant at all is provably held.
+    fn end_all_holds(&mut self, now: Stamp) {
+        let next = self.grants.next_id();
+        for id in std::mem::replace(&mut self.first_certain, next)..next {
+            if let Some(grant) = self.grants.get_mut(id).filter(|grant| grant.is_live()) {
+                grant.end_at(now);
             }
         }
     }

@@ -6,11 +6,11 @@
 //! fault may have affected the clients until then.
 
 use fencepost_history::{EventType, Refusal, RunFile};
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use crate::checks::finding::{Findings, Otherwise, not_applicable, plural};
 use crate::checks::{Answers, Check, Cx, Entry, Finding};
-use crate::fold::{F, Fold, Grant, GrantId, Mode, Naming, Op, Stamp, What};
+use crate::fold::{F, Fold, Grant, GrantId, Mode, Naming, Op, Stamp, What, push_pruned};
 
 pub(crate) const ENTRY: Entry = Entry {
     name: "deadlock",
@@ -21,7 +21,6 @@ pub(crate) const ENTRY: Entry = Entry {
 
 /// One client in a cycle, with the lock that it holds and the acquire in which it waits.
 struct Link {
-    process: u64,
     holds: Grant,
     waits: Op,
 }
@@ -34,7 +33,7 @@ struct Circle {
 #[derive(Default)]
 struct Deadlock {
     findings: Findings,
-    /// What each client holds.
+    /// What each client holds, and some grants that it no longer holds.
     held: HashMap<u64, Vec<GrantId>, foldhash::fast::FixedState>,
     /// The open acquire of each client that holds something.
     waiting: HashMap<u64, u64, foldhash::fast::FixedState>,
@@ -46,55 +45,81 @@ struct Deadlock {
 impl Deadlock {
     fn granted(&mut self, fold: &Fold, g: &Grant) {
         let held = self.held.entry(fold.caller(g.process)).or_default();
-        held.retain(|id| fold.grant(*id).is_some_and(|old| old.is_in_use_at(g.ok)));
-        held.push(g.id);
+        push_pruned(held, g.id, |id| {
+            fold.grant(id).is_some_and(|old| old.is_in_use_at(g.ok))
+        });
     }
 
     fn asked(&mut self, fold: &Fold, op: &Op, now: Stamp) {
         let me = fold.caller(op.process);
-        let other = |id: &GrantId| {
-            fold.grant(*id)
-                .is_some_and(|g| g.key != op.key && g.is_in_use_at(now))
+        let Some(held) = self.held.get(&me).filter(|_| op.wait_ms > 0.0) else {
+            return;
         };
-        if op.wait_ms <= 0.0 || !self.held.get(&me).is_some_and(|h| h.iter().any(other)) {
+        let grants = || held.iter().rev().filter_map(|id| fold.grant(*id));
+        let in_use = || grants().filter(|g| g.is_in_use_at(now));
+        if in_use().all(|g| g.key == op.key) {
             return;
         }
         self.exercised += 1;
         self.waiting.insert(me, op.process);
-        let mut links = Vec::new();
-        if self.follow(fold, op, me, now, &mut links) {
+
+        // A cycle needs a client that waits for one of these locks. That is the cheaper question
+        // unless this client holds more locks than there are waiters.
+        if held.len() < self.waiting.len() && !in_use().any(|g| fold.is_requested(g.key)) {
+            return;
+        }
+        if let Some(links) = self.cycle(fold, op, now) {
             self.open.push(Circle { closed: now, links });
         }
     }
 
-    /// Whether the holder that blocks `op` waits, directly or through other clients, for a lock
-    /// that `first` holds. `links` collects the clients on that path.
-    fn follow(&self, fold: &Fold, op: &Op, first: u64, now: Stamp, links: &mut Vec<Link>) -> bool {
-        let way = links.len();
-        let blocks = |g: &&Grant| {
+    /// The cycle of waits that `op` closes. The search is depth-first, and visits each client once.
+    fn cycle(&self, fold: &Fold, op: &Op, now: Stamp) -> Option<Vec<Link>> {
+        let mut visited = HashSet::new();
+        let mut path = Vec::new();
+        let mut untried = vec![self.blockers(fold, op, now)];
+
+        while let Some(blockers) = untried.last_mut() {
+            let Some((holds, waits)) = blockers.next() else {
+                untried.pop();
+                path.pop();
+                continue;
+            };
+            if !visited.insert(waits.process) {
+                continue;
+            }
+            path.push((holds, waits));
+            if waits.process == op.process {
+                let link = |(holds, waits): (&Grant, &Op)| Link {
+                    holds: holds.clone(),
+                    waits: waits.clone(),
+                };
+                return Some(path.into_iter().map(link).collect());
+            }
+            untried.push(self.blockers(fold, waits, now));
+        }
+        None
+    }
+
+    /// The grants that block `op` and whose holders are waiting too, each with its holder's
+    /// acquire.
+    fn blockers<'a>(
+        &'a self,
+        fold: &'a Fold,
+        op: &'a Op,
+        now: Stamp,
+    ) -> impl Iterator<Item = (&'a Grant, &'a Op)> {
+        let blocks = move |g: &&Grant| {
             g.is_in_use_at(now)
                 && op.mode != Mode::Semaphore
                 && !(op.mode == Mode::Shared && g.mode == Mode::Shared)
+                && fold.caller(g.process) != fold.caller(op.process)
         };
-        for g in fold.live_of(op.key).filter(blocks) {
-            let holder = fold.caller(g.process);
-            if holder == fold.caller(op.process) || links.iter().any(|l| l.process == holder) {
-                continue;
-            }
-            let waits = self.waiting.get(&holder).and_then(|p| fold.open(*p));
-            let waits = waits.filter(|o| o.f == F::Acquire && o.wait_over() > now.time);
-            let Some(waits) = waits else { continue };
-            links.push(Link {
-                process: holder,
-                holds: g.clone(),
-                waits: waits.clone(),
-            });
-            if holder == first || self.follow(fold, waits, first, now, links) {
-                return true;
-            }
-            links.truncate(way);
-        }
-        false
+        let with_acquire = move |g: &'a Grant| {
+            let waits = fold.open(*self.waiting.get(&fold.caller(g.process))?)?;
+            (waits.f == F::Acquire && waits.wait_over() > now.time).then_some((g, waits))
+        };
+        (fold.live_rivals(op.key, op.mode).filter(blocks)).filter_map(with_acquire)
     }
 
     /// Handles the response to an acquire, which ends every cycle that it was in. Those cycles were
@@ -165,7 +190,8 @@ impl Check for Deadlock {
             // This spares a look at the grant later, when it is no longer in the processor's cache.
             What::Done(op, _) if op.f == F::Release => {
                 if let Some(held) = self.held.get_mut(&cx.fold.caller(op.process)) {
-                    held.retain(|id| cx.fold.grant(*id).is_some_and(|g| g.end.is_none()));
+                    let has_ended = |id| cx.fold.grant(id).is_none_or(|g| g.end.is_some());
+                    while held.pop_if(|id| has_ended(*id)).is_some() {}
                 }
             }
             _ => {}

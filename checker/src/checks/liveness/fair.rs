@@ -10,6 +10,7 @@
 //! An overloaded service wakes its waiters late too. The time for which it also kept another
 //! worker's request for another lock waiting therefore does not count as silence.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fencepost_history::RunFile;
@@ -72,6 +73,10 @@ struct Fair {
     promised: bool,
     findings: Findings,
     waiting: HashMap<u64, Waiter>,
+    /// The lock of each waiter, and the index of its invocation.
+    invoked: BTreeSet<(KeyId, u64)>,
+    /// The waiters that nobody has overtaken, by their lock and the index at which they queued.
+    in_order: BTreeMap<(KeyId, u64), u64>,
     /// The last successful release of each lock that has not been granted again since.
     freed: HashMap<KeyId, (Stamp, Stamp)>,
     /// The slow requests that have returned since the queues were last empty.
@@ -88,17 +93,42 @@ impl Fair {
         }
     }
 
-    fn granted(&mut self, cx: &Cx<'_>, b: &Grant) {
-        let mine = self.waiting.remove(&b.process);
-        let behind = |w: &Waiter| {
-            mine.as_ref()
-                .is_some_and(|m| w.key == b.key && w.invoke.index > m.queued.index)
+    fn enqueue(&mut self, op: &Op, now: Stamp) {
+        if self.waiting.contains_key(&op.process) {
+            return;
+        }
+        let waiter = Waiter {
+            key: op.key,
+            invoke: op.invoke,
+            queued: now,
+            until: (op.wait() > 0).then(|| op.wait_over()),
+            woken: None,
+            overtaken: None,
         };
-        self.exercised += u64::from(self.waiting.values().any(behind));
-        for w in self.waiting.values_mut() {
-            let earlier = w.key == b.key && w.queued.index < b.acquire.index;
-            let waits = w.until.is_none_or(|until| b.ok.time <= until);
-            if earlier && waits && w.overtaken.is_none() {
+        self.waiting.insert(op.process, waiter);
+        self.invoked.insert((op.key, op.invoke.index));
+        self.in_order.insert((op.key, now.index), op.process);
+    }
+
+    fn dequeue(&mut self, process: u64) -> Option<Waiter> {
+        let waiter = self.waiting.remove(&process)?;
+        self.invoked.remove(&(waiter.key, waiter.invoke.index));
+        self.in_order.remove(&(waiter.key, waiter.queued.index));
+        Some(waiter)
+    }
+
+    fn granted(&mut self, cx: &Cx<'_>, b: &Grant) {
+        let mine = self.dequeue(b.process);
+        if let Some(mine) = &mine {
+            let behind = (b.key, mine.queued.index)..=(b.key, u64::MAX);
+            self.exercised += u64::from(self.invoked.range(behind).next().is_some());
+        }
+
+        let earlier = (b.key, 0)..(b.key, b.acquire.index);
+        for (_, process) in self.in_order.extract_if(earlier, |_, _| true) {
+            if let Some(w) = self.waiting.get_mut(&process)
+                && w.until.is_none_or(|until| b.ok.time <= until)
+            {
                 w.overtaken = Some(Arc::new(b.clone()));
             }
         }
@@ -191,7 +221,7 @@ impl Fair {
         }
 
         match op.f {
-            F::Acquire => drop(self.waiting.remove(&op.process)),
+            F::Acquire => drop(self.dequeue(op.process)),
             // If another client already holds the lock, this release does not free it for a waiter.
             F::Release
                 if op.held == Some(true)
@@ -214,15 +244,7 @@ impl Check for Fair {
                 if let Some(op) = cx.fold.open(*p)
                     && op.f == F::Acquire
                 {
-                    let waiter = Waiter {
-                        key: op.key,
-                        invoke: op.invoke,
-                        queued: cx.seen.now,
-                        until: (op.wait() > 0).then(|| op.wait_over()),
-                        woken: None,
-                        overtaken: None,
-                    };
-                    self.waiting.entry(*p).or_insert(waiter);
+                    self.enqueue(op, cx.seen.now);
                 }
             }
             What::Woken(p) => {

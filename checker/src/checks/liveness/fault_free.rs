@@ -58,7 +58,7 @@ impl FaultFree {
         match &cx.seen.what {
             What::Fault(_) if !self.load_ended => self.faults_changed(cx.fold, now),
             // A rolling restart that is under way may still stop one server after another.
-            What::Phase(Some(Phase::FaultsEnd)) if cx.fold.faults.all.iter().any(installing) => {}
+            What::Phase(Some(Phase::FaultsEnd)) if cx.fold.faults.open().any(installing) => {}
             What::Phase(Some(Phase::FaultsEnd | Phase::Healed)) => {
                 self.servers = Some((now, FAULTS_ENDED));
                 self.workers.clear();
@@ -84,7 +84,7 @@ impl FaultFree {
     }
 
     fn faults_changed(&mut self, fold: &Fold, now: Stamp) {
-        self.servers_faulted = (fold.faults.all.iter()).any(|f| f.nodes && !f.skipped);
+        self.servers_faulted = fold.faults.have_hit_servers();
         self.servers = self.servers.or(Some((now, FAULTS_ENDED)));
         for healed in self.workers.values_mut() {
             healed.get_or_insert(now);

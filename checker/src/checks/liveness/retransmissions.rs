@@ -65,6 +65,10 @@ pub(super) struct Retransmissions {
 }
 
 impl Retransmissions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.blocked.is_empty()
+    }
+
     /// Records an acquire that has ended with an unknown outcome at `now`.
     pub(super) fn add(&mut self, fold: &Fold, op: &Op, now: Stamp) {
         let faults = fold.faults.affecting(Scope::Any, op.invoke.time, now.time);

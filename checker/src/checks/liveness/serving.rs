@@ -33,7 +33,6 @@ struct Window {
     granted: u64,
     /// When an acquire was last refused because the lock was held.
     busy: i64,
-    open: bool,
 }
 
 impl Window {
@@ -46,7 +45,6 @@ impl Window {
             tally: Tally::default(),
             granted: 0,
             busy: 0,
-            open: true,
         }
     }
 
@@ -96,23 +94,24 @@ impl Window {
 /// The windows of all faults in a run that set `serves`.
 #[derive(Default)]
 pub(crate) struct Serving {
-    windows: Vec<Window>,
+    open: Vec<Window>,
+    closed: Vec<Window>,
     /// The longest lease that was granted.
     ttl: Option<i64>,
 }
 
 impl Serving {
-    /// Opens or closes windows after a fault event.
-    pub(crate) fn fault(&mut self, fold: &Fold, now: Stamp) {
-        for (at, i) in fold.faults.all.iter().enumerate() {
-            let (Some(serves), Some(sure)) = (i.serves, i.sure) else {
-                continue;
-            };
-            match self.windows.iter_mut().find(|w| w.fault == at) {
-                None => self.windows.push(Window::new(at, sure, serves)),
-                Some(w) if w.open && i.heal.is_some() => close(w, fold, now),
-                Some(_) => {}
-            }
+    /// Opens or closes the window of the fault at this position, after an event of that fault.
+    pub(crate) fn fault(&mut self, fold: &Fold, position: usize, now: Stamp) {
+        let fault = &fold.faults.all[position];
+        let (Some(serves), Some(sure)) = (fault.serves, fault.sure) else {
+            return;
+        };
+        if fault.heal.is_some() {
+            let healed = self.open.extract_if(.., |w| w.fault == position);
+            self.closed.extend(healed.map(|w| close(w, fold, now)));
+        } else if sure == now && self.open.iter().all(|w| w.fault != position) {
+            self.open.push(Window::new(position, sure, serves));
         }
     }
 
@@ -121,7 +120,7 @@ impl Serving {
         let (now, error) = (cx.seen.now, cx.event.error.as_deref());
         let granted = cx.seen.granted.and_then(|id| cx.fold.grant(id));
         self.ttl = self.ttl.max(granted.and_then(|g| g.ttl));
-        for w in self.windows.iter_mut().filter(|w| w.open && w.covers(op)) {
+        for w in self.open.iter_mut().filter(|w| w.covers(op)) {
             let touched = cx
                 .fold
                 .faults
@@ -138,9 +137,8 @@ impl Serving {
 
     /// Closes all windows at the end of the load.
     pub(crate) fn end(&mut self, fold: &Fold, now: Stamp) {
-        for w in self.windows.iter_mut().filter(|w| w.open) {
-            close(w, fold, now);
-        }
+        let open = self.open.drain(..);
+        self.closed.extend(open.map(|w| close(w, fold, now)));
     }
 
     /// Adds the violations to `findings`. If a window had no acquires, returns the reason why the
@@ -152,10 +150,12 @@ impl Serving {
         findings: &mut Findings,
     ) -> Option<String> {
         let lease = self.ttl.map(|ttl| allowance(run, ttl));
-        for w in self.windows.iter().filter(|w| w.fails(lease)) {
+        let mut windows = Vec::from_iter(self.closed.iter().chain(&self.open));
+        windows.sort_by_key(|w| w.sure.index);
+        for w in windows.iter().filter(|w| w.fails(lease)) {
             findings.add(w.finding(&fold.faults.all[w.fault]));
         }
-        let idle = self.windows.iter().find(|w| w.tally.asked == 0)?;
+        let idle = windows.iter().find(|w| w.tally.asked == 0)?;
         let i = &fold.faults.all[idle.fault];
         Some(format!(
             "no unaffected client requested a lock while {} {} was active, so availability was not tested",
@@ -165,8 +165,7 @@ impl Serving {
 }
 
 /// Closes a window. An acquire that is still open long after its wait counts as unanswered.
-fn close(w: &mut Window, fold: &Fold, now: Stamp) {
-    w.open = false;
+fn close(mut w: Window, fold: &Fold, now: Stamp) -> Window {
     let untouched = |op: &&Op| {
         !fold
             .faults
@@ -177,4 +176,5 @@ fn close(w: &mut Window, fold: &Fold, now: Stamp) {
     for op in asked.into_iter().filter(overdue).filter(untouched) {
         w.tally.count(op, now, Some(None));
     }
+    w
 }

@@ -180,9 +180,7 @@ impl Usable {
     fn acquired(&mut self, cx: &Cx<'_>, baseline: Baseline, op: &Op, kind: EventType) {
         let now = cx.seen.now;
         let is_answer = kind == EventType::Ok || cx.event.says(Refusal::Busy);
-        let mut open = cx.fold.open_ops();
-        let is_alone = !open.any(|other| other.f == F::Acquire && other.key == op.key);
-        let is_free = is_alone && has_room(cx, op);
+        let is_free = !cx.fold.is_requested(op.key) && has_room(cx, op);
         self.exercised += u64::from(is_answer);
         if is_answer {
             self.overran(cx, baseline, op);

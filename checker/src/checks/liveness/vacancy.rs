@@ -7,12 +7,13 @@
 
 use fencepost_history::stamp::{millis, nanos};
 use fencepost_history::{EventType, F, FaultKind, RunFile};
+use hashbrown::HashSet;
 use smallvec::SmallVec;
 
 use super::fault_free::{ANY_WORKER, FaultFree};
 use super::retransmissions::{Retransmissions, blocks_packets, is_network_faulty};
 use crate::checks::Cx;
-use crate::fold::{Fault, Fold, Grant, GrantId, KeyId, Mode, Op, Scope, Stamp, What};
+use crate::fold::{Fault, Fold, Grant, GrantId, GrantIds, KeyId, Mode, Op, Scope, Stamp, What};
 
 /// How long a lock may stay unavailable, if it should be free after `time` and its lock-delay. The
 /// times are in nanoseconds.
@@ -39,7 +40,7 @@ pub(super) struct Vacancy {
 
 #[derive(Default)]
 struct Lock {
-    holders: SmallVec<GrantId, 2>,
+    holders: GrantIds,
     last_holder: Option<GrantId>,
     /// The workers that have requested it, sorted.
     workers: SmallVec<u32, 4>,
@@ -60,7 +61,7 @@ struct Lock {
 
 impl Lock {
     fn abandon(&mut self, g: &Grant, now: Stamp, cause: &'static str) {
-        self.holders.retain(|id| *id != g.id);
+        self.holders.remove(g.id);
         self.orphan = Some((g.id, g.mode, now));
         (self.last_holder, self.prolonged) = (Some(g.id), Some((now, cause)));
     }
@@ -68,7 +69,7 @@ impl Lock {
     fn release(&mut self, g: &Grant, op: &Op, kind: EventType, now: Stamp) {
         let orphan = self.orphan.is_some_and(|(id, ..)| id == g.id);
         let repeated = g.freed.is_some_and(|f| f.index < op.invoke.index);
-        if repeated || !(orphan || self.holders.contains(&g.id)) {
+        if repeated || !(orphan || self.holders.contains(g.id)) {
             return;
         }
         if kind != EventType::Ok {
@@ -79,7 +80,7 @@ impl Lock {
         } else if orphan || kind != EventType::Ok || op.held == Some(false) {
             self.abandon(g, now, "its holder tried to release it");
         } else {
-            self.holders.retain(|id| *id != g.id);
+            self.holders.remove(g.id);
             (self.last_holder, self.prolonged) =
                 (Some(g.id), Some((now, "its holder released it")));
         }
@@ -100,6 +101,8 @@ fn is_being_killed(fold: &Fold, g: &Grant, now: Stamp) -> bool {
 /// The vacancies of all locks.
 pub(super) struct Vacancies {
     locks: Vec<Lock>,
+    /// The locks for which an acquire may still be on its way through a faulty network.
+    blocked: HashSet<KeyId>,
     fault_free: FaultFree,
     requires_lasting_releases: bool,
     /// The longest lease of any lock, in nanoseconds. It applies to locks that were never granted.
@@ -110,6 +113,7 @@ impl Vacancies {
     pub(super) fn new(run: &RunFile) -> Self {
         Vacancies {
             locks: Vec::new(),
+            blocked: HashSet::new(),
             fault_free: FaultFree::new(),
             requires_lasting_releases: run.rules.requires_lasting_releases,
             longest_ttl: millis(run.lease.ttl_ms.unwrap_or(0)),
@@ -181,16 +185,14 @@ impl Vacancies {
         self.longest_ttl = self.longest_ttl.max(g.ttl.unwrap_or(0));
         let lock = self.lock(g.key);
         lock.ttl = lock.ttl.max(g.ttl.unwrap_or(0));
-        let from_dying = lock
-            .holders
-            .iter()
-            .filter_map(|id| fold.grant(*id))
+        let from_dying = (fold.live_rivals(g.key, g.mode))
+            .filter(|old| lock.holders.contains(old.id))
             .any(|old| old.conflicts(g) && is_being_killed(fold, old, g.ok));
         if g.mode == Mode::Exclusive {
             // After a double grant, the earlier holder may still hold the lock on another primary.
             let still_holds = |old: &Grant| !g.later_than(old) || old.is_in_use_at(g.ok);
             lock.holders
-                .retain(|id| fold.grant(*id).is_some_and(still_holds));
+                .retain(|id| fold.grant(id).is_some_and(still_holds));
             lock.last_exclusive = g.asked;
         }
         lock.holders.push(g.id);
@@ -216,6 +218,7 @@ impl Vacancies {
                 lock.uncertain = Some(now);
                 lock.prolonged = Some((now, "an acquire ended with an unknown outcome"));
                 lock.retransmissions.add(cx.fold, op, now);
+                self.blocked.insert(op.key);
             }
             // An acquire that a proxy interrupted may be the first to leave something behind.
             What::Done(op, EventType::Fail) if op.f == F::Acquire && self.is_unused(op.key) => {
@@ -240,9 +243,11 @@ impl Vacancies {
                 }
                 if blocks_packets(fault) && fault.end == Some(now) {
                     let is_still_faulty = is_network_faulty(cx.fold, now);
-                    for lock in &mut self.locks {
-                        lock.retransmissions.heal(fault, now, is_still_faulty);
-                    }
+                    self.blocked.retain(|key| {
+                        let requests = &mut self.locks[*key as usize].retransmissions;
+                        requests.heal(fault, now, is_still_faulty);
+                        !requests.is_empty()
+                    });
                 }
             }
             _ => {}
@@ -264,13 +269,9 @@ impl Vacancies {
     }
 
     fn died(&mut self, fold: &Fold, workers: &[u32], now: Stamp) {
-        for lock in &mut self.locks {
-            let holders = lock
-                .holders
-                .clone()
-                .into_iter()
-                .filter_map(|id| fold.grant(id));
-            for g in holders.filter(|g| g.worker.is_some_and(|w| workers.contains(&w))) {
+        for g in workers.iter().flat_map(|worker| fold.grants_of(*worker)) {
+            let lock = self.lock(g.key);
+            if lock.holders.contains(g.id) {
                 lock.abandon(g, now, "its holder died");
             }
         }

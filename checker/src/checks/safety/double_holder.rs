@@ -166,8 +166,7 @@ impl Met {
             Mode::Exclusive => self.exclusive += 1,
             Mode::Shared => self.shared += 1,
             Mode::Semaphore => {
-                let held = fold.live_of(b.key).filter(|a| a.certain_at(b.ok));
-                let held = held.count() as u64;
+                let held = fold.held_permits(b.key);
                 self.most = self.most.max(held);
                 self.full += u64::from(held >= permits);
             }
@@ -393,12 +392,13 @@ fn overall(classes: &[&CheckResult; 3]) -> CheckResult {
 /// Returns whether this grant follows a conflicting grant to another owner (a handoff), and whether
 /// that owner's lease expired before it released the lock (a takeover).
 pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
-    let mut handed = false;
-    for a in fold.recent_of(b.key) {
+    let recent = || fold.live_of(b.key).chain(fold.just_ended(b.key));
+    let mut handed = b.mode == Mode::Semaphore && recent().any(|a| !a.same_owner(b));
+    for a in (fold.live_rivals(b.key, b.mode)).chain(fold.just_ended(b.key)) {
         if a.id == b.id || a.same_owner(b) {
             continue;
         }
-        handed |= a.conflicts(b) || b.mode == Mode::Semaphore;
+        handed |= a.conflicts(b);
         let expiry = if a.self_renewing && a.lost.is_none() {
             a.latest_expiry()
         } else {
@@ -407,7 +407,7 @@ pub(crate) fn turnover(fold: &Fold, b: &Grant) -> (bool, bool) {
         let ran_out = a.release.is_none_or(|r| expiry.is_some_and(|p| r.time > p));
         // A grant that is never released stays live, but it is taken over only once.
         let first = || {
-            let others = fold.recent_of(b.key).filter(|g| g.id != b.id);
+            let others = recent().filter(|g| g.id != b.id);
             a.successor(b.ok, others).is_none()
         };
         if ran_out && !a.ends_idle() && a.over_at(b.ok) && a.conflicts(b) && first() {

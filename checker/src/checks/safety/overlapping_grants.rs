@@ -100,16 +100,16 @@ impl OverlappingGrants {
     /// Checks whether a new or revived grant conflicts with those that are provably held.
     fn begins(&mut self, cx: &Cx<'_>, b: &Grant) {
         let now = cx.seen.now;
-        let beside: Vec<&Grant> = cx
-            .fold
-            .live_of(b.key)
-            .filter(|a| a.id != b.id && overlap(a, b, now))
-            .collect();
+        let is_beside = |a: &&Grant| a.id != b.id && overlap(a, b, now);
         if b.mode == Mode::Semaphore {
-            let holders: Vec<&Grant> = beside
-                .into_iter()
-                .filter(|a| a.mode == Mode::Semaphore)
-                .collect();
+            let most = self
+                .permits
+                .saturating_add(u64::from(b.is_live() && b.certain_at(now)));
+            if cx.fold.held_permits(b.key) < most {
+                return;
+            }
+            let permits = (cx.fold.live_of(b.key)).filter(|a| a.mode == Mode::Semaphore);
+            let holders = Vec::from_iter(permits.filter(is_beside));
             if holders.len() as u64 >= self.permits {
                 let text = format!(
                     "semaphore {:?} had {} holders at once, but allows {}",
@@ -121,7 +121,8 @@ impl OverlappingGrants {
             }
             return;
         }
-        for a in beside.into_iter().filter(|a| a.conflicts(b)) {
+        let beside = cx.fold.live_rivals(b.key, b.mode).filter(is_beside);
+        for a in beside.filter(|a| a.conflicts(b)) {
             let text = format!(
                 "{} was granted lock {:?}{} while {} still held it{}",
                 b.who(),

@@ -41,7 +41,7 @@ impl Reentrant {
                 && g.mode == Mode::Exclusive
                 && g.is_in_use_at(op.invoke)
         };
-        let Some(held) = cx.fold.live_of(op.key).find(mine) else {
+        let Some(held) = cx.fold.live_rivals(op.key, op.mode).find(mine) else {
             return;
         };
         let busy = cx.event.says(Refusal::Busy);

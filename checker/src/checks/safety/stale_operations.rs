@@ -100,8 +100,9 @@ fn stale(fold: &Fold, op: &Op, now: Stamp, outcome: Option<EventType>) -> Option
 fn was_over(fold: &Fold, grant: &Grant, sent: Stamp, now: Stamp) -> bool {
     let expirable = grant.earliest_expiry().is_some_and(|e| e <= now.time);
     let by = if expirable { now } else { sent };
+    let rivals = fold.live_rivals(grant.key, grant.mode);
     grant.freed.is_some_and(|freed| freed.index < sent.index)
-        || grant.successor(by, fold.live_of(grant.key)).is_some()
+        || grant.successor(by, rivals).is_some()
         || expired_during_acquire(fold, grant, now)
 }
 

@@ -36,6 +36,7 @@ impl Fold {
             }
         }
 
+        self.count_permits(seen.now);
         self.settle(e, &seen);
         seen
     }

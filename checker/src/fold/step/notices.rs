@@ -38,14 +38,14 @@ impl Fold {
             Body::Leader { node } => self.leaders.event(e, node.as_ref(), seen.now),
             Body::Phase { phase, .. } => {
                 if phase.is_some_and(Phase::ends_all) {
-                    self.end_holds(None, seen.now);
+                    self.end_all_holds(seen.now);
                 }
                 seen.what = What::Phase(*phase);
             }
             Body::Close => {
                 if let Some(w) = worker {
                     self.left(w, End::Closed, seen.now);
-                    self.end_holds(worker, seen.now);
+                    self.end_holds(w, seen.now);
                 }
             }
             Body::Exit { .. } | Body::NodeExit(_) => self.exit(worker, seen),
@@ -65,7 +65,7 @@ impl Fold {
         if self.ends_with_connection {
             // It died at some time since it last gave a sign of life.
             let alive = self.alive.get(&w).copied();
-            self.end_holds(worker, alive.unwrap_or_default());
+            self.end_holds(w, alive.unwrap_or_default());
         }
     }
 
@@ -160,7 +160,7 @@ impl Fold {
         seen.what = What::Fault(fault);
         let Some(i) = fault else { return };
         if matches!(first, First::Begins) {
-            self.allow_for_sessions(seen.now.time);
+            self.allow_for_sessions(i, seen.now.time);
         }
         // A lock may be granted between the start of a fault's injection and its effect.
         let takes_effect = self.faults.all[i].sure == Some(seen.now);
@@ -172,10 +172,10 @@ impl Fold {
                 let fault = self.faults.all[i].clone();
                 if fault.is(FaultKind::may_end_connections) {
                     if fault.nodes && !fault.is(FaultKind::stops) {
-                        self.end_holds(None, seen.now);
+                        self.end_all_holds(seen.now);
                     }
                     for w in fault.workers {
-                        self.end_holds(Some(w), seen.now);
+                        self.end_holds(w, seen.now);
                     }
                 }
             }

@@ -36,6 +36,7 @@ impl Fold {
         }
         let (f, grant, frozen) = (op.f, op.grant, op.frozen);
         self.pairs.invoke(process, &e.f, e.index, op)?;
+        self.books[key as usize].open_acquires += u32::from(f == F::Acquire);
         if let (F::Release, Some(id)) = (f, grant)
             && let Some(g) = self.grants.get_mut(id)
         {
@@ -63,6 +64,7 @@ impl Fold {
     }
 
     pub(super) fn complete(&mut self, mut op: Op, e: &Event, answer: Body, seen: &mut Seen) {
+        self.books[op.key as usize].open_acquires -= u32::from(op.f == F::Acquire);
         if let Some(id) = op.grant {
             self.recall(id);
         }
@@ -206,7 +208,7 @@ impl Fold {
     /// Lowers the latest expiry of the grants that `b` takes over from, if a fault affected their
     /// holders at their earliest expiry. Other holders keep the benefit of the doubt.
     fn taken_over_by(&mut self, b: &Grant) {
-        for id in &self.books[b.key as usize].live {
+        for id in self.books[b.key as usize].live_rivals(b.mode) {
             if let Some(a) = self.grants.get_mut(*id)
                 && let Some(mut lease) = a.lease.filter(|_| !a.self_renewing)
                 && let earliest = lease.earliest_expiry.time
@@ -245,7 +247,7 @@ impl Fold {
         let mut faults = self.faults.affecting(scope, a.acquire.time, a.ok.time);
         faults.find(|fault| fault.is_proxy())?;
         let holds = |b: &&Grant| b.conflicts(a) && b.certain_at(a.ok) && !a.outlasts(b.ok);
-        self.live_of(a.key).find(holds).map(|b| b.ok)
+        self.live_rivals(a.key, a.mode).find(holds).map(|b| b.ok)
     }
 
     /// If a lock ends with its connection and a fault may close that at any moment, returns the
@@ -267,19 +269,24 @@ impl Fold {
         if *owner == Value::Null {
             return None;
         }
-        self.live_of(op.key)
-            .find(|g| {
-                let last = g.raised_fence.or(g.fence);
-                let is_raised = self.reentrant && last.is_some() && fence > last;
-                g.owner == *owner
-                    && (fence == last || is_raised)
-                    && g.worker == op.worker
-                    && g.caller.is_none_or(|c| c == self.caller(op.process))
-                    && g.release.is_none()
-                    && g.lost.is_none()
-                    && ((fence.is_some() && fence == last) || !self.was_held_since(g, op.invoke))
-            })
-            .map(|g| g.id)
+        let is_entered = |g: &&Grant| {
+            let last = g.raised_fence.or(g.fence);
+            let is_raised = self.reentrant && last.is_some() && fence > last;
+            g.owner == *owner
+                && (fence == last || is_raised)
+                && g.worker == op.worker
+                && g.caller.is_none_or(|c| c == self.caller(op.process))
+                && g.release.is_none()
+                && g.lost.is_none()
+                && ((fence.is_some() && fence == last) || !self.was_held_since(g, op.invoke))
+        };
+        let entered = if self.is_crowded(op.key) {
+            let named = |fence| self.last_live(op.key, owner, fence, Some(op.process));
+            named(fence).chain(named(None)).find(is_entered)
+        } else {
+            self.live_of(op.key).find(is_entered)
+        };
+        entered.map(|g| g.id)
     }
 
     /// Whether another client took the lock over from `g` before `asked`, and has let it go. The

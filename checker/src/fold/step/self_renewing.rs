@@ -17,7 +17,7 @@ impl Fold {
         }
         let mut ended: Vec<GrantId> = Vec::new();
         let mut overtaken: Option<Stamp> = None;
-        for a in self.live_of(b.key).filter(|a| a.conflicts(b)) {
+        for a in self.live_rivals(b.key, b.mode).filter(|a| a.conflicts(b)) {
             if b.is_superseded_by(a) {
                 overtaken = overtaken.or(Some(a.ok).filter(|ok| may_have_expired(b, *ok)));
             } else if may_have_expired(a, b.ok) && self.follows(b, a) {

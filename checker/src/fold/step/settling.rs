@@ -35,14 +35,16 @@ impl Fold {
         }
 
         let normal_since = *self.normal_since.get_or_insert(now.time);
-        faults.settling.retain(|position| {
-            let fault = &mut faults.all[*position];
-            let since = fault.end.map_or(now.time, |end| end.time.max(normal_since));
-            if now.time.saturating_sub(since) >= NORMAL_FOR {
-                fault.recovered = Some(now);
-            }
-            fault.recovered.is_none()
-        });
+        let has_recovered = |position: &usize| {
+            let end = faults.all[*position].end;
+            let since = end.map_or(now.time, |end| end.time.max(normal_since));
+            now.time.saturating_sub(since) >= NORMAL_FOR
+        };
+        // The faults are in the order in which they ended.
+        let recovered = faults.settling.partition_point(has_recovered);
+        for position in faults.settling.drain(..recovered) {
+            faults.all[position].recovered = Some(now);
+        }
     }
 }
 

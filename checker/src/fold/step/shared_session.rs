@@ -6,7 +6,7 @@
 
 use fencepost_history::FaultKind;
 
-use crate::fold::{Fault, Fold, Grant, GrantId, LeaseBounds, Scope};
+use crate::fold::{Fault, Fold, Grant, LeaseBounds, Scope};
 
 /// An undisturbed library renews before this share of its lease has passed. Most do so after a
 /// third or a half.
@@ -18,13 +18,15 @@ fn stops_renewals(fault: &Fault) -> bool {
 }
 
 impl Fold {
-    /// Applies [`Fold::lease_of_session`] to every live grant, after a fault has begun.
-    pub(super) fn allow_for_sessions(&mut self, now: i64) {
+    /// Applies [`Fold::lease_of_session`] to the live grants of the workers that a new fault
+    /// affects. `fault` is its position.
+    pub(super) fn allow_for_sessions(&mut self, fault: usize, now: i64) {
         if !self.self_renewing {
             return;
         }
-        let live: Vec<GrantId> = self.books.iter().flat_map(|b| b.live.clone()).collect();
-        for id in live {
+        let workers = self.faults.all[fault].workers.iter();
+        let live = (workers.flat_map(|worker| self.grants_of(*worker))).filter(|g| g.is_live());
+        for id in Vec::from_iter(live.map(|grant| grant.id)) {
             let lease = self.grant(id).and_then(|g| self.lease_of_session(g, now));
             if let Some(grant) = self.grants.get_mut(id) {
                 grant.lease = lease;
