@@ -487,8 +487,11 @@ impl List {
         for next in &self.0 {
             // Before a release while the second lock is held, rivals try for both locks and must
             // get neither. If the second lock is to outlast the main one, the client first keeps
-            // both for more than a lease (`Keep`), to show that it renews both.
-            if next.verb == Verb::Release && model.holds.iter().any(|h| h.name == Name::Other) {
+            // both for more than a lease (`Keep`), to show that it renews both. If the main lock
+            // had room, a rival would get it and block the later moves.
+            let has_both = model.holds.contains(&Move::plain(A, Verb::Acquire))
+                && model.holds.iter().any(|hold| hold.name == Name::Other);
+            if next.verb == Verb::Release && has_both {
                 let outlasts = next.name == Name::Lock && lock.renews;
                 actions.push(if outlasts { Keep } else { Probe });
             }

@@ -116,6 +116,18 @@ fn random_lists_are_valid_and_follow_their_seed() {
 }
 
 #[test]
+fn no_rival_is_given_a_free_lock_between_two_moves() {
+    let all = lock_with_everything();
+    let probes = |text: &str| {
+        let actions = text.parse::<List>().unwrap().actions(&all);
+        actions.contains(&crate::lock::Action::Probe)
+    };
+
+    assert!(probes("A.acquire+A.acquire.other+A.release.other"));
+    assert!(!probes("A.acquire.other+A.release.other+A.acquire"));
+}
+
+#[test]
 fn an_invalid_list_names_its_first_impossible_move() {
     let plain = lock(|_| {});
     for (text, expected) in [
