@@ -14,10 +14,12 @@
     at: Number(mark.dataset.at), lock: run.locks.indexOf(mark.dataset.lock) }));
   const steps = [...document.querySelectorAll(".steps li")].map((li, n) => ({ at: Number(li.dataset.at), n: n + 1 }));
   const story = { from: Number(figure.dataset.from), to: Number(figure.dataset.to), lock: run.locks.indexOf(figure.dataset.lock) };
-  const NONE = 0xffffffff, MANY = 3000, HEAD = 47, MOST_ROWS = 24;
+  const NONE = 0xffffffff, MANY = 3000, HEAD = 47, MOST_ROWS = 24, MARK_RADIUS = 7;
   const WORDS = ["acquire", "read", "write", "add", "renew", "release", "other"];
   // -1: every lock, one row each; else one lock, a row for each client.
   let view = { ...story }, chosen = -1, shown = [];
+  // The event of the chosen operation that a search has asked for.
+  let sought = null;
   // What a search has found if that is no operation: its time, its description and its event.
   let found = null;
 
@@ -105,17 +107,11 @@
     const x = (ns) => gutter + ((ns - view.from) / (view.to - view.from)) * (width - gutter - 8);
     const clip = (v) => Math.max(gutter, Math.min(width - 8, v));
     const bar = (from, to, y, h, least = 1) => c.fillRect(clip(x(from)), y, Math.max(clip(x(to)) - clip(x(from)), least), h);
-    let free = gutter;
-    for (const f of faults.filter((f) => f.from <= view.to && f.to >= view.from)) {
-      c.fillStyle = color("band");
-      bar(f.from, f.to, HEAD - 2, height - HEAD);
-      c.fillStyle = color("ink-2");
-      const name = f.name.replace(/, [^,]*$/, ""), left = Math.max(clip(x(f.from)), free);
-      if (left + c.measureText(name).width < width) {
-        c.fillText(name, left, 12);
-        free = left + c.measureText(name).width + 12;
-      }
-    }
+    const inView = faults.filter((f) => f.from <= view.to && f.to >= view.from);
+    c.fillStyle = color("band");
+    for (const f of inView) bar(f.from, f.to, HEAD - 2, height - HEAD);
+    c.fillStyle = color("ink-2");
+    nameBands(c, inView.map((f) => ({ left: clip(x(f.from)), right: clip(x(f.to)), name: f.name.replace(/, [^,]*$/, "") })), width);
     ticks(c, x, width, height, gutter, color);
     c.fillStyle = color("c-red");
     for (const at of violationsInView()) {
@@ -164,22 +160,43 @@
         + (hidden ? `. ${hidden} more rows with less in them: choose a lock` : "") + missing();
   }
 
+  // Centres each name over its band. A name that would reach another name, or a band that is apart from
+  // its own, is cut to its first word or left out. Narrow bands come first, because they have no room to spare.
+  function nameBands(c, bands, width) {
+    const meet = (a, b) => a.left < b.right && b.left < a.right, written = [];
+    for (const band of bands.toSorted((a, b) => (a.right - a.left) - (b.right - b.left))) {
+      const middle = (band.left + band.right) / 2;
+      const place = (text) => {
+        const half = c.measureText(text).width / 2 + 2;
+        return { text, left: middle - half, right: middle + half };
+      };
+      const fits = (name) => name.right <= width && !written.some((other) => meet(name, other))
+        && !bands.some((other) => other !== band && meet(name, other) && !meet(band, other));
+
+      const name = [band.name, band.name.split(" ")[0]].map(place).find(fits);
+      if (!name) continue;
+      c.fillText(name.text, name.left + 2, 12);
+      written.push(name);
+    }
+  }
+
   function violationsInView() {
     const isOfLock = (v) => view.lock < 0 || v.lock < 0 || v.lock === view.lock;
     return violations.filter((v) => isOfLock(v) && v.at >= view.from && v.at <= view.to).map((v) => v.at);
   }
 
-  // The response of an operation, if it has one, and its invocation.
+  // The events of an operation. The one that was sought comes first, and otherwise the response.
   function eventsOf(i) {
-    const invoked = run.op.index[i];
-    return run.op.answer[i] === NONE ? [invoked] : [invoked + run.op.answer[i], invoked];
+    const invoked = run.op.index[i], response = invoked + run.op.answer[i];
+    if (run.op.answer[i] === NONE) return [invoked];
+    return sought === invoked ? [invoked, response] : [response, invoked];
   }
 
   // Describes the selection, with a link to the first of its events that the page's table has. The
   // page cannot hold every event, so for the others it gives a command that prints them.
   function describe(text, events) {
     const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
-    const row = events.map((index) => document.getElementById(`e${index}`)).find(Boolean);
+    const row = (sought === null ? events : [sought]).map((index) => document.getElementById(`e${index}`)).find(Boolean);
     detail.textContent = text;
     if (row) return detail.append(" ", element("a", { href: `#${row.id}`, textContent: "Show the event" }));
 
@@ -190,7 +207,7 @@
 
   function deselect() {
     chosen = -1;
-    found = null;
+    found = sought = null;
   }
 
   // Zooming keeps the selection in view, or else the violation that the page explains, or the next one.
@@ -304,7 +321,9 @@
     const op = index.findIndex((invoked, i) => invoked === event || (answer[i] !== NONE && invoked + answer[i] === event));
     if (op >= 0) {
       view.lock = run.op.lock[op];
-      return choose(op);
+      choose(op);
+      sought = event;
+      return;
     }
 
     const fault = faults.find((f) => f.events.includes(event));
@@ -378,6 +397,11 @@
   strip.addEventListener("pointerdown", (e) => {
     const at = (p) => ((p.clientX - strip.getBoundingClientRect().left) / strip.clientWidth) * last;
     const follow = (p) => { center(at(p)); };
+    // A violation may be on another lock than the one in view.
+    const distance = (v) => Math.abs(v.at - at(e)) / last * strip.clientWidth;
+    const [mark] = violations.filter((v) => distance(v) <= MARK_RADIUS).sort((a, b) => distance(a) - distance(b));
+    if (mark) return center(mark.at, mark.lock);
+
     follow(e);
     strip.setPointerCapture(e.pointerId);
     strip.onpointermove = follow;

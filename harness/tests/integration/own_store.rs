@@ -70,6 +70,20 @@ fn each_bug_is_one_finding_with_its_fix() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn diagram_marks_the_late_write() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let worker = on_redis("CheckThenWrite");
+
+    let line = format!("test --system redis --fail-fast --out out -- {worker}");
+    exits(dir.path(), &line, 1);
+
+    let page = std::fs::read_to_string(dir.path().join("out/report.html")).unwrap();
+    assert!(page.contains("late write is accepted") && page.contains(">Store<"));
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn result_of_a_write_must_be_true() {
     require(&["python3", "redis-server"]);
     for (store, fix) in [

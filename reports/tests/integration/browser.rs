@@ -118,6 +118,83 @@ fn find_leads_to_the_event_and_its_link_stays() {
 
 #[test]
 #[ignore = "needs chromium"]
+fn find_links_to_each_event_of_the_table() {
+    let folder = reported("L0");
+    let mut page = Page::open(chromium::program());
+    page.size(1280, 800);
+    page.go(&folder.path().join("report.html"));
+
+    let ids =
+        page.eval("[...document.querySelectorAll('table.events tr[id]')].map((row) => row.id)");
+    let ids = ids.as_array().unwrap();
+    assert!(ids.len() > 10, "{ids:?}");
+    for id in ids.iter().map(|id| id.as_str().unwrap()) {
+        find(&mut page, &id[1..], "Show the event");
+        page.until(&format!(
+            "document.querySelector('.detail a').hash === '#{id}'"
+        ));
+    }
+}
+
+/// Opens a report in which `edit` has changed the HTML.
+fn edited(folder: &Path, edit: impl Fn(&str) -> String) -> Page {
+    let report = folder.join("report.html");
+    let html = std::fs::read_to_string(&report).unwrap();
+    std::fs::write(&report, edit(&html)).unwrap();
+
+    let mut page = Page::open(chromium::program());
+    page.size(1280, 800);
+    page.go(&report);
+    page
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn the_name_of_a_fault_stands_over_its_band() {
+    let band = |from: u32, name: &str| {
+        format!(
+            "<rect class=\"band\" data-id=\"x\" data-events=\"0\" data-a=\"{from}e6\" \
+             data-b=\"{}e6\"><title>{name} of worker 2, briefly</title></rect>",
+            from + 90
+        )
+    };
+    let first_band = "<rect class=\"band\" data-id";
+    let more = [band(2000, "cut"), band(2100, "kill"), first_band.into()].concat();
+    let folder = reported("L0");
+    let mut page = edited(folder.path(), |html| html.replacen(first_band, &more, 1));
+
+    page.eval(
+        "window.drawn = {}; CanvasRenderingContext2D.prototype.fillText = function (text, x) { \
+         drawn[text] = [x, x + this.measureText(text).width]; }; \
+         document.querySelector('[data-zoom=\"0\"]').click()",
+    );
+
+    // Neither whole name has room beside the other band, which begins just after the tick of 2 s.
+    page.until("drawn.cut && drawn.kill && drawn.cut[1] < drawn.kill[0]");
+    page.until("Math.abs(drawn.cut[0] - drawn['2.0 s'][0]) < 20");
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn a_mark_on_the_strip_leads_to_its_lock() {
+    let folder = reported("L0");
+    let mut page = edited(folder.path(), str::to_owned);
+    let lock = "document.querySelector('form.tools').lock";
+    page.eval(&format!(
+        "{lock}.value = ''; {lock}.dispatchEvent(new Event('change'))"
+    ));
+
+    page.eval(
+        "(() => { const box = document.querySelector('.strip .harm').getBoundingClientRect(); \
+         const press = new PointerEvent('pointerdown', { clientX: box.left + box.width / 2 }); \
+         document.querySelector('.strip').dispatchEvent(press); })()",
+    );
+
+    page.until(&format!("{lock}.value === 'L0'"));
+}
+
+#[test]
+#[ignore = "needs chromium"]
 fn an_event_outside_the_table_comes_with_a_command() {
     let program = chromium::program();
     let folder = reported("L0");

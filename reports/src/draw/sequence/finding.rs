@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use fencepost_findings::STORE;
+
 use super::model::{Sequence, Tone, What};
 use super::{app, requests, servers};
 use crate::explain::headline::sentence;
@@ -34,6 +36,7 @@ pub(crate) fn finding(dir: &Path, results: &Results, finding: &Finding<'_>, run:
                 rows[harm.position].result = None;
             }
             let mut diagram = requests::requests(&rows, &grants, &results.lock.name);
+            diagram.is_service_a_store = failure.method == STORE;
             let mut drawn = diagram.rows.iter_mut().filter(|row| row.what != What::Gap);
             if let Some(harm) = harm
                 && let Some(row) = drawn.nth(harm.position)
@@ -43,7 +46,9 @@ pub(crate) fn finding(dir: &Path, results: &Results, finding: &Finding<'_>, run:
             diagram
         };
     diagram.spans.retain(|span| span.from <= failure.time);
-    if let Some(last) = diagram.rows.iter_mut().rfind(|r| r.at.time == failure.time) {
+    // A late write shows only at a later read, which does no harm itself.
+    let is_marked = diagram.is_service_a_store && diagram.rows.iter().any(|r| r.tone == Tone::Bad);
+    if !is_marked && let Some(last) = diagram.rows.iter_mut().rfind(|r| r.at.time == failure.time) {
         last.tone = Tone::Bad;
     }
     diagram.violation = Some(statement(finding));

@@ -151,6 +151,8 @@ pub(crate) struct Span {
 pub(crate) struct Sequence {
     pub clients: Vec<Client>,
     pub service: String,
+    /// Whether the requests in the service's lane are those of a store, and not of a lock.
+    pub is_service_a_store: bool,
     /// The servers that get a lane.
     pub servers: Vec<usize>,
     /// The names of an application's services, which get a lane each.

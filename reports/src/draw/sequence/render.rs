@@ -213,7 +213,9 @@ impl Pen<'_> {
             };
             heads.push((Place::Client(n), title, caption.into()));
         }
-        let service = if has_initials {
+        let service = if self.it.is_service_a_store {
+            "Store"
+        } else if has_initials {
             "L"
         } else if self.narrow || self.has_side_labels() {
             "Lock"

@@ -2,6 +2,7 @@
 
 use fencepost_checker::checks::OWNER_ONLY;
 use fencepost_checker::verdict::{Culprit, Details, Role};
+use fencepost_findings::STORE;
 
 use super::aliases::with_lock_alias;
 use super::excerpt::is_refused;
@@ -41,6 +42,10 @@ fn of_culprit(lines: &[&TraceLine], failure: &Failure, details: &Details) -> Opt
         (Role::StaleRenewal, _) => format!("{actor} renews a lock that it does not hold"),
         (Role::IgnoredRenewal, _) => {
             format!("{actor}'s renewal succeeds, but the lock is not kept")
+        }
+        // Only the worker's own store has its requests in the trace.
+        (Role::LateWrite, _) if failure.method == STORE => {
+            format!("{actor}'s late write is accepted")
         }
         _ => return None,
     };
