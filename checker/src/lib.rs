@@ -46,6 +46,8 @@ pub mod explain;
 mod fast;
 pub mod fold;
 pub mod generate;
+#[cfg(test)]
+mod growth_tests;
 mod intake;
 pub mod json_log;
 pub mod judge;

@@ -3,11 +3,8 @@
 //! nothing.
 
 #[cfg(test)]
-mod tests;
-
-#[cfg(test)]
 thread_local! {
-    static STEPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+    pub(crate) static STEPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
 #[inline]

@@ -60,6 +60,12 @@ impl Fold {
         rivals.filter_map(|id| self.grant(*id))
     }
 
+    /// How many permits of a semaphore are provably held. The number is current only at an event
+    /// that has granted or renewed one of them.
+    pub(crate) fn held_permits(&self, key: KeyId) -> u64 {
+        self.permits.count(key)
+    }
+
     /// The last two grants of a lock that have ended.
     pub(crate) fn just_ended(&self, key: KeyId) -> impl Iterator<Item = &Grant> {
         let ended = self.books[key as usize].recent.iter().rev();

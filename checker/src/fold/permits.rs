@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use fencepost_history::Stamp;
 use hashbrown::HashMap;
 
-use super::{Fold, Grant, GrantId, KeyId, Stamp};
+use super::archive::Grants;
+use super::grant::{Grant, GrantId, KeyId};
 
 #[derive(Default)]
 pub(super) struct Permits {
@@ -15,6 +17,20 @@ pub(super) struct Permits {
 }
 
 impl Permits {
+    pub(super) fn count(&self, key: KeyId) -> u64 {
+        self.held.get(&key).map_or(0, |held| held.len() as u64)
+    }
+
+    /// Brings the counts up to date with the permits that the last event has changed.
+    pub(super) fn update(&mut self, grants: &mut Grants, now: Stamp) {
+        while let Some(id) = grants.changed_permits.pop() {
+            self.remove(id);
+            if let Some(permit) = grants.get(id).filter(|permit| permit.is_live()) {
+                self.add(permit, now);
+            }
+        }
+    }
+
     fn remove(&mut self, id: GrantId) {
         if let Some((key, expiry)) = self.places.remove(&id) {
             self.held.entry(key).or_default().remove(&(expiry, id));
@@ -32,25 +48,6 @@ impl Permits {
 
         for (_, id) in held.extract_if(..=(now.time, GrantId::MAX), |_| true) {
             self.places.remove(&id);
-        }
-    }
-}
-
-impl Fold {
-    /// How many permits of a semaphore are provably held. The number is current only at an event
-    /// that has granted or renewed one of them.
-    pub(crate) fn held_permits(&self, key: KeyId) -> u64 {
-        let held = self.permits.held.get(&key);
-        held.map_or(0, |held| held.len() as u64)
-    }
-
-    /// Brings the counts up to date with the permits that the last event has changed.
-    pub(super) fn count_permits(&mut self, now: Stamp) {
-        while let Some(id) = self.grants.changed_permits.pop() {
-            self.permits.remove(id);
-            if let Some(permit) = self.grants.get(id).filter(|permit| permit.is_live()) {
-                self.permits.add(permit, now);
-            }
         }
     }
 }

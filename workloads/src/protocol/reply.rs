@@ -31,7 +31,7 @@ pub struct Hello {
     pub promises: Promises,
     /// Present if it has a store of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store: Option<DeclaredStore>,
+    pub store: Option<Box<DeclaredStore>>,
 }
 
 /// A lock was acquired.

@@ -36,7 +36,7 @@ impl Fold {
             }
         }
 
-        self.count_permits(seen.now);
+        self.permits.update(&mut self.grants, seen.now);
         self.settle(e, &seen);
         seen
     }

@@ -266,7 +266,7 @@ impl Workers {
         now: i64,
     ) -> Result<(), WorkerError> {
         let promised = &self.cfg.promised;
-        let promised = (promised.hear_store(hello.store.as_ref()))
+        let promised = (promised.hear_store(hello.store.as_deref()))
             .and_then(|()| promised.hear(&hello.promises));
         let known = &mut self.known[worker];
         known.name = hello.name.to_string();

@@ -44,7 +44,7 @@ pub(crate) struct Shared<L> {
 /// Where a client's reads and writes go.
 pub(crate) enum Target {
     Reference(ReferenceStore),
-    Own(OwnStore),
+    Own(Box<OwnStore>),
 }
 
 pub(crate) struct Client<L: Lock> {

@@ -265,7 +265,7 @@ impl Worker {
         });
         let store = match &self.store {
             Some(spec) if store_options["own"].is_string() => {
-                Target::Own(OwnStore::new(spec.clone(), setup))
+                Target::Own(Box::new(OwnStore::new(spec.clone(), setup)))
             }
             _ => Target::Reference(ReferenceStore {
                 address: text(&self.init["store"]["addr"]),

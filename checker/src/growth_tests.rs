@@ -1,12 +1,13 @@
 //! Each test checks one shape of history at two sizes, and compares the work.
+#![allow(clippy::unwrap_used)]
 
 use fencepost_history::RunFile;
 use serde_json::{Value, json};
 
-use super::STEPS;
 use crate::checks::Lineup;
 use crate::tried::Count;
 use crate::verdict::Verdict;
+use crate::work::STEPS;
 
 const SMALL: usize = 100;
 
@@ -86,8 +87,10 @@ fn work(size: usize, write: &impl Fn(&mut History, usize)) -> u64 {
     let mut history = History::default();
     write(&mut history, size);
     let recorded = fencepost_history::read_bytes(history.lines.join("\n")).unwrap();
-    let mut run = RunFile::default();
-    run.permits = Some(size as u64);
+    let mut run = RunFile {
+        permits: Some(size as u64),
+        ..RunFile::default()
+    };
     (run.system.lease, run.system.fence, run.system.fifo) = (true, true, true);
 
     STEPS.set(0);
