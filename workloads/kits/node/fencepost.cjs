@@ -325,7 +325,7 @@ class Client {
 
   /** @param {Json} request */
   async write(request) {
-    await this.useStore(request, { op: "write", value: request.value, prev: request.prev, name: request.name });
+    await this.useStore(request, { op: "write", value: request.value, prev: request.prev, ...(request.name && { name: request.name }) });
     return null;
   }
 
