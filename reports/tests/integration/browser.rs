@@ -155,11 +155,11 @@ fn the_name_of_a_fault_stands_over_its_band() {
         format!(
             "<rect class=\"band\" data-id=\"x\" data-events=\"0\" data-a=\"{from}e6\" \
              data-b=\"{}e6\"><title>{name} of worker 2, briefly</title></rect>",
-            from + 90
+            from + 400
         )
     };
     let first_band = "<rect class=\"band\" data-id";
-    let more = [band(2000, "cut"), band(2100, "kill"), first_band.into()].concat();
+    let more = [band(2000, "cut"), band(2450, "kill"), first_band.into()].concat();
     let folder = reported("L0");
     let mut page = edited(folder.path(), |html| html.replacen(first_band, &more, 1));
 
@@ -171,14 +171,15 @@ fn the_name_of_a_fault_stands_over_its_band() {
 
     // Neither whole name has room beside the other band, which begins just after the tick of 2 s.
     page.until("drawn.cut && drawn.kill && drawn.cut[1] < drawn.kill[0]");
-    page.until("Math.abs(drawn.cut[0] - drawn['2.0 s'][0]) < 20");
+    page.until("Math.abs(drawn.cut[0] - drawn['2 s'][0]) < 20");
 }
 
 #[test]
 #[ignore = "needs chromium"]
 fn a_mark_on_the_strip_leads_to_its_lock() {
     let folder = reported("L0");
-    let mut page = edited(folder.path(), str::to_owned);
+    let on_lock = |html: &str| html.replace("data-lock=\"\" style", "data-lock=\"L0\" style");
+    let mut page = edited(folder.path(), on_lock);
     let lock = "document.querySelector('form.tools').lock";
     page.eval(&format!(
         "{lock}.value = ''; {lock}.dispatchEvent(new Event('change'))"
