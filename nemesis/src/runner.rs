@@ -288,7 +288,7 @@ mod tests {
     use crate::testing::{Started, TestEnv, block_on, order};
 
     fn nemesis() -> (Started, i32, Nemesis) {
-        let s = Started::shell("sleep 600");
+        let s = Started::shell("exec sleep 600");
         let p = s.proc(ProcId::Worker(0));
         let pid = p.root;
         (s, pid, Nemesis::new(TestEnv::of([p]).shared()))
