@@ -312,6 +312,12 @@ pub const COUNT_MATCHED_ROWS: Advice = Advice::new(
     "The holder was rejected only when its call changed nothing. Count the rows that match the \
      condition, and not those that changed.",
 );
+pub const FENCE_EVERY_WRITE: Advice = Advice::new(
+    "fence-every-write",
+    "The late write got through only after a write that left the value as it was. Check and save \
+     the token in every write, even if the value is unchanged.",
+)
+.about_tokens();
 pub const REPORT_REJECTION: Advice = Advice::new(
     "report-rejection",
     "The late write was acknowledged, but did not change the value. Look at the result of the \

@@ -63,6 +63,7 @@ fn each_bug_is_one_finding_with_its_fix() {
         ("FenceLastsADay", Some("keep-the-fence")),
         ("FailsOpen", Some("fence-after-error")),
         ("FirstReadLowersFence", Some("fence-late-read")),
+        ("UnchangedSkipsFence", Some("fence-every-write")),
     ] {
         test("--system redis", &on_redis(store), fix);
     }
@@ -147,6 +148,13 @@ fn request_that_the_lock_also_sends_gets_its_cases() {
     for worker in ["Ok", "Ok pipeline", "Ok watchdog"] {
         test_lease_table("store/write/*/overtaken", worker, 0);
     }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL and python3 with psycopg"]
+fn slow_read_does_not_count_as_blocked() {
+    let report = test_lease_table("store/write/*/overtaken", "LateCommitAndSlowRead", 1);
+    assert!(report.contains("lost-update"), "{report}");
 }
 
 /// If the server had run A's release, B would wait for its row lock until the delay is over.

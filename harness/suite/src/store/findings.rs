@@ -130,6 +130,10 @@ fn choose(kind: Kind, check: &str, events: &[Event]) -> Option<Advice> {
         Kind::SameValue => {
             return (check == checks::HOLDER_REJECTED).then_some(advice::COUNT_MATCHED_ROWS);
         }
+        Kind::UnchangedValue if check == checks::HOLDER_REJECTED => {
+            return Some(advice::COUNT_MATCHED_ROWS);
+        }
+        Kind::UnchangedValue => return Some(advice::FENCE_EVERY_WRITE),
         Kind::Failing(..) => return Some(advice::PASS_ERRORS_ON),
         Kind::Across(_) => return Some(advice::INTEGER_TOKENS),
         Kind::Interleaved(interleaving) => interleaving,

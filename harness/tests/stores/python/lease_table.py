@@ -148,6 +148,16 @@ class LateCommit(Ok):
     row_lock = ""
 
 
+class LateCommitAndSlowRead(LateCommit):
+    """A read keeps the server busy, as an overloaded machine would."""
+
+    def read(self, held: Held) -> Any:
+        spin = "DO $$ BEGIN WHILE clock_timestamp() < now() + '0.4 s' LOOP END LOOP; END $$"
+        with connection(self.setup) as db:
+            db.execute(spin)
+        return super().read(held)
+
+
 class RenewThenWrite(Ok):
     """The write's check is a renewal, and its lease can end after that."""
 

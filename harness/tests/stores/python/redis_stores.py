@@ -68,6 +68,12 @@ class OkBlind(UnfencedRead):
     blind_writes = True
 
 
+class UnchangedSkipsFence(OkBlind):
+    def write(self, held, value):
+        if self.read(held) != str(value):
+            self.fenced(held, value)
+
+
 class CheckThenWrite(Ok):
     def write(self, held, value):
         self.fenced(held)

@@ -215,10 +215,13 @@ pub(crate) enum Kind {
     Interleaved(Interleaving),
     /// The late write, with special tokens.
     Across(&'static Boundary),
+    /// The late write, after the new holder has written the value that it read.
+    UnchangedValue,
 }
 
 const TWO_LOCKS: &str = "two-locks";
 const SAME_VALUE: &str = "same-value";
+const UNCHANGED_VALUE: &str = "unchanged-value";
 const TOKENS: &str = "tokens-";
 const AFTER_READ: &str = "after-read";
 const DURING: &str = "during-";
@@ -235,6 +238,7 @@ impl Kind {
             Kind::InTurns => return None,
             Kind::TwoLocks => return Some(TWO_LOCKS.into()),
             Kind::SameValue => return Some(SAME_VALUE.into()),
+            Kind::UnchangedValue => return Some(UNCHANGED_VALUE.into()),
             Kind::Failing(Point { access, request }, mishap) => {
                 return Some(format!("{access}/{request}/{mishap}"));
             }
@@ -264,6 +268,7 @@ impl Kind {
             [] => return Some(Kind::InTurns),
             [TWO_LOCKS] => return Some(Kind::TwoLocks),
             [SAME_VALUE] => return Some(Kind::SameValue),
+            [UNCHANGED_VALUE] => return Some(Kind::UnchangedValue),
             [tokens] => {
                 let name = tokens.strip_prefix(TOKENS)?;
                 return BOUNDARIES
@@ -297,7 +302,7 @@ impl Kind {
         match self {
             Kind::InTurns | Kind::TwoLocks | Kind::SameValue | Kind::Failing(..) => None,
             Kind::Interleaved(interleaving) => Some(interleaving),
-            Kind::Across(_) => Some(Interleaving::LATE_WRITE),
+            Kind::Across(_) | Kind::UnchangedValue => Some(Interleaving::LATE_WRITE),
         }
     }
 }
@@ -340,7 +345,9 @@ impl StoreCase {
                 )
             }
             Kind::Interleaved(interleaving) => self.describe_overtaking(interleaving),
-            Kind::Across(_) => self.describe_overtaking(Interleaving::LATE_WRITE),
+            Kind::Across(_) | Kind::UnchangedValue => {
+                self.describe_overtaking(Interleaving::LATE_WRITE)
+            }
         };
         match &self.write.name {
             Some(name) => format!("{steps} A writes with `{name}`."),
@@ -355,6 +362,7 @@ impl StoreCase {
             resumption,
         } = interleaving;
         let rival = match rival {
+            None if self.kind == Kind::UnchangedValue => "writes the value that it read".into(),
             None => "reads and writes".into(),
             Some(Point::BEFORE_WRITE) => "reads".into(),
             Some(point) => format!("gets as far as {}", point.describe()),
@@ -389,10 +397,13 @@ impl StoreCase {
             (Kind::InTurns, _) => false,
             // A store with one fence for all locks would fail every case that runs beside another.
             (_, Kind::TwoLocks) => true,
+            (Kind::UnchangedValue, Kind::SameValue) => true,
             (kind, Kind::Interleaved(other)) => {
                 kind.interleaving().is_some_and(|own| own.contains(other))
             }
-            (_, Kind::SameValue | Kind::Failing(..) | Kind::Across(_)) => false,
+            (_, Kind::SameValue | Kind::UnchangedValue | Kind::Failing(..) | Kind::Across(_)) => {
+                false
+            }
         }
     }
 

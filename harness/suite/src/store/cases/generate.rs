@@ -33,7 +33,7 @@ pub(crate) fn generate(
             .into_iter()
             .map(Kind::Interleaved),
     );
-    usual.push(Kind::SameValue);
+    usual.extend([Kind::SameValue, Kind::UnchangedValue]);
     usual.extend(failures(requests));
     let mut cases = Vec::from_iter(usual.into_iter().map(|kind| case(kind, tokens, false)));
 
@@ -56,6 +56,8 @@ pub(crate) fn generate(
 /// Whether `write` can take part in a case, and can make it differ from that of the usual write.
 fn suits(write: &WriteKind, kind: Kind) -> bool {
     let (access, rival) = match kind {
+        // It differs from the late write only in what B does, and B makes the usual write.
+        Kind::UnchangedValue => return write.is_usual(),
         Kind::SameValue => (Access::SecondWrite, None),
         Kind::Failing(point, _) => (point.access, None),
         Kind::Interleaved(Interleaving { stop, rival, .. }) => (stop.access, rival),

@@ -17,7 +17,7 @@ pub(crate) enum Move {
     Begin,
     Read,
     Write,
-    /// Writes the holder's last value again.
+    /// Writes the value that the holder has last read or written.
     Rewrite,
     Release,
 }
@@ -170,9 +170,14 @@ impl Point {
 
 impl Interleaving {
     fn actions(self, write: &WriteKind) -> Vec<StoreAction> {
+        self.actions_around(write, vec![StoreAction::TakeOver(self.rival)])
+    }
+
+    /// `takeover` is what B does while A is stopped.
+    fn actions_around(self, write: &WriteKind, takeover: Vec<StoreAction>) -> Vec<StoreAction> {
         let after_error = self.resumption == Resumption::ConnectionError;
         let (mut actions, mut then) = self.stop.approach(after_error);
-        actions.push(StoreAction::TakeOver(self.rival));
+        actions.extend(takeover);
 
         // A store may refuse every write while nobody holds the lock, which would hide a bug.
         if write.usual_ends_hold && self.rival.is_none() {
@@ -209,6 +214,8 @@ impl StoreCase {
             }
             Kind::Interleaved(interleaving) => interleaving.actions(&self.write),
             Kind::Across(_) => Interleaving::LATE_WRITE.actions(&self.write),
+            Kind::UnchangedValue => Interleaving::LATE_WRITE
+                .actions_around(&self.write, turn(B, &[Acquire, Read, Rewrite])),
         };
         [own, turn(B, &[Acquire, Read, Release])].concat()
     }

@@ -67,6 +67,7 @@ fn both_holders_stop_at_every_request() {
         "store/write/1/next-month",
         "store/tokens-63-bits",
         "store/same-value",
+        "store/unchanged-value",
         "store/write/3/drop-response",
         "store/read/2/drop-request",
         "store/by-fail/write/2/overtaken",

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 
 use fencepost_history::{F, Mode, Refusal};
 use fencepost_nemesis::Handle;
-use fencepost_proxy::{Background, Exchange, RequestId, StopAt};
+use fencepost_proxy::{Background, RequestId, StopAt};
 use fencepost_reports::suite::Frame;
 use fencepost_workloads::protocol::{Answer, Item, Tokens};
 
+use super::blocked::{BLOCKED_AFTER, POLLING_REQUESTS, Sign, Watch};
 use crate::lock::Actor::{A, B};
 use crate::lock::{Actor, Lock, Name};
 use crate::store::cases::{Move, Requests, WriteKind};
@@ -30,10 +31,6 @@ const UNDISTURBED_LIMIT: Duration = Duration::from_secs(10);
 /// The message with which a client of PostgreSQL closes its connection. The client does not wait
 /// for it, so it may pass the proxy only after its call has returned.
 const GOODBYE: &str = "TERMINATE";
-/// A request counts as blocked if the server has not responded for this long.
-pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(250);
-/// A call that sends this many more requests than any undisturbed one is polling.
-const POLLING_REQUESTS: usize = 4;
 /// How often the proxies are looked at while no worker reports anything.
 const TICK: Duration = Duration::from_millis(2);
 
@@ -270,8 +267,13 @@ impl<'a> StoreDriver<'a> {
             Move::Begin => Request::Begin,
             Move::Read => Request::Read,
             Move::Write | Move::Rewrite => {
-                self.last_value += i64::from(planned.call == Move::Write);
-                let value = Item::Int(self.last_value);
+                let known = self.holder(actor).value.clone();
+                let value = known
+                    .filter(|_| planned.call == Move::Rewrite)
+                    .unwrap_or_else(|| {
+                        self.last_value += 1;
+                        Item::Int(self.last_value)
+                    });
                 self.holder(actor).written = Some(value.clone());
                 Request::Write {
                     value,
@@ -330,6 +332,7 @@ impl<'a> StoreDriver<'a> {
     async fn follow(&mut self, actor: Actor, call: Call) -> Result<Option<Halt>, Stop> {
         let other = if actor == A { B } else { A };
         let (began, proxy) = (now(), self.processes.of(actor).proxy());
+        let mut watch = Watch::default();
         loop {
             if let Some(answer) = self.recorder.calls.answer(call).cloned() {
                 return self.returned(actor, call, answer).map(|()| None);
@@ -341,7 +344,10 @@ impl<'a> StoreDriver<'a> {
             let (record, waited) = (&self.recorder.calls[call], now() - began);
             // A holder that was waiting for this one may have reached its trap since.
             let is_other_stopped = self.processes.of(other).proxy().capture().trapped.is_some();
-            if is_other_stopped && self.is_blocked(record, waited) {
+            let could_be_blocked = is_other_stopped && waited > BLOCKED_AFTER;
+            if could_be_blocked
+                && watch.is_blocked(self.sign(record, began), || self.busy_with(record))
+            {
                 return Ok(Some(Halt::Blocked));
             }
             if waited > record.wait + self.call_limit {
@@ -353,29 +359,35 @@ impl<'a> StoreDriver<'a> {
         }
     }
 
-    /// Whether the proxy shows that a call is waiting at the server or is polling it. An acquire
-    /// does either until the old lease has ended, so it must have outlasted that.
-    fn is_blocked(&self, call: &CallRecord, waited: Duration) -> bool {
+    /// What the proxy shows of a call that the driver has followed since `began`.
+    fn sign(&self, call: &CallRecord, began: Instant) -> Sign {
+        let capture = self.processes.of(call.actor).proxy().capture();
+        let exchanges = &capture.exchanges[call.first_exchange..];
         if call.f == F::Acquire {
             let granularity = Duration::from_millis(self.lock.facts.granularity_ms);
-            return waited > self.lock.timeout() + granularity + BLOCKED_AFTER;
+            return Sign::of_acquire(exchanges, began + self.lock.timeout() + granularity);
         }
 
-        let capture = self.processes.of(call.actor).proxy().capture();
-        let is_unanswered = |exchange: &Exchange| {
-            let is_old = (exchange.forwarded).is_some_and(|at| at.elapsed() > BLOCKED_AFTER);
-            is_old && !capture.is_done(exchange)
+        let usual = self.surveyed.requests.values().map(Vec::len).max();
+        Sign::of_access(&capture, exchanges, usual.unwrap_or(0) + POLLING_REQUESTS)
+    }
+
+    /// The processes that could be working on a call. The next step of a stalled read or write is
+    /// the server's, but that of an acquire may be the holder's.
+    fn busy_with(&self, call: &CallRecord) -> Vec<i32> {
+        let (env, mut pids) = if call.f == F::Acquire {
+            let holder = self.processes.of(call.actor).proc(call.actor.worker());
+            (
+                self.cluster.env.as_deref(),
+                holder.pids().unwrap_or_default(),
+            )
+        } else {
+            (self.cluster.store_env(), Vec::new())
         };
-        let exchanges = &capture.exchanges[call.first_exchange..];
-        let usual = self
-            .surveyed
-            .requests
-            .values()
-            .map(Vec::len)
-            .max()
-            .unwrap_or(0);
-        let is_polling = exchanges.len() >= usual + POLLING_REQUESTS;
-        waited > BLOCKED_AFTER && (is_polling || exchanges.iter().any(is_unanswered))
+
+        let nodes = env.into_iter().flat_map(|env| env.nodes.iter());
+        pids.extend(nodes.flat_map(|node| node.pids()));
+        pids
     }
 
     fn returned(&mut self, actor: Actor, call: Call, answer: Answer) -> Result<(), Stop> {

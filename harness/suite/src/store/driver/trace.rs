@@ -10,7 +10,8 @@ use fencepost_history::{Event, EventType, F, Process, Refusal, Value};
 use fencepost_proxy::{Exchange, Purpose};
 use fencepost_reports::suite::{Effect, LineKind, TraceLine};
 
-use super::state::{BLOCKED_AFTER, StoreDriver};
+use super::blocked::BLOCKED_AFTER;
+use super::state::StoreDriver;
 use crate::lock::Actor;
 use crate::workers::Process as _;
 use crate::workers::trace::{of_exchange, result};
