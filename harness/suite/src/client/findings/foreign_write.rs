@@ -162,8 +162,8 @@ pub(super) fn requests_in<'a>(trace: &'a [TraceLine], call: &Call) -> Vec<&'a Tr
         |line: &&TraceLine| line.kind == LineKind::Request && line.actor.starts_with(process);
     trace
         .iter()
-        .filter(is_own)
         .filter(|line| call.is_open_at(line.time))
+        .filter(is_own)
         .collect()
 }
 

@@ -6,6 +6,8 @@
 //! the release of that grant have sent. A client whose owner is the same for all its grants is
 //! therefore not examined.
 
+use std::collections::{BTreeSet, HashMap};
+
 use fencepost_history::stamp::millis;
 use fencepost_history::{EventType, F};
 use fencepost_reports::suite::{Failure, STRAY_REQUESTS, TraceLine};
@@ -17,14 +19,33 @@ use crate::lock::{Actor, Operation};
 /// A request that was on its way during the release is no bug, and neither is its retry.
 const LEAST_REQUESTS: usize = 3;
 
+/// How many acquires have sent each token.
+type Uses<'a> = HashMap<&'a str, usize>;
+
 /// The failure of client A's first grant whose requests went on for a lease after its release.
 pub(super) fn find(trace: &[TraceLine], past: &Past) -> Option<Failure> {
+    let acquires = past.calls.iter().filter(|call| call.f == F::Acquire);
+    let mut uses = Uses::new();
+    for token in acquires.flat_map(|acquire| tokens_of(trace, acquire)) {
+        *uses.entry(token).or_default() += 1;
+    }
+
+    // Only a second grant of the lock shows whether A's tokens differ from grant to grant.
     let is_grant = |call: &&Call| call.actor == Actor::A && call.is(F::Acquire, EventType::Ok);
-    let mut grants = past.calls.iter().filter(is_grant);
-    grants.find_map(|grant| after_release(trace, past, grant))
+    let grants = Vec::from_iter(past.calls.iter().filter(is_grant));
+    let is_repeated = |grant: &&&Call| {
+        (grants.iter()).any(|other| other.key == grant.key && other.invoked != grant.invoked)
+    };
+    let mut repeated = grants.iter().filter(is_repeated);
+    repeated.find_map(|grant| after_release(trace, past, grant, &uses))
 }
 
-fn after_release(trace: &[TraceLine], past: &Past, grant: &Call) -> Option<Failure> {
+fn after_release(
+    trace: &[TraceLine],
+    past: &Past,
+    grant: &Call,
+    uses: &Uses<'_>,
+) -> Option<Failure> {
     let key = grant.key.as_deref()?;
     let calls = || past.calls.iter().filter(|call| call.key == grant.key);
 
@@ -35,11 +56,19 @@ fn after_release(trace: &[TraceLine], past: &Past, grant: &Call) -> Option<Failu
         return None;
     }
 
-    let owners = owner_tokens(trace, past, grant, release);
+    // The requests of a call are known only by their time, so those of a slow call include the
+    // renewals of whatever else the process holds. An owner is therefore in both calls.
+    let of_release = tokens_of(trace, release);
+    let mut owners = tokens_of(trace, grant);
+    owners.retain(|token| of_release.contains(token) && uses[token] == 1);
+
     let strays = Vec::from_iter(requests_of_a(trace).filter(|line| {
-        let is_answered = line.response.is_some() && line.disturbed.is_none();
-        let is_for_grant = line.text.contains(key) && tokens(line).any(|w| owners.contains(&w));
-        line.time > release.ended() && is_answered && is_for_grant
+        line.time > release.ended()
+            && line.response.is_some()
+            && line.disturbed.is_none()
+            && owners.iter().any(|owner| line.text.contains(owner))
+            && line.text.contains(key)
+            && tokens(line).any(|token| owners.contains(token))
     }));
     let lease = millis(grant.ttl_ms?);
     let mut late = strays.iter().skip(LEAST_REQUESTS - 1);
@@ -53,33 +82,11 @@ fn after_release(trace: &[TraceLine], past: &Past, grant: &Call) -> Option<Failu
     Some(Failure::new(STRAY_REQUESTS, method, explanation, last.time))
 }
 
-/// The tokens that `grant` and its `release` have both sent, and no other acquire. There are none
-/// unless A's process has acquired the lock at another time too.
-///
-/// The requests of a call are known only by their time, so those of a slow call include the
-/// renewals of whatever else the process holds.
-fn owner_tokens<'a>(
-    trace: &'a [TraceLine],
-    past: &Past,
-    grant: &Call,
-    release: &Call,
-) -> Vec<&'a str> {
-    let mut others = Vec::from_iter(&past.calls);
-    others.retain(|call| call.f == F::Acquire && call.invoked != grant.invoked);
-    let is_own_grant = |call: &&Call| {
-        call.actor == Actor::A && call.key == grant.key && call.is(F::Acquire, EventType::Ok)
-    };
-    if !others.iter().any(is_own_grant) {
-        return Vec::new();
-    }
-
-    let sent_in = |call: &Call| requests_in(trace, call).into_iter().flat_map(tokens);
-    let mut owners = Vec::from_iter(sent_in(grant));
-    owners.retain(|owner| sent_in(release).any(|token| token == *owner));
-    for token in others.into_iter().flat_map(sent_in) {
-        owners.retain(|owner| *owner != token);
-    }
-    owners
+fn tokens_of<'a>(trace: &'a [TraceLine], call: &Call) -> BTreeSet<&'a str> {
+    requests_in(trace, call)
+        .into_iter()
+        .flat_map(tokens)
+        .collect()
 }
 
 /// The words of a request that may be random, unlike the name of a command.
