@@ -4,21 +4,25 @@
 //! `cargo run --release -p fencepost-checker --example measure -- write EVENTS FILE.jsonl[.gz]`
 //!
 //! `measure check MODEL FILE` prints the verdict on a history, for `benches/porcupine/compare.py`.
+//! `measure search MODEL FILE` reads the whole file first, and also prints the CPU-seconds that
+//! the check then takes.
 
 use std::error::Error;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use fencepost_checker::models::lock_ops::{Answer, LockOp};
 use fencepost_checker::models::locks::FencedMutex;
-use fencepost_checker::{NEVER, Options, Outcome, Timed, check_stream};
+use fencepost_checker::{NEVER, Options, Outcome, Timed, check_history, check_stream};
 use fencepost_history::{Reader, Writer};
 use fencepost_testkit::events::of_lock;
 use fencepost_testkit::locks::{Habits, LockClients};
 use fencepost_testkit::{Rng, Shape, history};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use nix::time::{ClockId, clock_gettime};
 
 /// The allocator of the `fencepost` command.
 #[global_allocator]
@@ -76,12 +80,28 @@ fn check(model: &str, path: &Path) -> Result<(), Box<dyn Error>> {
     if let Some(error) = checked.read_error {
         return Err(error.into());
     }
-    match checked.report?.outcome {
-        Outcome::Linearizable => println!("legal"),
-        Outcome::Violated(_) => println!("illegal"),
-        Outcome::Unknown(_) => println!("undecided"),
-    }
+    println!("{}", verdict(&checked.report?.outcome));
     Ok(())
+}
+
+fn search(model: &str, path: &Path) -> Result<(), Box<dyn Error>> {
+    let history = fencepost_history::read_bytes(std::fs::read(path)?)?;
+    let cpu_time = || clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID).map(Duration::from);
+
+    let before = cpu_time()?;
+    let report = check_history(&history, model, None, &Options::default())?;
+    let seconds = (cpu_time()? - before).as_secs_f64();
+
+    println!("{} {seconds}", verdict(&report.outcome));
+    Ok(())
+}
+
+fn verdict(outcome: &Outcome) -> &'static str {
+    match outcome {
+        Outcome::Linearizable => "legal",
+        Outcome::Violated(_) => "illegal",
+        Outcome::Unknown(_) => "undecided",
+    }
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -89,6 +109,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     match &args[..] {
         [verb, events, path] if verb == "write" => Ok(mutex(events.parse()?, Path::new(path))?),
         [verb, model, path] if verb == "check" => check(model, Path::new(path)),
-        _ => Err("usage: measure write EVENTS FILE.jsonl[.gz] | check MODEL FILE".into()),
+        [verb, model, path] if verb == "search" => search(model, Path::new(path)),
+        _ => Err("usage: measure write EVENTS FILE.jsonl[.gz] | check|search MODEL FILE".into()),
     }
 }

@@ -1,12 +1,14 @@
 //! Each test checks one shape of history at two sizes, and compares the work.
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeMap;
+
 use fencepost_history::RunFile;
 use serde_json::{Value, json};
 
 use crate::checks::Lineup;
 use crate::tried::Count;
-use crate::verdict::Verdict;
+use crate::verdict::{CheckResult, Verdict};
 use crate::work::STEPS;
 
 const SMALL: usize = 100;
@@ -83,24 +85,30 @@ impl History {
     }
 }
 
-fn work(size: usize, write: &impl Fn(&mut History, usize)) -> u64 {
-    let mut history = History::default();
-    write(&mut history, size);
+/// Checks a history whose semaphores have this many permits.
+fn check(history: &History, permits: usize) -> BTreeMap<String, CheckResult> {
     let recorded = fencepost_history::read_bytes(history.lines.join("\n")).unwrap();
     let mut run = RunFile {
-        permits: Some(size as u64),
+        permits: Some(permits as u64),
         ..RunFile::default()
     };
     (run.system.lease, run.system.fence, run.system.fifo) = (true, true, true);
 
-    STEPS.set(0);
     let (mut lineup, mut situations) = (Lineup::new(&run), Count::default());
     for event in &recorded.events {
         let seen = lineup.event(event);
         assert_eq!(seen.odd, None);
         situations.event(&seen, lineup.fold());
     }
-    let results = lineup.finish();
+    lineup.finish()
+}
+
+fn work(size: usize, write: &impl Fn(&mut History, usize)) -> u64 {
+    let mut history = History::default();
+    write(&mut history, size);
+
+    STEPS.set(0);
+    let results = check(&history, size);
     for check in ["double-holder", "deadlock", "fair", "owner-only"] {
         assert_ne!(results[check].verdict, Verdict::Violated, "{check}");
     }
@@ -173,5 +181,28 @@ fn faults_and_locks() {
                 history.fault(kind, target);
             }
         });
+    }
+}
+
+/// A crowded lock is indexed in another way than one with few holders.
+#[test]
+fn one_holder_too_many_is_found_in_a_crowd() {
+    for (crowd, last) in [("semaphore", "semaphore"), ("shared", "exclusive")] {
+        let mut history = History::default();
+        for client in 0..199 {
+            history.acquire(client, 0, crowd);
+        }
+        assert_ne!(
+            check(&history, 199)["double-holder"].verdict,
+            Verdict::Violated
+        );
+
+        history.acquire(199, 0, last);
+
+        assert_eq!(
+            check(&history, 199)["double-holder"].verdict,
+            Verdict::Violated,
+            "{crowd}"
+        );
     }
 }

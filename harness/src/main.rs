@@ -1,15 +1,6 @@
 use std::process::ExitCode;
 
-/// The workers, the controller and the checker allocate for each operation, and glibc's allocator
-/// is slower at that.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// How long the allocator keeps free memory before it returns it to the system. With its default of
-/// a second, the checker's memory would still be counted while the report is rendered.
-const PURGE_DELAY_MS: std::ffi::c_long = 25;
-
 fn main() -> ExitCode {
-    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
+    fencepost_run::allocator::configure();
     fencepost::cli::main()
 }

@@ -7,7 +7,7 @@
 Both check the same files in turns: for each shape, one history of a correct service and one of a
 service that loses updates. A ratio is Porcupine's median divided by Fencepost's, so Fencepost is
 better if it is above 1. Porcupine has no file reader, so a second ratio of CPU time leaves out the
-reading in main.go, while Fencepost's time still includes its own.
+reading of both. Fencepost's search still includes pairing the events, which main.go does for Porcupine.
 
 The exit code is 1 if the verdicts differ, or if a correct service's history is called illegal.
 """
@@ -20,7 +20,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from histories import Shape, lines
@@ -40,14 +40,14 @@ SHAPES = [
     Shape("queue", 1_000, clients=6),
 ]
 UNDECIDED = "undecided"
-RATIOS = ["CPU time", "CPU time without Porcupine's reading", "peak memory"]
+RATIOS = ["CPU time", "CPU time of the search", "peak memory"]
 
 
 @dataclass(frozen=True)
 class Run:
     verdict: str
     seconds: float
-    reading_seconds: float
+    search_seconds: float
     megabytes: float
 
 
@@ -69,8 +69,8 @@ def run(command: list[str], limit: int) -> Run:
     if exit_code != 0:
         sys.exit(f"{' '.join(command)} failed with the exit code {exit_code}")
 
-    verdict, _, reading = printed.partition(" ")
-    return Run(verdict, seconds, float(reading or 0), peak_megabytes(command))
+    verdict, _, search = printed.partition(" ")
+    return Run(verdict, seconds, float(search or 0), peak_megabytes(command))
 
 
 def peak_megabytes(command: list[str]) -> float:
@@ -86,7 +86,7 @@ def median(runs: list[Run]) -> Run:
     return Run(
         UNDECIDED if UNDECIDED in verdicts else verdicts.pop(),
         statistics.median(run.seconds for run in runs),
-        statistics.median(run.reading_seconds for run in runs),
+        statistics.median(run.search_seconds for run in runs),
         statistics.median(run.megabytes for run in runs),
     )
 
@@ -102,8 +102,7 @@ def in_turns(commands: list[list[str]], rounds: int, limit: int) -> list[Run]:
 
 
 def ratios(ours: Run, theirs: Run) -> list[float]:
-    checking = theirs.seconds - theirs.reading_seconds
-    return [theirs.seconds / ours.seconds, checking / ours.seconds, theirs.megabytes / ours.megabytes]
+    return [theirs.seconds / ours.seconds, theirs.search_seconds / ours.search_seconds, theirs.megabytes / ours.megabytes]
 
 
 def summarize(results: dict[str, tuple[Run, Run]]) -> None:
@@ -132,21 +131,22 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as scratch:
         porcupine, history = Path(scratch, "porcupine-check"), Path(scratch, "history.jsonl")
         subprocess.run(["go", "build", "-o", porcupine, "."], cwd=Path(__file__).parent, check=True)
-        checkers = [[str(args.measure.resolve()), "check"], [str(porcupine)]]
+        checkers = [[str(args.measure.resolve()), verb] for verb in ("check", "search")] + [[str(porcupine)]]
         for shape in SHAPES:
             for buggy in (False, True):
                 name = f"{shape}, {'buggy' if buggy else 'correct'}"
                 history.write_text("".join(lines(shape, buggy, args.seed)))
                 commands = [[*checker, shape.model, str(history)] for checker in checkers]
-                ours, theirs = in_turns(commands, args.runs, args.limit)
+                streamed, searched, theirs = in_turns(commands, args.runs, args.limit)
+                ours = replace(streamed, search_seconds=searched.search_seconds)
                 results[name] = (ours, theirs)
                 print(name)
                 for checker, result in [("Fencepost", ours), ("Porcupine", theirs)]:
-                    print(f"  {checker}: {result.verdict}, {result.seconds:.3f} s, {result.megabytes:.1f} MB")
+                    print(f"  {checker}: {result.verdict}, {result.seconds:.3f} s, {result.megabytes:.1f} MB, search {result.search_seconds:.4f} s")
                 verdicts = {ours.verdict, theirs.verdict}
                 if UNDECIDED not in verdicts:
-                    time, checking, memory = ratios(ours, theirs)
-                    print(f"  ratios: {time:.2f} in time, {checking:.2f} without reading, {memory:.2f} in memory")
+                    time, search, memory = ratios(ours, theirs)
+                    print(f"  ratios: {time:.2f} in time, {search:.2f} in the search, {memory:.2f} in memory")
                 if "illegal" in verdicts and ("legal" in verdicts or not buggy):
                     wrong.append(name)
     summarize(results)

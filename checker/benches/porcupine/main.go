@@ -1,5 +1,5 @@
 // Checks a history of compare.py with Porcupine. It prints the verdict, and the CPU seconds that
-// passed before Porcupine was called.
+// Porcupine took after the file had been read.
 package main
 
 import (
@@ -95,13 +95,18 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		log.Fatal(err)
-	}
+	before := cpuSeconds()
 	verdict := "illegal"
 	if porcupine.CheckOperations(models[os.Args[1]], history) {
 		verdict = "legal"
 	}
-	fmt.Println(verdict, float64(usage.Utime.Nano()+usage.Stime.Nano())/1e9)
+	fmt.Println(verdict, cpuSeconds()-before)
+}
+
+func cpuSeconds() float64 {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		log.Fatal(err)
+	}
+	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e9
 }

@@ -135,6 +135,16 @@ struct Found {
 /// If only some grants have a lease, or the verdict depends on a unit that is not known.
 pub fn check_leases(
     records: impl IntoIterator<Item = Record>,
+    report: Report,
+    leases: &Leases,
+    options: &Options,
+) -> Result<Report, CheckError> {
+    check_dyn_leases(&mut records.into_iter(), report, leases, options)
+}
+
+/// Not generic, so that it is compiled with this crate's optimisation and not the caller's.
+fn check_dyn_leases(
+    records: &mut dyn Iterator<Item = Record>,
     mut report: Report,
     leases: &Leases,
     options: &Options,
@@ -144,8 +154,7 @@ pub fn check_leases(
     if !Leases::may_change(&report) {
         return Ok(report);
     }
-    let Some(decoded) = Decoded::read(&mut records.into_iter(), kind, &report.model, options)?
-    else {
+    let Some(decoded) = Decoded::read(records, kind, &report.model, options)? else {
         if report.outcome == Outcome::Linearizable {
             report.withdraw_pass(OF_A_RUN.into());
         } else {

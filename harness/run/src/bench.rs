@@ -110,11 +110,7 @@ pub async fn drive(clients: Vec<BoxedLock>, plan: Plan) -> Outcome {
             Work::Free => format!("L{number}"),
             Work::Contended => "L".to_owned(),
         };
-        running.spawn(async move {
-            let outcome = one(client.as_ref(), key.into(), plan, begin).await;
-            client.close().await;
-            outcome
-        });
+        spawn_client(&mut running, client, key.into(), plan, begin);
     }
     let mut all = Outcome::new(plan.length);
     while let Some(part) = running.join_next().await {
@@ -124,6 +120,22 @@ pub async fn drive(clients: Vec<BoxedLock>, plan: Plan) -> Outcome {
         }
     }
     all
+}
+
+/// Not async, so that the client's loop is compiled with this crate's optimisation.
+#[inline(never)]
+fn spawn_client(
+    running: &mut JoinSet<Outcome>,
+    client: BoxedLock,
+    key: Arc<str>,
+    plan: Plan,
+    begin: Instant,
+) {
+    running.spawn(async move {
+        let outcome = one(client.as_ref(), key, plan, begin).await;
+        client.close().await;
+        outcome
+    });
 }
 
 async fn one(client: &dyn LockClient, key: Arc<str>, plan: Plan, begin: Instant) -> Outcome {

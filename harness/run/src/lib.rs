@@ -11,6 +11,7 @@
 #[macro_use]
 extern crate fencepost_secrets;
 
+pub mod allocator;
 pub mod bench;
 pub mod core;
 mod env;

@@ -36,9 +36,21 @@ impl Relays {
         for endpoint in &mut relayed.endpoints {
             let listener = TcpListener::bind((ip, 0)).await?;
             let server = std::mem::replace(&mut endpoint.addr, listener.local_addr()?.to_string());
-            (self.0).spawn(accept(listener, server, watch.clone(), core.clone()));
+            self.spawn(listener, server, watch.clone(), core.clone());
         }
         Ok(relayed)
+    }
+
+    /// Not async, so that the relay is compiled with this crate's optimisation.
+    #[inline(never)]
+    fn spawn(
+        &mut self,
+        listener: TcpListener,
+        server: String,
+        watch: Arc<Watch>,
+        core: CoreHandle,
+    ) {
+        self.0.spawn(accept(listener, server, watch, core));
     }
 }
 
