@@ -67,6 +67,14 @@ impl Fault {
         self.nodes && (self.workers.is_empty() || targets_server())
     }
 
+    /// When it began, in every part of a report. A fault can take effect before it is verified, but
+    /// a client is shown as stopped only from when it provably was.
+    pub fn began(&self) -> Stamp {
+        let stops = self.is(FaultKind::stops) || self.is(FaultKind::ends);
+        let verified = self.sure.filter(|_| stops && !self.is_on_servers());
+        verified.unwrap_or(self.start)
+    }
+
     /// The period in which the fault was active, or `None` if it was skipped. It begins when the
     /// fault was verified, or at its start if it never was. It ends when the healing began, and has
     /// no end unless the healing was verified.

@@ -160,8 +160,8 @@ const OF_THE_SERVICE: &[&str] = &[
     checks::OWNER_ONLY,
 ];
 
-/// Adds to the reasons that the bug may be in the library too. With a user's client, the history
-/// cannot show which of the two is broken.
+/// Adds to the reasons that the bug may be on the client's side too. With a user's client, the
+/// history cannot show whether the service, the library or its caller is broken.
 pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
     let broken = |c: &&mut CheckResult| c.verdict == Verdict::Violated && !c.details.all_excused;
     for name in OF_THE_SERVICE {
@@ -171,7 +171,7 @@ pub(crate) fn of_the_lock(checks: &mut BTreeMap<String, CheckResult>) {
         let whole = result.reason.clone();
         let examples = result.details.occurrences.iter_mut();
         for reason in examples.map(|e| &mut e.reason).chain([&mut result.reason]) {
-            reason.push_str("; the bug is in the library or the service");
+            reason.push_str("; the cause is in the worker, its library or the service");
         }
         let said = result.reason.clone();
         // The whole check repeats the reason of its class.

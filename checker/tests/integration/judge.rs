@@ -463,7 +463,7 @@ fn what_a_foreign_client_breaks_is_the_locks() {
     let foreign = verdict(dir.path());
     for name in ["double-holder.service", "double-holder"] {
         let (ours, foreign) = (&ours.checks[name].reason, &foreign.checks[name].reason);
-        let said = format!("{ours}; the bug is in the library or the service");
+        let said = format!("{ours}; the cause is in the worker, its library or the service");
         assert_eq!(*foreign, said, "{name}");
     }
     // The cause of these violations does not depend on the client library.

@@ -1,5 +1,5 @@
-//! Writes the `summary.md` of a batch: how many runs passed, the notes that limit what a pass
-//! means, each distinct finding with its trace, and one line for each other failure.
+//! Writes the `summary.md` of a batch: how many runs passed, each distinct finding with its fix,
+//! and one line for each other failure. Traces and notes are folded away.
 //!
 //! GitHub rejects a job summary of more than a megabyte, so each part has a size limit and states
 //! what it omits.
@@ -18,11 +18,11 @@ use fencepost_reports::words::clip;
 pub use fencepost_systems::quoting::shell;
 
 use super::noise::Compared;
-use super::table::{HEADER, groups};
+use super::table::{Group, HEADER, groups, is_blank};
 use super::{findings, lost};
 
-/// The size limit of each of the summary's six parts, in bytes.
-const PART: usize = 170_000;
+/// The size limit of each of the summary's seven parts, in bytes.
+const PART: usize = 145_000;
 const TRUNCATED: &str = "(truncated; the JSON file in this folder has everything)";
 /// The most characters that the summary shows of a run's reason or of a table cell.
 const REASON: usize = 1000;
@@ -45,27 +45,57 @@ pub(super) fn summary(
 
     let mut document = Markdown::default();
     document.heading(1, format!("{mark} {title}: {}{gaps}", tally(rows)));
-    for part in [
-        table(rows),
-        remarks(rows, compared),
+    let mut visible = vec![
         failures(dir, &in_full, command),
         other_failures(&others),
-        known_findings(dir, rows),
-        retried(rows),
-    ] {
-        document.append_within(&part, PART, TRUNCATED);
+        measurements(rows, compared),
+    ];
+    let mut hidden = vec![remarks(rows), retried(rows)];
+    // Below a finding, the table only distracts from it.
+    if in_full.is_empty() {
+        visible.push(table(rows));
+    } else {
+        hidden.insert(0, table(rows));
     }
+    visible.push(known_findings(dir, rows));
+
+    append_all(&mut document, &visible);
+    let mut details = Markdown::default();
+    append_all(&mut details, &hidden);
+    document.fold("Notes on all runs", details);
     document.into_text()
 }
 
+fn append_all(document: &mut Markdown, parts: &[Markdown]) {
+    for part in parts {
+        document.append_within(part, PART, TRUNCATED);
+    }
+}
+
+/// The table of all runs, followed by how many cases ran and by what was not tested.
 fn table(rows: &[Row]) -> Markdown {
-    let lines = groups(rows).into_iter().map(|group| {
-        let cells = group.cells();
-        Vec::from(cells.map(|cell| Inline::from(clip(&cell, REASON))))
+    let lines = Vec::from_iter(groups(rows).iter().map(Group::cells));
+    let columns = Vec::from_iter((0..HEADER.len()).filter(|column| !is_blank(&lines, *column)));
+    let header = Vec::from_iter(columns.iter().map(|column| HEADER[*column]));
+    let shown = lines.iter().map(|cells| {
+        let cells = columns.iter().map(|column| clip(&cells[*column], REASON));
+        Vec::from_iter(cells.map(Inline::from))
     });
 
     let mut part = Markdown::default();
-    part.table(&HEADER, lines);
+    part.table(&header, shown);
+    let cases: usize = rows.iter().filter_map(|row| row.cases_run).sum();
+    if cases > 0 {
+        part.paragraph(format!("{} ran.", plural(cases as u64, "test case")));
+    }
+
+    let gaps = rows.iter().flat_map(|row| {
+        let run = row.planned.run.as_str();
+        row.gaps.iter().map(move |gap| (gap.as_str(), run))
+    });
+    let gaps = group(gaps).into_iter();
+    let gaps = gaps.map(|(gap, runs)| clip(&format!("{}: {gap}", some_of(&runs)), REASON));
+    part.section(2, "Not tested", gaps.collect());
     part
 }
 
@@ -79,16 +109,23 @@ pub(crate) fn notes<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Vec<String> 
     Vec::from_iter((groups.iter()).map(|(note, runs)| format!("{}: {note}", some_of(runs))))
 }
 
-/// The comparison with the baseline, the store, the share of lost updates, and the notes of all
-/// runs.
-fn remarks(rows: &[Row], compared: &[Compared]) -> Markdown {
+/// The comparison with the baseline, and the share of lost updates.
+fn measurements(rows: &[Row], compared: &[Compared]) -> Markdown {
     let mut part = Markdown::default();
     let changes = compared.iter();
     let changes = changes.map(|c| vec![(&c.metric).into(), c.said().into()]);
     part.table(&["compared with the baseline", ""], changes);
 
-    let store = Vec::from_iter(whose_store::of_batch(rows));
-    for line in [store, lost::pooled(rows), notes(rows)].concat() {
+    for line in lost::pooled(rows) {
+        part.paragraph(clip(&line, REASON));
+    }
+    part
+}
+
+/// Whose store was used, and the notes of all runs.
+fn remarks(rows: &[Row]) -> Markdown {
+    let mut part = Markdown::default();
+    for line in whose_store::of_batch(rows).into_iter().chain(notes(rows)) {
         part.paragraph(clip(&line, REASON));
     }
     part
@@ -116,15 +153,23 @@ fn failures(dir: &Path, rows: &[&Row], command: Command<'_>) -> Markdown {
     for row in rows {
         let run = &row.planned.run;
         part.heading(2, format!("{run}: {}", row.word()));
-        part.paragraph(clip(&row.said(), REASON));
-        if dir.join(run).join("report.html").exists() {
-            part.paragraph(format!("Report: {run}/report.html"));
+
+        // The run's own summary has its findings and its command, but no thresholds.
+        let own = saved::read_text(&dir.join(run).join("summary.md")).ok();
+        let own = own.filter(|_| !row.fails_by_threshold());
+        let is_explained = own.is_some()
+            && row.code() == Some(exit::VIOLATED)
+            && row.measured.iter().all(|limit| limit.complaint().is_none());
+        if !is_explained {
+            part.paragraph(clip(&row.said(), REASON));
+        }
+        match own {
+            Some(own) => part.nest(&own),
+            None => part.code([format!("fencepost {}", shell(&command(&row.planned)))]),
         }
 
-        // The run's own summary ends with its command, but does not mention thresholds.
-        match saved::read_text(&dir.join(run).join("summary.md")) {
-            Ok(own) if !row.fails_by_threshold() => part.nest(&own),
-            _ => part.code([format!("fencepost {}", shell(&command(&row.planned)))]),
+        if dir.join(run).join("report.html").exists() {
+            part.paragraph(format!("Report: {run}/report.html"));
         }
     }
     part
@@ -226,6 +271,31 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}");
         }
+    }
+
+    #[test]
+    fn green_summary_counts_cases_and_folds_its_notes() {
+        let planned = Planned {
+            test: Some(Default::default()),
+            ..Planned::default()
+        };
+        let mut row = Row::new(&planned, Came::WELL, "");
+        row.cases_run = Some(120);
+        row.undemanded.push("overwrote a write".into());
+        row.add_gap("power-cut".into());
+
+        let text = summary("gate", Path::new(""), &[row], &[], &Planned::command);
+
+        let (visible, folded) = text.split_once("<details>").unwrap();
+        assert!(
+            visible.contains("120 test cases ran") && visible.contains("power-cut"),
+            "{text}"
+        );
+        assert!(
+            !visible.contains("cycles/s") && !visible.contains("overwrote"),
+            "{text}"
+        );
+        assert!(folded.contains("overwrote"), "{text}");
     }
 
     #[test]

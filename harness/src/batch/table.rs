@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use comfy_table::{Cell, ContentArrangement, LineStyle, Table, TableStyle};
+use comfy_table::{Cell, ColumnConstraint, ContentArrangement, LineStyle, Table, TableStyle};
 use fencepost_checker::checks::LOST_UPDATE;
 use fencepost_checker::exit;
 use fencepost_checker::verdict::Verdict;
@@ -51,7 +51,22 @@ pub fn groups(rows: &[Row]) -> Vec<Group<'_>> {
 
 /// A table of all runs, with one line for each group.
 pub fn of(rows: &[Row]) -> Table {
-    plain(HEADER, groups(rows).iter().map(|g| Vec::from(g.cells())))
+    let lines = Vec::from_iter(groups(rows).iter().map(Group::cells));
+    let mut table = plain(HEADER, lines.iter().map(|cells| cells.to_vec()));
+    for column in table
+        .column_iter_mut()
+        .filter(|column| is_blank(&lines, column.index))
+    {
+        column.set_constraint(ColumnConstraint::Hidden);
+    }
+    table
+}
+
+/// Whether no line has a value in a column. A test, for example, measures no latency.
+pub(super) fn is_blank(lines: &[[String; 8]], column: usize) -> bool {
+    lines
+        .iter()
+        .all(|cells| cells[column].trim_matches(['–', '/', ' ']).is_empty())
 }
 
 /// A table of several numbered batches, in which the lines of one scenario are adjacent.
@@ -72,8 +87,9 @@ pub fn beside(sides: &[Vec<Row>]) -> Table {
 /// Renders a table that [`of`] or [`beside`] has built. If the terminal is too narrow for it, each
 /// row becomes a short paragraph, so that no name is broken.
 pub(crate) fn fitted(table: &Table) -> String {
-    let columns = table.column_max_content_widths();
-    let needed: usize = columns.iter().map(|width| usize::from(*width) + 3).sum();
+    let columns = table.column_iter().zip(table.column_max_content_widths());
+    let shown = columns.filter(|(column, _)| !column.is_hidden());
+    let needed: usize = shown.map(|(_, width)| usize::from(width) + 3).sum();
     if table.width().is_none_or(|width| needed <= width.into()) {
         return table.to_string();
     }
@@ -277,7 +293,7 @@ mod tests {
         let mut table = of(&[run]);
         assert!(fitted(table.set_width(120)).contains("scenario"));
         assert_eq!(
-            fitted(table.set_width(80)),
+            fitted(table.set_width(60)),
             "s on etcd: passed\n  acquire p50/p99 1.0/9.0 ms, outage 7.0 ms\n"
         );
     }

@@ -28,6 +28,11 @@ const PIECE: usize = 1 << 16;
 /// The maximum number of runs in one comparison.
 const BESIDE: usize = 8;
 
+/// The start of the first line of every page. A saved page knows no index, so the server adds the
+/// link to it there.
+const BRAND: &str = "<p class=\"brand\">";
+const LINK_TO_INDEX: &str = "<a href=\"/\">All runs</a> · ";
+
 /// A web server that is bound to its address and ready to serve a folder.
 pub(crate) struct Serving {
     listener: TcpListener,
@@ -134,7 +139,7 @@ fn html(page: String) -> Response {
 
 async fn list(State(shelf): State<Arc<Shelf>>, RawQuery(query): RawQuery) -> Answer {
     let words = asked(query.as_deref(), "q").pop().unwrap_or_default();
-    aside(move || shelf.list(&words).map_err(broken))
+    aside(move || shelf.list(&words, None).map_err(broken))
         .await
         .map(html)
 }
@@ -142,8 +147,9 @@ async fn list(State(shelf): State<Arc<Shelf>>, RawQuery(query): RawQuery) -> Ans
 async fn compare(State(shelf): State<Arc<Shelf>>, RawQuery(query): RawQuery) -> Answer {
     let runs = asked(query.as_deref(), "run");
     if !(2..=BESIDE).contains(&runs.len()) {
-        let why = format!("choose two to {BESIDE} runs in the list\n");
-        return Err((StatusCode::BAD_REQUEST, why));
+        let problem = format!("To compare runs, select 2 to {BESIDE} of them below.");
+        let page = aside(move || shelf.list("", Some(&problem)).map_err(broken)).await?;
+        return Ok((StatusCode::BAD_REQUEST, html(page)).into_response());
     }
     aside(move || {
         let dirs: Option<Vec<(String, PathBuf)>> = runs
@@ -158,23 +164,27 @@ async fn compare(State(shelf): State<Arc<Shelf>>, RawQuery(query): RawQuery) -> 
 
 async fn file(State(shelf): State<Arc<Shelf>>, Asked(path): Asked<String>) -> Answer {
     let found = aside(move || shelf.file(&path).ok_or_else(absent)).await?;
-    let kind = kind(&found);
+    let name = found
+        .file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or_default();
+
+    // Only Fencepost's own pages are served as HTML, and other files as plain text or bytes.
+    if name == "report.html" || OVERVIEWS.contains(&name) {
+        let page = tokio::fs::read_to_string(&found).await.map_err(broken)?;
+        return Ok(html(page.replacen(
+            BRAND,
+            &format!("{BRAND}{LINK_TO_INDEX}"),
+            1,
+        )));
+    }
+    let kind = if name.ends_with(".gz") || name.ends_with(".zst") {
+        "application/octet-stream"
+    } else {
+        "text/plain; charset=utf-8"
+    };
     let file = tokio::fs::File::open(&found).await.map_err(|_| absent())?;
     Ok(([(header::CONTENT_TYPE, kind)], flow(file)).into_response())
-}
-
-/// The content type of a file. Only Fencepost's own pages are served as HTML, and other files as
-/// plain text or bytes.
-fn kind(path: &Path) -> &'static str {
-    match path
-        .file_name()
-        .and_then(|n| n.to_str())
-        .unwrap_or_default()
-    {
-        name if name == "report.html" || OVERVIEWS.contains(&name) => "text/html; charset=utf-8",
-        name if name.ends_with(".gz") || name.ends_with(".zst") => "application/octet-stream",
-        _ => "text/plain; charset=utf-8",
-    }
 }
 
 async fn zip(State(shelf): State<Arc<Shelf>>, Asked(path): Asked<String>) -> Answer {

@@ -22,6 +22,9 @@ const DEPTH: usize = 4;
 pub(super) const OVERVIEWS: [&str; 4] =
     ["matrix.html", "review.html", "risk.html", "selftest.html"];
 
+/// The pages whose runs Fencepost has chosen, and not the user.
+const WITH_INNER_RUNS: [&str; 3] = ["review.html", "risk.html", "selftest.html"];
+
 pub(crate) struct Shelf {
     /// The canonical path of the served folder.
     root: PathBuf,
@@ -70,18 +73,20 @@ impl Shelf {
             .filter(|found| found.join("run.json").is_file())
     }
 
-    /// Renders the list of runs that match these search words, newest first.
+    /// Renders the list of runs that match these search words. The user's own results come first,
+    /// and among them the newest. `problem` is shown above the list.
     ///
     /// # Errors
     /// If the page cannot be rendered.
-    pub(crate) fn list(&self, words: &str) -> Result<String, String> {
+    pub(crate) fn list(&self, words: &str, problem: Option<&str>) -> Result<String, String> {
         let mut found = Found::default();
         found.look(&self.root, "", 0);
-        found
-            .runs
-            .sort_by(|a, b| (&b.started, &a.path).cmp(&(&a.started, &b.path)));
+        found.runs.sort_by(|a, b| {
+            (a.is_inner, &b.started, &a.path).cmp(&(b.is_inner, &a.started, &b.path))
+        });
         found.pages.sort();
-        shelf::list(&found.runs, words, &found.pages, found.more).map_err(|e| e.to_string())
+        shelf::list(&found.runs, words, &found.pages, found.more, problem)
+            .map_err(|e| e.to_string())
     }
 
     /// Renders a side-by-side comparison of runs.
@@ -152,6 +157,8 @@ impl Found {
         if depth >= DEPTH {
             return;
         }
+
+        let first_below = self.runs.len();
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
             // A name that is not UTF-8 cannot be used in a URL.
             let Ok(name) = entry.file_name().into_string() else {
@@ -160,6 +167,12 @@ impl Found {
             if entry.file_type().is_ok_and(|t| t.is_dir()) && !name.starts_with('.') {
                 let path = format!("{path}/{name}");
                 self.look(&entry.path(), path.trim_start_matches('/'), depth + 1);
+            }
+        }
+
+        if WITH_INNER_RUNS.iter().any(|page| dir.join(page).is_file()) {
+            for run in &mut self.runs[first_below..] {
+                run.is_inner = true;
             }
         }
     }

@@ -26,7 +26,10 @@ fn store() -> tempfile::TempDir {
     );
     put("runs/gate/redis-1/latency.json", "{}");
     put("runs/gate/redis-1/history.jsonl", "");
-    put("runs/gate/redis-1/report.html", "<p>the report</p>");
+    put(
+        "runs/gate/redis-1/report.html",
+        "<p class=\"brand\">the report</p>",
+    );
     put("runs/gate/review.html", "<p>the review</p>");
     put("runs/gate/redis-1/evil.html", "<script>1</script>");
     put(
@@ -98,6 +101,8 @@ async fn runs_are_listed_found_and_read() {
         assert!(text("/?q=etcd").2.contains("No run matches"));
         let (code, head, page) = text("/runs/gate/redis-1/report.html");
         assert!(code == 200 && head.contains("text/html") && page.contains("the report"));
+        assert!(page.contains("<a href=\"/\">"), "{page}");
+        assert!(text("/compare").2.contains("select 2 to 8 of them"));
         assert!(
             text("/runs/gate/redis-1/logs/a%20b.log")
                 .2
@@ -183,7 +188,7 @@ async fn a_run_comes_as_a_zip_that_unpacks_to_itself() {
         .unwrap()
         .read_to_string(&mut text)
         .unwrap();
-    assert_eq!(text, "<p>the report</p>");
+    assert_eq!(text, "<p class=\"brand\">the report</p>");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,7 +212,12 @@ fn the_list_has_the_outcome_of_a_test_and_of_a_run_with_known_findings() {
 
     let dir = store();
     let runs = dir.path().join("runs");
-    let list = |words| shelf::Shelf::open(&runs).unwrap().list(words).unwrap();
+    let list = |words| {
+        shelf::Shelf::open(&runs)
+            .unwrap()
+            .list(words, None)
+            .unwrap()
+    };
     let mut results = Results::default();
     let case = CaseResult::new("release", String::new(), "release");
     results.cases.push_mut(case).status = CaseStatus::Failed;
@@ -232,7 +242,28 @@ fn a_run_that_missed_a_threshold_is_not_listed_as_passed() {
     std::fs::write(run.join("thresholds.json"), missed).unwrap();
 
     for served in ["runs", "runs/gate", "runs/gate/redis-1"] {
-        let page = Shelf::open(&dir.path().join(served)).unwrap().list("");
+        let page = Shelf::open(&dir.path().join(served))
+            .unwrap()
+            .list("", None);
         assert!(page.unwrap().contains("Missed a threshold"), "{served}");
     }
+}
+
+#[test]
+fn inner_runs_of_a_review_come_last() {
+    let dir = store();
+    let own = dir.path().join("runs/older");
+    std::fs::create_dir(&own).unwrap();
+    std::fs::write(
+        own.join("run.json"),
+        r#"{"started":"2025-01-01T00:00:00Z"}"#,
+    )
+    .unwrap();
+
+    let page = Shelf::open(&dir.path().join("runs"))
+        .unwrap()
+        .list("", None)
+        .unwrap();
+
+    assert!(page.find("\"older\"").unwrap() < page.find("\"gate/redis-1\"").unwrap());
 }

@@ -205,7 +205,11 @@ fn is_summary(text: &str) -> bool {
             || text.contains("| Expected | Reason | Evidence (event indexes) |\n")
             || text.contains("\n### Repeat this run\n\n    fencepost "));
     let of_batch = (text.starts_with("# ✅ ") || text.starts_with("# ❌ "))
-        && text.contains("\n| scenario | service | seeds | outcome |");
+        && (text
+            .lines()
+            .next()
+            .is_some_and(|title| title.contains(" runs passed"))
+            || text.contains("\n| scenario | service | seeds | outcome |"));
     of_run || of_batch
 }
 

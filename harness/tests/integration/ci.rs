@@ -199,7 +199,7 @@ fn a_gate_tells_every_finding_and_hides_none() {
     assert!(xml.contains("p50.acquire &lt; 0ms"), "{xml}");
     let summary = std::fs::read_to_string(results.join("summary.md")).unwrap();
     assert!(
-        summary.contains("## raftlock-broken-1: violated") && summary.contains("Finding 1: "),
+        summary.contains("## raftlock-broken-1: violated") && summary.contains("# Finding 1"),
         "{summary}"
     );
     assert_eq!(xml.matches("name=\"p50.acquire &lt; 0ms\"").count(), 1);

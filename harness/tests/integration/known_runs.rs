@@ -140,7 +140,7 @@ fn the_summary_of_a_gate_has_each_finding_and_each_stale_entry() {
     output(dir, "ci --out gate", 1);
 
     let read = |name: &str| std::fs::read_to_string(dir.join("gate").join(name)).unwrap();
-    assert_eq!(read("summary.md").matches("Finding 1: ").count(), 2);
+    assert_eq!(read("summary.md").matches("# Finding 1").count(), 2);
     for text in ["summary.md", "junit.xml", "ci.json"].map(read) {
         assert!(text.contains("no longer occurs: unfair"), "{text}");
     }

@@ -12,6 +12,8 @@ use crate::words::{clip, count};
 
 const WIDTH: f64 = 1_100.0;
 const GUTTER: f64 = 132.0;
+/// The width of a character of a label.
+const CHAR: f64 = 6.0;
 const LANE: f64 = 26.0;
 const STRIP: f64 = 46.0;
 const TOP: f64 = STRIP + 26.0;
@@ -58,7 +60,9 @@ impl Pen<'_> {
         );
     }
 
-    fn bar(&mut self, bar: &Bar, y: f64) {
+    /// `next` is the position at which the next bar of its lane begins. A label may extend to
+    /// there.
+    fn bar(&mut self, bar: &Bar, y: f64, next: i64) {
         let a = self.x(bar.call);
         let b = self.x(bar.ret.unwrap_or(self.p.places.len() as i64));
         let class = match (bar.stuck, bar.evidence, bar.ret) {
@@ -78,9 +82,29 @@ impl Pen<'_> {
             (b - a).max(3.0),
             a + 4.0,
             y + 13.0,
-            esc(&clip(&words, ((b - a) / 7.0 - 2.0).max(1.0) as usize)),
+            esc(&label(
+                &words,
+                ((self.x(next).max(b) - a - 8.0) / CHAR) as usize
+            )),
         );
     }
+}
+
+/// As many whole words as fit into `room` characters. The tooltip has the rest.
+fn label(words: &str, room: usize) -> String {
+    if words.chars().count() <= room {
+        return words.into();
+    }
+
+    let ends = words
+        .match_indices([' ', '('])
+        .map(|(end, _)| &words[..end]);
+    let fitting = ends.take_while(|start| start.chars().count() <= room);
+    fitting
+        .last()
+        .unwrap_or_default()
+        .trim_end_matches([' ', ',', '→'])
+        .into()
 }
 
 const STYLE: &str = "<style>.lin{width:100%;height:auto}.lin text{font:11px sans-serif;fill:var(--ink)}\
@@ -117,7 +141,11 @@ pub(crate) fn drawn(p: &Picture, r: &Report, named: &dyn Fn(u64) -> Option<Strin
             esc(&clip(&label, 20))
         );
         for bar in bars {
-            pen.bar(bar, y);
+            let later = bars
+                .iter()
+                .map(|other| other.call)
+                .filter(|call| *call > bar.call);
+            pen.bar(bar, y, later.min().unwrap_or(p.places.len() as i64));
         }
         y += LANE;
     }
@@ -167,4 +195,16 @@ fn legend(p: &Picture, r: &Report) -> String {
         let _ = write!(words, ". After event #{from} the state is {states}");
     }
     words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn label_has_only_whole_words() {
+        assert_eq!(label("acquire → token 1", 20), "acquire → token 1");
+        assert_eq!(label("acquire → token 1", 10), "acquire");
+        assert_eq!(label("acquire → token 1", 3), "");
+    }
 }

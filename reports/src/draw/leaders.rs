@@ -111,6 +111,9 @@ pub(crate) fn strip(leadership: &Leadership, faults: &[Told], label: &str) -> (S
 }
 
 fn axis(period: Interval, y: usize) -> String {
+    // A tick has as many decimals as distinguish it from the next.
+    let step = (period.length() / TICKS).max(1);
+    let decimals = 9_usize.saturating_sub(step.ilog10() as usize).max(1);
     let tick = |n: i64| {
         let time = period.from.saturating_add(period.length() / TICKS * n) as f64 / 1e9;
         let (left, below, text) = (100 * n / TICKS, y + 4, y + 16);
@@ -120,7 +123,7 @@ fn axis(period: Interval, y: usize) -> String {
             _ => "middle",
         };
         format!(
-            "<line x1=\"{left}%\" x2=\"{left}%\" y1=\"{y}\" y2=\"{below}\"/><text x=\"{left}%\" y=\"{text}\" text-anchor=\"{anchor}\">{time:.1} s</text>"
+            "<line x1=\"{left}%\" x2=\"{left}%\" y1=\"{y}\" y2=\"{below}\"/><text x=\"{left}%\" y=\"{text}\" text-anchor=\"{anchor}\">{time:.decimals$} s</text>"
         )
     };
     let line = format!("<line x1=\"0\" x2=\"100%\" y1=\"{y}\" y2=\"{y}\"/>");

@@ -136,7 +136,10 @@ pub(crate) fn plot(
                 draw(chart.map_err(oops)?, frame, curves, (low, high), &label_ms)?;
             }
             Scale::Count | Scale::Near => {
-                let room = ((high - low) * 0.08).max(high.abs() * 1e-9).max(1e-9);
+                // Equal values, such as those of a constant token, still need whole numbers as
+                // ticks.
+                let least = if high > low { 0.0 } else { 1.0 };
+                let room = ((high - low) * 0.08).max(high.abs() * 1e-9).max(least);
                 let low = if scale == Scale::Count {
                     0.0
                 } else {
@@ -186,7 +189,7 @@ where
         .bold_line_style(GRID)
         .axis_style(GRID)
         .label_style(("sans-serif", 12).into_font().color(&INK))
-        .x_label_formatter(&|x| format!("{x} s"))
+        .x_label_formatter(&|x| format!("{} s", label(*x)))
         .y_label_formatter(&|y| name(y))
         .draw()
         .map_err(oops)?;
@@ -270,7 +273,10 @@ fn label(n: f64) -> String {
                 digits
             }
         }
-        _ => format!("{n:.3}").trim_end_matches('0').to_owned(),
+        _ => format!("{n:.6}")
+            .trim_end_matches('0')
+            .trim_end_matches('.')
+            .to_owned(),
     }
 }
 
@@ -295,5 +301,40 @@ fn oops(error: impl std::fmt::Display) -> ReportError {
     ReportError::Layout {
         what: "a plot",
         reason: error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn ticks_are_distinct() {
+        for (to, values) in [(0.004, [1.0, 1.0]), (9.0, [1.0, 2.0]), (0.2, [7.0, 7.001])] {
+            let frame = Frame {
+                from: 0.0,
+                to,
+                bands: Vec::new(),
+            };
+            let curves = Curves {
+                dots: vec![(0.0, values[0]), (to, values[1])],
+                ..Curves::default()
+            };
+
+            let svg = plot(&frame, &curves, Scale::Near).unwrap().unwrap();
+
+            let texts = svg
+                .split("</text>")
+                .filter_map(|part| Some(part.rsplit_once('>')?.1.trim()));
+            let ticks = Vec::from_iter(texts.filter(|text| !text.is_empty()));
+            assert!(
+                ticks.len() > 4 && ticks.iter().all(|tick| !tick.ends_with('.')),
+                "{ticks:?}"
+            );
+            assert_eq!(BTreeSet::from_iter(&ticks).len(), ticks.len(), "{ticks:?}");
+        }
     }
 }

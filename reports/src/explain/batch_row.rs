@@ -1,8 +1,8 @@
 //! Reduces the results of a test or a run to one row of a batch.
 
 use fencepost_checker::verdict::{Outcome, Verdict, VerdictFile};
-use fencepost_findings::Results;
 use fencepost_findings::gaps::some_of;
+use fencepost_findings::{CaseStatus, Results};
 
 use super::suite::aliases::with_lock_alias;
 use super::suite::app::{coverage, limits};
@@ -17,6 +17,12 @@ pub fn row_of(planned: &Planned, results: &Results, verdict: Option<&VerdictFile
     // The service's promises say nothing about the lock that an application builds on it.
     row.is_app = results.app.is_some();
     row.promises = (!row.is_app).then(|| results.lock.clone());
+    let decided = [CaseStatus::Passed, CaseStatus::Failed];
+    let cases = results
+        .cases
+        .iter()
+        .filter(|case| decided.contains(&case.status));
+    row.cases_run = results.run.is_none().then(|| cases.count());
     row.own_store.clone_from(&results.store);
     row.figures.version = Some(results.lock.version.clone());
 
@@ -67,7 +73,7 @@ fn notes_of_app(results: &Results) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use fencepost_findings::{CaseResult, CaseStatus, Failure, GapCause, RunSummary};
+    use fencepost_findings::{CaseResult, Failure, GapCause, RunSummary};
     use serde_json::json;
 
     use super::*;

@@ -90,7 +90,11 @@ fn fault(run: &Run, exhibit: &Exhibit) -> String {
         return among_several(&exhibit.suspects);
     };
 
-    let mut text = format!("At {}, {effect}.", seconds(prime.start.time));
+    let began = run
+        .scan
+        .fault_at(prime.start)
+        .map_or(prime.start, |told| told.fault.began());
+    let mut text = format!("At {}, {effect}.", seconds(began.time));
     if !prime.is_near {
         text += " That had ended earlier, but it is the only kind of fault that is suspected.";
     }

@@ -29,13 +29,48 @@ enum Part {
     Block(Vec<String>),
 }
 
+impl Part {
+    fn write(&self, document: &mut Markdown) {
+        match self {
+            Part::Prose(label, text) => document.paragraph(format!("{label}{text}")),
+            Part::Fact(label, text) => document.paragraph(format!("{label}: {text}")),
+            Part::Exact(label, text) => {
+                document.paragraph(label.trim_end());
+                document.code([text]);
+            }
+            Part::Block(lines) => document.code(textwrap::dedent(&lines.join("\n")).lines()),
+        }
+    }
+}
+
+/// The parts of a finding, in the order of the terminal.
+#[derive(Default)]
+struct Parts {
+    all: Vec<Part>,
+    /// The positions of the parts that a reader needs to fix the bug. A summary folds the others
+    /// away.
+    essential: Vec<usize>,
+}
+
+impl Parts {
+    fn add(&mut self, parts: impl IntoIterator<Item = Part>) {
+        self.all.extend(parts);
+    }
+
+    fn add_essential(&mut self, parts: impl IntoIterator<Item = Part>) {
+        let first = self.all.len();
+        self.add(parts);
+        self.essential.extend(first..self.all.len());
+    }
+}
+
 pub(super) struct FindingText {
     /// What identifies the finding, such as `Finding 1` or the name of a case.
     name: String,
     headline: String,
     /// The lines that begin it in a terminal.
     title: Vec<String>,
-    parts: Vec<Part>,
+    parts: Parts,
     /// The command that repeats this finding alone.
     repeat: Option<String>,
 }
@@ -44,10 +79,11 @@ impl FindingText {
     /// A known finding takes only its headline and its reason.
     pub(super) fn of_run(number: usize, account: &Account) -> FindingText {
         let (name, parts) = match &account.known {
-            Some(reason) => (
-                "Known finding".into(),
-                vec![Part::Prose("", reason.clone())],
-            ),
+            Some(reason) => {
+                let mut parts = Parts::default();
+                parts.add_essential([Part::Prose("", reason.clone())]);
+                ("Known finding".into(), parts)
+            }
             None => (format!("Finding {number}"), parts_of_run(account)),
         };
         FindingText {
@@ -73,7 +109,7 @@ impl FindingText {
     /// The lines for a terminal.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = self.title.clone();
-        for part in &self.parts {
+        for part in &self.parts.all {
             lines.extend(match part {
                 Part::Prose(label, text) => wrap(&format!("  {label}"), text),
                 Part::Fact(label, text) => {
@@ -87,85 +123,90 @@ impl FindingText {
         lines
     }
 
-    pub(super) fn write(&self, document: &mut Markdown) {
-        document.heading(3, format!("{}: {}", self.name, self.headline));
-        for part in &self.parts {
-            match part {
-                Part::Prose(label, text) => document.paragraph(format!("{label}{text}")),
-                Part::Fact(label, text) => document.paragraph(format!("{label}: {text}")),
-                Part::Exact(label, text) => {
-                    document.paragraph(label.trim_end());
-                    document.code([text]);
-                }
-                Part::Block(lines) => {
-                    document.code(textwrap::dedent(&lines.join("\n")).lines());
-                }
+    /// `above` is the headline of the document, which the finding does not repeat.
+    pub(super) fn write(&self, document: &mut Markdown, above: &str) {
+        if self.headline == above {
+            document.heading(3, &self.name);
+        } else {
+            document.heading(3, format!("{}: {}", self.name, self.headline));
+        }
+
+        let mut evidence = Markdown::default();
+        for (position, part) in self.parts.all.iter().enumerate() {
+            if self.parts.essential.contains(&position) {
+                part.write(document);
+            } else {
+                part.write(&mut evidence);
             }
         }
         if let Some(command) = &self.repeat {
-            document.paragraph("Repeat:");
-            document.code([command]);
+            evidence.paragraph("Repeat:");
+            evidence.code([command]);
         }
+        document.fold("Trace", evidence);
     }
 }
 
-fn parts_of_run(account: &Account) -> Vec<Part> {
-    let mut parts = vec![
-        Part::Prose("", account.headline.how.clone()),
-        Part::Block(trace(&account.steps)),
-    ];
-    parts.extend((account.facts.iter()).map(|(label, text)| Part::Fact(label, text.clone())));
+fn parts_of_run(account: &Account) -> Parts {
+    let mut parts = Parts::default();
+    parts.add_essential([Part::Prose("", account.headline.how.clone())]);
+    parts.add([Part::Block(trace(&account.steps))]);
+    parts.add((account.facts.iter()).map(|(label, text)| Part::Fact(label, text.clone())));
 
     // A log line is cut instead of wrapped, so that it can be searched for.
     let logs = Vec::from_iter(account.logs.iter().filter(|log| log.is_of_server()));
     let each = (LOG_LINES / logs.len().max(1)).max(1);
     for log in logs.into_iter().take(LOG_LINES) {
-        parts.push(Part::Prose(
-            "From the log of ",
-            format!("{}:", log.writer()),
-        ));
-        parts.push(block(log.rarest(each).map(|line| clip(line, 2 * WIDTH))));
+        parts.add([
+            Part::Prose("From the log of ", format!("{}:", log.writer())),
+            block(log.rarest(each).map(|line| clip(line, 2 * WIDTH))),
+        ]);
     }
 
     let remedy = account.headline.remedy;
-    parts.extend(remedy.map(|remedy| Part::Prose("What to do: ", remedy.text.into())));
+    parts.add_essential(remedy.map(|remedy| Part::Prose("What to do: ", remedy.text.into())));
     let demonstration = account.demonstration.clone();
-    parts.extend(demonstration.map(|command| Part::Exact("To see the fix work, run: ", command)));
+    parts.add(demonstration.map(|command| Part::Exact("To see the fix work, run: ", command)));
     parts
 }
 
-fn parts_of_test(test: &Path, finding: &Finding<'_>) -> Vec<Part> {
-    let mut parts = vec![Part::Prose("", finding.case.description.clone())];
+fn parts_of_test(test: &Path, finding: &Finding<'_>) -> Parts {
+    let mut parts = Parts::default();
+    parts.add_essential([Part::Prose("", finding.case.description.clone())]);
 
     let mut source = finding.source_lines().into_iter();
     let call = source.find(|(is_call, ..)| *is_call);
-    let mut code = call.map(|(.., text)| format!("> {}", clip(text.trim(), TRACE_WIDTH - 2)));
-    for frame in finding.sent_from() {
-        parts.extend([Part::Prose("", frame), block(code.take())]);
+    let code = call.map(|(.., text)| format!("> {}", clip(text.trim(), TRACE_WIDTH - 2)));
+    let mut frames = finding.sent_from().into_iter();
+    if let Some(innermost) = frames.next() {
+        parts.add_essential([Part::Prose("", innermost), block(code)]);
     }
+    parts.add(frames.map(|caller| Part::Prose("", caller)));
 
-    if let Some(response) = &finding.failure.server.response {
-        parts.push(Part::Exact("Commonest response: ", clip(response, 400)));
-    }
-    parts.push(block(finding.trace(test, TRACE_WIDTH)));
-    parts.push(Part::Prose("", finding.explanation()));
-    parts.extend(listings(finding));
-    parts.extend(
+    let response = finding.failure.server.response.as_ref();
+    parts.add(response.map(|text| Part::Exact("Commonest response: ", clip(text, 400))));
+    parts.add([block(finding.trace(test, TRACE_WIDTH))]);
+    parts.add_essential([Part::Prose("", finding.explanation())]);
+    parts.add(listings(finding));
+    parts.add(
         finding
             .triggers()
             .map(|text| Part::Prose("Trigger: ", text)),
     );
-    parts.extend(likely_fix(finding, test).map(|fix| Part::Prose("Likely fix: ", fix.into())));
+    let fix = likely_fix(finding, test);
+    parts.add_essential(fix.map(|fix| Part::Prose("Likely fix: ", fix.into())));
 
     for (introduction, variant) in finding.variants() {
-        parts.push(Part::Prose("", introduction));
-        parts.push(block(variant.trace(test, TRACE_WIDTH)));
-        parts.extend(listings(&variant));
+        parts.add([
+            Part::Prose("", introduction),
+            block(variant.trace(test, TRACE_WIDTH)),
+        ]);
+        parts.add(listings(&variant));
     }
     let notes = finding.case.notes.iter();
-    parts.extend(notes.map(|note| Part::Prose("Note: ", note.clone())));
+    parts.add(notes.map(|note| Part::Prose("Note: ", note.clone())));
     if !finding.other_ids().is_empty() {
-        parts.push(Part::Prose("Also fails: ", some_of(&finding.other_ids())));
+        parts.add([Part::Prose("Also fails: ", some_of(&finding.other_ids()))]);
     }
     parts
 }

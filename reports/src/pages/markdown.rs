@@ -5,6 +5,9 @@ use fencepost_history::{hostile, printable};
 
 use super::code::{Span, spans};
 
+const FOLD: &str = "<details>";
+const END_OF_FOLD: &str = "</details>";
+
 /// A document that grows block by block.
 #[derive(Clone, Debug, Default)]
 pub struct Markdown(String);
@@ -95,6 +98,15 @@ impl Markdown {
         self.block([header, rule].into_iter().chain(rows.map(table_line)));
     }
 
+    /// Adds another document that is hidden until the reader opens it, unless it is empty.
+    pub fn fold(&mut self, label: &'static str, hidden: Markdown) {
+        if !hidden.0.is_empty() {
+            self.block([format!("{FOLD}<summary>{label}</summary>")]);
+            self.block(hidden.0.lines().map(String::from));
+            self.block([END_OF_FOLD.into()]);
+        }
+    }
+
     /// Adds a file that this module has written, with each heading two levels lower.
     pub fn nest(&mut self, file: &str) {
         let lines = file.trim_end().lines().map(|line| {
@@ -115,6 +127,16 @@ impl Markdown {
         let whole_lines = room.rsplit_once('\n').unwrap_or_default().0;
         self.block(whole_lines.trim_end().lines().map(String::from));
         self.paragraph(note);
+
+        let count = |tag: &str| {
+            whole_lines
+                .lines()
+                .filter(|line| line.starts_with(tag))
+                .count()
+        };
+        for _ in count(END_OF_FOLD)..count(FOLD) {
+            self.block([END_OF_FOLD.into()]);
+        }
     }
 
     pub fn into_text(self) -> String {
@@ -181,6 +203,17 @@ mod tests {
 
         assert_eq!(headline_of(&document.into_text()).as_deref(), Some(text));
         assert_eq!(headline_of("no heading"), None);
+    }
+
+    #[test]
+    fn cut_closes_its_fold() {
+        let (mut hidden, mut part, mut document) = <(Markdown, Markdown, Markdown)>::default();
+        hidden.list(["line"; 100]);
+        part.fold("More", hidden);
+
+        document.append_within(&part, 100, "cut");
+
+        assert!(document.into_text().ends_with("cut\n\n</details>\n"));
     }
 
     #[test]

@@ -34,12 +34,21 @@ pub struct Listed {
     pub violated: Vec<String>,
     /// A test can be neither compared with runs nor downloaded.
     pub is_test: bool,
+    /// Whether it is a step of a review or a self-test, whose own page explains it.
+    pub is_inner: bool,
 }
 
 impl Listed {
     /// Whether each of the search words occurs in the listed text of this run.
     pub fn fits(&self, words: &str) -> bool {
+        let (label, tone) = badge(self);
+        let result = match self.outcome {
+            Some(Outcome::AsExpected) if tone != Tone::Bad => "passed",
+            _ => "failed",
+        };
         let all = [
+            result,
+            label,
             self.outcome.map_or("", Outcome::name),
             &self.path,
             &self.name,
@@ -59,6 +68,7 @@ impl Listed {
 #[template(path = "shelf.html")]
 struct Shelf<'a> {
     asked: &'a str,
+    problem: Option<&'a str>,
     rows: Vec<Row<'a>>,
     total: usize,
     /// The batch folders that have their own page.
@@ -74,7 +84,8 @@ struct Row<'a> {
     outcome: &'static str,
 }
 
-/// Renders the runs that match the search `asked`. `more` means that some folders were not read.
+/// Renders the runs that match the search `asked`. `more` means that some folders were not read,
+/// and `problem` says what was wrong with the user's last request.
 ///
 /// # Errors
 /// If the template cannot be rendered.
@@ -83,6 +94,7 @@ pub fn list(
     asked: &str,
     pages: &[String],
     more: bool,
+    problem: Option<&str>,
 ) -> Result<String, ReportError> {
     let rows = all.iter().filter(|l| l.fits(asked)).map(|it| {
         let (outcome, tone) = badge(it);
@@ -97,6 +109,7 @@ pub fn list(
     let asked = &clip(asked, 200);
     let page = Shelf {
         asked,
+        problem,
         rows: rows.collect(),
         total: all.len(),
         pages,
@@ -191,12 +204,20 @@ mod tests {
             run("redis-a", "Two clients held one lock"),
             run("etcd-b", "<script>"),
         ];
-        let html = list(&all, "REDIS two", &[], false).unwrap();
+        let html = list(&all, "REDIS two", &[], false, None).unwrap();
         assert!(html.contains("redis-a") && !html.contains("etcd-b"));
-        assert!(list(&all, "seed 7", &[], false).unwrap().contains("etcd-b"));
-        assert!(!list(&all, "", &[], false).unwrap().contains("<script"));
         assert!(
-            !list(&all, "\"><script>", &[], false)
+            list(&all, "seed 7", &[], false, None)
+                .unwrap()
+                .contains("etcd-b")
+        );
+        assert!(
+            !list(&all, "", &[], false, None)
+                .unwrap()
+                .contains("<script")
+        );
+        assert!(
+            !list(&all, "\"><script>", &[], false, None)
                 .unwrap()
                 .contains("<script")
         );
@@ -235,9 +256,20 @@ mod tests {
                 violated: vec![check.into()],
                 ..run("a", "")
             }];
-            let html = list(&all, "", &[], false).unwrap();
+            let html = list(&all, "", &[], false, None).unwrap();
             assert!(html.contains(badge), "{check}");
         }
+    }
+
+    #[test]
+    fn fail_finds_what_has_failed() {
+        let passed = Listed {
+            outcome: Some(Outcome::AsExpected),
+            ..run("a", "")
+        };
+
+        assert!(run("a", "").fits("fail") && !run("a", "").fits("pass"));
+        assert!(passed.fits("pass") && !passed.fits("fail"));
     }
 
     #[test]

@@ -109,20 +109,29 @@ fn read_context(run: &Run) -> BTreeMap<u64, Event> {
 }
 
 /// If `linearizable` is violated, checks that lock's events up to the last evidence again, to draw
-/// them.
-pub(crate) fn contradiction(run: &Run) -> Option<Report> {
+/// them. Returns the lock's name too.
+pub(crate) fn contradiction(run: &Run) -> Option<(String, Report)> {
     let mut violated = run.verdicts.iter().flat_map(Answers::violated);
     let check = violated.find(|check| check.name == checks::LINEARIZABLE)?;
     let (first, last) = (
         check.result.evidence.first()?,
         check.result.evidence.last()?,
     );
-    let lock = run.scan.shown.get(first)?.key.as_deref();
-    let key = run.scan.fold.find_key(lock.unwrap_or_default())?;
+    let lock = run
+        .scan
+        .shown
+        .get(first)?
+        .key
+        .as_deref()
+        .unwrap_or_default();
+    let key = run.scan.fold.find_key(lock)?;
 
     let operations = run.scan.operations.iter().filter(|op| op.key == key);
     let indexes = operations.flat_map(|op| op.indexes());
     let indexes = BTreeSet::from_iter(indexes.filter(|index| index <= last));
     let events = fencepost_history::select(&run.history, indexes);
-    pictured(&run.facts, events.filter(is_modelled))
+    Some((
+        lock.into(),
+        pictured(&run.facts, events.filter(is_modelled))?,
+    ))
 }

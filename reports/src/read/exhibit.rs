@@ -3,13 +3,15 @@
 //! the scenario allows.
 
 use fencepost_checker::checks;
-use fencepost_checker::verdict::Details;
+use fencepost_checker::fold::{GrantId, Naming};
+use fencepost_checker::verdict::{Details, Step};
 use fencepost_findings::incident::Suspect;
 use fencepost_findings::{CaseResult, Failure, Results};
 use fencepost_history::{Event, FaultName};
 
 use super::logs::Log;
 use super::scan::excerpt::Close;
+use super::scan::operations::{Operations, Outcome};
 use super::trace::Story;
 use super::verdict::{Answers, Check};
 
@@ -28,6 +30,8 @@ pub(crate) struct Exhibit {
     pub suspects: Vec<Suspect>,
     pub close: Close,
     pub story: Story,
+    /// The response to a write with which the first of two holders overwrote the second.
+    pub late_write: Option<u64>,
     /// What the servers and workers logged during its trace.
     pub logs: Vec<Log>,
 }
@@ -68,8 +72,45 @@ impl Exhibit {
             suspects: Vec::new(),
             close: Close::default(),
             story: Story::default(),
+            late_write: None,
             logs: Vec::new(),
         }
+    }
+
+    /// If the violation is a double grant, adds the writes that show its damage to the trace: one
+    /// of the second holder, and a later one of the first.
+    pub(super) fn add_damage(&mut self, operations: &Operations, naming: Naming) {
+        let ([first, second], checks::DOUBLE_HOLDER_SERVICE) =
+            (&self.details().grants[..], &*self.check.name)
+        else {
+            return;
+        };
+        let write_under = |grant: GrantId, after: u64| {
+            operations.iter().find(|op| {
+                let is_accepted = op.f.changes() && op.outcome == Outcome::Ok;
+                is_accepted && op.grant == Some(grant) && op.invoke.index > after
+            })
+        };
+        let newer = write_under(second.id, 0);
+        let late = newer.and_then(|newer| write_under(first.id, newer.end()));
+        let Some((newer, late)) = newer.zip(late) else {
+            return;
+        };
+
+        for (write, text) in [(newer, "writes"), (late, "overwrites that")] {
+            self.check
+                .result
+                .story
+                .extend(write.response.map(|at| Step {
+                    index: at.index,
+                    time: at.time,
+                    text: format!(
+                        "{} {text}, and the store accepts it",
+                        naming.name(write.who)
+                    ),
+                }));
+        }
+        self.late_write = Some(late.end());
     }
 
     /// An empty excerpt that will collect the operations around the violation.

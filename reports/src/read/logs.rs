@@ -19,6 +19,7 @@ const MAX_LINES: usize = 8;
 const MAX_SHAPES: usize = 10_000;
 const MAX_LINE: u64 = 64 << 10;
 const MAX_TEXT: usize = 400;
+const SERVER_LOG: &str = "node-";
 const DAY: i64 = 86_400_000;
 
 /// The lines of one log within a time range.
@@ -33,12 +34,12 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn is_of_server(&self) -> bool {
-        self.name.starts_with("node-")
+        self.name.starts_with(SERVER_LOG)
     }
 
     /// Names the log after its server, as the rest of a finding does: `server 0` for `node-0`.
     pub(crate) fn writer(&self) -> String {
-        match self.name.strip_prefix("node-") {
+        match self.name.strip_prefix(SERVER_LOG) {
             Some(number) if number.parse::<u32>().is_ok() => format!("server {number}"),
             _ => self.name.clone(),
         }
@@ -69,6 +70,40 @@ struct Statement {
     last: Option<(u64, String)>,
 }
 
+/// Recognises the lines that a server prints whenever it starts, which explain no violation. They
+/// are those that the log has once at its very beginning, and again directly after its first line.
+#[derive(Default)]
+struct Banner {
+    /// The shape and the time of the log's first line.
+    first: Option<(String, i64)>,
+    /// How often each shape occurs at the beginning.
+    shapes: HashMap<String, usize>,
+    last_start: i64,
+}
+
+impl Banner {
+    /// A banner is printed within this many milliseconds, and has at least this many lines.
+    const DURATION: i64 = 500;
+    const LINES: usize = 3;
+
+    /// Takes the lines in order. `at` is the time of the line in milliseconds.
+    fn has(&mut self, shape: &str, at: i64) -> bool {
+        let (first, began) = self.first.get_or_insert_with(|| (shape.into(), at));
+        let is_soon_after = |start: i64| (at - start).rem_euclid(DAY) <= Banner::DURATION;
+        if shape == first {
+            self.last_start = at;
+        }
+        if is_soon_after(*began) && self.shapes.len() < MAX_SHAPES {
+            *self.shapes.entry(shape.into()).or_default() += 1;
+        }
+
+        let is_once = |shape: &str| self.shapes.get(shape) == Some(&1);
+        let is_banner =
+            is_once(first) && (is_soon_after(*began) || self.shapes.len() >= Banner::LINES);
+        is_banner && is_once(shape) && is_soon_after(self.last_start)
+    }
+}
+
 /// Reads the log lines between `from` and `to`, in nanoseconds since the RFC 3339 time `started`.
 /// A log's times may have whole seconds, so the range is widened. Lines without a time are skipped.
 pub(crate) fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<Log> {
@@ -90,7 +125,8 @@ pub(crate) fn between(folder: &Path, started: &str, from: i64, to: i64) -> Vec<L
 fn select(path: &Path, began: i64, range: RangeInclusive<i64>) -> Option<Log> {
     let mut input = BufReader::new(File::open(path).ok()?);
     let mut statements: HashMap<String, Statement> = HashMap::new();
-    let (mut line, mut in_range) = (Vec::new(), 0);
+    let (mut line, mut in_range, mut banner) = (Vec::new(), 0, Banner::default());
+    let is_of_server = path.file_name()?.to_string_lossy().starts_with(SERVER_LOG);
     while let Ok(1..) = (&mut input).take(MAX_LINE).read_until(b'\n', &mut line) {
         let text = String::from_utf8_lossy(&line);
         if let Some(at) = time_of_day(&text).map(|time| (time - began).rem_euclid(DAY)) {
@@ -100,8 +136,9 @@ fn select(path: &Path, began: i64, range: RangeInclusive<i64>) -> Option<Log> {
             } else {
                 String::new()
             };
+            let is_banner = is_of_server && banner.has(&shape, at);
             let statement = statements.entry(shape).or_default();
-            if range.contains(&at) {
+            if range.contains(&at) && !is_banner {
                 in_range += 1;
                 statement.last = Some((in_range, quoted(&text, (began + at) % DAY)));
             } else {
@@ -194,6 +231,19 @@ mod tests {
         for line in ["", "listening on 10.0.0.1:80:90:99", "no time"] {
             assert_eq!(time_of_day(line), None, "{line}");
         }
+    }
+
+    #[test]
+    fn banner_of_a_restart_is_not_quoted() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::create_dir(folder.path().join("logs")).unwrap();
+        let banner = |time: &str| format!("{time} starting\n{time} configured\n{time} ready\n");
+        let text = banner("10:00:00") + &banner("10:00:09") + "10:00:09 lost its data\n";
+        std::fs::write(folder.path().join("logs/node-0.log"), text).unwrap();
+
+        let logs = between(folder.path(), "2026-12-17T10:00:00Z", 0, 9_000_000_000);
+
+        assert_eq!(logs[0].lines, ["10:00:09 lost its data"]);
     }
 
     #[test]

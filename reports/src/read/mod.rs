@@ -69,6 +69,12 @@ impl Run {
         run.note_store(folder);
         run.notes.extend(odd);
         let history = history_of(folder);
+        // A run reports its damage as findings of their own.
+        if run.is_case
+            && let Some(lead) = run.exhibits.first_mut()
+        {
+            lead.add_damage(&run.scan.operations, Naming::Actors);
+        }
         evidence::look_up(&mut run, &history);
         let latency = run.json(folder, "latency.json").map(|(file, _)| file);
         let target = Some(run.facts.target_rate).filter(|rate| *rate > 0.0);

@@ -114,14 +114,15 @@ impl Story {
         for told in &scan.faults {
             let fault = &told.fault;
             let stages = [[Some(fault.start), fault.sure], [fault.heal, fault.end]];
-            for (events, text) in stages.into_iter().zip(told.steps()) {
+            let shown = [Some(fault.began()), fault.heal];
+            for ((events, at), text) in stages.into_iter().zip(shown).zip(told.steps()) {
                 let before = self.steps.len();
                 let is_about =
                     |step: &Step, at: &Stamp| (step.index, step.time) == (at.index, at.time);
                 self.steps
                     .retain(|step| !events.iter().flatten().any(|at| is_about(step, at)));
                 if self.steps.len() < before {
-                    self.add_once(events, text);
+                    self.add_once(at, events, text);
                 }
             }
         }
@@ -149,22 +150,22 @@ impl Story {
                 continue;
             }
 
-            self.add_once([Some(fault.start), fault.sure], begins);
+            self.add_once(Some(fault.began()), [Some(fault.start), fault.sure], begins);
             if is_prime && fault.heal.is_some_and(|heal| heal.time <= last) {
-                self.add_once([fault.heal, fault.end], ends);
+                self.add_once(fault.heal, [fault.heal, fault.end], ends);
             }
         }
         self.steps.sort_by_key(|step| (step.time, step.index));
     }
 
-    /// Adds a step for the first of these events, unless one of them has a step already.
-    fn add_once(&mut self, events: [Option<Stamp>; 2], text: String) {
+    /// Adds a step at `at`, unless one of these events has a step already.
+    fn add_once(&mut self, at: Option<Stamp>, events: [Option<Stamp>; 2], text: String) {
         let is_told = |at: &Stamp| {
             self.steps
                 .iter()
                 .any(|step| (step.index, step.time) == (at.index, at.time))
         };
-        if let Some(at) = events[0].filter(|_| !events.iter().flatten().any(is_told)) {
+        if let Some(at) = at.filter(|_| !events.iter().flatten().any(is_told)) {
             self.steps.push(Step {
                 index: at.index,
                 time: at.time,

@@ -266,3 +266,23 @@ fn a_server_fault_has_no_request_diagram_and_keeps_the_report_of_its_load() {
     let summary = std::fs::read_to_string(folder.join("summary.md")).unwrap();
     assert!(summary.contains("worker 1") && summary.contains("cycles/s"));
 }
+
+#[test]
+fn summary_leads_with_the_finding_and_folds_the_rest() {
+    let dir = tempfile::tempdir().unwrap();
+    let results = failing(dir.path(), "DEL orders");
+
+    let [_, summary, _] = written(dir.path(), &results);
+
+    let (visible, folded) = summary.split_once("<details>").unwrap();
+    assert!(
+        visible.contains("C was granted the lock while B held it"),
+        "{summary}"
+    );
+    for detail in ["DEL orders", "Not applicable", "testing-a-store"] {
+        assert!(
+            !visible.contains(detail) && folded.contains(detail),
+            "{detail}: {summary}"
+        );
+    }
+}

@@ -86,6 +86,14 @@ impl Generated {
         self.holding[worker] = None;
     }
 
+    fn write(&mut self, worker: usize) {
+        let (lock, token) = self.holding[worker].unwrap();
+        let mut request = grant(worker, token);
+        request["value"] = json!(self.history.events.len());
+        self.push(json!(worker), ("invoke", "write"), lock, request);
+        self.push(json!(worker), ("ok", "write"), lock, Value::Null);
+    }
+
     fn has_tokens(&self) -> bool {
         let mut events = self.history.events.iter();
         events.any(|event| event["value"]["fence"].is_u64())
@@ -246,4 +254,53 @@ fn assert_every_step_has_a_row(article: &str, least_steps: usize) {
     let diagram = between(article, "<svg", "</svg>");
     assert!(steps.len() >= least_steps, "{article}");
     assert_eq!(numbers(r#"class="n"[^>]*>(\d+)<"#, diagram), steps);
+}
+
+fn page_of(folder: &tempfile::TempDir) -> String {
+    std::fs::read_to_string(folder.path().join("report.html")).unwrap()
+}
+
+#[test]
+fn step_links_to_one_event_and_conflict_names_one_lock() {
+    let histories = (0..).map(Generated::new);
+    for generated in histories.filter(|it| it.double_grants > 0).take(12) {
+        let page = page_of(&generated.reported());
+        let finding = between(&page, "<article id=\"finding-1\">", "</article>");
+
+        let in_list = numbers(r##"id="step-(\d+)".*class="ev" href="#e(\d+)""##, finding);
+        let row = r##"<a href="#e(\d+)"[^>]*><title>[^<]*</title><circle class="dot"[^>]*><text[^>]*>(\d+)<"##;
+        let in_diagram = numbers(row, finding);
+        assert!(!in_diagram.is_empty(), "{finding}");
+        for [event, step] in in_diagram {
+            assert!(in_list.contains(&[step, event]), "step {step}: {in_list:?}");
+        }
+
+        let conflict = between(&page, "<section id=\"order\">", "</section>");
+        let named = LOCKS.map(|lock| conflict.contains(&format!("lock &#34;{lock}&#34;")));
+        assert!(named[0] != named[1], "{conflict}");
+    }
+}
+
+#[test]
+fn case_with_a_double_grant_marks_the_late_write() {
+    let mut generated = Generated::default();
+    generated.acquire(0, "L");
+    generated.acquire(1, "L");
+    generated.write(1);
+    generated.write(0);
+    let folder = generated.reported();
+
+    // A case has a trace, and no findings.
+    let line = json!({"time": 1, "actor": "A", "kind": "request", "text": "SET"});
+    std::fs::write(folder.path().join("trace.jsonl"), line.to_string()).unwrap();
+    fencepost_reports::render(folder.path()).unwrap();
+
+    let page = page_of(&folder);
+    assert!(page.contains("client A overwrites that"), "{page}");
+    let marked = Vec::from_iter(page.split("class=\"bad\">").skip(1));
+    assert!(
+        marked
+            .iter()
+            .any(|row| between(row, "<title>", "</a>").contains("(late"))
+    );
 }

@@ -84,3 +84,15 @@ pub(super) fn mark_violation(exhibit: &Exhibit, rows: &mut [Row]) {
         rows[position].tone = Tone::Bad;
     }
 }
+
+/// Marks the write with which the first of two holders overwrote the second.
+pub(super) fn mark_late_write(exhibit: &Exhibit, rows: &mut [Row]) {
+    let is_late = |row: &&mut Row| {
+        exhibit
+            .late_write
+            .is_some_and(|at| row.events.contains(&at))
+    };
+    for row in rows.iter_mut().filter(is_late) {
+        row.blame(&format!("{} (late write)", row.text));
+    }
+}

@@ -74,9 +74,10 @@ pub(crate) fn rows(run: &Run, exhibit: &Exhibit) -> Option<Sequence> {
     }
 
     evidence::add_missing(run, exhibit, &|event| it.lane(event), &mut rows);
-    if exhibit.is_finding() {
+    if exhibit.is_finding() || !exhibit.check.as_expected() {
         evidence::mark_violation(exhibit, &mut rows);
     }
+    evidence::mark_late_write(exhibit, &mut rows);
 
     let failure = exhibit.finding.iter().flat_map(|case| &case.failure).next();
     let bars = held.iter().filter_map(|g| it.bar(g));
@@ -508,7 +509,7 @@ impl Excerpt<'_> {
     /// Adds the rows of a fault that was active during the trace.
     fn fault(&self, told: &Told, rows: &mut Vec<Row>) {
         let fault = &told.fault;
-        let Some(((from, to), (begin, end))) = fault.span().zip(self.exhibit.span()) else {
+        let Some(((_, to), (begin, end))) = fault.span().zip(self.exhibit.span()) else {
             return;
         };
         let is_later = fault.start.time > end || self.exhibit.was_complete_before(fault.start.time);
@@ -527,7 +528,7 @@ impl Excerpt<'_> {
         };
         let (injection, healing) = ([Some(fault.start), fault.sure], [fault.heal, fault.end]);
 
-        // A fault can take effect before it is verified, so it is drawn where its injection began.
+        let from = fault.began();
         if fault.is_on_servers() {
             let place = match &fault.targets[..] {
                 [target] => target.strip_prefix("node:").and_then(|n| n.parse().ok()),
@@ -536,7 +537,7 @@ impl Excerpt<'_> {
             let note =
                 What::Note(place.map_or(Place::Service, |server| self.lane_of_server(server)));
             let [begins, ends] = told.steps();
-            tell(fault.start, note.clone(), begins, injection);
+            tell(from, note.clone(), begins, injection);
             if let Some(heal) = fault.heal.filter(|heal| heal.time <= end) {
                 tell(heal, note, ends, healing);
             }
@@ -552,12 +553,7 @@ impl Excerpt<'_> {
             let effect = effect.trim_start_matches("was ").to_owned();
             // A client that is partitioned or has a skewed clock keeps running.
             if !fault.is(FaultKind::stops) && !fault.is(FaultKind::ends) {
-                tell(
-                    fault.start,
-                    What::Note(Place::Client(client)),
-                    effect,
-                    injection,
-                );
+                tell(from, What::Note(Place::Client(client)), effect, injection);
                 continue;
             }
 

@@ -108,7 +108,7 @@ impl<'a> Late<'a> {
         };
 
         let fault = self.fault.map_or(String::new(), |fault| {
-            let began = seconds(fault.sure.unwrap_or(fault.start).time);
+            let began = seconds(fault.began().time);
             format!("At {began}, {writer} {}. ", suffered(fault, last))
         });
         let expiry = held.ttl.and(held.earliest_expiry());

@@ -7,9 +7,10 @@ use fencepost_history::{FaultKind, names};
 use crate::read::scan::receipts::Told;
 use crate::words::{about, clip, list, of};
 
-/// Names two clients by their workers if those differ, and in full otherwise.
+/// Names two clients by their workers if those differ, and in full otherwise. The clients of a
+/// test always keep their own names, because `B` and `B6` are two clients of one worker.
 pub(super) fn name_pair(naming: Naming, a: Who, b: Who) -> (String, String) {
-    if a.worker == b.worker {
+    if a.worker == b.worker || naming == Naming::Actors {
         (naming.name(a), naming.name(b))
     } else {
         (naming.name(a.whole()), naming.name(b.whole()))

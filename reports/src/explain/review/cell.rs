@@ -219,9 +219,7 @@ impl<'a> Cell<'a> {
                 return Cell::not_tested(event, &why);
             }
             (None, Some(failure)) => (Grade::Failed, vec![failure.headline()]),
-            (None, None) if has_passed && proof.is_some() => {
-                (Grade::Safe, vec!["One holder", "Data safe, even unfenced"])
-            }
+            (None, None) if has_passed && proof.is_some() => (Grade::Safe, vec!["One holder"]),
             (None, None) => return Cell::not_tested(event, &case.reason),
         };
         let mut evidence = Vec::new();

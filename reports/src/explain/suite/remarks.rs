@@ -81,7 +81,7 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
     let skipped = if results.app.is_some() {
         coverage::SKIPPED
     } else {
-        "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed. Accepting a finding lets the cases of a lock run too, but not those of a store."
+        "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed. If you accept a finding of the lock, they run too."
     };
     partial
         .into_iter()

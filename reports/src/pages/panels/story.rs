@@ -66,7 +66,17 @@ fn of_exhibit<'a>(run: &Run, exhibit: &'a Exhibit, number: usize) -> Body<'a> {
         let position = exact.or_else(|| story.steps.iter().position(of_fault));
         position.map(|n| n + 1)
     };
-    let diagram = sequence::rows(run, exhibit).unwrap_or_default();
+    let mut diagram = sequence::rows(run, exhibit).unwrap_or_default();
+    // A row can show several events. It links to the one that its step cites.
+    let cited = Vec::from_iter(
+        diagram
+            .rows
+            .iter()
+            .map(|row| step_of(row).map_or(row.at.index, |number| story.steps[number - 1].index)),
+    );
+    for (row, index) in diagram.rows.iter_mut().zip(cited) {
+        row.at.index = index;
+    }
     let draw = |narrow| {
         sequence::draw(&diagram, narrow, &step_of, &|index| {
             run.links(exhibit, index)

@@ -10,7 +10,7 @@ pub(super) struct Opening {
     /// The outcome in a few words, and what it is the outcome of.
     pub outcome: (String, Tone),
     pub subject: String,
-    /// Everything else that decides what the outcome means.
+    /// What else a reader must know before the findings.
     pub remarks: Vec<String>,
     pub findings: Vec<FindingText>,
 }
@@ -19,7 +19,7 @@ impl Opening {
     /// The status line is also how `harness/systems/src/outputs.rs` recognises the file as ours.
     pub(super) fn begin(self) -> Markdown {
         let mut document = Markdown::default();
-        document.heading(2, self.headline);
+        document.heading(2, &self.headline);
 
         let (words, tone) = self.outcome;
         let status = Inline::from(format!("{} ", tone.mark())).and(Inline::bold(&words));
@@ -29,7 +29,7 @@ impl Opening {
         }
 
         for finding in &self.findings {
-            finding.write(&mut document);
+            finding.write(&mut document, &self.headline);
         }
         document
     }

@@ -36,6 +36,14 @@ pub(in crate::pages) fn of_run(run: &Run) -> String {
         add_explanation(&mut document, run);
     }
 
+    let notes = run.notes.iter().take(MAX_NOTES).map(|note| clip(note, 600));
+    document.section(3, "About this report", notes.collect());
+    document.fold("Checks, figures and faults", details(run));
+    document.into_text()
+}
+
+fn details(run: &Run) -> Markdown {
+    let mut document = Markdown::default();
     if let Some(verdicts) = run.verdicts.as_ref().filter(|v| !v.checks.is_empty()) {
         document.heading(3, "Verdicts");
         document.paragraph(tally(verdicts));
@@ -43,14 +51,12 @@ pub(in crate::pages) fn of_run(run: &Run) -> String {
     }
     document.section(3, "Figures", figures(run));
     document.section(3, "Faults", faults(run));
-    let notes = run.notes.iter().take(MAX_NOTES).map(|note| clip(note, 600));
-    document.section(3, "About this report", notes.collect());
 
     if let Some(command) = run.command() {
         document.heading(3, "Repeat this run");
         document.code([command]);
     }
-    document.into_text()
+    document
 }
 
 /// Explains a headline that is not that of a finding, such as a violation that was expected.

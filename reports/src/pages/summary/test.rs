@@ -1,4 +1,4 @@
-//! The `summary.md` of a test: its findings, its notes and what it covered.
+//! The `summary.md` of a test: its findings, and then its notes and what it covered, folded away.
 
 use std::path::Path;
 
@@ -16,18 +16,26 @@ use crate::read::suite::Results;
 /// `dir` is the folder of the test.
 pub(in crate::pages) fn of_test(dir: &Path, results: &Results) -> String {
     let (status, tone) = findings::status(results);
-    let about = [findings::subject(results), findings::versions(results)].into_iter();
-    let about = about.chain(findings::basis(results));
-    let about = about.chain(limits::late_step_hint(results));
     let new = findings::findings(results).into_iter();
+    let new = Vec::from_iter(new.map(|finding| FindingText::of_test(dir, &finding)));
+    let mut about = vec![findings::subject(results), findings::versions(results)];
+    about.extend(findings::basis(results));
+    about.extend(limits::late_step_hint(results));
+
+    // The remarks limit what a pass means, but matter little until the findings are fixed.
+    let mut leading = Vec::from_iter(findings::why_no_verdict(results));
+    if new.is_empty() {
+        leading.extend(remarks(results));
+    } else {
+        about.extend(remarks(results));
+    }
+
     let opening = Opening {
         headline: findings::verdict(results),
         outcome: (status.into(), tone),
         subject: findings::counts(results),
-        remarks: (about.chain(findings::why_no_verdict(results)))
-            .chain(remarks(results))
-            .collect(),
-        findings: Vec::from_iter(new.map(|finding| FindingText::of_test(dir, &finding))),
+        remarks: leading,
+        findings: new,
     };
     let mut document = opening.begin();
 
@@ -36,6 +44,16 @@ pub(in crate::pages) fn of_test(dir: &Path, results: &Results) -> String {
         format!("{}: {} {reason}", known.case.id, known.headline())
     });
     document.section(3, "Known findings", known.collect());
+    document.fold("About this test", details(results, about));
+    document.into_text()
+}
+
+fn details(results: &Results, about: Vec<String>) -> Markdown {
+    let mut document = Markdown::default();
+    for sentence in about {
+        document.paragraph(sentence);
+    }
+
     let notes = findings::notes(results).into_iter();
     let notes = notes.map(|(note, cases)| format!("{note} ({})", some_of(&cases)));
     document.section(3, "Notes", notes.collect());
@@ -43,7 +61,7 @@ pub(in crate::pages) fn of_test(dir: &Path, results: &Results) -> String {
 
     document.heading(3, "Repeat this test");
     document.code([shell_line(&results.command)]);
-    document.into_text()
+    document
 }
 
 fn add_coverage(document: &mut Markdown, results: &Results) {

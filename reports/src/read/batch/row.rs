@@ -276,6 +276,9 @@ pub struct Row {
     pub promises: Option<Facts>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<u64>,
+    /// For a test, how many of its cases passed or failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cases_run: Option<usize>,
     /// The worker's own store, if the run used it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_store: Option<OwnStore>,
@@ -339,6 +342,7 @@ impl Row {
             says: String::new(),
             promises: None,
             servers: None,
+            cases_run: None,
             own_store: None,
             is_app: false,
             checks: BTreeMap::new(),

@@ -145,8 +145,8 @@ impl Told {
     /// The period in which it was active, in nanoseconds. Without a proven healing, it ends at
     /// `last`.
     pub fn span(&self, last: i64) -> Option<(i64, i64)> {
-        let (from, to) = self.fault.span()?;
-        Some((from.time, to.map_or(last, |t| t.time).max(from.time)))
+        let (from, (_, to)) = (self.fault.began().time, self.fault.span()?);
+        Some((from, to.map_or(last, |t| t.time).max(from)))
     }
 }
 
