@@ -7,7 +7,7 @@
 Both check the same files in turns: for each shape, one history of a correct service and one of a
 service that loses updates. A ratio is Porcupine's median divided by Fencepost's, so Fencepost is
 better if it is above 1. Porcupine has no file reader, so a second ratio of CPU time leaves out the
-reading of both. Fencepost's search still includes pairing the events, which main.go does for Porcupine.
+reading of both. Reading includes decoding the events and pairing them into operations.
 
 The exit code is 1 if the verdicts differ, or if a correct service's history is called illegal.
 """
