@@ -32,6 +32,7 @@ words! {
         Try = "try",
         Wait = "wait",
         Timeout = "timeout",
+        Cancel = "cancel",
         Renew = "renew",
         Release = "release",
         Takeover = "takeover",
@@ -46,7 +47,8 @@ words! {
 
 impl Verb {
     pub(crate) fn requests_lock(self) -> bool {
-        matches!(self, Verb::Acquire | Verb::Try | Verb::Wait | Verb::Timeout)
+        use Verb::*;
+        matches!(self, Acquire | Try | Wait | Timeout | Cancel)
     }
 
     pub(crate) fn is_fault(self) -> bool {
@@ -115,6 +117,7 @@ impl Move {
             Verb::Try => format!("{who} tries {target}"),
             Verb::Wait => format!("{who} waits for {target}"),
             Verb::Timeout => format!("{who} waits for {target} until its timeout"),
+            Verb::Cancel => format!("{who} waits for {target} until it is cancelled"),
             Verb::Renew => format!("{who} renews its lease"),
             Verb::Release => format!("{who} releases {}", self.name),
             Verb::Takeover => format!("{who} takes the lock over while A is paused past its lease"),

@@ -108,9 +108,10 @@ impl Model {
                 Need::Refusal,
             ),
             (
-                matches!(next.verb, Verb::Wait | Verb::Timeout),
+                matches!(next.verb, Verb::Wait | Verb::Timeout | Verb::Cancel),
                 Need::Waiting,
             ),
+            (next.verb == Verb::Cancel, Need::Cancellation),
             (self.has_aged, Need::LastingHold),
         ];
         let needed = needs.into_iter().filter(|(is_needed, _)| *is_needed);
@@ -152,7 +153,7 @@ impl Model {
 
         match next.verb {
             Verb::Acquire => self.acquire(next, lock),
-            Verb::Try | Verb::Wait | Verb::Timeout => self.request_held(next, lock),
+            Verb::Try | Verb::Wait | Verb::Timeout | Verb::Cancel => self.request_held(next, lock),
             Verb::Renew => self.renew(who),
             Verb::Release => self.release(next),
             Verb::Takeover => self.take_over(who),
@@ -307,7 +308,7 @@ impl Model {
         })
     }
 
-    /// Applies a try, a wait or a timeout, each of which requests a lock that another client holds.
+    /// Applies a move that requests a lock that another client holds.
     fn request_held(&mut self, next: Move, lock: &Lock) -> Result<Vec<Action>, String> {
         let (who, target, blockers) = (next.who, next.target(), self.blockers(&next));
         if self.holds(who, next.name) {
@@ -324,9 +325,12 @@ impl Model {
             return Err(format!("{who} has lost no grant; remove `.unreleased`"));
         }
 
+        let wait = Wait(vec![who], target, lock.expiry() * 3 + lock.leases(2.0));
         let mut actions = match (next.verb, self.waiter) {
             (Verb::Try, _) => vec![Try(who, target)],
             (Verb::Timeout, _) => vec![TryFor(who, target, lock.leases(0.3)), TimesOut(who)],
+            (Verb::Cancel, _) if who != A => return Err(ONLY_A.into()),
+            (Verb::Cancel, _) => vec![wait, Cancel, TimesOut(A)],
             // The remaining verb is `Wait`.
             (_, Some(waiter)) => {
                 return Err(format!(
@@ -336,8 +340,7 @@ impl Model {
             }
             (_, None) => {
                 self.waiter = Some(next);
-                let wait = lock.expiry() * 3 + lock.leases(2.0);
-                vec![Wait(vec![who], target, wait)]
+                vec![wait]
             }
         };
 

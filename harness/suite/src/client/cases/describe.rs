@@ -75,7 +75,7 @@ fn of_client(action: &Action) -> Option<String> {
             _ => format!("{} clients wait for {target}", actors.len()),
         },
         Action::StillWaits(actor) => format!("{actor} goes on waiting"),
-        Action::TimesOut(actor) => format!("{actor}'s wait times out"),
+        Action::TimesOut(actor) => format!("{actor}'s wait ends without the lock"),
         Action::Served => "A waiter is granted the lock".into(),
         Action::Granted(actor) => format!("{actor} is granted the lock"),
         Action::Release(actor, name) => format!("{actor} releases {name}"),

@@ -117,7 +117,7 @@ impl Node {
             _ if next.who != client || next.skips_release => earlier,
             Verb::Outage => earlier.or(Some(Event::Disconnected)),
             Verb::Release => Some(Event::Released),
-            Verb::Try | Verb::Timeout => Some(Event::Refused),
+            Verb::Try | Verb::Timeout | Verb::Cancel => Some(Event::Refused),
             Verb::Acquire | Verb::Wait => None,
             _ => earlier,
         }
@@ -175,7 +175,7 @@ fn plain_moves(verbs: &[Verb]) -> Vec<Move> {
 fn lock_moves() -> Vec<Move> {
     use Verb::*;
     let mut moves = Vec::new();
-    for plain in plain_moves(&[Acquire, Try, Wait, Timeout, Release, Kill, Pause]) {
+    for plain in plain_moves(&[Acquire, Try, Wait, Timeout, Cancel, Release, Kill, Pause]) {
         if plain.verb.requests_lock() {
             moves.extend(Mode::ALL.iter().map(|&mode| Move { mode, ..plain }));
         } else {

@@ -49,6 +49,13 @@ fn lists_follow_from_the_promises() {
 
     assert_has(&lists(&lock(|f| f.reentrant = true), LENGTH), &reentries);
     assert_has(&lists(&lock(|f| f.shared = true), LENGTH), &[dead_reader]);
+
+    let cancelled = "B.acquire+A.cancel";
+    assert!(!names(&plain).contains(cancelled));
+    assert_has(
+        &lists(&lock(|f| f.cancellable = true), LENGTH),
+        &[cancelled],
+    );
 }
 
 #[test]
