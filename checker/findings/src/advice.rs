@@ -309,12 +309,12 @@ pub const PASS_ERRORS_ON: Advice = Advice::new(
 );
 pub const COUNT_MATCHED_ROWS: Advice = Advice::new(
     "count-matched-rows",
-    "The holder was rejected only when its call changed nothing. Count the rows that match the \
-     condition, and not those that changed.",
+    "The holder was rejected only when its call changed nothing. Let only the token decide. In SQL, \
+     count the rows that match the condition, and not those that changed.",
 );
 pub const FENCE_EVERY_WRITE: Advice = Advice::new(
     "fence-every-write",
-    "The late write got through only after a write that left the value as it was. Check and save \
+    "The late write got through only when a write left the value as it was. Check and save \
      the token in every write, even if the value is unchanged.",
 )
 .about_tokens();

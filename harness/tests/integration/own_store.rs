@@ -54,6 +54,7 @@ fn each_bug_is_one_finding_with_its_fix() {
     for (store, fix) in [
         ("Ok", None),
         ("OkBlind", None),
+        ("OkErrorForOldToken", None),
         ("UnfencedRead", Some("fence-the-read")),
         ("CheckThenWrite", Some("atomic-check")),
         ("WriteThenCheck", Some("undo-rejected-write")),
@@ -63,6 +64,7 @@ fn each_bug_is_one_finding_with_its_fix() {
         ("FenceLastsADay", Some("keep-the-fence")),
         ("FailsOpen", Some("fence-after-error")),
         ("FirstReadLowersFence", Some("fence-late-read")),
+        ("RepeatSkipsFence", Some("fence-every-write")),
         ("UnchangedSkipsFence", Some("fence-every-write")),
     ] {
         test("--system redis", &on_redis(store), fix);

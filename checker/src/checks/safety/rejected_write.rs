@@ -1,6 +1,7 @@
 //! The `rejected-write` check: a write must have no effect if a user's store has rejected it, or
 //! has reported that it had none. The check is violated if any read returns the value of such a
-//! write, which relies on a value being written only once.
+//! write. A value is written only once, unless a write repeats the lock's latest one. A read proves
+//! nothing about such a write.
 
 use fencepost_history::body::Body;
 use fencepost_history::{EventType, Refusal, RunFile};
@@ -33,12 +34,19 @@ struct Write {
 struct RejectedWrite {
     /// The writes by their lock and the hash of their value.
     writes: HashMap<(KeyId, u64), Write>,
+    /// For each lock, the hash of the last value that may have been applied.
+    latest: HashMap<KeyId, u64>,
     findings: Findings,
     rejections: u64,
 }
 
 impl RejectedWrite {
     fn invoked(&mut self, op: &Op) {
+        let value = value_hash(&op.value);
+        if self.latest.get(&op.key) == Some(&value) {
+            return;
+        }
+
         let write = Write {
             fence: op.fence,
             grant: op.grant,
@@ -47,7 +55,7 @@ impl RejectedWrite {
             is_error: false,
             read: None,
         };
-        self.writes.insert((op.key, value_hash(&op.value)), write);
+        self.writes.insert((op.key, value), write);
     }
 
     fn completed(&mut self, cx: &Cx<'_>, op: &Op, kind: EventType) {
@@ -68,6 +76,7 @@ impl RejectedWrite {
             write.is_error = !cx.event.says(Refusal::StaleFence);
             self.rejections += u64::from(!write.is_error);
         } else {
+            self.latest.insert(op.key, id.1);
             self.writes.remove(&id);
             return;
         }

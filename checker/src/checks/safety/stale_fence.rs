@@ -32,6 +32,8 @@ struct Access {
     f: F,
     fence: u64,
     grant: Option<GrantId>,
+    /// The hash of the value that it wrote.
+    value: u64,
     invoke: Stamp,
     /// Its acknowledgement, if there has been one.
     done: Option<Stamp>,
@@ -43,6 +45,7 @@ impl Access {
             f: op.f,
             fence: op.fence?,
             grant: op.grant,
+            value: value_hash(&op.value),
             invoke: op.invoke,
             done,
         })
@@ -208,6 +211,11 @@ impl StaleFence {
     /// Checks whether the value that `read` has returned is that of a stale write. `newest` is the
     /// write with the highest token that had been acknowledged when the read was invoked.
     fn value_was_read(&mut self, cx: &Cx<'_>, read: &Op, value: u64, newest: Option<Access>) {
+        // The newest write explains its value, even if a stale write had the same one.
+        if newest.is_some_and(|write| write.value == value) {
+            return;
+        }
+
         let proof = |suspect: &Suspect| {
             let overwritten = newest.filter(|high| high.fence > suspect.write.fence);
             Some((suspect.write, overwritten.or(suspect.overtaken_by)?))

@@ -133,7 +133,7 @@ fn choose(kind: Kind, check: &str, events: &[Event]) -> Option<Advice> {
         Kind::UnchangedValue if check == checks::HOLDER_REJECTED => {
             return Some(advice::COUNT_MATCHED_ROWS);
         }
-        Kind::UnchangedValue => return Some(advice::FENCE_EVERY_WRITE),
+        Kind::UnchangedValue | Kind::EqualValues => return Some(advice::FENCE_EVERY_WRITE),
         Kind::Failing(..) => return Some(advice::PASS_ERRORS_ON),
         Kind::Across(_) => return Some(advice::INTEGER_TOKENS),
         Kind::Interleaved(interleaving) => interleaving,

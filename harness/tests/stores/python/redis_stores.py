@@ -59,6 +59,14 @@ class OkWithoutReconnect(Ok):
         return self.connection.ask(command)[0]
 
 
+class OkErrorForOldToken(Ok):
+    def write(self, held, value):
+        try:
+            self.fenced(held, value)
+        except Rejected:
+            raise RuntimeError("old token") from None
+
+
 class UnfencedRead(Ok):
     def read(self, held):
         return self.call("GET", f"value:{held.key}")
@@ -66,6 +74,12 @@ class UnfencedRead(Ok):
 
 class OkBlind(UnfencedRead):
     blind_writes = True
+
+
+class RepeatSkipsFence(Ok):
+    def write(self, held, value):
+        if self.call("GET", f"value:{held.key}") != str(value):
+            self.fenced(held, value)
 
 
 class UnchangedSkipsFence(OkBlind):

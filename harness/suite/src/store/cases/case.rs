@@ -217,11 +217,14 @@ pub(crate) enum Kind {
     Across(&'static Boundary),
     /// The late write, after the new holder has written the value that it read.
     UnchangedValue,
+    /// The late write, whose value the new holder has just written too.
+    EqualValues,
 }
 
 const TWO_LOCKS: &str = "two-locks";
 const SAME_VALUE: &str = "same-value";
 const UNCHANGED_VALUE: &str = "unchanged-value";
+const EQUAL_VALUES: &str = "equal-values";
 const TOKENS: &str = "tokens-";
 const AFTER_READ: &str = "after-read";
 const DURING: &str = "during-";
@@ -239,6 +242,7 @@ impl Kind {
             Kind::TwoLocks => return Some(TWO_LOCKS.into()),
             Kind::SameValue => return Some(SAME_VALUE.into()),
             Kind::UnchangedValue => return Some(UNCHANGED_VALUE.into()),
+            Kind::EqualValues => return Some(EQUAL_VALUES.into()),
             Kind::Failing(Point { access, request }, mishap) => {
                 return Some(format!("{access}/{request}/{mishap}"));
             }
@@ -269,6 +273,7 @@ impl Kind {
             [TWO_LOCKS] => return Some(Kind::TwoLocks),
             [SAME_VALUE] => return Some(Kind::SameValue),
             [UNCHANGED_VALUE] => return Some(Kind::UnchangedValue),
+            [EQUAL_VALUES] => return Some(Kind::EqualValues),
             [tokens] => {
                 let name = tokens.strip_prefix(TOKENS)?;
                 return BOUNDARIES
@@ -302,7 +307,9 @@ impl Kind {
         match self {
             Kind::InTurns | Kind::TwoLocks | Kind::SameValue | Kind::Failing(..) => None,
             Kind::Interleaved(interleaving) => Some(interleaving),
-            Kind::Across(_) | Kind::UnchangedValue => Some(Interleaving::LATE_WRITE),
+            Kind::Across(_) | Kind::UnchangedValue | Kind::EqualValues => {
+                Some(Interleaving::LATE_WRITE)
+            }
         }
     }
 }
@@ -345,7 +352,7 @@ impl StoreCase {
                 )
             }
             Kind::Interleaved(interleaving) => self.describe_overtaking(interleaving),
-            Kind::Across(_) | Kind::UnchangedValue => {
+            Kind::Across(_) | Kind::UnchangedValue | Kind::EqualValues => {
                 self.describe_overtaking(Interleaving::LATE_WRITE)
             }
         };
@@ -363,6 +370,7 @@ impl StoreCase {
         } = interleaving;
         let rival = match rival {
             None if self.kind == Kind::UnchangedValue => "writes the value that it read".into(),
+            None if self.kind == Kind::EqualValues => "writes the value that A will write".into(),
             None => "reads and writes".into(),
             Some(Point::BEFORE_WRITE) => "reads".into(),
             Some(point) => format!("gets as far as {}", point.describe()),
@@ -397,13 +405,11 @@ impl StoreCase {
             (Kind::InTurns, _) => false,
             // A store with one fence for all locks would fail every case that runs beside another.
             (_, Kind::TwoLocks) => true,
-            (Kind::UnchangedValue, Kind::SameValue) => true,
+            (Kind::UnchangedValue | Kind::EqualValues, Kind::SameValue) => true,
             (kind, Kind::Interleaved(other)) => {
                 kind.interleaving().is_some_and(|own| own.contains(other))
             }
-            (_, Kind::SameValue | Kind::UnchangedValue | Kind::Failing(..) | Kind::Across(_)) => {
-                false
-            }
+            _ => false,
         }
     }
 

@@ -33,7 +33,7 @@ pub(crate) fn generate(
             .into_iter()
             .map(Kind::Interleaved),
     );
-    usual.extend([Kind::SameValue, Kind::UnchangedValue]);
+    usual.extend([Kind::SameValue, Kind::UnchangedValue, Kind::EqualValues]);
     usual.extend(failures(requests));
     let mut cases = Vec::from_iter(usual.into_iter().map(|kind| case(kind, tokens, false)));
 
@@ -61,7 +61,9 @@ fn suits(write: &WriteKind, kind: Kind) -> bool {
         Kind::SameValue => (Access::SecondWrite, None),
         Kind::Failing(point, _) => (point.access, None),
         Kind::Interleaved(Interleaving { stop, rival, .. }) => (stop.access, rival),
-        Kind::InTurns | Kind::TwoLocks | Kind::Across(_) => (Access::Write, None),
+        Kind::InTurns | Kind::TwoLocks | Kind::Across(_) | Kind::EqualValues => {
+            (Access::Write, None)
+        }
     };
 
     // The survey of another write records neither a lock's first write nor B's later ones.

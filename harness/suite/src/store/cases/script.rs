@@ -213,7 +213,7 @@ impl StoreCase {
                 [actions, vec![StoreAction::Fail(point, mishap)]].concat()
             }
             Kind::Interleaved(interleaving) => interleaving.actions(&self.write),
-            Kind::Across(_) => Interleaving::LATE_WRITE.actions(&self.write),
+            Kind::Across(_) | Kind::EqualValues => Interleaving::LATE_WRITE.actions(&self.write),
             Kind::UnchangedValue => Interleaving::LATE_WRITE
                 .actions_around(&self.write, turn(B, &[Acquire, Read, Rewrite])),
         };

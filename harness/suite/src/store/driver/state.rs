@@ -143,6 +143,8 @@ pub(crate) struct StoreDriver<'a> {
     pub stack: Option<Vec<Frame>>,
     /// Whether an error of the store is only a note, because the case's tokens are huge.
     pub has_huge_tokens: bool,
+    /// The writes count up to this value, and then repeat it.
+    pub highest_value: i64,
     pub(super) cluster: &'a Cluster,
     pub(super) lock: &'a Lock,
     pub(super) processes: &'a Holders,
@@ -181,6 +183,7 @@ impl<'a> StoreDriver<'a> {
             sent: Vec::new(),
             stack: None,
             has_huge_tokens: false,
+            highest_value: i64::MAX,
             cluster,
             lock,
             processes,
@@ -272,7 +275,7 @@ impl<'a> StoreDriver<'a> {
                     .filter(|_| planned.call == Move::Rewrite)
                     .unwrap_or_else(|| {
                         self.last_value += 1;
-                        Item::Int(self.last_value)
+                        Item::Int(self.last_value.min(self.highest_value))
                     });
                 self.holder(actor).written = Some(value.clone());
                 Request::Write {

@@ -169,6 +169,10 @@ impl<'a> Bench<'a> {
         let token = boundary.map(|boundary| boundary.token);
         let mut driver = self.driver(&holders, self.write_of(case), token);
         driver.has_huge_tokens = boundary.is_some_and(|boundary| boundary.is_huge());
+        if case.kind == Kind::EqualValues {
+            // The first holder writes 1, and A and B both add one to that.
+            driver.highest_value = 2;
+        }
         let is_complete = driver.run(&case.actions()).await;
 
         let attempt = tokio::task::block_in_place(|| self.save(case, &mut driver));

@@ -117,7 +117,10 @@ impl<'a> StoreTest<'a> {
         let has_lock = !bench.store.without_lock;
         let writes = bench.writes.iter();
         let cases = writes.flat_map(|own| generate(&own.write, &own.requests, tokens, has_lock));
-        let cases = Vec::from_iter(cases);
+        // A blind write that changes nothing loses nothing, however late it is.
+        let is_harmless =
+            |case: &StoreCase| declared.blind_writes && case.kind == Kind::EqualValues;
+        let cases = Vec::from_iter(cases.filter(|case| !is_harmless(case)));
         let runs = |case: &&StoreCase| {
             options.cases.has(&case.id())
                 && !needs_other_tokens(case, tokens)
