@@ -202,6 +202,12 @@ fn describe_test(dir: &Path, listed: &mut Listed) {
         return;
     };
     listed.outcome = Some(results.outcome());
+    let program = results
+        .command
+        .iter()
+        .skip_while(|word| *word != "--")
+        .skip(1);
+    listed.name = Vec::from_iter(program.cloned()).join(" ");
     listed.system = format!("{} {}", results.lock.name, results.lock.version);
 
     // A test saves no start time, but it writes this file just before its first case.

@@ -91,7 +91,7 @@ async fn runs_are_listed_found_and_read() {
                 && page.contains("/runs/gate/redis-1/report.html")
         );
         assert_eq!(
-            page.matches("name=\"run\"").count(),
+            page.matches("href=\"/zip/").count(),
             1,
             "links are no runs of their own"
         );

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use fencepost_checker::checks::shortest_cycle;
-use fencepost_checker::fold::{F, Grant, Stamp};
+use fencepost_checker::fold::{F, Grant, Stamp, Who};
 use fencepost_history::Value;
 
 use crate::draw::svg::esc;
@@ -58,6 +58,15 @@ enum Thing<'a> {
     Hold(&'a Grant),
 }
 
+impl Thing<'_> {
+    fn who(&self) -> Who {
+        match self {
+            Thing::Write(write) => write.op.who,
+            Thing::Hold(grant) => grant.who,
+        }
+    }
+}
+
 /// The shortest cycle among the writes and grants of the trace, or nothing if they can be ordered.
 pub(crate) fn circle(run: &Run) -> Vec<Link> {
     let Some(close) = run.lead().map(|lead| &lead.close) else {
@@ -84,12 +93,19 @@ pub(crate) fn circle(run: &Run) -> Vec<Link> {
         }
     }
     let circle = shortest_cycle(things.len(), &before).unwrap_or_default();
+    let involved = Vec::from_iter(circle.iter().map(|(i, _)| things[*i].who()));
+    // As in the trace, the worker is enough as a name unless two of its clients take part.
+    let name = |who: Who| {
+        let is_neighbour = |other: &Who| other.worker == who.worker && other.client != who.client;
+        let is_exact = run.is_case || involved.iter().any(is_neighbour);
+        run.naming().name(if is_exact { who } else { who.whole() })
+    };
     let link = |(i, why): (usize, Why)| match &things[i] {
         Thing::Write(a) => Link {
             at: a.answered.unwrap_or(a.op.invoke),
             text: format!(
                 "{} writes {}{}",
-                run.naming().name(a.op.who),
+                name(a.op.who),
                 clip(&plain(&a.op.value), 24),
                 fence(a.op.fence)
             ),
@@ -97,11 +113,7 @@ pub(crate) fn circle(run: &Run) -> Vec<Link> {
         },
         Thing::Hold(g) => Link {
             at: g.ok,
-            text: format!(
-                "{} holds the lock{}",
-                run.naming().name(g.who),
-                fence(g.fence)
-            ),
+            text: format!("{} holds the lock{}", name(g.who), fence(g.fence)),
             why,
         },
     };
@@ -109,7 +121,7 @@ pub(crate) fn circle(run: &Run) -> Vec<Link> {
 }
 
 fn fence(fence: Option<u64>) -> String {
-    fence.map_or(String::new(), |f| format!(", fence {f}"))
+    fence.map_or(String::new(), |f| format!(", token {f}"))
 }
 
 /// Why the write `a` comes before `b`, if it does.

@@ -7,7 +7,7 @@ use plotters::prelude::*;
 use plotters::style::RGBColor;
 
 use crate::ReportError;
-use crate::words::{clip, ms, rate};
+use crate::words::{ms, rate};
 
 const INK: RGBColor = RGBColor(0, 0, 1);
 const GRID: RGBColor = RGBColor(0, 0, 2);
@@ -25,7 +25,8 @@ const SIZE: (u32, u32) = (560, 220);
 /// The x coordinates of both ends of the time axis.
 pub(crate) const AXIS: (u32, u32) = (58, SIZE.0 - 14);
 const MAX_BANDS: usize = 80;
-const MAX_NAMED: usize = 6;
+/// The width of a character of a fault's name.
+const CHAR: f64 = 5.8;
 /// The most points of a curve that get a tooltip.
 const MAX_TOLD: usize = 400;
 
@@ -228,7 +229,8 @@ where
     names(&chart, frame)
 }
 
-/// Writes the names of the faults above their bands, skipping those that do not fit.
+/// Writes the names of the faults above their bands. A name is shortened or left out if it would
+/// reach the next band, which it would then seem to name.
 fn names<Y: Ranged<ValueType = f64>>(
     chart: &Chart<'_, '_, Y>,
     frame: &Frame,
@@ -237,22 +239,18 @@ fn names<Y: Ranged<ValueType = f64>>(
     let (pixels, _) = area.get_pixel_range();
     let width = f64::from(pixels.end - pixels.start);
     let length = (frame.to - frame.from).max(1e-9);
-    let mut free = f64::from(pixels.start);
-    let whole = area.strip_coord_spec();
-    for (from, _, name) in frame.bands.iter().take(MAX_NAMED) {
-        let at = f64::from(pixels.start) + (from.max(frame.from) - frame.from) / length * width;
-        let text = clip(name, 26);
-        let wide = text.chars().count() as f64 * 5.8;
-        let at = at.min(f64::from(pixels.end) - wide);
-        if at < free {
-            continue;
+    let x = |time: f64| (time.max(frame.from) - frame.from) / length * width;
+    let bands = &frame.bands[..frame.bands.len().min(MAX_BANDS)];
+
+    for (position, (from, _, name)) in bands.iter().enumerate() {
+        let next = bands.get(position + 1).map_or(width, |(next, ..)| x(*next));
+        let fits = |text: &&str| text.chars().count() as f64 * CHAR < next - x(*from);
+        let kind = name.split(' ').next();
+        if let Some(text) = [name.as_str()].into_iter().chain(kind).find(fits) {
+            let style = ("sans-serif", 11).into_font().color(&INK);
+            let place = (x(*from) as i32, -14);
+            (area.strip_coord_spec().draw_text(text, &style, place)).map_err(oops)?;
         }
-        free = at + wide + 8.0;
-        let (x, _) = whole.get_base_pixel();
-        let style = ("sans-serif", 11).into_font().color(&INK);
-        whole
-            .draw_text(&text, &style, (at as i32 - x, -14))
-            .map_err(oops)?;
     }
     Ok(())
 }
@@ -310,6 +308,27 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn name_of_a_fault_ends_before_the_next_band() {
+        let bands = vec![
+            (1.0, 1.1, "kill of worker 1".into()),
+            (2.0, 3.0, "pause of server 0".into()),
+        ];
+        let frame = Frame {
+            from: 0.0,
+            to: 10.0,
+            bands,
+        };
+        let curves = Curves {
+            dots: vec![(1.0, 1.0)],
+            ..Curves::default()
+        };
+
+        let svg = plot(&frame, &curves, Scale::Count).unwrap().unwrap();
+
+        assert!(svg.contains("kill") && !svg.contains("worker 1") && svg.contains("server 0"));
+    }
 
     #[test]
     fn ticks_are_distinct() {

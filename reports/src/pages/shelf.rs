@@ -16,6 +16,7 @@ use crate::words::{Tone, clip, outcome_of};
 pub struct Listed {
     /// The path below the served folder, with `/` as the separator.
     pub path: String,
+    /// The scenario of a run, or the program of a test.
     pub name: String,
     /// Service and version.
     pub system: String,
@@ -71,6 +72,8 @@ struct Shelf<'a> {
     problem: Option<&'a str>,
     rows: Vec<Row<'a>>,
     total: usize,
+    /// Whether at least two of the rows are runs.
+    can_compare: bool,
     /// The batch folders that have their own page.
     pages: &'a [String],
     more: bool,
@@ -107,10 +110,12 @@ pub fn list(
         }
     });
     let asked = &clip(asked, 200);
+    let rows = Vec::from_iter(rows);
     let page = Shelf {
+        can_compare: rows.iter().filter(|row| !row.it.is_test).count() >= 2,
         asked,
         problem,
-        rows: rows.collect(),
+        rows,
         total: all.len(),
         pages,
         more,

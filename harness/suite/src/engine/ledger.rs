@@ -442,5 +442,7 @@ fn excused(result: &CaseResult, why: &str) -> String {
         .map_or(&*result.reason, |failure| failure.headline());
     let place = result.folder.as_ref().map(|folder| format!(" in {folder}"));
     let place = place.unwrap_or_default();
-    format!("An attempt{place} does not count, because {why}. It showed this: {what}")
+    format!(
+        "An attempt{place} does not count, because {why}. It showed this: {what} Only the case's other attempts decide."
+    )
 }

@@ -80,6 +80,8 @@ pub(crate) fn remarks(results: &Results) -> Vec<String> {
     let partial = (!selection.is_empty()).then_some(partial);
     let skipped = if results.app.is_some() {
         coverage::SKIPPED
+    } else if results.store.as_ref().is_some_and(|own| own.without_lock) {
+        "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed."
     } else {
         "The cases that contain a failed one were left out, because they would repeat its failure. They run once it is fixed. If you accept a finding of the lock, they run too."
     };
