@@ -155,8 +155,10 @@ fn request_that_the_lock_also_sends_gets_its_cases() {
 #[test]
 #[ignore = "needs PostgreSQL and python3 with psycopg"]
 fn slow_read_does_not_count_as_blocked() {
-    let report = test_lease_table("store/write/*/overtaken", "LateCommitAndSlowRead", 1);
-    assert!(report.contains("lost-update"), "{report}");
+    for store in ["LateCommitAndSlowRead", "LateCommitAndDistantRead"] {
+        let report = test_lease_table("store/write/*/overtaken", store, 1);
+        assert!(report.contains("lost-update"), "{report}");
+    }
 }
 
 /// If the server had run A's release, B would wait for its row lock until the delay is over.

@@ -158,6 +158,15 @@ class LateCommitAndSlowRead(LateCommit):
         return super().read(held)
 
 
+class LateCommitAndDistantRead(LateCommit):
+    """A read takes long while the server is idle, as it would over a slow network."""
+
+    def read(self, held: Held) -> Any:
+        with connection(self.setup) as db:
+            db.execute("SELECT pg_sleep(0.4)")
+        return super().read(held)
+
+
 class RenewThenWrite(Ok):
     """The write's check is a renewal, and its lease can end after that."""
 

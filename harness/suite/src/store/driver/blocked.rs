@@ -2,7 +2,9 @@
 //!
 //! Time alone does not show that, because a busy machine makes any call slow. If a slow call
 //! counted as blocked, the other holder would go on first, and the case would pass without its
-//! race. The kernel must therefore show that nobody is working on the call.
+//! race. The kernel must therefore show that nobody is working on the call. That is not enough for
+//! a server that is far away or that waits for its disk, so the call must also have taken much
+//! longer than any call of the survey.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +15,8 @@ use crate::workers::now;
 
 /// A request may be blocked if the server has not responded for this long.
 pub(super) const BLOCKED_AFTER: Duration = Duration::from_millis(200);
+/// A call that nothing blocks may take this many times as long as the slowest call of the survey.
+pub(super) const SLOWDOWN: u32 = 3;
 /// A read or a write that sends this many more requests than any undisturbed one is polling.
 pub(super) const POLLING_REQUESTS: usize = 4;
 /// An acquire that sends this many requests after the old lease has ended is polling.

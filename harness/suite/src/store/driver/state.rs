@@ -14,7 +14,7 @@ use fencepost_proxy::{Background, RequestId, StopAt};
 use fencepost_reports::suite::Frame;
 use fencepost_workloads::protocol::{Answer, Item, Tokens};
 
-use super::blocked::{BLOCKED_AFTER, POLLING_REQUESTS, Sign, Watch};
+use super::blocked::{BLOCKED_AFTER, POLLING_REQUESTS, SLOWDOWN, Sign, Watch};
 use crate::lock::Actor::{A, B};
 use crate::lock::{Actor, Lock, Name};
 use crate::store::cases::{Move, Requests, WriteKind};
@@ -90,6 +90,8 @@ pub(crate) struct Surveyed {
     pub requests: Requests,
     /// Whether the store must be told of each grant.
     pub begins: bool,
+    /// How long the slowest call took while nothing disturbed it.
+    pub slowest_call: Duration,
 }
 
 /// A call that a holder has yet to make.
@@ -213,6 +215,13 @@ impl<'a> StoreDriver<'a> {
     pub(crate) fn responses(&self, f: F) -> Vec<Answer> {
         let calls = (self.recorder.calls.iter()).filter(|call| call.f == f && call.is_in_history);
         Vec::from_iter(calls.filter_map(|call| Some(call.result.as_ref()?.1.clone())))
+    }
+
+    /// How long the slowest of the calls that have returned took.
+    pub(crate) fn slowest_call(&self) -> Duration {
+        let calls = self.recorder.calls.iter();
+        let times = calls.filter_map(|call| Some(call.result.as_ref()?.0 - call.invoked));
+        times.max().unwrap_or_default()
     }
 
     /// The first acquire, read or write that has ended in an error. A rejection is none.
@@ -347,7 +356,7 @@ impl<'a> StoreDriver<'a> {
             let (record, waited) = (&self.recorder.calls[call], now() - began);
             // A holder that was waiting for this one may have reached its trap since.
             let is_other_stopped = self.processes.of(other).proxy().capture().trapped.is_some();
-            let could_be_blocked = is_other_stopped && waited > BLOCKED_AFTER;
+            let could_be_blocked = is_other_stopped && waited > self.usual_time() + BLOCKED_AFTER;
             if could_be_blocked
                 && watch.is_blocked(self.sign(record, began), || self.busy_with(record))
             {
@@ -362,13 +371,19 @@ impl<'a> StoreDriver<'a> {
         }
     }
 
+    /// How long a call may take although nothing blocks it.
+    fn usual_time(&self) -> Duration {
+        SLOWDOWN * self.surveyed.slowest_call
+    }
+
     /// What the proxy shows of a call that the driver has followed since `began`.
     fn sign(&self, call: &CallRecord, began: Instant) -> Sign {
         let capture = self.processes.of(call.actor).proxy().capture();
         let exchanges = &capture.exchanges[call.first_exchange..];
         if call.f == F::Acquire {
             let granularity = Duration::from_millis(self.lock.facts.granularity_ms);
-            return Sign::of_acquire(exchanges, began + self.lock.timeout() + granularity);
+            let lease_end = began + self.lock.timeout() + granularity;
+            return Sign::of_acquire(exchanges, lease_end + self.usual_time());
         }
 
         let usual = self.surveyed.requests.values().map(Vec::len).max();

@@ -4,6 +4,8 @@
 //! Chosen tokens make a case fast, because no lease has to expire. They are used if the worker has
 //! no lock, or if the store rejects a late write without that lock's help.
 
+use std::time::Duration;
+
 use fencepost_history::{F, Refusal};
 use fencepost_testbed::RunError;
 use fencepost_workloads::protocol::{Answer, DeclaredStore, Tokens};
@@ -32,6 +34,7 @@ pub(super) async fn survey(
         write,
         requests: Requests::new(),
         begins: declared.begins,
+        slowest_call: Duration::ZERO,
     }));
 
     let mut holders = bench
@@ -46,8 +49,9 @@ pub(super) async fn survey(
     }
 
     for position in 0..bench.writes.len() {
-        let requests = regular_requests(bench, &bench.writes[position], &mut holders).await?;
-        bench.writes[position].requests = requests;
+        let regular = regular_requests(bench, &bench.writes[position], &mut holders).await?;
+        let surveyed = &mut bench.writes[position];
+        (surveyed.requests, surveyed.slowest_call) = (regular.requests, regular.slowest_call);
     }
 
     let tokens = holders.tokens;
@@ -78,7 +82,13 @@ async fn needs_lock(bench: &Bench<'_>, holders: &Holders) -> Result<bool, RunErr
     Err(RunError::Wrong(NEEDS_LOCK.into()))
 }
 
-/// The requests that each access sends in every rehearsal. Only those can be stopped reliably.
+struct Rehearsal {
+    requests: Requests,
+    slowest_call: Duration,
+}
+
+/// The requests that each access sends in every rehearsal. Only those can be stopped reliably. The
+/// time is that of the last rehearsal, in which the clients are connected.
 ///
 /// That also leaves out the lock's renewals and polls, which come during an access only by chance.
 /// Their text would not do that, because the store may send the same, such as `COMMIT`.
@@ -86,17 +96,17 @@ async fn regular_requests(
     bench: &Bench<'_>,
     surveyed: &Surveyed,
     holders: &mut Holders,
-) -> Result<Requests, RunError> {
+) -> Result<Rehearsal, RunError> {
     let mut regular = rehearse(bench, surveyed, holders).await?;
     for _ in 1..MOST_REHEARSALS {
         let mut latest = rehearse(bench, surveyed, holders).await?;
-        for (access, sent) in &mut latest {
-            let earlier = regular.remove(access).unwrap_or_default();
+        for (access, sent) in &mut latest.requests {
+            let earlier = regular.requests.remove(access).unwrap_or_default();
             sent.retain(|request| earlier.contains(request));
         }
         regular = latest;
 
-        let mut requests = regular.values().flatten();
+        let mut requests = regular.requests.values().flatten();
         let may_be_of_lock = holders.tokens == Tokens::Granted
             && requests.any(|request| bench.lock.sends_in_background(request));
         if !may_be_of_lock {
@@ -112,19 +122,23 @@ async fn rehearse(
     bench: &Bench<'_>,
     surveyed: &Surveyed,
     holders: &mut Holders,
-) -> Result<Requests, RunError> {
+) -> Result<Rehearsal, RunError> {
     let mut driver = bench.driver(holders, surveyed, None).undisturbed();
     driver.try_out(&rehearsal(&surveyed.write)).await;
     require_no_error(bench, &driver, holders)?;
     let is_broken = has_failed_release(&driver);
     let sent = std::mem::take(&mut driver.sent);
+    let slowest_call = driver.slowest_call();
     drop(driver);
 
     if is_broken {
         let fresh = bench.start_holders(holders.tokens).await;
         *holders = fresh.map_err(RunError::Setup)?;
     }
-    Ok(Access::REHEARSED.into_iter().zip(sent).collect())
+    Ok(Rehearsal {
+        requests: Access::REHEARSED.into_iter().zip(sent).collect(),
+        slowest_call,
+    })
 }
 
 /// A rejection may be a bug that the cases report, but after an error they could show nothing.
