@@ -5,6 +5,9 @@
 /// The prefix of an operation's `error` if its worker exited, broke the protocol or hung.
 pub const WORKER_GONE: &str = "its worker ";
 
+/// The prefix of the `error` of an acquire that a test has cancelled.
+pub const CANCELLED: &str = "the test cancelled it: ";
+
 /// The name of the check for lost updates, as a key of `expect` in `run.json`.
 pub const LOST_UPDATE: &str = "lost-update";
 

@@ -86,3 +86,13 @@ fn former_holder_must_not_keep_a_dead_holders_lock() {
         "stop-old-renewals",
     );
 }
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn cancelled_wait_is_no_early_timeout() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = "--case B.acquire+A.cancel";
+    let out = test(dir.path(), options, "CancelsSlowly fixed");
+
+    assert_eq!(code(&out), 0, "{}", told(&out));
+}

@@ -93,4 +93,13 @@ class EndlessWatchdog(Correct):
         return bool(self.call("EVAL", RELEASE, 1, held.key, held.owner))
 
 
+class CancelsSlowly(Correct):
+    """A cancelled wait takes most of a lease to end."""
+
+    promises: ClassVar = {"cancellable": True}
+
+    def cancel(self, ask):
+        time.sleep(0.7 * ask.ttl)
+
+
 run(globals()[sys.argv[1]])

@@ -185,7 +185,9 @@ impl Usable {
         if is_answer {
             self.overran(cx, baseline, op);
         }
-        if kind != EventType::Ok && (is_answer || is_wait_cut_short(cx, op)) {
+        let is_cancelled =
+            (cx.event.error.as_deref()).is_some_and(|error| error.starts_with(names::CANCELLED));
+        if kind != EventType::Ok && !is_cancelled && (is_answer || is_wait_cut_short(cx, op)) {
             self.gave_up_early(cx, op);
         }
         let mut open = cx.fold.open_ops();

@@ -153,3 +153,12 @@ fn an_error_must_not_end_a_long_wait_after_one_lease() {
     assert_eq!(fails_at(held().fault_on("pause", "worker:1"), 1020), None);
     assert_eq!(fails_at(client(20), 1020), None);
 }
+
+#[test]
+fn only_the_test_may_cancel_a_wait() {
+    let waiting = || client(20).grant(0, "a", 1).t(10).waits(1, 6000).t(1020);
+    let fails_with = |error| symptom(&waiting().fail(1, error));
+
+    assert_eq!(fails_with("the test cancelled it: interrupted"), None);
+    assert_eq!(fails_with("cancelled"), Some(EarlyTimeout));
+}

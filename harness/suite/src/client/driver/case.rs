@@ -185,6 +185,12 @@ impl ClientCase {
         process.expect("invariant: A is seated before the first action")
     }
 
+    /// Asks the worker of client A to cancel this acquire.
+    pub(super) fn cancel(&mut self, acquire: Call) {
+        let id = self.recorder.cancelling(acquire);
+        self.process_of_a().cancel(id);
+    }
+
     /// The proxy of client A.
     pub(crate) fn proxy(&self) -> &Proxy {
         self.process_of_a().proxy()

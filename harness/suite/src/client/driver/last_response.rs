@@ -101,8 +101,11 @@ fn held_responses(case: &ClientCase, call: Call) -> impl Iterator<Item = usize> 
 }
 
 /// Acts from a thread, because tokio's timers are too coarse and its tasks start too late.
-async fn deliver_and_cancel(case: &ClientCase, acquire: Call, offset: f64) {
-    let (process, id) = (case.process_of_a().clone(), case.recorder.calls[acquire].id);
+async fn deliver_and_cancel(case: &mut ClientCase, acquire: Call, offset: f64) {
+    let (process, id) = (
+        case.process_of_a().clone(),
+        case.recorder.cancelling(acquire),
+    );
     process.proxy().set_trap(None);
 
     let race = move || {

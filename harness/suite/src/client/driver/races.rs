@@ -269,13 +269,13 @@ async fn cancel_at_release(case: &mut ClientCase, offset: f64) -> Result<(Call, 
     delay(WAIT.as_secs_f64()).await;
 
     if offset < 0.0 {
-        case.process_of_a().cancel(case.recorder.calls[acquire].id);
+        case.cancel(acquire);
         delay(-offset).await;
     }
     let release = case.recorder.send(B, &key, Request::Release)?;
     if offset >= 0.0 {
         delay(offset).await;
-        case.process_of_a().cancel(case.recorder.calls[acquire].id);
+        case.cancel(acquire);
     }
 
     Ok((acquire, release))

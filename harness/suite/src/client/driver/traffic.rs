@@ -436,7 +436,7 @@ pub(super) async fn cancel(case: &mut ClientCase) -> Result<Proved, Stop> {
         return Err(Stop::OtherPath(why.into()));
     };
 
-    case.process_of_a().cancel(case.recorder.calls[call].id);
+    case.cancel(call);
     if let Some(held) = &mut case.traffic.held {
         held.is_cancelled = true;
     }

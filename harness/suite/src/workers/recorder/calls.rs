@@ -63,6 +63,8 @@ pub(crate) struct CallRecord {
     pub first_exchange: usize,
     /// Whether the worker has reported that the call waits in the queue of the lock.
     pub is_queued: bool,
+    /// Whether the case has asked the worker to cancel the call.
+    pub is_cancelled: bool,
     /// Whether the call is a write that has stopped just before the store.
     pub is_at_point: bool,
     /// When the call ended, and its response. It is `None` while the call is open.

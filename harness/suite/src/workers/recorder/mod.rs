@@ -339,9 +339,16 @@ impl Recorder {
             wait,
             first_exchange: 0,
             is_queued: false,
+            is_cancelled: false,
             is_at_point: false,
             result: None,
         }))
+    }
+
+    /// Notes that the case cancels an acquire, and returns the id with which to tell its worker.
+    pub(crate) fn cancelling(&mut self, call: Call) -> u64 {
+        self.calls[call].is_cancelled = true;
+        self.calls[call].id
     }
 
     /// Returns a channel that gets the response to `call`, once that has been absorbed.
@@ -404,7 +411,12 @@ impl Recorder {
         let slot = record.actor.slot();
         let stamp = after.map(|after| self.history.stamp(after));
         let process_number = self.process_numbers[slot];
-        let event = events::completion(process_number, record.f, &record.key, &answer, stamp);
+        let mut event = events::completion(process_number, record.f, &record.key, &answer, stamp);
+        if record.is_cancelled {
+            event.error = event
+                .error
+                .map(|why| format!("{}{why}", names::CANCELLED).into());
+        }
         self.append(event, at);
 
         let record = &self.calls[call];
