@@ -238,6 +238,12 @@ pub const UNDO_CANCELLED: Advice = Advice::new(
     "If an acquire is cancelled, wait for its open request, and release the lock if that request \
      took it.",
 );
+pub const RELEASE_ON_SERVER: Advice = Advice::new(
+    "release-on-server",
+    "The release wrote nothing to the server, so the lock stays taken until its lease ends. Remove \
+     the lock there. If the library has no way to do that, accept this finding.",
+)
+.about_lease();
 pub const UNDO_REFUSED: Advice = Advice::new(
     "undo-refused",
     "An acquire that gave up has left something on the server. Before it returns, remove its \

@@ -240,6 +240,30 @@ fn an_atomic_release_is_suggested_only_if_the_trace_lacks_one() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn silent_release_gets_the_blame() {
+    require(&["python3", "redis-server"]);
+    let out = test("--system redis --ttl 3s --case renew", "cannot-release");
+    assert_prints(&out, 1, "The release wrote nothing");
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn selected_case_runs_after_its_recording_has_failed() {
+    require(&["python3", "redis-server"]);
+    let dir = tempfile::tempdir().unwrap();
+    let options = "--out out --system redis --ttl 3s --case release/1/drop-response";
+    let mut test = test_command(dir.path(), options, "cannot-release");
+    let out = test.env("EXTRA_REQUEST", "1").output().unwrap();
+
+    assert_eq!(code(&out), 1, "{}", told(&out));
+    let results = json(&dir.path().join("out/test.json"));
+    let cases = results["cases"].as_array().unwrap();
+    let ids = Vec::from_iter(cases.iter().map(|case| case["id"].as_str().unwrap()));
+    assert_eq!(ids, ["release", "release/1/drop-response"]);
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn an_orphan_that_needs_a_silent_connection_is_found() {
     require(&["python3", "redis-server"]);
     let case = |name| {

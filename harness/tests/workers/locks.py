@@ -139,6 +139,8 @@ class Redis(Lock):
             raise ConnectionError("cannot reach\nredis://app:hunter2pw@db/0")
         if "EXTRA_REQUEST" in os.environ:
             self.call("EXISTS", held.key)
+        if BUG == "cannot-release":
+            return True
         if BUG == "get-then-delete":
             return self.call("GET", held.key) == held.owner and bool(self.call("DEL", held.key))
         return bool(self.call("EVAL", IF_OWNER.format("'del',KEYS[1]"), 1, held.key, self.value(held.owner)))
@@ -659,6 +661,7 @@ REDIS = [
     "separate-token",
     "oversleeps",
     "freezes",
+    "cannot-release",
     "holder-crashes",
     "tells-its-password",
     "whole-seconds",

@@ -14,6 +14,7 @@ const DRIVERS: &str = "redis/ valkey/ aioredis/ coredis/ psycopg/ psycopg2/ psyc
     golang.org/x/ grpc-ecosystem/ hashicorp/ k8s.io/ aws/ \
     org/apache/zookeeper/ org/apache/curator/ org/postgresql/ io/lettuce/ io/netty/ io/grpc/ io/etcd/ \
     com/mysql/ com/mongodb/ com/zaxxer/ okhttp3/ okio/ redis/clients/ org/mariadb/ reactor/ \
+    io/fabric8/kubernetes/client/ \
     org/redisson/command/ org/springframework/jdbc/ org/springframework/data/ \
     org/springframework/transaction/";
 

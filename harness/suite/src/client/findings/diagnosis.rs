@@ -79,6 +79,8 @@ pub(super) struct Diagnosis {
     pub extends_dead_holder: bool,
     /// Whether the failure is a grant to the client under test for which it sent no request.
     pub is_silent_grant: bool,
+    /// Whether the lock stayed taken after a release for which the client wrote nothing.
+    pub is_silent_release: bool,
     pub lacking: Lacking,
     /// What the client already does right, and must therefore not be suggested as a fix.
     pub precautions: Precautions,
@@ -102,6 +104,17 @@ impl Diagnosis {
             failure.method = Operation::Renew.method().into();
             failure.explanation += &format!("; meanwhile A, which did not hold it, sent {command}");
             self.extends_dead_holder = true;
+        }
+
+        // A refused rival has left nothing behind if the holder never gave the lock up. A lock that
+        // ends with its connection needs no request for that.
+        let needs_request = run.system.lease && !run.system.ends_with_connection;
+        self.is_silent_release = failure.kind() == Kind::StaysTaken
+            && needs_request
+            && past.faults.is_empty()
+            && foreign_write::is_silent_release(&trace, past);
+        if self.is_silent_release {
+            failure.method = Operation::Release.method().into();
         }
 
         // A release that the server rejected has freed nobody's lock, so it loses the blame.

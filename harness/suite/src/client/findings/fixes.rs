@@ -114,6 +114,10 @@ const FIXES: &[Fix] = &[
         },
     },
     Fix {
+        advice: advice::RELEASE_ON_SERVER,
+        fits: |d| d.is_silent_release,
+    },
+    Fix {
         advice: advice::OWNER_PER_CALLER,
         fits: |d| {
             d.is_within_process

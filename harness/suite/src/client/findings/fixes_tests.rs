@@ -57,6 +57,7 @@ promise-ends-with-connection | granted killed | counts-from-response
 refuse-or-count-nesting | granted nested | fault=kill
 check-lock-at-renewal | claimed renew fault=operator | fault=outage
 release-after-exception | taken release thrown | releases
+release-on-server | taken release refusal silent-release | no-lease
 owner-per-caller | granted within-process | varies-token
 promise-fifo | unfair | fault=drop-request
 wait-until-timeout | early-timeout | lost
@@ -124,6 +125,7 @@ fn add_fact(d: &mut Diagnosis, fact: &str) {
         "thrown" => d.has_thrown = true,
         "extends-dead-holder" => d.extends_dead_holder = true,
         "silent-grant" => d.is_silent_grant = true,
+        "silent-release" => d.is_silent_release = true,
         "no-lease" => d.lacking.lease = true,
         "no-tokens" => d.lacking.tokens = true,
         "error" => d.has_error = true,

@@ -12,6 +12,7 @@ use std::path::Path;
 
 use fencepost_checker::verdict::Culprit;
 use fencepost_history::{EventType, F};
+use fencepost_proxy::looks_like_write;
 use fencepost_reports::suite::{LineKind, TraceLine, read_trace};
 
 use super::past::{Call, Past};
@@ -114,6 +115,19 @@ pub(super) fn is_silent_grant(trace: &[TraceLine], past: &Past, time: i64) -> bo
         && requests_of_a(trace).next().is_some()
 }
 
+/// Whether the process that made the last release has written nothing since that began, although
+/// the trace shows its earlier requests.
+pub(super) fn is_silent_release(trace: &[TraceLine], past: &Past) -> bool {
+    let last = past.calls.iter().rfind(|call| call.f != F::Acquire);
+    let release = last.filter(|call| call.is(F::Release, EventType::Ok));
+
+    release.is_some_and(|release| {
+        let (earlier, later): (Vec<_>, Vec<_>) =
+            requests_of_process(trace, release.actor).partition(|line| line.time < release.invoked);
+        !earlier.is_empty() && !later.iter().any(|line| looks_like_write(&line.text))
+    })
+}
+
 /// Whether client A has sent requests since it began its last release, and the server rejected all
 /// of them.
 pub(super) fn is_release_rejected(trace: &[TraceLine], past: &Past) -> bool {
@@ -153,17 +167,20 @@ pub(super) fn rivals_changed_nothing(trace: &[TraceLine], past: &Past) -> bool {
         })
 }
 
-/// The requests that the process of `call` sent during it. Clients whose names differ only in a
-/// final digit, such as A and A2, share a process.
+/// The requests of a client's process. Clients whose names differ only in a final digit, such as A
+/// and A2, share a process.
+fn requests_of_process(trace: &[TraceLine], client: Actor) -> impl Iterator<Item = &TraceLine> {
+    let name = client.to_string();
+    trace.iter().filter(move |line| {
+        let process = name.trim_end_matches(char::is_numeric);
+        line.kind == LineKind::Request && line.actor.starts_with(process)
+    })
+}
+
+/// The requests that the process of `call` sent during it.
 pub(super) fn requests_in<'a>(trace: &'a [TraceLine], call: &Call) -> Vec<&'a TraceLine> {
-    let actor = call.actor.to_string();
-    let process = actor.trim_end_matches(char::is_numeric);
-    let is_own =
-        |line: &&TraceLine| line.kind == LineKind::Request && line.actor.starts_with(process);
-    trace
-        .iter()
+    requests_of_process(trace, call.actor)
         .filter(|line| call.is_open_at(line.time))
-        .filter(is_own)
         .collect()
 }
 

@@ -21,7 +21,7 @@ pub(super) struct Scheduled {
     /// later case can reuse that process.
     pub ends_process: bool,
     /// Whether `--case` selects it. Otherwise it runs only to reveal a case that is selected.
-    is_selected: bool,
+    pub is_selected: bool,
     priority: u8,
     /// The observations of the last attempt.
     pub latest: Observed,
@@ -34,8 +34,9 @@ impl case::Case for Scheduled {
         self.case.id()
     }
 
+    /// A case that the user has not asked for never stands in for those that the user has.
     fn contains(&self, smaller: &Scheduled) -> bool {
-        self.case.contains(&smaller.case)
+        smaller.is_selected && self.case.contains(&smaller.case)
     }
 
     /// All first attempts come before any retry.

@@ -116,6 +116,7 @@ impl Subject<'static> for Client {
             return;
         };
         let (case, observed) = (entry.case.case.clone(), entry.case.latest.clone());
+        let is_selected = entry.case.is_selected;
         let is_final = entry.attempts.next(&result.id, None).is_none();
         let attempts = entry.attempts.of(&result.id);
         let has_passed_before = (attempts.iter().rev().skip(1)).any(|earlier| earlier.has_passed());
@@ -145,18 +146,23 @@ impl Subject<'static> for Client {
         let is_repeated = queue.repeats_of(&entry.case).is_some();
         self.has_fatal_basic_case |= is_fatal && case.is_basic() && !is_repeated;
 
+        // Neither an accepted bug nor one outside the selection may hide what the disturbances of
+        // this operation would show.
+        let is_set_aside = result.known.is_some() || (result.is_new_failure() && !is_selected);
+        let reveals_cases = case.records().is_some() && observed.reached && is_set_aside;
+        if reveals_cases {
+            let (id, path) = (case.id(), observed.path.clone());
+            self.record(queue, Recording { id, path });
+        }
+
         if result.is_new_failure() {
             self.has_new_failure = true;
-            queue.has_skipped |= case.records().is_some();
+            queue.has_skipped |= case.records().is_some() && !reveals_cases;
             queue.skip_larger_than(position);
             if let Some(search) = &mut self.search {
                 let shorter = search.shrink(&case, &self.cx.lock);
                 self.add(queue, shorter);
             }
-        } else if case.records().is_some() && observed.reached && result.known.is_some() {
-            // An accepted bug must not hide what the disturbances of this operation would show.
-            let (id, path) = (case.id(), observed.path.clone());
-            self.record(queue, Recording { id, path });
         }
 
         // In a thorough test, a case's first pass adds those that follow its disturbance with a
