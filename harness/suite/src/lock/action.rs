@@ -93,8 +93,6 @@ pub(crate) enum Action {
     SkipUnlessHolds(Actor, &'static str),
     /// Like `SkipUnlessHolds`, but a bug can be the reason, so skipping the case leaves a gap.
     ExpectsHolder(Actor, &'static str),
-    /// The case applies only if the client now does not hold the lock.
-    NeedsNonHolder(Actor, &'static str),
     /// Adds this note to the case's result if client A does not hold the lock.
     NoteUnlessHeld(&'static str),
 

@@ -21,5 +21,5 @@ pub(crate) use self::description::{
     LONG_LEASE, Lock, Need, PERMITS, REALISTIC_LEASE, SLACK, WATCHED_LEASES,
 };
 pub(crate) use self::list::{List, Move, PLAYERS, Verb};
-pub(crate) use self::model::{Model, NO_TAKEOVER_IN_PROCESS};
+pub(crate) use self::model::Model;
 pub(crate) use self::operation::Operation;

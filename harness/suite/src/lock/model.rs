@@ -17,8 +17,7 @@ use super::list::{InvalidMove, List, Move, Verb};
 
 /// The reason to skip a case if a caller cannot get the lock that another caller in its process has
 /// lost but not released.
-pub(crate) const NO_TAKEOVER_IN_PROCESS: &str =
-    "a second caller cannot take over before the first releases";
+const NO_TAKEOVER_IN_PROCESS: &str = "a second caller cannot take over before the first releases";
 
 const STILL_TAKEN: &str = "the operator's action does not free the lock; if the lock has several \
     keys, a `delete` hook can remove them all";

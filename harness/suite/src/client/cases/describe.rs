@@ -91,7 +91,6 @@ fn of_client(action: &Action) -> Option<String> {
         Action::SkipUnlessHolds(actor, _) | Action::ExpectsHolder(actor, _) => {
             format!("{actor} holds the lock")
         }
-        Action::NeedsNonHolder(actor, _) => format!("{actor} does not hold the lock"),
         Action::NoteUnlessHeld(_) => "A holds the lock, or the case gets a note".into(),
         Action::Start(operation) => operation.describe().into(),
         Action::HandOff => "B releases the lock once A waits for it".into(),

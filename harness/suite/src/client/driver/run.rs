@@ -179,11 +179,10 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
         Action::Renew => acquires::renew(case).await,
         Action::Renews => probes::renews(case).await,
         Action::Holds(actor, name) => probes::still_holds(case, *actor, &case.key(*name)).await,
-        Action::SkipUnlessHolds(actor, why) => require(case, *actor, true, why),
+        Action::SkipUnlessHolds(actor, why) => require_hold(case, *actor, why),
         Action::ExpectsHolder(actor, why) => {
-            require(case, *actor, true, why).map_err(|stop| Stop::Suspect(stop.to_string()))
+            require_hold(case, *actor, why).map_err(|stop| Stop::Suspect(stop.to_string()))
         }
-        Action::NeedsNonHolder(actor, why) => require(case, *actor, false, why),
         Action::NoteUnlessHeld(note) => Ok(note_unless_held(case, note)),
         Action::Probe => probes::probe(case).await,
         Action::Contest(time) => probes::contest(case, *time).await,
@@ -235,10 +234,9 @@ async fn perform(case: &mut ClientCase, action: &Action) -> Result<Proved, Stop>
     }
 }
 
-/// Requires that the actor holds the lock if `holds` is true, and that it does not if it is false.
-/// `otherwise` is the reason for stopping the case.
-fn require(case: &ClientCase, actor: Actor, holds: bool, otherwise: &str) -> Result<Proved, Stop> {
-    if case.holds(actor) == holds {
+/// Requires that the actor holds the lock. `otherwise` is the reason for stopping the case.
+fn require_hold(case: &ClientCase, actor: Actor, otherwise: &str) -> Result<Proved, Stop> {
+    if case.holds(actor) {
         Ok(already("its last reports show that"))
     } else {
         Err(Stop::OtherPath(otherwise.into()))

@@ -10,11 +10,10 @@
 //! - `Notice` gives A half a lease to report that it has lost the lock.
 //! - `Outlast` waits until the earlier leases have expired.
 //! - `Served` waits until one of the waiting clients is granted the lock.
-//! - `SkipUnlessHolds` skips the case, with the given reason, unless the client holds the lock.
-//! - `ExpectsHolder` does the same, but reports the skip as a gap in the test.
+//! - `ExpectsHolder` skips the case unless the client holds the lock, and reports that as a gap in
+//!   the test.
 
 use super::api::*;
-use crate::lock::NO_TAKEOVER_IN_PROCESS;
 
 const NO_EXPIRY: &str = "the lock does not expire while its holder is paused";
 
@@ -76,20 +75,7 @@ pub(super) const ALL: &[Sequence] = &[
         name: "two-callers",
         description: "Two callers in one process use the lock, and A's lease expires",
         needs: &[Need::TwoClients, Need::Lease],
-        actions: |lock| {
-            vec![
-                Acquire(A, LOCK),
-                Try(A2, LOCK),
-                NeedsNonHolder(A2, "the callers in one process share their holds"),
-                Pause,
-                Outlast,
-                Resume,
-                Notice,
-                TryFor(A2, LOCK, lock.leases(2.0)),
-                SkipUnlessHolds(A2, NO_TAKEOVER_IN_PROCESS),
-                Release(A, Name::Lock),
-            ]
-        },
+        list: Some("A.acquire+A.pause+A2.acquire+A.release"),
         ..PLAIN
     },
     Sequence {
