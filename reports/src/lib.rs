@@ -29,6 +29,7 @@ pub use self::pages::{
 };
 pub use self::read::Pass;
 pub use self::read::batch::{limits, row, thresholds};
+pub use self::read::metadata::worker_command;
 pub use self::read::rate::Rate;
 pub use self::read::scan::outage::{Outage, Outages};
 pub use self::read::upgrade::stored_rows;

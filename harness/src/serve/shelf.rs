@@ -9,6 +9,7 @@ use fencepost_history::{RunFile, saved};
 use fencepost_reports::markdown::headline_of;
 use fencepost_reports::shelf::{self, Beside, Listed};
 use fencepost_reports::thresholds::Thresholds;
+use fencepost_reports::worker_command;
 use serde_json::Value;
 
 use crate::batch::{Row, folder};
@@ -202,12 +203,7 @@ fn describe_test(dir: &Path, listed: &mut Listed) {
         return;
     };
     listed.outcome = Some(results.outcome());
-    let program = results
-        .command
-        .iter()
-        .skip_while(|word| *word != "--")
-        .skip(1);
-    listed.name = Vec::from_iter(program.cloned()).join(" ");
+    listed.name = worker_command(&results.command).unwrap_or_default();
     listed.system = format!("{} {}", results.lock.name, results.lock.version);
 
     // A test saves no start time, but it writes this file just before its first case.

@@ -45,7 +45,8 @@ impl Listed {
         let (label, tone) = badge(self);
         let result = match self.outcome {
             Some(Outcome::AsExpected) if tone != Tone::Bad => "passed",
-            _ => "failed",
+            Some(_) => "failed",
+            None => "",
         };
         let all = [
             result,
@@ -275,6 +276,7 @@ mod tests {
 
         assert!(run("a", "").fits("fail") && !run("a", "").fits("pass"));
         assert!(passed.fits("pass") && !passed.fits("fail"));
+        assert!(!Listed::default().fits("fail"));
     }
 
     #[test]

@@ -91,7 +91,7 @@ pub(crate) fn shell_line(words: &[String]) -> String {
 }
 
 /// What follows `--` in a command line of Fencepost.
-pub(crate) fn worker_command(command: &[String]) -> Option<String> {
+pub fn worker_command(command: &[String]) -> Option<String> {
     let start = command.iter().position(|word| word == "--")? + 1;
     Some(shell_line(&command[start..])).filter(|line| !line.is_empty())
 }
