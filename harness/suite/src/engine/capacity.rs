@@ -28,7 +28,7 @@ const CASE_LEASES: f64 = 4.0;
 const RESERVE: u64 = 256 << 20;
 /// The memory that the workers may use by default, for each core and each second of the lease.
 /// Cases with a longer lease sleep for longer, so more of them are needed to keep a core busy.
-const WORKER_MEMORY: u64 = 600 << 20;
+const WORKER_MEMORY: u64 = 750 << 20;
 /// Workers besides those under test: two shared rivals, and about two that belong to single cases.
 const OTHER_WORKERS: usize = 4;
 /// Memory is kept free for this many further processes, because a running case may need a second
@@ -233,7 +233,7 @@ mod tests {
             capacity.limit_memory();
             capacity.jobs
         };
-        assert_eq!([jobs(20), jobs(120), jobs(2000)], [48, 6, MIN_JOBS]);
+        assert_eq!([jobs(20), jobs(120), jobs(2000)], [48, 8, MIN_JOBS]);
     }
 
     #[test]
