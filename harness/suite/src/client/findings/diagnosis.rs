@@ -122,13 +122,16 @@ impl Diagnosis {
             self.role.take_if(|role| *role == Role::StaleRelease);
         }
 
-        // A refused acquire can end another client's hold only through a request that changes the
-        // lock. If it sent none, the holder's renewal is blamed for the loss instead.
-        let blames_refusal = failure.symptom == Some(Symptom::Lost)
-            && failure.method == Operation::Acquire.method()
-            && past.faults.is_empty();
+        // A refused acquire can end or prolong another client's hold only through a request that
+        // changes the lock. If it sent none, the holder's renewal or release is blamed instead.
+        let blames_refusal =
+            failure.method == Operation::Acquire.method() && past.faults.is_empty();
         if blames_refusal && foreign_write::rivals_changed_nothing(&trace, past) {
-            failure.method = Operation::Renew.method().into();
+            match failure.kind() {
+                Kind::Lost => failure.method = Operation::Renew.method().into(),
+                Kind::StaysTaken => failure.method = Operation::Release.method().into(),
+                _ => {}
+            }
         }
 
         // The history does not show a library's automatic renewals as calls, so search the trace

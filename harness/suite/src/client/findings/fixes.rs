@@ -229,7 +229,9 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         advice: advice::ERROR_IS_NO_GRANT,
-        fits: |d| d.breaks_exclusion(Acquire) && d.follows(ERRORS) && d.hit_acquire,
+        fits: |d| {
+            d.breaks_exclusion(Acquire) && d.follows(ERRORS) && d.hit_acquire && !d.is_later_hold
+        },
     },
     Fix {
         advice: advice::CHECK_OWN_ENTRY,

@@ -80,6 +80,7 @@ retry-renewal | lost renew fault=error-reply | retries
 error-is-no-renewal | granted renew fault=error-reply | quorum
 atomic-acquire | granted fault=interleave | one-request
 error-is-no-grant | granted in-acquire fault=drop-request | after-acquire
+error-is-no-grant | granted in-acquire fault=drop-request | later-hold
 check-own-entry | granted in-acquire fault=pause | after-acquire
 look-at-queue-again | granted outlived-waiter | fault=pause
 expiry-with-grant | taken in-acquire cut-off fault=kill | sets-expiry
